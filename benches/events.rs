@@ -170,11 +170,13 @@ pub(crate) async fn run_node(name: &str, has_disk: bool) -> Res<()> {
     let builder = Node::builder(config(name)?).register(Log);
     let builder = if has_disk { builder.disk() } else { builder };
     let node = builder.start().await?;
-    let followed: Server<Log> = node.server("followed").retry_for(Duration::from_secs(60));
+    let followed: Server<Log> = node
+        .actor::<Log>("followed")
+        .retry_for(Duration::from_secs(60));
     let mut readers = JoinSet::new();
     serve(&node, async |words| match *words {
         ["emit", key, events] => {
-            let log = node.server::<Log>(key);
+            let log = node.actor::<Log>(key);
             call_each(0..events.parse()?, IN_FLIGHT, |_| log.call(|to| to)).await?;
             Ok("emitted".into())
         }

@@ -226,7 +226,8 @@ pub(crate) async fn run_node(name: &str) -> Res<()> {
 }
 
 fn worker(node: &Node, number: usize) -> Server<Worker> {
-    node.server(&name("worker", number)).retry_for(RETRY_TIME)
+    node.actor::<Worker>(&name("worker", number))
+        .retry_for(RETRY_TIME)
 }
 
 async fn create(node: &Node, plan: Plan) -> Result<(), CallError> {

@@ -126,7 +126,7 @@ pub(crate) async fn run_node(name: &str) -> Res<()> {
     let node = Node::builder(name).register(Map).start().await?;
     serve(&node, async |words| match *words {
         ["measure", bytes, workload, callers, ms] => {
-            let (map, workload) = (node.server(bytes), workload.to_owned());
+            let (map, workload) = (node.actor::<Map>(bytes), workload.to_owned());
             json(&measure(callers.parse()?, ms.parse()?, Callers { map, workload }).await?)
         }
         _ => Err(unknown(words)),

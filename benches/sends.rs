@@ -233,7 +233,7 @@ pub(crate) async fn run_node(name: &str) -> Res<()> {
 }
 
 fn account(node: &Node, number: usize) -> Server<Account> {
-    node.server(&name("account", number))
+    node.actor::<Account>(&name("account", number))
 }
 
 /// The calls of one workload.

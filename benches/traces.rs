@@ -46,7 +46,7 @@ pub(crate) async fn run_node(name: &str, subscriber: usize) -> Res<()> {
     }
     let builder = Node::builder(name).register(Player {});
     let node = builder.solo().start().await?;
-    let ann = node.server::<Player>("ann");
+    let ann = node.actor::<Player>("ann");
     ann.call(Call::Points).await?;
     let reads = async || {
         let begun = Instant::now();

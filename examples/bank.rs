@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use serde::{Deserialize, Serialize};
 use statekeeper::app::{self, App, Options};
-use statekeeper::{Answer, BoxError, CallFilter, Context, GenServer, Node, ReplyTo};
+use statekeeper::{BoxError, Context, Node};
 
 /// A bank.
 #[derive(clap::Parser)]
@@ -26,7 +26,7 @@ struct Args {
 fn main() -> ExitCode {
     app::main(async |Args { node, bonus }| {
         Ok(App::new(node)
-            .register(Account { bonus })
+            .register(Account::actor(Terms { bonus }))
             .expose::<Account>()
             .routes(|node| Router::new().route("/", get(home)).with_state(node))
             .command("accounts [PREFIX]", "counts the accounts", count))
@@ -34,57 +34,38 @@ fn main() -> ExitCode {
 }
 
 async fn home(State(node): State<Node>) -> Result<String, StatusCode> {
-    let count = node.names::<Account>("").count().await;
+    let count = node.keys_with_prefix::<Account>("").count().await;
     let count = count.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)?;
     Ok(format!("accounts: {count}\n"))
 }
 
 async fn count(node: Node, prefix: Vec<String>) -> Result<String, BoxError> {
-    let accounts = node.names::<Account>(&prefix.concat());
+    let accounts = node.keys_with_prefix::<Account>(&prefix.concat());
     Ok(accounts.count().await?.to_string())
 }
 
-struct Account {
+struct Terms {
     bonus: u64,
 }
 
 #[derive(Serialize, Deserialize)]
-enum Call {
-    Deposit(u64, ReplyTo<u64>),
-    /// Only the timer may pay interest.
-    Interest,
-}
+struct Account(u64);
 
-impl GenServer for Account {
-    const NAME: &'static str = "account";
-    const PUBLIC_CALLS: CallFilter<Call> =
-        CallFilter::only(|call| matches!(call, Call::Deposit(..)));
-    type State = u64;
-    type Call = Call;
-
-    async fn init(&self, cx: &Context<Self>) -> Result<u64, BoxError> {
+#[statekeeper::actor(name = "account", services = Terms)]
+impl Account {
+    fn init(cx: &Context<Self>, terms: &Terms) -> Result<Self, BoxError> {
         let year = Duration::from_secs(365 * 24 * 3_600);
-        cx.timer("interest").every(year, Call::Interest)?;
-        Ok(self.bonus)
+        cx.timer("interest").every(year, cx.me().pay_interest())?;
+        Ok(Self(terms.bonus))
     }
 
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        call: Call,
-        balance: &mut u64,
-    ) -> Result<Answer, BoxError> {
-        match call {
-            Call::Deposit(amount, to) => {
-                *balance = balance
-                    .checked_add(amount)
-                    .expect("no account is that rich");
-                to.reply(balance)
-            }
-            Call::Interest => {
-                *balance = balance.saturating_add(*balance / 100);
-                Ok(Answer::NONE)
-            }
-        }
+    #[public]
+    fn deposit(&mut self, amount: u64) -> u64 {
+        self.0 = self.0.checked_add(amount).expect("no account is that rich");
+        self.0
+    }
+
+    fn pay_interest(&mut self) {
+        self.0 = self.0.saturating_add(self.0 / 100);
     }
 }

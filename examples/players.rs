@@ -79,14 +79,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
 /// Calls players by name, wherever they are.
 async fn reward_players(node: &Node) -> Result<(), CallError> {
     for (player, amount) in [("alice", 5), ("bob", 7), ("alice", 2), ("bob", -1)] {
-        let server = node.server::<Player>(player);
+        let server = node.actor::<Player>(player);
         match server.call(|to| Call::Reward(amount, to)).await? {
             Ok(total) => println!("{player} has {total} points"),
             Err(Robbery) => println!("{player} is to be rewarded, not robbed"),
         }
     }
 
-    let bob = node.server::<Player>("bob");
+    let bob = node.actor::<Player>("bob");
     println!("bob still has {} points", bob.call(Call::Total).await?);
 
     if let Some(found) = node.whereis::<Player>("bob").await? {

@@ -1,5 +1,5 @@
-//! Polls over HTTP: errors as status codes, idempotent retries and live results. `docs/web.md` has
-//! more.
+//! Polls over HTTP: errors as status codes, idempotent retries and live results. See
+//! `docs/routes.md`.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -14,63 +14,48 @@ use axum::routing::{get, post};
 use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 use statekeeper::app::{self, App};
-use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo};
+use statekeeper::{CallError, Context, Node, Reply};
 
 /// A poll ends a day after its last vote.
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 /// How long a request waits for the cluster.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-struct Poll;
-
 type Votes = BTreeMap<String, u64>;
 
-#[derive(Serialize, Deserialize)]
-enum Call {
-    Vote(String, ReplyTo<Result<u64, Refusal>>),
-    Votes(ReplyTo<Result<Votes, Refusal>>),
-    End,
-}
+#[derive(Default, Serialize, Deserialize)]
+struct Poll(Votes);
 
 #[derive(Serialize, Deserialize)]
-enum Refusal {
+enum PollError {
     NoSuchPoll,
     NoSuchChoice,
 }
 
-impl GenServer for Poll {
-    const NAME: &'static str = "poll";
-    type State = Votes;
-    type Call = Call;
+impl statekeeper::Refusal for PollError {}
 
-    async fn init(&self, _: &Context<Self>) -> Result<Votes, BoxError> {
-        Ok(Votes::new())
+#[statekeeper::actor(name = "poll")]
+impl Poll {
+    fn vote(&mut self, cx: &Context<Self>, choice: String) -> Reply<u64, PollError> {
+        if choice != "yes" && choice != "no" {
+            return Err(PollError::NoSuchChoice.into());
+        }
+        if cx.timer("end").is_due() {
+            self.0.clear(); // this call has overtaken the timer
+        }
+        cx.timer("end").after(DAY, cx.me().end())?;
+        let count = self.0.entry(choice).or_default();
+        *count += 1;
+        Ok(*count)
     }
 
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Call,
-        votes: &mut Votes,
-    ) -> Result<Answer, BoxError> {
-        if cx.timer("end").is_due() {
-            votes.clear(); // this call has overtaken the timer
-        }
-        match call {
-            Call::Vote(choice, to) if choice == "yes" || choice == "no" => {
-                let count = votes.entry(choice).or_default();
-                *count += 1;
-                cx.timer("end").after(DAY, Call::End)?;
-                to.reply(&Ok(*count))
-            }
-            Call::Vote(_, to) => to.refuse(Refusal::NoSuchChoice),
-            Call::Votes(to) if votes.is_empty() => to.refuse(Refusal::NoSuchPoll),
-            Call::Votes(to) => to.reply(&Ok(votes.clone())),
-            Call::End => {
-                cx.delete();
-                Ok(Answer::NONE)
-            }
-        }
+    fn votes(&self, cx: &Context<Self>) -> Result<&Votes, PollError> {
+        let is_open = !self.0.is_empty() && !cx.timer("end").is_due();
+        is_open.then_some(&self.0).ok_or(PollError::NoSuchPoll)
+    }
+
+    fn end(&mut self, cx: &Context<Self>) {
+        cx.delete();
     }
 }
 
@@ -83,11 +68,11 @@ impl From<CallError> for Problem {
     }
 }
 
-impl From<Refusal> for Problem {
-    fn from(refusal: Refusal) -> Self {
+impl From<PollError> for Problem {
+    fn from(refusal: PollError) -> Self {
         match refusal {
-            Refusal::NoSuchPoll => Self(404, "nobody has voted here".to_owned()),
-            Refusal::NoSuchChoice => Self(422, "vote yes or no".to_owned()),
+            PollError::NoSuchPoll => Self(404, "nobody has voted here".to_owned()),
+            PollError::NoSuchChoice => Self(422, "vote yes or no".to_owned()),
         }
     }
 }
@@ -105,21 +90,21 @@ async fn vote(
     Path((name, choice)): Path<(String, String)>,
     headers: HeaderMap,
 ) -> Result<String, Problem> {
-    let mut poll = node.server::<Poll>(&name).retry_for(TIMEOUT);
+    let mut poll = node.actor::<Poll>(&name).retry_for(TIMEOUT);
     if let Some(id) = headers.get("idempotency-key") {
         poll = poll.with_id(id.as_bytes());
     }
-    let count = poll.call(|to| Call::Vote(choice, to)).await??;
+    let count = poll.vote(choice).await??;
     Ok(format!("{count}\n"))
 }
 
 async fn show(State(node): State<Node>, Path(name): Path<String>) -> Result<String, Problem> {
-    let votes = node.server::<Poll>(&name).call(Call::Votes).await??;
+    let votes = node.actor::<Poll>(&name).votes().await??;
     Ok(format!("{votes:?}\n"))
 }
 
 async fn live(State(node): State<Node>, Path(name): Path<String>) -> impl IntoResponse {
-    let answers = node.server::<Poll>(&name).follow(Call::Votes);
+    let answers = node.actor::<Poll>(&name).votes().follow();
     let texts = answers.map_ok(|votes| format!("{:?}", votes.unwrap_or_default()));
     let events = Sse::new(texts.map_ok(|text| Event::default().data(text)));
     let unbuffered = [("x-accel-buffering", "no")]; // or nginx would hold the events back
@@ -134,7 +119,7 @@ struct Wanted {
 }
 
 async fn list(State(node): State<Node>, Query(wanted): Query<Wanted>) -> Result<String, Problem> {
-    let names = node.names::<Poll>(&wanted.prefix);
+    let names = node.keys_with_prefix::<Poll>(&wanted.prefix);
     let page = names.page(&wanted.after, 100).await?;
     Ok(page.into_iter().map(|name| name + "\n").collect())
 }
@@ -149,15 +134,15 @@ fn routes(node: Node) -> Router {
 }
 
 fn main() -> ExitCode {
-    app::main(async |options| Ok(App::new(options).register(Poll).routes(routes)))
+    app::main(async |options| Ok(App::new(options).register(Poll::actor()).routes(routes)))
 }
 
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
 
-    use statekeeper::Stopped;
     use statekeeper::app::HttpServer;
+    use statekeeper::{BoxError, Stopped, testing};
     use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
     use tokio::net::{TcpListener, TcpStream};
     use tokio::task::JoinHandle;
@@ -167,7 +152,7 @@ mod tests {
     type Res<T = ()> = Result<T, BoxError>;
 
     async fn start() -> Res<(Node, SocketAddr, JoinHandle<Stopped>)> {
-        let node = Node::builder("test").register(Poll).solo().start().await?;
+        let node = testing::solo().register(Poll::actor()).start().await?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         Ok((
             node.clone(),

@@ -9,10 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::testing::{self, Cluster};
-use statekeeper::{
-    Answer, BoxError, CallFilter, Context, GenServer, Job, JobContext, JobFailure, JobType, Node,
-    ReplyTo,
-};
+use statekeeper::{BoxError, Context, JobContext, JobFailure, Node};
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
@@ -21,19 +18,15 @@ async fn main() -> Result<(), BoxError> {
     Ok(())
 }
 
-async fn buy_through_a_kill(delay: Duration) -> Result<(Status, u64), BoxError> {
+async fn buy_through_a_kill(delay: Duration) -> Result<(Order, u64), BoxError> {
     let payments = Payments::new(delay);
-    let order = Order {
-        payments: payments.clone(),
-    };
-    let cluster = Cluster::start(3, move |config| {
-        Node::builder(config).register(order.clone())
-    })
-    .await?;
+    let service = payments.clone();
+    let node = move |config| Node::builder(config).register(Order::actor(service.clone()));
+    let cluster = Cluster::start(3, node).await?;
 
     // The order is created on the node that is asked first.
-    let order = cluster.node(0).server::<Order>("7");
-    println!("{:?}", order.call(|to| Call::Buy(500, to)).await?);
+    let order = cluster.node(0).actor::<Order>("7");
+    println!("{:?}", order.buy(500).await?);
     while payments.total() == 0 {
         testing::sleep(Duration::from_millis(10)).await;
     }
@@ -42,90 +35,66 @@ async fn buy_through_a_kill(delay: Duration) -> Result<(Status, u64), BoxError> 
 
     let order = cluster
         .node(1)
-        .server::<Order>("7")
+        .actor::<Order>("7")
         .retry_for(Duration::from_secs(30));
     loop {
-        match order.call(Call::Status).await? {
-            Status::Paying => testing::sleep(Duration::from_millis(100)).await,
+        match order.status().await? {
+            Order::Paying => testing::sleep(Duration::from_millis(100)).await,
             status => return Ok((status, payments.total())),
         }
     }
 }
 
-#[derive(Clone)]
-struct Order {
-    payments: Payments,
-}
-
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-enum Status {
+#[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
+enum Order {
+    #[default]
     Open,
     Paying,
     Paid {
         receipt: String,
     },
-    /// The service may or may not have charged the card. Somebody must look.
-    Unknown(JobFailure),
+    /// The service may or may not have charged the card. A retry finds out.
+    Unknown(u64, JobFailure),
 }
 
-#[derive(Serialize, Deserialize)]
-enum Call {
-    Buy(u64, ReplyTo<Status>),
-    Status(ReplyTo<Status>),
-    /// Only the job may make this call.
-    Settle(Status),
-}
-
-impl GenServer for Order {
-    const NAME: &'static str = "order";
-    const JOBS: &'static [JobType<Self>] = &[JobType::of::<Charge>()];
-    const PUBLIC_CALLS: CallFilter<Call> =
-        CallFilter::only(|call| !matches!(call, Call::Settle(_)));
-    type State = Status;
-    type Call = Call;
-
-    async fn init(&self, _: &Context<Self>) -> Result<Status, BoxError> {
-        Ok(Status::Open)
-    }
-
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Call,
-        status: &mut Status,
-    ) -> Result<Answer, BoxError> {
-        match call {
-            Call::Buy(cents, to) if *status == Status::Open => {
-                cx.job("payment").start(Charge { cents })?;
-                *status = Status::Paying;
-                to.reply(status)
-            }
-            Call::Buy(_, to) | Call::Status(to) => to.reply(status),
-            Call::Settle(result) => {
-                *status = result;
-                Ok(Answer::NONE)
-            }
+#[statekeeper::actor(name = "order", services = Payments)]
+impl Order {
+    #[public]
+    fn buy(&mut self, cx: &Context<Self>, cents: u64) -> Result<&Self, BoxError> {
+        if *self == Self::Open {
+            cx.job("payment").start(ChargeJob { cents })?;
+            *self = Self::Paying;
         }
+        Ok(self)
     }
-}
 
-#[derive(Serialize, Deserialize)]
-struct Charge {
-    cents: u64,
-}
+    #[public]
+    fn status(&self) -> &Self {
+        self
+    }
 
-impl Job for Charge {
-    const NAME: &'static str = "charge";
-    type Actor = Order;
-
-    async fn run(self, order: &Order, cx: &JobContext<Order>) -> Result<Call, BoxError> {
+    #[job(result = settle)]
+    async fn charge(cx: &JobContext<Self>, to: &Payments, cents: u64) -> Result<String, BoxError> {
         // Each attempt has the same id, so the service charges the card once.
-        let receipt = order.payments.charge(&cx.id(), self.cents).await?;
-        Ok(Call::Settle(Status::Paid { receipt }))
+        to.charge(&cx.id(), cents).await
     }
 
-    fn failed(self, failure: JobFailure) -> Call {
-        Call::Settle(Status::Unknown(failure))
+    fn settle(&mut self, cents: u64, result: Result<String, JobFailure>) {
+        *self = match result {
+            Ok(receipt) => Self::Paid { receipt },
+            Err(failure) => Self::Unknown(cents, failure),
+        };
+    }
+
+    /// Only the staff may call this.
+    fn retry(&mut self, cx: &Context<Self>) -> Result<(), BoxError> {
+        if let Self::Unknown(cents, failure) = self.clone()
+            && !failure.is_discarded
+        {
+            cx.job("payment").retry(&failure.id, ChargeJob { cents })?;
+            *self = Self::Paying;
+        }
+        Ok(())
     }
 }
 
@@ -166,7 +135,7 @@ mod tests {
     #[tokio::test]
     async fn the_card_is_charged_once_through_a_kill() -> Result<(), BoxError> {
         let (status, charged) = buy_through_a_kill(Duration::from_millis(300)).await?;
-        assert!(matches!(status, Status::Paid { .. }), "{status:?}");
+        assert!(matches!(status, Order::Paid { .. }), "{status:?}");
         assert_eq!(charged, 500);
         Ok(())
     }
@@ -175,14 +144,11 @@ mod tests {
     fn the_card_is_charged_once_under_simulated_faults() {
         for seed in 0..50 {
             let payments = Payments::new(Duration::from_secs(15));
-            let order = Order {
-                payments: payments.clone(),
-            };
-            let simulation = Simulation::new().register(move || order.clone());
+            let simulation = Simulation::new().register(Order::actor(payments.clone()));
             simulation.run(seed..seed + 1, async |sim| {
-                let order = sim.server::<Order>("7").retry_for(Duration::from_secs(60));
-                order.call(|to| Call::Buy(500, to)).await?;
-                while order.call(Call::Status).await? == Status::Paying {
+                let order = sim.actor::<Order>("7").retry_for(Duration::from_secs(60));
+                order.buy(500).await?;
+                while order.status().await? == Order::Paying {
                     sim.sleep(Duration::from_secs(5)).await;
                 }
                 assert_eq!(payments.total(), 500);

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::protocol::blob::{self, Blob};
+use crate::protocol::snapshot::VERSIONED;
 
 /// The largest serialized state, call or answer, in bytes: 4 MiB. MessagePack stores a number in 1
 /// to 9 bytes, and field names in full.
@@ -18,10 +19,6 @@ pub const VALUE_BYTES_MAX: usize = blob::VALUE_BYTES_MAX;
 /// The maximum nesting depth of arrays and maps. An element of a `Vec` of structs is two levels
 /// down.
 const DEPTH_MAX: usize = 128;
-
-/// No MessagePack value begins with this byte. Before a state, it marks that the state's schema
-/// version follows.
-const VERSIONED: u8 = 0xc1;
 
 /// The MessagePack header of a 16-byte string. A 128-bit integer has it too.
 const WIDE: [u8; 2] = [0xc4, 16];
@@ -52,10 +49,14 @@ pub(crate) fn append<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), St
     Ok(())
 }
 
-/// Serializes a value that is stored for later, and checks it with [`check_wide`].
+/// Serializes a value that is stored for later, and reads it back. Otherwise it might wait for ever
+/// for a release that can read it.
 pub(crate) fn write_checked<T: Serialize + DeserializeOwned>(value: &T) -> Result<Blob, String> {
     let bytes = collect(|to| append(value, to))?;
-    check_wide(value, &bytes).map(|()| bytes)
+    check_wide(value, &bytes)?;
+    read::<T>(&bytes)
+        .map_err(|reason| format!("{reason}; change its type or its serde attributes"))?;
+    Ok(bytes)
 }
 
 /// Checks that a value survives a round trip, if the `written` bytes may contain a 128-bit integer.
@@ -95,6 +96,30 @@ pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     }
     let mut deserializer = Deserializer::from_read_ref(bytes).with_human_readable();
     T::deserialize(&mut deserializer).map_err(|error| format!("it cannot be deserialized: {error}"))
+}
+
+/// Like [`read`], with the exact conversions and the messages for values from outside. Without
+/// these features, a node has no such values.
+pub(crate) fn convert<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    #[cfg(any(feature = "erlang", feature = "http-parts"))]
+    return crate::lenient::convert(&read(bytes)?);
+    #[cfg(not(any(feature = "erlang", feature = "http-parts")))]
+    read(bytes)
+}
+
+/// An imported value that deserializes as `T`: these bytes, or else their conversion.
+pub(crate) fn read_or_convert<T: Serialize + DeserializeOwned>(
+    bytes: &Blob,
+) -> Result<Blob, String> {
+    match read::<T>(bytes) {
+        Ok(_) => Ok(bytes.clone()),
+        Err(_) => convert::<T>(bytes).and_then(|value| collect(|to| append(&value, to))),
+    }
+}
+
+/// Whether this is serde's error for a variant that the type does not have.
+pub(crate) fn is_unknown_variant(reason: &str) -> bool {
+    reason.contains("unknown variant `")
 }
 
 /// The variant name of a serialized call that is an enum. Nothing else is read: the contents might
@@ -211,6 +236,11 @@ pub(crate) fn split_state(bytes: &[u8]) -> Result<(u32, &[u8]), String> {
         },
         Some(_) | None => Ok((0, bytes)),
     }
+}
+
+/// Whether a serialized state has a later schema version than this one.
+pub(crate) fn is_later(bytes: &[u8], version: u32) -> bool {
+    split_state(bytes).is_ok_and(|(of_state, _)| of_state > version)
 }
 
 /// Deserializes a state, unless its schema version is later than that of the actor type here.

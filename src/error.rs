@@ -224,7 +224,7 @@ pub(crate) fn waits_for(names: &[NodeName]) -> String {
 #[non_exhaustive]
 pub enum DiskError {
     /// These members have no [disk](crate::NodeBuilder::disk). Nothing was done.
-    #[error("there is no disk on {}; start all nodes with one (NodeBuilder::disk; in the binary, without --no-disk, or --cluster with --keep)", names(.0))]
+    #[error("there is no disk on {}; start all nodes with one (NodeBuilder::disk, or testing::solo; in the binary, without --no-disk, or --cluster with --keep)", names(.0))]
     NoDisk(Vec<NodeName>),
     /// The disks of these members accept no writes. Nothing was done.
     #[error("the disk accepts no writes on {}; see the log there, and make room or stop that node first; if it is so on all nodes, only 'export' saves the actors", names(.0))]
@@ -363,8 +363,12 @@ pub enum CallError {
     /// The key is empty, longer than 255 bytes, or has control characters. Not carried out.
     #[error("bad name: {0}")]
     Key(&'static str),
-    /// No member of the cluster hosts the actor type. Not carried out.
-    #[error("no node of the cluster hosts this actor type; start one that registers it")]
+    /// No member of the cluster hosts the actor type. Or the state or the call belongs to another
+    /// [release](crate::guide::upgrades) of the application, which this node or the actor's node
+    /// does not run. Not carried out.
+    #[error(
+        "no node of the cluster hosts this actor type, or its state or the call needs another release; start a node that has it, or finish the upgrade, and try again"
+    )]
     NotHosted,
     /// The call or the state cannot be serialized or deserialized, or is larger than
     /// [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX). The state did not change.

@@ -1,19 +1,19 @@
 //! Replicated stateful actors whose state survives the loss of their node.
 //!
-//! Each key names one actor in the whole cluster, a [`GenServer`] in the sense of Erlang/OTP. The
-//! first node that is asked creates it. Before an actor's reply is sent, *keepers* on other nodes
-//! hold the state that the reply is based on. An actor that crashes is restarted by its supervisor
-//! from the backup. After the loss of a node, the next call reactivates the actor on the node that
-//! gets the call. A node that is partitioned from the majority does not answer.
+//! Each key names one actor in the whole cluster. The first node that is asked creates it. Before
+//! an actor's reply is sent, *keepers* on other nodes hold the state that the reply is based on. An
+//! actor that crashes is restarted by its supervisor from the backup. After the loss of a node, the
+//! next call reactivates the actor on the node that gets the call. A node that is partitioned from
+//! the majority does not answer.
 //!
 //! ```text
-//!   Server::call, on any node
+//!   a call, on any node
 //!        │
 //!        ▼
 //!   the key's shard ──(not the owner)── home of the key ──▶ the owner's node
 //!        │ owner
 //!        ▼
-//!   the actor: GenServer::handle_call ──▶ new state ──▶ keepers on other nodes
+//!   the actor: one of its methods ──────▶ new state ──▶ keepers on other nodes
 //!                                                          │ all have it, and the lease holds
 //!                                                          ▼
 //!                                                       the reply
@@ -21,37 +21,25 @@
 //!
 //! ```no_run
 //! use serde::{Deserialize, Serialize};
-//! use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
+//! use statekeeper::Node;
 //!
-//! struct Counter;
+//! #[derive(Default, Serialize, Deserialize)]
+//! struct Counter {
+//!     total: i64,
+//! }
 //!
-//! #[derive(Serialize, Deserialize)]
-//! struct Add(i64, ReplyTo<i64>);
-//!
-//! impl GenServer for Counter {
-//!     const NAME: &'static str = "counter";
-//!     type State = i64;
-//!     type Call = Add;
-//!
-//!     async fn init(&self, _: &Context<Self>) -> Result<i64, BoxError> {
-//!         Ok(0)
-//!     }
-//!
-//!     async fn handle_call(
-//!         &self,
-//!         _: &Context<Self>,
-//!         Add(n, to): Add,
-//!         total: &mut i64,
-//!     ) -> Result<Answer, BoxError> {
-//!         *total += n;
-//!         to.reply(total)
+//! #[statekeeper::actor(name = "counter")]
+//! impl Counter {
+//!     fn add(&mut self, amount: i64) -> i64 {
+//!         self.total += amount;
+//!         self.total
 //!     }
 //! }
 //!
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-//! let node = Node::builder("app_node1").register(Counter).start().await?;
+//! let node = Node::builder("app_node1").register(Counter::actor()).start().await?;
 //! node.connect("app_node2").await?;
-//! let total = node.server::<Counter>("visits").call(|to| Add(1, to)).await?;
+//! let total = node.actor::<Counter>("visits").add(1).await?;
 //! # let _ = total;
 //! node.leave().await?;
 //! # Ok(())
@@ -88,6 +76,8 @@ pub mod http;
 #[doc(hidden)]
 pub mod http_stats;
 mod info;
+#[cfg(any(feature = "erlang", feature = "http-parts"))]
+mod lenient;
 mod log;
 mod net;
 mod node;
@@ -110,19 +100,26 @@ mod wire;
 #[cfg_attr(not(doc), allow(missing_docs))]
 pub mod security {}
 
+pub use call::unreadable::UnreadableKind;
 pub use call::{CallId, Version};
 pub use encoding::VALUE_BYTES_MAX;
 pub use error::{
     AttachError, CallError, ConnectError, Crash, DiskError, Failure, Outcome, StartError, Stopped,
 };
+pub use gen_server::actor_type::{ActorRegistry, ActorType, HasClient};
 pub use gen_server::handle::Server;
 pub use gen_server::history::emit::History;
 pub use gen_server::history::event::{Event, EventPage, HistoryError};
 pub use gen_server::history::events::Events;
 pub use gen_server::job::{Job, JobContext, JobFailure, NamedJob};
+pub use gen_server::method_error::{MethodError, Refusal, Reply};
+pub use gen_server::request::ActorRequest;
 pub use gen_server::send::Sent;
+pub use gen_server::send_result::{SendFailure, SendResult};
+pub use gen_server::stored::StoredValue;
+pub use gen_server::timeout::TimedOut;
 pub use gen_server::timer::Timer;
-pub use gen_server::{Answer, BoxError, CallFilter, Context, GenServer, JobType, ReplyTo};
+pub use gen_server::{Accepts, Answer, BoxError, CallFilter, Context, GenServer, JobType, ReplyTo};
 #[doc(hidden)]
 pub use host::secret_file;
 pub use info::{DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};
@@ -134,11 +131,17 @@ pub use node::names::Names;
 pub use node::rebalance::{RebalanceError, Rebalanced};
 pub use node::sends::WaitingSends;
 pub use node::slow_handlers::SlowHandler;
+pub use node::unreadable::Unreadable;
 pub use protocol::history::{EVENT_BYTES_MAX, Position, PositionError, Retention};
 pub use protocol::jobs::JOBS_MAX;
 pub use protocol::membership::Status;
 pub use protocol::shard::TIMERS_MAX;
 pub use protocol::types::{ClusterId, Epoch, NodeName};
+/// Makes an actor type of a struct, and a call of each method in its `impl` block. See
+/// [actors](guide::actors), and [what it generates](guide::gen_server).
+///
+#[cfg(feature = "macros")]
+pub use statekeeper_macros::actor;
 #[doc(hidden)]
 pub use statekeeper_protocol as protocol;
 pub use supervisor::{Restart, RestartKind};

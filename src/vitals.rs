@@ -84,7 +84,7 @@ pub struct Vitals {
     pub state_max: u64,
     /// The largest state of each actor type that it hosts, among those that it owns or keeps.
     pub largest_states: Vec<LargestState>,
-    /// How many of its actors were called repeatedly, and in the last 30 seconds.
+    /// How many of its actors were called repeatedly, and in the last 30 seconds, or have a job.
     pub busy: u64,
     /// How many actors it has [moved](crate::guide::placement) to other nodes.
     pub moves: u64,
@@ -121,6 +121,8 @@ pub struct Vitals {
     pub jobs_failed: u64,
     /// How many were dropped, because that call has failed too.
     pub jobs_dropped: u64,
+    /// How many items [`Node::unreadable`](crate::Node::unreadable) lists.
+    pub unreadable: u64,
 }
 
 /// The largest state of one actor type on one node. Growth on that node counts at once. Backups,
@@ -262,8 +264,11 @@ pub enum AlarmKind {
     /// Within the last hour, this node has dropped a send or a timer as a
     /// [poison message](crate::guide::errors#poison-messages).
     PoisonMessage,
-    /// This node has actors whose timers, sends and jobs a failed import has left paused.
+    /// This node is the home of actors whose timers, sends and jobs a failed import has paused.
     ImportPaused,
+    /// This node has found something stored that the running release
+    /// [cannot read](crate::Node::unreadable).
+    Unreadable,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -291,6 +296,7 @@ impl AlarmKind {
         Self::SlowHandler,
         Self::PoisonMessage,
         Self::ImportPaused,
+        Self::Unreadable,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -314,6 +320,7 @@ impl AlarmKind {
             Self::SlowHandler => "slow_handler",
             Self::PoisonMessage => "poison_message",
             Self::ImportPaused => "import_paused",
+            Self::Unreadable => "unreadable",
             Self::Other => "other",
         }
     }

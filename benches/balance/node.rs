@@ -183,6 +183,6 @@ impl Caller {
     }
 
     fn actor(&self, actor: usize) -> Server<Counter> {
-        self.node.server(&name("counter", actor))
+        self.node.actor::<Counter>(&name("counter", actor))
     }
 }

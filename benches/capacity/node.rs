@@ -303,7 +303,7 @@ impl Caller {
     }
 
     fn actor(&self, key: usize) -> Server<Blob> {
-        self.node.server(&name("blob", key))
+        self.node.actor::<Blob>(&name("blob", key))
     }
 
     /// Incompressible bytes, derived from the key.

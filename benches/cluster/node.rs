@@ -71,14 +71,14 @@ impl Players {
     }
 
     async fn reward<G: PlayerType>(&self, node: &Node, at: usize) -> Res<()> {
-        let player = node.server::<G>(&self.keys[at]);
+        let player = node.actor::<G>(&self.keys[at]);
         player.call(|to| Call::Reward(1, to)).await?;
         self.given[at].fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
     async fn points<G: PlayerType>(&self, node: &Node, at: usize) -> Res<i64> {
-        Ok(node.server::<G>(&self.keys[at]).call(Call::Points).await?)
+        Ok(node.actor::<G>(&self.keys[at]).call(Call::Points).await?)
     }
 
     /// Checks every player's total: no reward is lost or duplicated.

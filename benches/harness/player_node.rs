@@ -183,7 +183,7 @@ async fn call_all(
     call: impl Fn(ReplyTo<i64>) -> Call + Copy,
 ) -> Res<()> {
     let call = |number| {
-        let player = node.server::<Player>(&name("player", number));
+        let player = node.actor::<Player>(&name("player", number));
         // A list of the replies would add to the measured memory.
         async move { player.call(call).await.map(drop) }
     };

@@ -73,7 +73,7 @@ impl Timeline {
                 rng.random_range(targets.own.clone())
             };
             let answer = node
-                .server::<Player>(&name("player", player))
+                .actor::<Player>(&name("player", player))
                 .call(|to| Call::Reward(1, to))
                 .await;
             let answered = now_us();

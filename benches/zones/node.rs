@@ -123,7 +123,7 @@ pub(crate) async fn run(own_name: &str, idle_ms: u64, ports: &str) -> Res<()> {
                 let numbers = (me.parse()?..count.parse()?).step_by(nodes.parse()?);
                 let call = async |number| {
                     let key = name("large", number);
-                    let actor = node.server::<Text>(&key);
+                    let actor = node.actor::<Text>(&key);
                     match step {
                         "fill" => Ok(actor.call(|to| Call::Fill(key, to)).await? == 1),
                         _ => actor.call(|to| Call::Has(key, to)).await,
@@ -147,7 +147,7 @@ pub(crate) async fn run(own_name: &str, idle_ms: u64, ports: &str) -> Res<()> {
 }
 
 fn counter(node: &Node, number: usize) -> Server<Text> {
-    node.server(&name("counter", number))
+    node.actor::<Text>(&name("counter", number))
 }
 
 /// One write of that kind, to an actor of this node or of another one.
@@ -164,7 +164,7 @@ fn write(
         }
     };
     let actor = match kind {
-        "durable" => counter(node, pick(is_local)).sure(),
+        "durable" => counter(node, pick(is_local)).durable(),
         _ => counter(node, pick(is_local)),
     };
     let receiver = (kind == "send").then(|| name("counter", pick(false)));

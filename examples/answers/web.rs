@@ -14,7 +14,7 @@ use axum::routing::{get, post};
 use statekeeper::testing::Cluster;
 use statekeeper::{BoxError, Node};
 
-use super::answer::{Call, Question};
+use super::answer::{Question, Service};
 
 const NODES: usize = 3;
 
@@ -33,7 +33,7 @@ impl Balancer {
 
 /// Starts the nodes. The service takes `delay` for each word.
 pub(crate) async fn start(delay: Duration) -> Result<Router, BoxError> {
-    let node = move |config| Node::builder(config).register(Question { delay });
+    let node = move |config| Node::builder(config).register(Question::actor(Service(delay)));
     let cluster = Cluster::start(NODES, node).await?;
     let current = AtomicUsize::new(0);
     let head = include_str!("../head.html").replace("TITLE", "Answers");
@@ -46,14 +46,14 @@ pub(crate) async fn start(delay: Duration) -> Result<Router, BoxError> {
 }
 
 async fn ask(State(nodes): Nodes, Path(id): Path<String>) -> impl IntoResponse {
-    let question = nodes.node().server::<Question>(&id);
-    let asked = question.call(Call::Ask).await;
+    let question = nodes.node().actor::<Question>(&id);
+    let asked = question.ask().await;
     asked.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
 }
 
 async fn follow(State(nodes): Nodes, Path(id): Path<String>, request: Parts) -> impl IntoResponse {
     let node = nodes.node();
-    let events = node.server::<Question>(&id).events();
+    let events = node.actor::<Question>(&id).events();
     statekeeper::http::event_stream(&node, events, &request).await
 }
 

@@ -4,7 +4,7 @@
 //! ```text
 //! cargo run --example chat -- --cluster 3    # all services on each node: http://127.0.0.1:21580
 //! ```
-//! `docs/programs.md` divides the services among nodes that are named after their HTTP ports, such
+//! `docs/examples.md` divides the services among nodes that are named after their HTTP ports, such
 //! as `chat8101`. If a node is lost, another one that hosts the service takes over, and the lost
 //! node's browsers reconnect to another node by themselves.
 
@@ -47,10 +47,10 @@ enum Service {
 impl Service {
     fn register(self, app: App) -> App {
         match self {
-            Self::Rooms => app.register(Room),
-            Self::Log => app.register(Log),
-            Self::Reporting => app.register(Reporting),
-            Self::Analytics => app.register(Analytics),
+            Self::Rooms => app.register(Room::actor()),
+            Self::Log => app.register(Log::actor()),
+            Self::Reporting => app.register(Reporting::actor()),
+            Self::Analytics => app.register(Analytics::actor()),
         }
     }
 }

@@ -1,12 +1,13 @@
 //! The chat rooms. A room is one actor, and its lines are its events.
 
 use serde::{Deserialize, Serialize};
-use statekeeper::{Answer, BoxError, Context, GenServer, History, ReplyTo, Retention};
+use statekeeper::{Context, Reply, Retention};
 
-use super::services::{Analytics, Log, Reporting, Talk};
+use super::services::{Analytics, Log, Reporting};
 
 /// A room.
-pub(crate) struct Room;
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Room(());
 
 /// One line of a room.
 #[derive(Serialize, Deserialize)]
@@ -15,42 +16,20 @@ pub(crate) struct Line {
     pub(crate) text: String,
 }
 
-/// Posts a line.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Say(pub(crate) Line, pub(crate) ReplyTo<Result<(), String>>);
-
-impl History for Room {
-    type Event = Line;
+#[statekeeper::actor(name = "chat.room", event = Line)]
+impl Room {
     const RETENTION: Retention = Retention::UNLIMITED.count(100_000);
-}
 
-impl GenServer for Room {
-    const NAME: &'static str = "chat.room";
-    type State = ();
-    type Call = Say;
-
-    async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> {
-        Ok(())
-    }
-
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        Say(line, to): Say,
-        (): &mut (),
-    ) -> Result<Answer, BoxError> {
-        let Line { name, text } = &line;
-        if text.is_empty() || text.chars().count() > 500 || name.chars().count() > 40 {
-            return to.refuse("a line has 1 to 500 characters, and a name up to 40".into());
+    /// Posts a line.
+    pub(crate) fn say(&mut self, cx: &Context<Self>, line: Line) -> Reply<(), String> {
+        if !(1..=500).contains(&line.text.chars().count()) || line.name.chars().count() > 40 {
+            return Err("a line has 1 to 500 characters, and a name up to 40".into());
         }
         cx.emit(&line)?;
         // These casts are sent once the line is backed up.
-        cx.server::<Log>("all")
-            .cast(format!("{}: {name}", cx.key()))?;
-        cx.server::<Analytics>("all")
-            .cast(Talk::Said(name.clone()))?;
-        cx.server::<Reporting>("all")
-            .cast(Talk::Said(name.clone()))?;
-        to.reply(&Ok(()))
+        let (name, event) = (line.name.clone(), format!("{}: {}", cx.key(), line.name));
+        cx.actor::<Log>("all").print(event).cast()?;
+        cx.actor::<Analytics>("all").said(name).cast()?;
+        Ok(cx.actor::<Reporting>("all").said(line.name).cast()?)
     }
 }

@@ -5,73 +5,42 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
-use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
+use statekeeper::{BoxError, Context};
 
 /// Prints what happens, on the node that it runs on.
-pub(crate) struct Log;
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Log(u64);
 
-impl GenServer for Log {
-    const NAME: &'static str = "chat.log";
-    type State = u64;
-    type Call = String;
-
-    async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> {
-        Ok(0)
-    }
-
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        event: String,
-        count: &mut u64,
-    ) -> Result<Answer, BoxError> {
-        *count += 1;
-        eprintln!("{count} {}", event.escape_debug());
-        Ok(Answer::NONE)
+#[statekeeper::actor(name = "chat.log")]
+impl Log {
+    pub(crate) fn print(&mut self, event: String) {
+        self.0 += 1;
+        eprintln!("{} {}", self.0, event.escape_debug());
     }
 }
 
-/// The calls of a statistics service: record who posted a line, or return the statistics.
-#[derive(Serialize, Deserialize)]
-pub(crate) enum Talk<T> {
-    Said(String),
-    Show(ReplyTo<T>),
-}
+/// Counts who talks when.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Analytics(Hours);
 
-/// Counts who talks when: for each name, the lines in each hour of the day (UTC).
-pub(crate) struct Analytics;
-
-/// For each name, the lines in each hour.
+/// For each name, the lines in each hour of the day (UTC).
 pub(crate) type Hours = BTreeMap<String, BTreeMap<u64, u64>>;
 
 /// How many names are counted.
 const NAMES_MAX: usize = 10_000;
 
-impl GenServer for Analytics {
-    const NAME: &'static str = "chat.analytics";
-    type State = Hours;
-    type Call = Talk<Hours>;
-
-    async fn init(&self, _: &Context<Self>) -> Result<Hours, BoxError> {
-        Ok(Hours::new())
+#[statekeeper::actor(name = "chat.analytics")]
+impl Analytics {
+    pub(crate) fn said(&mut self, cx: &Context<Self>, name: String) -> Result<(), BoxError> {
+        if self.0.len() < NAMES_MAX || self.0.contains_key(&name) {
+            let hour = cx.now().duration_since(UNIX_EPOCH)?.as_secs() / 3_600 % 24;
+            *self.0.entry(name).or_default().entry(hour).or_default() += 1;
+        }
+        Ok(())
     }
 
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Talk<Hours>,
-        hours: &mut Hours,
-    ) -> Result<Answer, BoxError> {
-        match call {
-            Talk::Said(name) => {
-                if hours.len() < NAMES_MAX || hours.contains_key(&name) {
-                    let hour = cx.now().duration_since(UNIX_EPOCH)?.as_secs() / 3_600 % 24;
-                    *hours.entry(name).or_default().entry(hour).or_default() += 1;
-                }
-                Ok(Answer::NONE)
-            }
-            Talk::Show(to) => Ok(to.reply(hours)?.unchanged()),
-        }
+    pub(crate) fn hours(&self) -> &Hours {
+        &self.0
     }
 }
 
@@ -83,44 +52,28 @@ const REPORTS_MAX: usize = 100;
 const RECENT_MAX: usize = 1_000;
 
 /// Reports users who post unusually often.
-pub(crate) struct Reporting;
-
-/// The latest lines, by time and name, and the anomalies.
-#[derive(Serialize, Deserialize, Default)]
-pub(crate) struct Reports {
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Reporting {
+    /// The latest lines, by time and name.
     recent: VecDeque<(u64, String)>,
     anomalies: VecDeque<String>,
 }
 
-impl GenServer for Reporting {
-    const NAME: &'static str = "chat.reporting";
-    type State = Reports;
-    type Call = Talk<VecDeque<String>>;
-
-    async fn init(&self, _: &Context<Self>) -> Result<Reports, BoxError> {
-        Ok(Reports::default())
+#[statekeeper::actor(name = "chat.reporting")]
+impl Reporting {
+    pub(crate) fn said(&mut self, cx: &Context<Self>, name: String) -> Result<(), BoxError> {
+        let now = cx.now().duration_since(UNIX_EPOCH)?.as_secs();
+        self.recent.retain(|(at, _)| at + SECONDS > now);
+        keep(&mut self.recent, (now, name.clone()), RECENT_MAX);
+        if self.recent.iter().filter(|it| it.1 == name).count() == MANY {
+            let anomaly = format!("{name} said {MANY} lines in {SECONDS} seconds");
+            keep(&mut self.anomalies, anomaly, REPORTS_MAX);
+        }
+        Ok(())
     }
 
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Talk<VecDeque<String>>,
-        reports: &mut Reports,
-    ) -> Result<Answer, BoxError> {
-        match call {
-            Talk::Said(name) => {
-                let now = cx.now().duration_since(UNIX_EPOCH)?.as_secs();
-                reports.recent.retain(|(at, _)| at + SECONDS > now);
-                keep(&mut reports.recent, (now, name.clone()), RECENT_MAX);
-                let lines = reports.recent.iter().filter(|(_, other)| *other == name);
-                if lines.count() == MANY {
-                    let anomaly = format!("{name} said {MANY} lines in {SECONDS} seconds");
-                    keep(&mut reports.anomalies, anomaly, REPORTS_MAX);
-                }
-                Ok(Answer::NONE)
-            }
-            Talk::Show(to) => Ok(to.reply(&reports.anomalies)?.unchanged()),
-        }
+    pub(crate) fn anomalies(&self) -> &VecDeque<String> {
+        &self.anomalies
     }
 }
 

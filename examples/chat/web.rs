@@ -9,10 +9,10 @@ use axum::routing::get;
 use futures_util::StreamExt;
 use serde::Deserialize;
 use serde_json::json;
-use statekeeper::{BoxError, HistoryError, Node, Position, Server};
+use statekeeper::{BoxError, HistoryError, Node, Position};
 
-use super::rooms::{Line, Room, Say};
-use super::services::{Analytics, Reporting, Talk};
+use super::rooms::{Line, Room, RoomClient};
+use super::services::{Analytics, Reporting};
 
 /// The prefix of a node name that ends with the node's HTTP port.
 pub(crate) const NAME: &str = "chat";
@@ -91,12 +91,12 @@ async fn talk(
 ) -> Response {
     // After an error the browser reconnects, perhaps to another node, and resends its unconfirmed
     // lines.
-    socket.on_upgrade(async move |socket| _ = converse(node.server(&room), at, socket).await)
+    socket.on_upgrade(async move |socket| _ = converse(node.actor::<Room>(&room), at, socket).await)
 }
 
 /// Forwards the browser's lines to the room, and the room's lines after `seen` to the browser.
 async fn converse(
-    room: Server<Room>,
+    room: RoomClient,
     seen: Option<Position>,
     mut socket: WebSocket,
 ) -> Result<(), BoxError> {
@@ -112,7 +112,7 @@ async fn converse(
                 };
                 // A line that is resent has the same id, and so is posted once.
                 let Said { id, line } = serde_json::from_str(&text)?;
-                let posted = room.clone().with_id(id).call(|to| Say(line, to)).await?;
+                let posted = room.say(line).with_id(id).await?;
                 json!({ "done": id, "refused": posted.err() })
             }
             event = lines.next() => match event.ok_or("the node is leaving")? {
@@ -132,7 +132,7 @@ async fn history(
     Path(room): Path<String>,
     Query(At { at }): Query<At>,
 ) -> Result<Html<String>, Problem> {
-    let events = node.server::<Room>(&room).events();
+    let events = node.actor::<Room>(&room).events();
     let lines = match at {
         Some(position) => events.until(position, LINES).await.map_err(problem)?,
         None => events.last(LINES).await.map_err(problem)?,
@@ -154,8 +154,8 @@ fn item(name: &str, text: &str) -> String {
 
 /// The page that shows who talks when, and the anomalies.
 async fn reports(State(node): State<Node>) -> Result<Html<String>, Problem> {
-    let anomalies = node.server::<Reporting>("all").call(Talk::Show).await;
-    let names = node.server::<Analytics>("all").call(Talk::Show).await;
+    let anomalies = node.actor::<Reporting>("all").anomalies().await;
+    let names = node.actor::<Analytics>("all").hours().await;
     let mut content = "<h2>Unusual</h2><ul>".to_owned();
     for anomaly in anomalies.map_err(problem)? {
         content += &format!("<li>{}", escaped(&anomaly));

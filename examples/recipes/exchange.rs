@@ -1,65 +1,53 @@
-//! Players who trade items for gold. Either side may refuse, and nothing is lost or duplicated.
+//! Players who trade swords for gold. Either side may refuse, and nothing is lost or duplicated.
 
-use std::collections::BTreeMap;
-
+use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
-use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
-
-pub struct Trader;
+use statekeeper::{BoxError, Context, Reply, SendResult};
 
 #[derive(Serialize, Deserialize)]
-pub struct Bag {
+pub struct Trader {
     pub gold: u64,
-    /// Each item, with the lowest price that its owner accepts.
-    pub items: BTreeMap<String, u64>,
+    pub swords: u64,
 }
 
-#[derive(Serialize, Deserialize)]
-pub enum Call {
-    /// Bids for an item: the seller, the item and the price.
-    Buy(String, String, u64, ReplyTo<Result<(), String>>),
-    /// The bid, with its gold: the buyer, the item and the price.
-    Sell(String, String, u64, ReplyTo<Result<(), String>>),
-    Deliver(String, u64),
-    Refund(u64),
-}
+type Decision = Result<(), String>;
 
-impl GenServer for Trader {
-    const NAME: &'static str = "trader";
-    type State = Bag;
-    type Call = Call;
-
-    async fn init(&self, cx: &Context<Self>) -> Result<Bag, BoxError> {
-        let items = BTreeMap::from([(format!("{}'s sword", cx.key()), 30)]);
-        Ok(Bag { gold: 100, items })
+#[statekeeper::actor(name = "trader", event = Decision)]
+impl Trader {
+    fn init() -> Self {
+        let (gold, swords) = (100, 1);
+        Self { gold, swords }
     }
 
-    async fn handle_call(
-        &self,
+    pub fn buy(&mut self, cx: &Context<Self>, seller: String, price: u64) -> Reply<(), String> {
+        self.gold = self.gold.checked_sub(price).ok_or("no gold")?;
+        let sale = cx.actor::<Self>(&seller).sell(price);
+        Ok(sale.send_with_result(cx, |result| cx.me().decided(price, result))?)
+    }
+
+    fn sell(&mut self, price: u64) -> Result<(), String> {
+        self.swords = self.swords.checked_sub(1).ok_or("sold out")?;
+        self.gold += price;
+        (price >= 30).then_some(()).ok_or("too low, bid 30".into())
+    }
+
+    fn decided(
+        &mut self,
         cx: &Context<Self>,
-        call: Call,
-        bag: &mut Bag,
-    ) -> Result<Answer, BoxError> {
-        match call {
-            Call::Buy(_, _, price, to) if price > bag.gold => return to.refuse("no gold".into()),
-            Call::Buy(seller, item, price, to) => {
-                bag.gold -= price;
-                let bid = Call::Sell(cx.key().into(), item, price, ReplyTo::NOBODY);
-                cx.send::<Trader>(&seller, bid)?
-                    .or_else(Call::Refund(price))?;
-                return to.reply(&Ok(()));
-            }
-            Call::Sell(buyer, item, price, to) => {
-                // A refusal rolls the removal back.
-                if bag.items.remove(&item).is_none_or(|lowest| price < lowest) {
-                    return to.refuse("not for sale at that price".into());
-                }
-                bag.gold += price;
-                cx.send::<Trader>(&buyer, Call::Deliver(item, price))?;
-            }
-            Call::Deliver(item, price) => _ = bag.items.insert(item, price),
-            Call::Refund(price) => bag.gold += price,
+        price: u64,
+        result: SendResult<Decision>,
+    ) -> Result<u64, BoxError> {
+        let decision = result.into_result().unwrap_or_else(|it| Err(it.reason));
+        match decision {
+            Ok(()) => self.swords += 1,
+            Err(_) => self.gold += price,
         }
-        Ok(Answer::NONE)
+        Ok(cx.emit(&decision)?)
     }
+}
+
+pub async fn buy_and_wait(buyer: &TraderClient, from: String, price: u64) -> Result<(), BoxError> {
+    let mut events = buyer.events().stream(buyer.events().last(0).await?.end);
+    buyer.buy(from, price).await??;
+    Ok(events.try_next().await?.ok_or("the node stops")?.value?)
 }

@@ -23,7 +23,7 @@ class Sessions:
         self.urls, self.token, self.patience = list(urls), token, patience
 
     def set(self, name, data, ttl_seconds):
-        self._ask("POST", self._path(name), {"Set": {"data": data, "ttl_ms": int(ttl_seconds * 1000)}})
+        self._ask("POST", self._path(name), {"set": {"data": data, "ttl_ms": int(ttl_seconds * 1000)}})
 
     def get(self, name):
         """Returns the data, or None. Does not extend the session's time to live."""
@@ -32,10 +32,10 @@ class Sessions:
 
     def touch(self, name):
         """Returns the data, or None. Restarts the session's time to live."""
-        return self._ask("POST", self._path(name), "Touch").get("Ok")
+        return self._ask("POST", self._path(name), "touch").get("Ok")
 
     def expire(self, name):
-        self._ask("DELETE", self._path(name))
+        self._ask("POST", self._path(name), "end")
 
     def count(self, prefix=""):
         return self._ask("GET", "/counts/session?" + urllib.parse.urlencode({"prefix": prefix}))["count"]

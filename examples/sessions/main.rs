@@ -1,4 +1,4 @@
-//! A session store for web servers in any language. `client.py` uses it, and `docs/programs.md`
+//! A session store for web servers in any language. `client.py` uses it, and `docs/examples.md`
 //! shows how.
 
 mod store;
@@ -11,7 +11,7 @@ use store::Session;
 
 fn main() -> ExitCode {
     app::main(async |options| {
-        let store = App::new(options).register_shared(Session);
+        let store = App::new(options).register_shared(Session::actor());
         Ok(store.expose::<Session>())
     })
 }

@@ -5,71 +5,46 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
-
-pub(crate) struct Session;
+use statekeeper::{BoxError, Context, Reply};
 
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct State {
+pub(crate) struct Session {
     data: Value,
     /// None until the session is set.
     ttl_ms: Option<u32>,
 }
 
-/// Getting, deleting, counting and listing sessions needs no call: the HTTP API does that for every
-/// type.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Call {
-    Set {
-        data: Value,
-        ttl_ms: u32,
-        to: ReplyTo<()>,
-    },
-    /// Resets the time to live, and replies with the data.
-    Touch(ReplyTo<Result<Value, Gone>>),
-    Expire,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(crate) enum Gone {
+enum Gone {
     NoSession,
 }
 
-impl GenServer for Session {
-    const NAME: &'static str = "session";
-    type State = State;
-    type Call = Call;
+impl statekeeper::Refusal for Gone {}
 
-    async fn init(&self, _: &Context<Self>) -> Result<State, BoxError> {
-        Ok(State::default())
+/// Getting, counting and listing sessions needs no method: the HTTP API does that for every type.
+#[statekeeper::actor(name = "session")]
+impl Session {
+    #[public]
+    fn set(&mut self, cx: &Context<Self>, data: Value, ttl_ms: u32) -> Result<(), BoxError> {
+        (self.data, self.ttl_ms) = (data, Some(ttl_ms));
+        let ttl = Duration::from_millis(ttl_ms.into());
+        cx.timer("end").after(ttl, cx.me().end())
     }
 
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Call,
-        state: &mut State,
-    ) -> Result<Answer, BoxError> {
-        let end = cx.timer("end");
-        let ttl = |ms: u32| Duration::from_millis(ms.into());
-        match (call, state.ttl_ms) {
-            (Call::Set { data, ttl_ms, to }, _) => {
-                end.after(ttl(ttl_ms), Call::Expire)?;
-                (state.data, state.ttl_ms) = (data, Some(ttl_ms));
-                to.reply(&())
-            }
-            // A timer may fire a moment late, and a touch must not revive the session in that
-            // moment.
-            (Call::Touch(to), Some(ttl_ms)) if !end.is_due() => {
-                end.after(ttl(ttl_ms), Call::Expire)?;
-                to.reply(&Ok(state.data.clone()))
-            }
-            // A refusal creates no actor.
-            (Call::Touch(to), _) => to.refuse(Gone::NoSession),
-            (Call::Expire, _) => {
-                cx.delete();
-                Ok(Answer::NONE)
-            }
-        }
+    /// Resets the time to live, and replies with the data.
+    #[public]
+    fn touch(&mut self, cx: &Context<Self>) -> Reply<&Value, Gone> {
+        // A timer may fire a moment late, and a touch must not revive the session in that moment.
+        let ttl_ms = self.ttl_ms.filter(|_| !cx.timer("end").is_due());
+        // A refusal creates no actor.
+        self.set(cx, self.data.clone(), ttl_ms.ok_or(Gone::NoSession)?)?;
+        Ok(&self.data)
+    }
+
+    /// Deletes the session, and replies whether it was set.
+    #[public]
+    fn end(&mut self, cx: &Context<Self>) -> bool {
+        cx.delete();
+        self.ttl_ms.is_some()
     }
 }

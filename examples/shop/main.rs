@@ -17,13 +17,15 @@ mod web;
 use std::process::ExitCode;
 
 use statekeeper::app::{self, App};
-use statekeeper::{GenServer, Node, NodeName};
+use statekeeper::{Node, NodeName};
 
 use store::Store;
 
 fn main() -> ExitCode {
     app::main(async |options| {
-        let shop = App::new(options).register(Store).routes(web::routes);
+        let shop = App::new(options)
+            .register(Store::actor())
+            .routes(web::routes);
         Ok(shop.spawn(log_backends))
     })
 }

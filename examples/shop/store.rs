@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
 
 /// The name of the store.
 pub(crate) const STORE: &str = "store";
@@ -14,11 +13,8 @@ pub(crate) const STORE: &str = "store";
 const ORDERS_MAX: usize = 10_000;
 
 /// The store.
-pub(crate) struct Store;
-
-/// The state of the store.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Stock {
+pub(crate) struct Store {
     items: BTreeMap<u32, Item>,
     /// The numbers of the last orders, the oldest first.
     orders: VecDeque<u64>,
@@ -35,21 +31,6 @@ pub(crate) struct Item {
     pub(crate) left: u32,
 }
 
-/// The calls of the store.
-#[derive(Serialize, Deserialize)]
-pub(crate) enum Call {
-    /// All items, by their numbers.
-    All(ReplyTo<BTreeMap<u32, Item>>),
-    /// One item.
-    Show(u32, ReplyTo<Option<Item>>),
-    /// Buys one piece of an item. Idempotent: the same order buys once, however often it is sent.
-    Buy {
-        item: u32,
-        order: u64,
-        to: ReplyTo<Result<(), Refusal>>,
-    },
-}
-
 /// Why an order is refused.
 #[derive(Clone, Copy, Serialize, Deserialize, PartialEq, Eq, Debug)]
 pub(crate) enum Refusal {
@@ -57,12 +38,9 @@ pub(crate) enum Refusal {
     NoSuchItem,
 }
 
-impl GenServer for Store {
-    const NAME: &'static str = "shop.store";
-    type State = Stock;
-    type Call = Call;
-
-    async fn init(&self, _: &Context<Self>) -> Result<Stock, BoxError> {
+#[statekeeper::actor(name = "shop.store")]
+impl Store {
+    fn init() -> Self {
         let item = |(id, (name, cents, left)): (u32, (&str, u32, u32))| {
             let name = name.to_owned();
             (id, Item { name, cents, left })
@@ -72,29 +50,24 @@ impl GenServer for Store {
             ("A poster", 1_250, 40),
             ("The last lamp", 4_900, 1),
         ];
-        Ok(Stock {
+        Self {
             items: (1..).zip(items).map(item).collect(),
             orders: VecDeque::new(),
             unknown: BTreeMap::new(),
-        })
-    }
-
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        call: Call,
-        stock: &mut Stock,
-    ) -> Result<Answer, BoxError> {
-        match call {
-            Call::All(to) => Ok(to.reply(&stock.items)?.unchanged()),
-            Call::Show(id, to) => Ok(to.reply(&stock.items.get(&id).cloned())?.unchanged()),
-            Call::Buy { item, order, to } => to.reply_or_refuse(stock.buy(item, order)),
         }
     }
-}
 
-impl Stock {
-    fn buy(&mut self, item: u32, order: u64) -> Result<(), Refusal> {
+    /// All items, by their numbers.
+    pub(crate) fn all(&self) -> &BTreeMap<u32, Item> {
+        &self.items
+    }
+
+    pub(crate) fn show(&self, item: u32) -> Option<Item> {
+        self.items.get(&item).cloned()
+    }
+
+    /// Buys one piece of an item. Idempotent: the same order buys once, however often it is sent.
+    pub(crate) fn buy(&mut self, item: u32, order: u64) -> Result<(), Refusal> {
         if self.orders.contains(&order) {
             return Ok(());
         }

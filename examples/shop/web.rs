@@ -12,9 +12,9 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use futures_util::StreamExt;
 use serde::Deserialize;
-use statekeeper::{CallError, Node, Server};
+use statekeeper::{CallError, Node};
 
-use super::store::{Call, Item, Refusal, STORE, Store};
+use super::store::{Item, Refusal, STORE, Store, StoreClient};
 
 /// How long an item is cached.
 const CACHE_TTL: Duration = Duration::from_secs(2);
@@ -38,8 +38,8 @@ struct Shop {
 }
 
 impl Shop {
-    fn store(&self) -> Server<Store> {
-        self.node.server(STORE)
+    fn store(&self) -> StoreClient {
+        self.node.actor::<Store>(STORE)
     }
 
     fn cache<T>(&self, change: impl FnOnce(&mut Cache) -> T) -> T {
@@ -63,7 +63,7 @@ pub(crate) fn routes(node: Node) -> Router {
 
 /// Keeps the list of items up to date.
 async fn follow(shop: Shop) {
-    let mut lists = shop.store().follow(Call::All);
+    let mut lists = shop.store().all().follow();
     while let Some(items) = lists.next().await {
         shop.cache(|cache| cache.all = items.ok());
     }
@@ -112,7 +112,7 @@ fn price(cents: u32) -> String {
 async fn all(State(shop): State<Shop>) -> Result<Html<String>, Problem> {
     let items = match shop.cache(|cache| cache.all.clone()) {
         Some(items) => items,
-        None => shop.store().call(Call::All).await?,
+        None => shop.store().all().await?,
     };
     let mut list = "<ul>".to_owned();
     for (id, Item { name, cents, left }) in items {
@@ -131,7 +131,7 @@ async fn show(State(shop): State<Shop>, Path(id): Path<u32>) -> Result<Html<Stri
     let item = match known {
         Some(item) => item,
         None => {
-            let found = shop.store().call(|to| Call::Show(id, to)).await?;
+            let found = shop.store().show(id).await?;
             let item = found.ok_or_else(no_such_item)?;
             shop.cache(|cache| cache.shown.insert(id, (Instant::now(), item.clone())));
             item
@@ -162,7 +162,7 @@ async fn buy(
     Form(Order { order }): Form<Order>,
 ) -> Result<Html<String>, Problem> {
     let store = shop.store().retry_for(RETRY_FOR);
-    let bought = store.call(|to| Call::Buy { item, order, to }).await?;
+    let bought = store.buy(item, order).await?;
     shop.cache(|cache| cache.shown.remove(&item));
     match bought {
         Ok(()) => Ok(Html(page(
@@ -197,7 +197,9 @@ mod tests {
 
     #[tokio::test]
     async fn an_order_buys_once_and_nobody_gets_what_is_sold_out() {
-        let node = Node::builder("shop").register(Store).solo().start();
+        let node = statekeeper::testing::solo()
+            .register(Store::actor())
+            .start();
         let shop = routes(node.await.expect("a node"));
         for _ in 0..3 {
             let (status, page) = ask(&shop, "POST", "/item/buy/3", "order=7").await;

@@ -5,19 +5,15 @@ use std::collections::BTreeMap;
 use jiff::civil::Date;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
 
 /// The longest title, in bytes.
 const TITLE_MAX: usize = 1_000;
 /// The limit on the entries of a list.
 const ENTRIES_MAX: usize = 10_000;
 
-/// One list of entries.
-pub(crate) struct List;
-
 /// The entries of a list, by their numbers.
 #[derive(Serialize, Deserialize, Default)]
-pub(crate) struct Entries {
+pub(crate) struct List {
     last: u64,
     entries: BTreeMap<u64, Entry>,
     /// Preserves the fields that later releases add.
@@ -40,57 +36,35 @@ pub(crate) enum Refusal {
     NoSuchEntry,
 }
 
-/// The calls of a list.
-#[derive(Serialize, Deserialize)]
-pub(crate) enum Call {
+/// A refusal rolls back the changes that a method has made.
+#[statekeeper::actor(name = "todo.list")]
+impl List {
     /// Replies with the number of the new entry.
-    Add(Entry, ReplyTo<Result<u64, Refusal>>),
-    /// The entries of a day, or all, by date.
-    Entries(Option<Date>, ReplyTo<Vec<(u64, Entry)>>),
-    Change(u64, Entry, ReplyTo<Result<(), Refusal>>),
-    Delete(u64, ReplyTo<Result<(), Refusal>>),
-}
-
-impl GenServer for List {
-    const NAME: &'static str = "todo.list";
-    type State = Entries;
-    type Call = Call;
-
-    async fn init(&self, _: &Context<Self>) -> Result<Entries, BoxError> {
-        Ok(Entries::default())
-    }
-
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        call: Call,
-        list: &mut Entries,
-    ) -> Result<Answer, BoxError> {
-        match call {
-            Call::Add(entry, to) => to.reply_or_refuse(list.add(entry)),
-            Call::Entries(date, to) => {
-                let wanted =
-                    |(_, entry): &(&u64, &Entry)| date.is_none_or(|date| entry.date == date);
-                let wanted = list.entries.iter().filter(wanted);
-                let mut wanted: Vec<_> = wanted.map(|(id, entry)| (*id, entry.clone())).collect();
-                wanted.sort_by_key(|(id, entry)| (entry.date, *id));
-                Ok(to.reply(&wanted)?.unchanged())
-            }
-            Call::Change(id, entry, to) => {
-                to.reply_or_refuse(list.remove(id).and_then(|()| list.put(id, entry)))
-            }
-            Call::Delete(id, to) => to.reply_or_refuse(list.remove(id)),
-        }
-    }
-}
-
-/// A refusal rolls back the changes that these methods have made.
-impl Entries {
-    fn add(&mut self, entry: Entry) -> Result<u64, Refusal> {
+    pub(crate) fn add(&mut self, entry: Entry) -> Result<u64, Refusal> {
         self.last += 1;
         self.put(self.last, entry).map(|()| self.last)
     }
 
+    /// The entries of a day, or all, by date.
+    pub(crate) fn entries(&self, date: Option<Date>) -> Vec<(u64, Entry)> {
+        let all = self.entries.iter().map(|(id, entry)| (*id, entry.clone()));
+        let mut wanted = Vec::from_iter(all.filter(|it| date.is_none_or(|day| it.1.date == day)));
+        wanted.sort_by_key(|(id, entry)| (entry.date, *id));
+        wanted
+    }
+
+    pub(crate) fn change(&mut self, id: u64, entry: Entry) -> Result<(), Refusal> {
+        self.remove(id)?;
+        self.put(id, entry)
+    }
+
+    pub(crate) fn remove(&mut self, id: u64) -> Result<(), Refusal> {
+        let removed = self.entries.remove(&id);
+        removed.map(drop).ok_or(Refusal::NoSuchEntry)
+    }
+}
+
+impl List {
     fn put(&mut self, id: u64, entry: Entry) -> Result<(), Refusal> {
         if entry.title.trim().is_empty() || entry.title.len() > TITLE_MAX {
             return Err(Refusal::BadTitle);
@@ -100,10 +74,5 @@ impl Entries {
         }
         self.entries.insert(id, entry);
         Ok(())
-    }
-
-    fn remove(&mut self, id: u64) -> Result<(), Refusal> {
-        let removed = self.entries.remove(&id);
-        removed.map(drop).ok_or(Refusal::NoSuchEntry)
     }
 }

@@ -10,9 +10,9 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use jiff::civil::Date;
 use serde::Deserialize;
-use statekeeper::{CallError, Node, Server};
+use statekeeper::{CallError, Node};
 
-use crate::list::{Call, Entry, List, Refusal};
+use crate::list::{Entry, List, ListClient, Refusal};
 
 /// How long a change is retried.
 const RETRY_FOR: Duration = Duration::from_secs(10);
@@ -78,10 +78,10 @@ impl Asked {
         Problem(StatusCode::BAD_REQUEST, reason.to_owned())
     }
 
-    fn list(&self, node: &Node) -> Result<Server<List>, Problem> {
+    fn list(&self, node: &Node) -> Result<ListClient, Problem> {
         match self.list.trim() {
             "" => Err(Self::bad("which list? For example list=bob")),
-            list => Ok(node.server(list)),
+            list => Ok(node.actor::<List>(list)),
         }
     }
 
@@ -105,7 +105,7 @@ impl Asked {
 
 async fn add(State(node): State<Node>, Query(asked): Query<Asked>) -> Result<String, Problem> {
     let (entry, list) = (asked.entry()?, asked.list(&node)?.retry_for(RETRY_FOR));
-    let id = list.call(|to| Call::Add(entry, to)).await??;
+    let id = list.add(entry).await??;
     Ok(format!("{id}\n"))
 }
 
@@ -114,10 +114,7 @@ async fn entries(State(node): State<Node>, Query(asked): Query<Asked>) -> Result
         true => None,
         false => Some(asked.date()?),
     };
-    let entries = asked
-        .list(&node)?
-        .call(|to| Call::Entries(date, to))
-        .await?;
+    let entries = asked.list(&node)?.entries(date).await?;
     let mut text = String::new();
     for (id, Entry { date, title }) in entries {
         let _ = writeln!(text, "{id} {date} {title}");
@@ -128,13 +125,13 @@ async fn entries(State(node): State<Node>, Query(asked): Query<Asked>) -> Result
 async fn change(State(node): State<Node>, Query(asked): Query<Asked>) -> Result<String, Problem> {
     let (id, entry) = (asked.id()?, asked.entry()?);
     let list = asked.list(&node)?.retry_for(RETRY_FOR);
-    list.call(|to| Call::Change(id, entry, to)).await??;
+    list.change(id, entry).await??;
     Ok("changed\n".to_owned())
 }
 
 async fn delete(State(node): State<Node>, Query(asked): Query<Asked>) -> Result<String, Problem> {
     let (id, list) = (asked.id()?, asked.list(&node)?.retry_for(RETRY_FOR));
-    list.call(|to| Call::Delete(id, to)).await??;
+    list.remove(id).await??;
     Ok("deleted\n".to_owned())
 }
 
@@ -180,10 +177,7 @@ async fn page(
         );
         return Ok(Html(page));
     }
-    let entries = asked
-        .list(&node)?
-        .call(|to| Call::Entries(None, to))
-        .await?;
+    let entries = asked.list(&node)?.entries(None).await?;
     let today = jiff::Zoned::now().date();
     let _ = write!(
         page,
@@ -233,8 +227,8 @@ mod tests {
     }
 
     async fn start() -> Node {
-        let builder = Node::builder("test").register(List);
-        builder.solo().start().await.expect("a node")
+        let builder = statekeeper::testing::solo().register(List::actor());
+        builder.start().await.expect("a node")
     }
 
     #[tokio::test]

@@ -6,7 +6,7 @@ use std::path::Path;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use rmpv::Value;
 use statekeeper::untyped::{self, Privilege, Unanswered};
-use statekeeper::{BoxError, CallError, GenServer, Names, Node, NodeBuilder, testing};
+use statekeeper::{BoxError, CallError, GenServer, Node, NodeBuilder, testing};
 
 use crate::http::json;
 
@@ -18,20 +18,19 @@ pub(crate) struct ActorAddress<'a> {
     pub(crate) is_durable: bool,
 }
 
-type Reply<'a, T, E = CallError> = BoxFuture<'a, Result<T, E>>;
+type OperationFuture<'a, T, E = CallError> = BoxFuture<'a, Result<T, E>>;
 
 /// The operations on the actors of one type, with JSON values.
 #[derive(Clone, Copy)]
-pub(crate) struct ActorType {
-    pub(crate) call: fn(ActorAddress<'_>, Value) -> Reply<'_, Value, Unanswered>,
-    pub(crate) state: fn(ActorAddress<'_>) -> Reply<'_, Option<Value>>,
-    pub(crate) delete: fn(ActorAddress<'_>) -> Reply<'_, bool>,
-    pub(crate) names: fn(&Node, &str) -> Names,
+pub(crate) struct TypeOperations {
+    pub(crate) call: fn(ActorAddress<'_>, Value) -> OperationFuture<'_, Value, Unanswered>,
+    pub(crate) state: fn(ActorAddress<'_>) -> OperationFuture<'_, Option<Value>>,
+    pub(crate) delete: fn(ActorAddress<'_>) -> OperationFuture<'_, bool>,
     /// The keys of the actors that are active on that node.
-    pub(crate) local: fn(&Node) -> Reply<'_, Vec<String>>,
+    pub(crate) local: fn(&Node) -> OperationFuture<'_, Vec<String>>,
 }
 
-impl ActorType {
+impl TypeOperations {
     pub(crate) fn of<G: GenServer>() -> Self {
         Self {
             call: |at, call| {
@@ -42,13 +41,12 @@ impl ActorType {
             },
             state: |at| {
                 Box::pin(async move {
-                    let state = at.node.server::<G>(at.key).state().await?;
+                    let state = at.node.actor::<G>(at.key).state().await?;
                     let state = state.as_ref().map(json::of_value);
                     state.transpose().map_err(CallError::Codec)
                 })
             },
             delete: |at| Box::pin(async move { at.actor::<G>().delete().await }),
-            names: Node::names::<G>,
             local: |node| {
                 Box::pin(async move {
                     let local = node.local::<G>().await?;
@@ -62,11 +60,15 @@ impl ActorType {
 impl ActorAddress<'_> {
     /// The handle for a change.
     fn actor<G: GenServer>(&self) -> statekeeper::Server<G> {
-        let mut actor = self.node.server(self.key);
+        let mut actor = self.node.actor::<G>(self.key);
         if let Some(id) = self.id {
             actor = actor.with_id(id);
         }
-        if self.is_durable { actor.sure() } else { actor }
+        if self.is_durable {
+            actor.durable()
+        } else {
+            actor
+        }
     }
 }
 

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use statekeeper::door::Answer;
 use statekeeper::erlang::Erlang;
-use statekeeper::{BoxError, GenServer, Node, NodeBuilder, NodeName};
+use statekeeper::{ActorRegistry, ActorType, BoxError, GenServer, Node, NodeBuilder, NodeName};
 
-use crate::app::actor_type::{ActorType, HostedActors};
+use crate::app::actor_type::{HostedActors, TypeOperations};
 use crate::app::http_server::handler::{self, HttpService, RequestHandler};
+use crate::app::language::builtin::REPLACEABLE;
 use crate::app::language::command::ShellCommand;
 use crate::app::language::render;
 use crate::app::language::verb::Verb;
@@ -84,17 +85,17 @@ impl App {
 
     /// Lets clients with the token read and call the actors of that type [as
     /// JSON](statekeeper::guide::http), and with `--erlang` also [from
-    /// Erlang](statekeeper::guide::erlang). [`GenServer::PUBLIC_CALLS`] says which calls they may
-    /// make.
-    pub fn expose<G: GenServer>(mut self) -> Self {
+    /// Erlang](statekeeper::guide::erlang). They may call its `#[public]` methods, or the
+    /// [`PUBLIC_CALLS`](GenServer::PUBLIC_CALLS) of a `GenServer`.
+    pub fn expose<G: ActorType>(mut self) -> Self {
         let is_durable = self.options.is_durable();
         self.erlang.push(Box::new(move |erlang| {
-            erlang.expose_with::<G, _>(move |actor, call| {
-                statekeeper::erlang::call(if is_durable { actor.sure() } else { actor }, call)
+            erlang.expose_with::<G::Actor, _>(move |actor, call| {
+                statekeeper::erlang::call(if is_durable { actor.durable() } else { actor }, call)
             })
         }));
-        self.exposing::<G>(if is_durable {
-            Http::expose_sure::<G>
+        self.exposing::<G::Actor>(if is_durable {
+            Http::expose_durable::<G>
         } else {
             Http::expose::<G>
         })
@@ -102,8 +103,8 @@ impl App {
 
     /// Lets clients with the token read, list and follow the actors of that type over HTTP, and
     /// nothing else.
-    pub fn expose_read_only<G: GenServer>(self) -> Self {
-        self.exposing::<G>(Http::expose_read_only::<G>)
+    pub fn expose_read_only<G: ActorType>(self) -> Self {
+        self.exposing::<G::Actor>(Http::expose_read_only::<G>)
     }
 
     /// Serves your own routes, such as an `axum::Router`, at the address of `--http`. They need no
@@ -144,7 +145,8 @@ impl App {
     /// ```
     ///
     /// # Panics
-    /// If the name is that of a built-in command, or `usage` has an option such as `[--all]`.
+    /// If `usage` has an option such as `[--all]`, or the name is that of a command that release
+    /// 0.2.17 has built in. A later built-in command, such as `migrate`, is replaced by yours.
     pub fn command<F>(
         self,
         usage: &'static str,
@@ -155,7 +157,7 @@ impl App {
         F: Future<Output = Result<String, BoxError>> + Send + 'static,
     {
         let (name, arguments) = usage.split_once(' ').unwrap_or((usage, ""));
-        let is_taken = Vocabulary::new(&[]).named(name).is_some();
+        let is_taken = Vocabulary::new(&[]).named(name).is_some() && !REPLACEABLE.contains(&name);
         assert!(
             !is_taken,
             "the shell has a command '{name}' already; choose another name"
@@ -234,14 +236,28 @@ impl App {
     }
 
     fn host<G: GenServer>(mut self, hosted: G, is_shared: bool) -> Self {
-        self.interpreter.types.insert(G::NAME, ActorType::of::<G>());
+        self.interpreter
+            .types
+            .insert(G::NAME, TypeOperations::of::<G>());
         self.registered.push((Box::new(hosted), is_shared));
         self
     }
 
     fn exposing<G: GenServer>(mut self, expose: fn(Http) -> Http) -> Self {
-        self.interpreter.types.insert(G::NAME, ActorType::of::<G>());
+        self.interpreter
+            .types
+            .insert(G::NAME, TypeOperations::of::<G>());
         self.configure_http(expose)
+    }
+}
+
+impl ActorRegistry for App {
+    fn register<G: GenServer>(self, actor: G) -> Self {
+        Self::register(self, actor)
+    }
+
+    fn register_shared<G: GenServer>(self, actor: G) -> Self {
+        Self::register_shared(self, actor)
     }
 }
 

@@ -3,20 +3,14 @@
 //! the feature `app`.
 //!
 //! ```no_run
-//! # use statekeeper::{Answer, BoxError, Context, GenServer};
-//! # struct Player;
-//! # impl GenServer for Player {
-//! #     const NAME: &'static str = "player";
-//! #     type State = ();
-//! #     type Call = ();
-//! #     async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> { Ok(()) }
-//! #     async fn handle_call(&self, _: &Context<Self>, (): (), _: &mut ())
-//! #         -> Result<Answer, BoxError> { Ok(Answer::NONE) }
-//! # }
+//! # #[derive(Default, serde::Serialize, serde::Deserialize)]
+//! # struct Game;
+//! # #[statekeeper::actor(name = "game")]
+//! # impl Game { fn play(&mut self) {} }
 //! use statekeeper::app::{self, App};
 //!
 //! fn main() -> std::process::ExitCode {
-//!     app::main(async |options| Ok(App::new(options).register(Player).expose::<Player>()))
+//!     app::main(async |options| Ok(App::new(options).register(Game::actor()).expose::<Game>()))
 //! }
 //! ```
 //!

@@ -19,6 +19,9 @@ pub struct ImportCounts {
     pub created: u64,
     /// How many actors existed already.
     pub existed: u64,
+    /// How many of the created or replaced actors have something that this release
+    /// [cannot read](Node::unreadable).
+    pub unreadable: u64,
 }
 
 /// Why an export or an import has failed. The text says how far it came, and what to do.
@@ -76,7 +79,7 @@ impl Node {
     /// The reader fails, or the cluster does not serve. Or some lines are invalid, or the export is
     /// incomplete: then all valid lines have been imported, but their timers, sends and jobs stay
     /// [paused](statekeeper::guide::export#paused-actors). If the error says not to repeat the
-    /// import, give the command `resume_imported` to [`answer`](Self::answer).
+    /// import, give the command `resume_imported` to [`reply`](Self::reply).
     #[doc(alias = "restore")]
     pub async fn import(
         &self,
@@ -162,7 +165,11 @@ impl Node {
         let errors = Vec::from_iter(errors.into_iter().flatten());
         let (created, existed) = (tally.new, tally.existed);
         match errors.is_empty() {
-            true => Ok(ImportCounts { created, existed }),
+            true => Ok(ImportCounts {
+                created,
+                existed,
+                unreadable: tally.unreadable.count,
+            }),
             false => Err(TransferError(format!(
                 "{created} actors were created, and {existed} existed; {}",
                 errors.join("; ")
@@ -173,7 +180,7 @@ impl Node {
     fn as_target(&self) -> ShellTarget {
         ShellTarget::Local(
             self.clone(),
-            Arc::new(|node, question| Box::pin(async move { node.answer(question).await })),
+            Arc::new(|node, question| Box::pin(async move { node.reply(question).await })),
         )
     }
 }

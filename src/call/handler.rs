@@ -85,6 +85,11 @@ impl Handler {
         }
     }
 
+    /// How many casts are held.
+    pub(crate) fn cast_count(&self) -> usize {
+        lock(&self.casts).as_ref().map_or(0, Vec::len)
+    }
+
     /// Records that one of the handler's calls failed.
     pub(crate) fn record_failure(&self, error: &CallError) {
         *lock(&self.failure) = Some(error.clone());

@@ -13,6 +13,7 @@
 //! | `handler.rs` | what a running handler needs to call other actors |
 //! | `feeds.rs` | the buffers of events that the live readers of a node share |
 //! | `reads.rs` | the limit on the memory of reads in progress |
+//! | `unreadable.rs` | the registry of what this release cannot read |
 //! | `meter.rs` | call counts and latency histograms |
 
 pub(crate) mod feeds;
@@ -25,6 +26,7 @@ pub(crate) mod reads;
 mod stub;
 mod timers;
 mod transport;
+pub(crate) mod unreadable;
 mod version;
 
 pub(crate) use handler::Handler;
@@ -36,8 +38,8 @@ pub(crate) use outcome::{
     read_history_slice, read_outcome, read_send_reply, refused, reused,
 };
 pub(crate) use payload::{
-    CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Operation, arrival,
-    asked_by, checked, committed_state, delete, import, is_arrival, job_request,
+    CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Maintenance, Operation,
+    arrival, asked_by, checked, committed_state, delete, import, is_arrival, job_request,
     of_another_release, of_encoded, of_handler, of_job, request, resume, running, set_running,
     state, timers, without_id,
 };

@@ -6,16 +6,19 @@
 
 use std::cell::Cell;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::outcome::{CallFailure, Transient, answered, failed};
+use super::unreadable::UnreadableKind;
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
-use crate::protocol::engine::{COMMITTED_READ, HISTORY_READ, Request, history_reply};
+use crate::protocol::engine::{
+    COMMITTED_READ, HISTORY_READ, IMPORT, MAINTENANCE, Request, SENDS, history_reply,
+};
 use crate::protocol::jobs::JobRequest;
 use crate::protocol::sends::SendRequest;
 use crate::protocol::shard::requests;
@@ -28,14 +31,11 @@ const CALL: u8 = 0;
 const OF_HANDLER: u8 = 1;
 /// Delete the state. The next call creates it anew.
 const DELETE: u8 = 2;
-// 3, 4 and 9 are the protocol's own requests: see `protocol/src/shard/requests.rs`.
+// The protocol defines the opcodes that it must recognise: 3, 4, 7, 9, 17 and 18.
 /// A deadlock probe: see [`DeadlockProbe`].
 const DEADLOCK_PROBE: u8 = 5;
 /// List the timers.
 const TIMERS: u8 = 6;
-/// Apply the content of an import. One byte follows for whether it replaces a state, and then the
-/// content.
-const IMPORT: u8 = 7;
 /// Return the state. With a second byte, this is a committed read: see [`committed_state`].
 const STATE: u8 = 8;
 const _: () = assert!(COMMITTED_READ[0] == STATE);
@@ -108,6 +108,8 @@ pub(crate) enum Operation<'a> {
     Job(&'a [u8]),
     /// Answer this serialized query about the history.
     History(&'a [u8]),
+    /// Carry out this serialized [`Maintenance`].
+    Maintenance(&'a [u8]),
     /// Apply the serialized content of an import. Answers whether the actor existed.
     Import {
         /// Whether to overwrite an existing actor.
@@ -132,9 +134,10 @@ impl<'a> Operation<'a> {
             DEADLOCK_PROBE => Self::DeadlockProbe,
             TIMERS => Self::Timers,
             STATE => Self::State,
-            requests::SENDS => Self::Sends,
+            SENDS => Self::Sends,
             JOB => Self::Job(tail),
             HISTORY_READ => Self::History(tail),
+            MAINTENANCE => Self::Maintenance(tail),
             IMPORT => {
                 let (replaces, content) = tail.split_first()?;
                 Self::Import {
@@ -144,6 +147,29 @@ impl<'a> Operation<'a> {
             }
             _ => requests::time_of(asked).map(|_| Self::Timer)?,
         })
+    }
+}
+
+/// An operator's request about what an earlier or a later release has stored. The actor answers
+/// whether it has carried it out.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Maintenance {
+    /// Discard the state, or the timer or the job of this name.
+    Discard(UnreadableKind, String),
+    /// Store the state in this schema version, or a later one.
+    Migrate(u32),
+    /// Fail with `NotHosted`, unless the dedup window answers the request's id first.
+    Lookup,
+    /// Refuse the unreadable sends with this name of their call that were made until this time.
+    DiscardSends(String, u64),
+}
+
+impl Maintenance {
+    /// The request that carries it.
+    pub(crate) fn request(&self) -> Request {
+        let mut payload = vec![MAINTENANCE];
+        codec::write(self, &mut payload).expect("our own messages can be serialized");
+        request_of(payload.into(), false)
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use super::feeds::Feeds;
 use super::meter::Meter;
 use super::transport::{Calls, Changes, Commits, Confirmation, Executor, StartedCall};
+use super::unreadable::UnreadableItems;
 use super::version::Version;
 use crate::error::CallError;
 use crate::protocol::conditions::ClusterConditions;
@@ -26,6 +27,7 @@ pub(crate) struct StubTransport {
     pub(crate) skipped_sleep: Option<Duration>,
     /// The latest version whose replication was awaited.
     pub(crate) awaited: Mutex<Option<Version>>,
+    pub(crate) conditions: Arc<ClusterConditions>,
 }
 
 impl StubTransport {
@@ -37,6 +39,7 @@ impl StubTransport {
             on_spawn: drop,
             skipped_sleep: None,
             awaited: Mutex::default(),
+            conditions: Arc::default(),
         }
     }
 }
@@ -76,7 +79,7 @@ impl Commits for StubTransport {
     }
 
     fn conditions(&self) -> Arc<ClusterConditions> {
-        Arc::default()
+        Arc::clone(&self.conditions)
     }
 
     fn wake_courier(&self, _: &Key, _: bool) {}
@@ -88,6 +91,10 @@ impl Changes for StubTransport {
     }
 
     fn feeds(&self) -> Arc<Feeds> {
+        Arc::default()
+    }
+
+    fn unreadable(&self) -> Arc<UnreadableItems> {
         Arc::default()
     }
 }

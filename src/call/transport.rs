@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use super::feeds::Feeds;
 use super::meter::Meter;
 use super::reads::PendingPermit;
+use super::unreadable::UnreadableItems;
 use super::version::Version;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
@@ -94,6 +95,9 @@ pub(crate) trait Changes {
 
     /// The feeds that the readers of this node share.
     fn feeds(&self) -> Arc<Feeds>;
+
+    /// Where those readers record the events that they cannot read.
+    fn unreadable(&self) -> Arc<UnreadableItems>;
 }
 
 /// Tasks, time and randomness, which a simulation makes deterministic.

@@ -68,6 +68,7 @@ use self::listener::{Closed, Listener};
 use self::names::{BUILT_IN, Named, RegisteredNames};
 use crate::call::CallId;
 use crate::gen_server::GenServer;
+use crate::gen_server::actor_type::ActorType;
 use crate::gen_server::handle::Server;
 use crate::log::info;
 use crate::node::Node;
@@ -115,10 +116,10 @@ impl Erlang {
 
     /// Lets Erlang call the actors of that type, on whichever node they run. The type's
     /// [name](GenServer::NAME) is registered as a process that accepts `{Key, Call}` and
-    /// `{Key, Call, Id}`. Erlang can make the type's [public calls](GenServer::PUBLIC_CALLS),
-    /// which by default are all of them.
-    pub fn expose<G: GenServer>(self) -> Self {
-        self.expose_with(call::<G>)
+    /// `{Key, Call, Id}`. Erlang can call its `#[public]` methods. A `GenServer` allows every call,
+    /// unless it sets [`PUBLIC_CALLS`](GenServer::PUBLIC_CALLS).
+    pub fn expose<G: ActorType>(self) -> Self {
+        self.expose_with(call::<G::Actor>)
     }
 
     /// Like [`expose`](Self::expose), but `answer` interprets each call and builds its reply. It
@@ -147,7 +148,7 @@ impl Erlang {
     ///         let points = player.call(Call::Points).await?;
     ///         return Ok(Term::tuple([Term::atom("score"), Term::of(&points)?]));
     ///     }
-    ///     erlang::call(player.sure(), call).await
+    ///     erlang::call(player.durable(), call).await
     /// }
     ///
     /// # async fn run(node: Node) -> Result<(), BoxError> {
@@ -165,7 +166,7 @@ impl Erlang {
     {
         let named = Named::Type(Arc::new(
             move |node: &Node, key: &str, id: Option<CallId>, call| {
-                let actor = node.server::<G>(key);
+                let actor = node.actor::<G>(key);
                 let actor = match id {
                     Some(id) => actor.with_id(id),
                     None => actor,
@@ -190,7 +191,7 @@ impl Erlang {
     ///     arguments: Vec<Term>,
     /// ) -> Result<Term, Exception> {
     ///     match (function.as_str(), &arguments[..]) {
-    ///         ("servers", []) => Term::of(&node.server_count()),
+    ///         ("servers", []) => Term::of(&node.actor_count()),
     ///         _ => Err(Exception::undefined()),
     ///     }
     /// }

@@ -5,21 +5,39 @@ use std::fmt;
 /// Selects the calls of an actor type that are public: see
 /// [`GenServer::PUBLIC_CALLS`](crate::GenServer::PUBLIC_CALLS).
 #[doc(alias = "allowlist")]
-pub struct CallFilter<C>(pub(crate) Option<fn(&C) -> bool>);
+pub struct CallFilter<C> {
+    pub(crate) is_public: Option<fn(&C) -> bool>,
+    /// The variants whose existence and arguments are no secret.
+    #[cfg_attr(not(any(feature = "erlang", feature = "http-parts")), allow(dead_code))]
+    pub(crate) variants: &'static [&'static str],
+}
 
 impl<C> CallFilter<C> {
     /// Every call is public, and so is deletion.
-    pub const ALL: Self = Self(None);
+    pub const ALL: Self = Self {
+        is_public: None,
+        variants: &[],
+    };
 
     /// A call is public if `is_public` returns true for it. Deletion is not public.
     pub const fn only(is_public: fn(&C) -> bool) -> Self {
-        Self(Some(is_public))
+        Self {
+            is_public: Some(is_public),
+            variants: &[],
+        }
+    }
+
+    /// Lets a client learn why its values do not fit a variant with one of these serialized names.
+    /// Otherwise all refusals have one text, which reveals nothing of the other calls.
+    #[must_use]
+    pub const fn explaining(self, variants: &'static [&'static str]) -> Self {
+        Self { variants, ..self }
     }
 }
 
 impl<C> fmt::Debug for CallFilter<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.0 {
+        f.write_str(match self.is_public {
             None => "CallFilter::ALL",
             Some(_) => "CallFilter::only(..)",
         })

@@ -30,7 +30,7 @@ impl<G: GenServer> Server<G> {
     /// # enum Call { Free(ReplyTo<Vec<u32>>) }
     ///
     /// # async fn run<Hall: GenServer<Call = Call>>(node: Node) -> Result<(), CallError> {
-    /// let mut lists = node.server::<Hall>("opera").follow(Call::Free);
+    /// let mut lists = node.actor::<Hall>("opera").follow(Call::Free);
     /// while let Some(free) = lists.try_next().await? {
     ///     println!("{} seats are free", free.len());
     /// }

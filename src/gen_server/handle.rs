@@ -20,13 +20,14 @@ use crate::error::CallError;
 use crate::info::TimerInfo;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
+use crate::protocol::jobs::{AttemptId, JobRequest};
 use crate::protocol::shard::Cast;
 use crate::protocol::types::{ActorKind, Key, KeyRef, RequestId};
 use crate::trace::Trace;
 use crate::util::clock;
 
 use super::retry::{self, InFlightTry, RETRIES_MAX, Tries};
-use super::{Context, GenServer, ReplyTo};
+use super::{GenServer, ReplyTo, state_for_client};
 
 /// A handle to one actor, wherever it runs. Creating a handle costs nothing, since no node is
 /// contacted. A handle does not keep its node running.
@@ -42,33 +43,10 @@ pub struct Server<G> {
     /// Whether calls are durable: an answer waits for the disks.
     pub(super) is_durable: bool,
     /// The handler that created this handle.
-    handler: Option<Arc<Handler>>,
+    pub(super) handler: Option<Arc<Handler>>,
+    /// The attempt of the actor's job that created this handle. It fences the calls.
+    pub(super) attempt: Option<Arc<AttemptId>>,
     of: PhantomData<fn(G)>,
-}
-
-impl<G: GenServer> Context<G> {
-    /// A handle to another actor, of any type.
-    ///
-    /// A [`call`](Server::call) is sent once the state that this handler began with is replicated,
-    /// without waiting for the handler to end. If the handler then fails, the call has still been
-    /// carried out. So use [`send`](Self::send) for an effect that must happen in both actors or
-    /// in neither. A call that would deadlock, because it returns to an actor that waits for it,
-    /// fails with [`CallError::Loop`]. A [`cast`](Server::cast) is sent once the state after this
-    /// call is replicated, and is not sent if the handler fails.
-    #[doc(alias = "actor")]
-    pub fn server<H: GenServer>(&self, key: &str) -> Server<H> {
-        let handler = self.handler.get_or_init(|| {
-            let mut waiting = self.waiting.clone();
-            waiting.push(self.key.hash());
-            let mut before = self.version;
-            before.number = before.number.saturating_sub(1);
-            Handler::new((self.key.clone(), before), G::SURE, waiting)
-        });
-        Server {
-            handler: Some(Arc::clone(handler)),
-            ..Server::new(self.transport(), key)
-        }
-    }
 }
 
 impl<G: GenServer> Server<G> {
@@ -79,8 +57,9 @@ impl<G: GenServer> Server<G> {
             once: None,
             retries: None,
             call_timeout: None,
-            is_durable: G::SURE,
+            is_durable: G::DURABLE,
             handler: None,
+            attempt: None,
             of: PhantomData,
         }
     }
@@ -103,7 +82,7 @@ impl<G: GenServer> Server<G> {
     /// #         -> Result<Answer, BoxError> { Ok(Answer::NONE) }
     /// # }
     /// # async fn run(node: Node) -> Result<(), CallError> {
-    /// let alice = node.server::<Player>("alice");
+    /// let alice = node.actor::<Player>("alice");
     /// let points = alice.call(|to| Call::Reward(5, to)).await?;
     /// assert_eq!(alice.call(Call::Points).await?, points);
     /// # Ok(())
@@ -121,11 +100,7 @@ impl<G: GenServer> Server<G> {
         &self,
         ask: impl FnOnce(ReplyTo<T>) -> G::Call,
     ) -> Result<T, CallError> {
-        let request = self.request(|id, waiting| {
-            let call = ask(ReplyTo::NOBODY);
-            let request = call::request(id, waiting, &call)?;
-            call::checked(request, &call)
-        });
+        let request = self.prepare(|id, waiting| self.encode(id, waiting, &ask(ReplyTo::NOBODY)));
         self.answer(request).await
     }
 
@@ -138,7 +113,7 @@ impl<G: GenServer> Server<G> {
     /// ```no_run
     /// # use statekeeper::{CallError, GenServer, Node};
     /// # async fn end<Session: GenServer>(node: Node, number: u64) -> Result<(), CallError> {
-    /// let session = node.server::<Session>("ann").with_id(("logout", number));
+    /// let session = node.actor::<Session>("ann").with_id(("logout", number));
     /// let existed = session.delete().await?;
     /// # Ok(())
     /// # }
@@ -147,6 +122,12 @@ impl<G: GenServer> Server<G> {
     /// # Errors
     /// See [`CallError`].
     pub async fn delete(&self) -> Result<bool, CallError> {
+        if self.attempt.is_some() {
+            // A deletion is not fenced, so a cancelled job could delete a later actor.
+            let advice =
+                "a job cannot delete its actor; let it call a method that uses `cx.delete()`";
+            return Err(CallError::Failed(advice.to_owned()));
+        }
         self.ask(call::delete()).await
     }
 
@@ -159,8 +140,8 @@ impl<G: GenServer> Server<G> {
     #[doc(alias = "tell")]
     pub fn cast(&self, call: G::Call) -> Result<(), CallError> {
         let key = self.key()?;
-        let request = call::request(self.id(), &[], &call)
-            .and_then(|request| call::checked(request, &call))
+        let request = self
+            .encode(self.id(), &[], &call)
             .map_err(CallError::Codec)?;
         let cast = Cast {
             key: key.to_key(),
@@ -212,13 +193,12 @@ impl<G: GenServer> Server<G> {
     }
 
     fn decode_state(written: Option<Blob>) -> Result<Option<G::State>, CallError> {
-        let state = written.map(|written| encoding::read_state(G::VERSION, &written));
-        state.transpose().map_err(CallError::Codec)
+        written.map(|it| state_for_client::<G>(&it)).transpose()
     }
 
     /// Sends a request that has no id yet, with the options of this handle.
-    pub(super) async fn ask<T: DeserializeOwned>(&self, asked: Request) -> Result<T, CallError> {
-        let request = self.request(|id, waiting| Ok(call::asked_by(&asked, id, waiting)));
+    pub(crate) async fn ask<T: DeserializeOwned>(&self, asked: Request) -> Result<T, CallError> {
+        let request = self.prepare(|id, waiting| Ok(call::asked_by(&asked, id, waiting)));
         self.answer(request).await
     }
 
@@ -228,7 +208,7 @@ impl<G: GenServer> Server<G> {
         asked: Request,
     ) -> Result<T, CallError> {
         let actor = self.for_reads();
-        let request = actor.request(|_, waiting| Ok(call::asked_by(&asked, None, waiting)));
+        let request = actor.prepare(|_, waiting| Ok(call::asked_by(&asked, None, waiting)));
         actor.answer(request).await
     }
 
@@ -241,7 +221,7 @@ impl<G: GenServer> Server<G> {
     /// # use statekeeper::{CallError, GenServer, Node, ReplyTo};
     /// # struct Buy(u32, ReplyTo<u32>);
     /// # async fn run<Shop: GenServer<Call = Buy>>(node: Node) -> Result<(), CallError> {
-    /// let shop = node.server::<Shop>("books").retry_for(Duration::from_secs(10));
+    /// let shop = node.actor::<Shop>("books").retry_for(Duration::from_secs(10));
     /// shop.call(|to| Buy(3, to)).await?;
     /// shop.call(|to| Buy(3, to)).await?; // three more
     /// # Ok(())
@@ -277,7 +257,7 @@ impl<G: GenServer> Server<G> {
     /// ```no_run
     /// # use statekeeper::{GenServer, Node};
     /// # fn run<Hall: GenServer>(node: Node, order: u64) {
-    /// let hall = node.server::<Hall>("opera").with_id(("order", order));
+    /// let hall = node.actor::<Hall>("opera").with_id(("order", order));
     /// # }
     /// ```
     ///
@@ -333,11 +313,18 @@ impl<G: GenServer> Server<G> {
     /// carried out. If a disk fails while the answer is waiting, the outcome is unknown. Right
     /// after a change of the membership, the call waits for all disks, with a separate
     /// [`timeout`](Self::timeout).
-    #[doc(alias = "durable", alias = "fsync")]
+    #[doc(alias = "fsync")]
     #[must_use]
-    pub fn sure(self) -> Self {
+    pub fn durable(self) -> Self {
         let is_durable = true;
         Self { is_durable, ..self }
+    }
+
+    /// The former name of [`durable`](Self::durable).
+    #[deprecated(since = "0.2.18", note = "it is called `durable` now")]
+    #[must_use]
+    pub fn sure(self) -> Self {
+        self.durable()
     }
 
     fn id(&self) -> Option<RequestId> {
@@ -359,8 +346,22 @@ impl<G: GenServer> Server<G> {
         Ok(KeyRef::new(ActorKind::of(G::NAME), &self.name))
     }
 
+    /// Serializes a call with its id and its call chain.
+    fn encode(
+        &self,
+        id: Option<RequestId>,
+        waiting: &[u64],
+        call: &G::Call,
+    ) -> Result<Request, String> {
+        let Some(attempt) = self.attempt.as_deref() else {
+            return call::checked(call::request(id, waiting, call)?, call);
+        };
+        let fenced = JobRequest::Call(attempt.clone(), encoding::write_checked(call)?);
+        Ok(call::asked_by(&call::of_job(&fenced), id, waiting))
+    }
+
     /// Builds a request. `request` gets the id and the call chain.
-    fn request(
+    fn prepare(
         &self,
         request: impl FnOnce(Option<RequestId>, &[u64]) -> Result<Request, String>,
     ) -> Result<(KeyRef<'_>, Request), CallError> {
@@ -521,7 +522,13 @@ impl<G: GenServer> Server<G> {
 
 /// The functions that `untyped` uses to retry a call, and to notice a reused id.
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
-impl<G> Server<G> {
+impl<G: GenServer> Server<G> {
+    /// Whether the members have different releases of this actor type.
+    pub(crate) fn is_mixed(&self) -> bool {
+        let kind = ActorKind::of(G::NAME);
+        self.transport.conditions().mixed.contains(&kind)
+    }
+
     /// Whether a call can be retried safely.
     pub(crate) fn has_id(&self) -> bool {
         self.once.is_some()
@@ -553,6 +560,7 @@ impl<G> Clone for Server<G> {
             call_timeout: self.call_timeout,
             is_durable: self.is_durable,
             handler: self.handler.clone(),
+            attempt: self.attempt.clone(),
             of: PhantomData,
         }
     }

@@ -11,24 +11,29 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use crate::call::{self, CallTransport};
+use crate::call::CallTransport;
 use crate::encoding;
 use crate::error::CallError;
-use crate::protocol::jobs::{AttemptId, JobChange, JobId, JobRequest, JobTable, StoredJob};
+use crate::protocol::jobs::{
+    AttemptId, FAILURES_OF_DISCARDED_JOB, JobChange, JobId, JobTable, LOST_NODES_MAX, StoredJob,
+};
 use crate::protocol::types::Key;
 use crate::util::clock;
 use crate::util::sync::lock;
 
+use super::actor_type::{ActorType, HasClient};
 use super::handle::Server;
 use super::job_type::{AttemptFuture, AttemptStart, JobType};
 use super::retry::RETRIES_MAX;
+use super::timeout::{TimedOut, within};
 use super::{BoxError, Context, GenServer, ReplyTo};
 
 /// How many errors of a chain are reported.
 const CAUSES_MAX: usize = 8;
 
 /// Slow work of an actor, which runs beside its handlers and survives the loss of its node. A value
-/// of this type is the job's input. See [jobs](crate::guide::jobs).
+/// of this type is the job's input. For an actor type with methods, `#[job]` generates it. See
+/// [jobs](crate::guide::jobs).
 ///
 /// ```
 /// # use serde::{Deserialize, Serialize};
@@ -77,8 +82,18 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// move or a shutdown has interrupted do not count.
     const ATTEMPTS: u32 = 5;
 
-    /// The pause after the first failed attempt. It doubles with each, up to a minute.
+    /// The least pause after the first failed attempt. It doubles with each, up to a minute. A
+    /// `BACKOFF` above a minute doubles up to a day.
     const BACKOFF: Duration = Duration::from_secs(1);
+
+    /// How many nodes may crash or hang while they run the job, at most 100. With one more, the job
+    /// has failed: see [`JobFailure::has_lost_nodes`]. A job that crashes its node costs that many.
+    const LOST_NODES: u32 = 2;
+
+    /// How many jobs of this type run on one node at a time. Further ones wait, and hold up no
+    /// other type. By default only [the limit of the node](crate::NodeBuilder::jobs_max) applies.
+    #[doc(alias = "limit", alias = "semaphore")]
+    const CONCURRENCY: u32 = u32::MAX;
 
     /// The actor type that starts such jobs. It must list this type in [`GenServer::JOBS`].
     type Actor: GenServer;
@@ -88,7 +103,8 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// failed.
     ///
     /// An attempt can be dropped at any `await`, and may overlap with the next one for a moment. So
-    /// its external effects must be idempotent: see [`JobContext::id`]. It has no timeout.
+    /// its external effects must be idempotent: see [`JobContext::id`]. It has no timeout, unless
+    /// it uses [`JobContext::timeout`].
     fn run(
         self,
         actor: &Self::Actor,
@@ -111,9 +127,12 @@ pub struct JobFailure {
     pub id: String,
     /// The error of the last attempt, or that nodes were lost. The text is for people.
     pub reason: String,
-    /// Whether three nodes have crashed or hung while they ran the job. It may be innocent. But if
-    /// it is the cause, starting it again costs three more nodes.
+    /// Whether more than [`Job::LOST_NODES`] nodes have crashed or hung while they ran the job. It
+    /// may be innocent. But if it is the cause, a [retry](NamedJob::retry) costs as many again.
     pub has_lost_nodes: bool,
+    /// Whether an operator has ended the job with the shell command `discard`. If so, do not retry.
+    #[serde(default)]
+    pub is_discarded: bool,
 }
 
 /// A named job of an actor, whether it runs or not: see [`Context::job`].
@@ -128,6 +147,7 @@ pub struct JobContext<G> {
     actor: Server<G>,
     key: Key,
     attempt: AttemptId,
+    idempotency_key: JobId,
 }
 
 impl<G: GenServer> Context<G> {
@@ -162,22 +182,41 @@ impl<G: GenServer> NamedJob<'_, G> {
     /// The job's type is not in [`GenServer::JOBS`], or the job cannot be serialized. Or the name
     /// is empty, longer than 255 bytes, or has control characters.
     pub fn start<J: Job<Actor = G>>(self, job: J) -> Result<String, BoxError> {
+        self.put(job, None)
+    }
+
+    /// Like [`start`](Self::start), but the job keeps the [id](JobContext::id) of an earlier one,
+    /// such as [`JobFailure::id`]. So a service that has already seen this idempotency key does not
+    /// repeat its effect. The attempts, the failures and the lost nodes are counted anew.
+    ///
+    /// # Errors
+    /// As for `start`, or `id` does not have 32 hexadecimal digits. While a member runs release
+    /// 0.2.17, the error is [`CallError::NotHosted`].
+    #[doc(alias = "restart")]
+    pub fn retry<J: Job<Actor = G>>(self, id: &str, job: J) -> Result<(), BoxError> {
+        self.cx.check_upgraded()?;
+        self.put(job, Some(id.parse()?)).map(drop)
+    }
+
+    fn put<J: Job<Actor = G>>(self, job: J, retry_of: Option<JobId>) -> Result<String, BoxError> {
         let Self { cx, name } = self;
         Key::check(&name).map_err(|reason| format!("bad name of a job: {reason}"))?;
         if G::JOBS.iter().filter(|it| it.name == J::NAME).count() != 1 {
             let (kind, actor) = (J::NAME, G::NAME);
-            let reason = format!("'{actor}' must list the job type '{kind}' once in its JOBS");
+            let reason = format!(
+                "'{actor}' must list the job type '{kind}' once in its JOBS, or in the option `jobs(..)`"
+            );
             return Err(reason.into());
         }
-        let input = encoding::write_checked(&job)?;
-        // Otherwise the job would wait forever for a release that can read it.
-        encoding::read::<J>(&input).map_err(|reason| format!("the job '{name}': {reason}"))?;
+        let input = encoding::write_checked(&job);
+        let input = input.map_err(|reason| format!("the job '{name}': {reason}"))?;
         let job = StoredJob {
             name,
             kind: SmolStr::new_static(J::NAME),
             id: JobId(cx.transport().random().to_be_bytes()),
             input,
             started_ms: cx.time.now_ms,
+            retry_of,
             ..StoredJob::default()
         };
         let id = job.id.to_string();
@@ -200,11 +239,14 @@ impl<G: GenServer> NamedJob<'_, G> {
 }
 
 impl<G: GenServer> JobContext<G> {
-    fn new(transport: &Arc<dyn CallTransport>, key: Key, attempt: AttemptId) -> Self {
+    fn new(transport: &Arc<dyn CallTransport>, key: Key, job: &StoredJob) -> Self {
+        let mut actor = Server::new(transport, key.name()).retry_for(RETRIES_MAX);
+        actor.attempt = Some(Arc::new(job.attempt_id()));
         Self {
-            actor: Server::new(transport, key.name()).retry_for(RETRIES_MAX),
+            actor,
             key,
-            attempt,
+            attempt: job.attempt_id(),
+            idempotency_key: job.idempotency_key(),
         }
     }
 
@@ -218,11 +260,12 @@ impl<G: GenServer> JobContext<G> {
         &self.attempt.name
     }
 
-    /// A random id of 32 hexadecimal digits. All attempts of this job share it, and no other job
-    /// has it. Use it as the idempotency key towards external services.
+    /// A random id of 32 hexadecimal digits. All attempts of this job share it, and so does a
+    /// [retry](NamedJob::retry), but no other job. Use it as the idempotency key towards external
+    /// services.
     #[doc(alias = "idempotency key")]
     pub fn id(&self) -> String {
-        self.attempt.id.to_string()
+        self.idempotency_key.to_string()
     }
 
     /// The number of this attempt, from 1. It rises with each attempt, also with those that follow
@@ -241,20 +284,36 @@ impl<G: GenServer> JobContext<G> {
         &self,
         ask: impl FnOnce(ReplyTo<T>) -> G::Call,
     ) -> Result<T, CallError> {
-        let call = encoding::write_checked(&ask(ReplyTo::NOBODY)).map_err(CallError::Codec)?;
-        let request = call::of_job(&JobRequest::Call(self.attempt.clone(), call));
-        self.actor.ask(request).await
+        self.actor.call(ask).await
     }
 
     /// A handle to another actor. Its calls are those of any client: they are not refused after a
     /// cancellation, and each attempt repeats them unless they have an [id](Server::with_id).
+    pub fn actor<A: ActorType>(&self, key: &str) -> A::Client {
+        Server::new(&self.actor.transport, key).into()
+    }
+
+    /// The former name of [`actor`](Self::actor).
+    #[deprecated(since = "0.2.18", note = "write `actor::<YourType>(key)`")]
     pub fn server<H: GenServer>(&self, key: &str) -> Server<H> {
-        Server::new(&self.actor.transport, key)
+        self.actor::<H>(key)
     }
 
     /// Sleeps, in virtual time in a [simulation](crate::testing::Simulation).
     pub async fn sleep(&self, time: Duration) {
         self.actor.transport.sleep(time).await;
+    }
+
+    /// Awaits `future` for at most `limit`, which is virtual time in a simulation.
+    ///
+    /// # Errors
+    /// The time has passed, and the future was dropped.
+    pub async fn timeout<F: IntoFuture>(
+        &self,
+        limit: Duration,
+        future: F,
+    ) -> Result<F::Output, TimedOut> {
+        within(&*self.actor.transport, limit, future).await
     }
 
     /// The current time, which is virtual in a simulation.
@@ -263,15 +322,34 @@ impl<G: GenServer> JobContext<G> {
     }
 }
 
+impl<G: HasClient> JobContext<G> {
+    /// The client of the job's actor. Its calls are deduplicated, retried and fenced like those of
+    /// [`call`](Self::call).
+    pub fn me(&self) -> G::Client {
+        self.actor.clone().into()
+    }
+}
+
 impl<G: GenServer> JobType<G> {
     /// The entry for the job type `J`.
     pub const fn of<J: Job<Actor = G>>() -> Self {
         assert!(J::ATTEMPTS > 0, "a job needs at least one attempt");
+        assert!(
+            J::CONCURRENCY > 0,
+            "at least one job of a type must run at a time"
+        );
+        assert!(
+            J::LOST_NODES <= LOST_NODES_MAX,
+            "a job tolerates at most 100 lost nodes"
+        );
         Self {
             name: J::NAME,
             attempts: J::ATTEMPTS,
             backoff: J::BACKOFF,
+            lost_nodes: J::LOST_NODES,
+            concurrency: J::CONCURRENCY,
             check: |input| encoding::read::<J>(input).map(drop),
+            fit: encoding::read_or_convert::<J>,
             run: run::<J>,
         }
     }
@@ -287,19 +365,20 @@ fn run<J: Job>(actor: &J::Actor, start: AttemptStart) -> AttemptFuture<'_> {
         } = start;
         let job: J = encoding::read(&stored.input)?;
         if is_report {
-            let has_lost_nodes = stored.has_lost_nodes();
+            let (has_lost_nodes, id) = (stored.has_lost_nodes(), stored.idempotency_key());
             let reason = match has_lost_nodes {
-                true => "three nodes were lost while they ran the job".to_owned(),
+                true => "too many nodes were lost while they ran the job".to_owned(),
                 false => stored.error,
             };
             return encoding::write_checked(&job.failed(JobFailure {
                 name: stored.name.into(),
-                id: stored.id.to_string(),
+                id: id.to_string(),
                 reason,
                 has_lost_nodes,
+                is_discarded: stored.failures == FAILURES_OF_DISCARDED_JOB,
             }));
         }
-        let cx = JobContext::new(&transport, key, stored.attempt_id());
+        let cx = JobContext::new(&transport, key, &stored);
         let call = job
             .run(actor, &cx)
             .await

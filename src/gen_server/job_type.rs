@@ -17,8 +17,12 @@ pub struct JobType<G> {
     pub(crate) name: &'static str,
     pub(super) attempts: u32,
     pub(super) backoff: Duration,
+    pub(super) lost_nodes: u32,
+    pub(crate) concurrency: u32,
     /// Checks that an input can be deserialized.
     pub(crate) check: fn(&[u8]) -> Result<(), String>,
+    /// Converts an imported input if it does not deserialize as it is.
+    pub(crate) fit: fn(&Blob) -> Result<Blob, String>,
     pub(crate) run: fn(&G, AttemptStart) -> AttemptFuture<'_>,
 }
 
@@ -39,6 +43,7 @@ impl<G> JobType<G> {
         RetryPolicy {
             failures_max: self.attempts,
             backoff_ms: clock::ms_of(self.backoff),
+            nodes_max: self.lost_nodes as usize + 1,
         }
     }
 }

@@ -4,24 +4,34 @@
 //! | file | job |
 //! | --- | --- |
 //! | `handle.rs` | [`Server`](crate::Server), through which an actor is called |
+//! | `actor_type.rs` | the registration of an actor type, and the handle that it has |
+//! | `request.rs` | the request that a client's method returns, and the ways to deliver it |
 //! | `retry.rs` | the retries of a call, with backoff |
 //! | `follow.rs` | subscriptions to an actor's changes |
 //! | `filter.rs` | which calls clients outside the cluster may make |
-//! | `reply.rs` | what a handler returns |
-//! | `send.rs` | how a handler makes reliable sends |
+//! | `reply.rs`, `method_error.rs` | what a handler returns, and what a method returns |
+//! | `send.rs`, `send_result.rs` | how a handler makes reliable sends, and their results |
 //! | `job.rs`, `job_type.rs` | jobs, and the list of an actor type's job types |
 //! | `history/` | events: how a handler emits them, and how clients read them |
+//! | `stored.rs` | the migration of stored states and events |
+//! | `timeout.rs` | a timeout for handlers and jobs |
 //! | `timer.rs` | how a handler sets and cancels timers |
 
+pub(crate) mod actor_type;
 mod filter;
 mod follow;
 pub(crate) mod handle;
 pub(crate) mod history;
 pub(crate) mod job;
 pub(crate) mod job_type;
+pub(crate) mod method_error;
 mod reply;
+pub(crate) mod request;
 mod retry;
 pub(crate) mod send;
+pub(crate) mod send_result;
+pub(crate) mod stored;
+pub(crate) mod timeout;
 pub(crate) mod timer;
 
 use std::fmt;
@@ -36,7 +46,9 @@ use serde::de::DeserializeOwned;
 use smol_str::SmolStr;
 
 use crate::call::{CallChain, CallTransport, Handler, Version};
+use crate::encoding;
 use crate::error::CallError;
+use crate::protocol::blob::Blob;
 use crate::protocol::history::HistoryEdit;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::QueuedSend;
@@ -44,13 +56,17 @@ use crate::protocol::shard::{Cast, TimerChange};
 use crate::protocol::types::Key;
 use crate::supervisor::Restart;
 use crate::util::clock;
+use crate::util::panics::caught;
 use crate::util::sync::lock;
+
+use self::stored::{Decoder, StoredValue};
 
 pub use filter::CallFilter;
 pub use job_type::JobType;
 pub use reply::{Answer, BoxError, ReplyTo};
 
-/// An actor type. Each key names one actor of that type in the whole cluster.
+/// An actor type. Each key names one actor of that type in the whole cluster. The attribute
+/// [`actor`](crate::guide::actors) implements this trait from the methods of a struct.
 ///
 /// An actor handles one call at a time. The state that [`handle_call`](Self::handle_call) leaves
 /// behind is replicated to other nodes before the caller gets the answer.
@@ -63,8 +79,8 @@ pub use reply::{Answer, BoxError, ReplyTo};
 ///
 /// #[derive(Serialize, Deserialize)]
 /// enum Call {
-///     Reward(i64, ReplyTo<i64>),
-///     Points(ReplyTo<i64>),
+///     Reward { more: i64, to: ReplyTo<i64> },
+///     Points { to: ReplyTo<i64> },
 /// }
 ///
 /// impl GenServer for Player {
@@ -83,11 +99,11 @@ pub use reply::{Answer, BoxError, ReplyTo};
 ///         points: &mut i64,
 ///     ) -> Result<Answer, BoxError> {
 ///         match call {
-///             Call::Reward(more, to) => {
+///             Call::Reward { more, to } => {
 ///                 *points += more;
 ///                 to.reply(points)
 ///             }
-///             Call::Points(to) => to.reply(points),
+///             Call::Points { to } => to.reply(points),
 ///         }
 ///     }
 /// }
@@ -109,14 +125,19 @@ pub use reply::{Answer, BoxError, ReplyTo};
 /// States and calls are serialized with their field names, so that nodes with two releases of an
 /// application can work in one cluster: see [upgrades](crate::guide::upgrades).
 #[doc(alias = "actor", alias = "grain")]
+#[diagnostic::on_unimplemented(
+    note = "an actor type has `#[statekeeper::actor(name = \"..\")]` on its `impl` block, or implements this trait",
+    note = "if `{Self}` has that attribute, register `{Self}::actor()`, and write `Context<{Self}Actor>` outside of that block"
+)]
 pub trait GenServer: Sized + Send + Sync + 'static {
     /// The name of the actor type on the wire. It must be the same on every node, and unique among
     /// the registered types.
     const NAME: &'static str;
 
-    /// The schema version of the state. A node does not touch a state with a later version than its
-    /// own: calls fail there until that node is upgraded. So a release that raises the version
-    /// cannot be rolled back.
+    /// The schema version of the state. States of earlier versions go through
+    /// [`migrate`](Self::migrate). An actor runs only on a node whose `VERSION` is at least that of
+    /// its stored state. While there is none, as after a rollback, its calls fail with
+    /// [`CallError::NotHosted`], and its other work waits.
     const VERSION: u32 = 0;
 
     /// Whether nodes with a [disk](crate::NodeBuilder::disk) persist the actors of this type. Set
@@ -126,11 +147,16 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     const ON_DISK: bool = true;
 
     /// Whether every call is durable: its answer waits until it is on the disks of the owner and
-    /// the keepers, as with [`Server::sure`](crate::Server::sure).
+    /// the keepers, as with [`Server::durable`](crate::Server::durable).
     ///
     /// What such an actor tells others is durable first. Its casts and timers wait until their
     /// change is on disk, and its calls until its earlier changes are.
-    #[doc(alias = "durable", alias = "fsync")]
+    #[doc(alias = "fsync")]
+    #[allow(deprecated)]
+    const DURABLE: bool = Self::SURE;
+
+    /// The former name of [`DURABLE`](Self::DURABLE), and its default.
+    #[deprecated(since = "0.2.18", note = "it is called `DURABLE` now")]
     const SURE: bool = false;
 
     /// The calls that clients may make over [HTTP](crate::guide::http) and from
@@ -178,14 +204,15 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// serialized alike: `Some(None)`, `Some(())` and `Some(serde_json::Value::Null)` come back as
     /// `None`. A debug build fails each call that leaves such a state. A release build checks only
     /// the 1st, 2nd, 4th, 8th … state of the type, and acknowledges the others. The manual lists
-    /// [the types to avoid](crate::guide::large_states#values-that-do-not-survive-a-failover).
+    /// [the types to avoid](crate::guide::serialization#values-that-do-not-survive-a-failover).
     ///
     /// When an actor has ended, a dedicated thread drops its state. The actor may be active again
     /// by then.
     type State: Serialize + DeserializeOwned + Send + 'static;
 
     /// The calls that an actor accepts. A variant that is answered has a [`ReplyTo`] with the type
-    /// of its answer.
+    /// of its answer. Give the variants named fields: a tuple variant cannot gain a value in a
+    /// rolling upgrade.
     type Call: Serialize + DeserializeOwned + Send + 'static;
 
     /// Creates the state of an actor that was never called before, or was deleted. After an error
@@ -200,8 +227,9 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// The handler may run in the caller's task. It should neither compute for long nor block its
     /// thread (see [`NodeBuilder::register`](crate::NodeBuilder::register)).
     ///
-    /// A handler has no timeout, and the actor's other calls wait for it. So put a timeout on
-    /// whatever it awaits, or move slow work into a [`Job`](crate::Job).
+    /// A handler has no timeout, and the actor's other calls wait for it. So put a
+    /// [timeout](Context::timeout) on whatever it awaits, or move slow work into a
+    /// [`Job`](crate::Job).
     ///
     /// External side effects, in a database for example, may happen more than once. If the actor
     /// crashes or its node is lost before the state is replicated, the call or its retry starts
@@ -213,6 +241,28 @@ pub trait GenServer: Sized + Send + Sync + 'static {
         state: &mut Self::State,
     ) -> impl Future<Output = Result<Answer, BoxError>> + Send;
 
+    /// Reads a state that has an earlier [`VERSION`](Self::VERSION). The default deserializes it as
+    /// it is. The result is stored with the actor's next change, or by the shell command `migrate`.
+    /// Until then this runs at each read, on any node, so it must depend only on its arguments.
+    ///
+    /// # Errors
+    /// The state then stays as it is, and is reported as [unreadable](crate::Node::unreadable).
+    #[doc(alias = "upcast", alias = "code_change")]
+    fn migrate(_from_version: u32, stored: StoredValue<'_>) -> Result<Self::State, BoxError> {
+        stored.read()
+    }
+
+    /// Reads a call that does not deserialize as a [`Call`](Self::Call): a timer or a send that an
+    /// earlier release has stored, or a call from a node of that release. This runs at each read,
+    /// so it must depend only on its argument.
+    ///
+    /// # Errors
+    /// The call is then [unreadable](crate::guide::upgrades#what-a-release-cannot-read), as it is
+    /// by default.
+    fn migrate_call(stored: StoredValue<'_>) -> Result<Self::Call, BoxError> {
+        stored.read()
+    }
+
     /// Removes secrets from the state and the call before they are written to a crash file: see
     /// [`testing::replay`](crate::testing::replay). The state is None if the actor was new.
     fn redact(&self, _state: Option<&mut Self::State>, _call: &mut Self::Call) {}
@@ -221,6 +271,56 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     fn restart(&self) -> Restart {
         Restart::default()
     }
+}
+
+/// A value that an actor of this type can give its own [`Timer`](crate::Timer) or
+/// [`or_else`](crate::Sent::or_else): its [`Call`](GenServer::Call), or a request from
+/// [`Context::me`].
+// The actor type is `Self`, so that a `GenServer` without methods has one impl. The compiler then
+// infers `C`, as in `after(delay, "tick".into())`.
+pub trait Accepts<C>: GenServer {
+    /// The call for the actor with this key.
+    ///
+    /// # Errors
+    /// The value is a request for another actor.
+    fn own_call(value: C, key: &str) -> Result<Self::Call, CallError>;
+}
+
+impl<G: GenServer> Accepts<G::Call> for G {
+    fn own_call(call: G::Call, _: &str) -> Result<G::Call, CallError> {
+        Ok(call)
+    }
+}
+
+/// The decoder of an actor type's states.
+pub(crate) fn states<G: GenServer>() -> Decoder<G::State> {
+    let (version, migrate) = (G::VERSION, G::migrate);
+    Decoder { version, migrate }
+}
+
+/// Deserializes a call, or else migrates it. The error is that of the deserialization.
+pub(crate) fn read_call<G: GenServer>(call: &[u8]) -> Result<G::Call, String> {
+    encoding::read(call).or_else(|reason| {
+        let migrated = caught(|| G::migrate_call(StoredValue::of(call)).ok());
+        migrated.flatten().ok_or(reason)
+    })
+}
+
+/// An imported call that [`read_call`] accepts: these bytes, or else their conversion.
+pub(crate) fn convert_call<G: GenServer>(call: &Blob) -> Result<Blob, String> {
+    match read_call::<G>(call) {
+        Ok(_) => Ok(call.clone()),
+        Err(_) => encoding::read_or_convert::<G::Call>(call),
+    }
+}
+
+/// Deserializes a state for a client. Another node may be able to read a later version.
+pub(crate) fn state_for_client<G: GenServer>(state: &[u8]) -> Result<G::State, CallError> {
+    let error = |reason| match encoding::is_later(state, G::VERSION) {
+        true => CallError::NotHosted,
+        false => CallError::Codec(reason),
+    };
+    states::<G>().read(state).map_err(error)
 }
 
 /// The time, as one handler sees it.
@@ -313,8 +413,40 @@ impl<G: GenServer> Context<G> {
         self.deletes.store(true, Relaxed);
     }
 
+    /// Runs the handler of a read, which may look at this context and call other actors.
+    ///
+    /// # Errors
+    /// It has changed a timer or a job, emitted an event, made a send or a cast, or deleted the
+    /// actor. Return this error, so that those changes are rolled back.
+    pub async fn read_only<T>(&self, read: impl Future<Output = T>) -> Result<T, BoxError> {
+        let before = self.change_counts();
+        let output = read.await;
+        match self.change_counts() == before {
+            true => Ok(output),
+            false => Err("a read has changed timers, jobs, events, sends or casts, or deleted its actor; let the method take `&mut self`".into()),
+        }
+    }
+
+    /// Counters that rise with each change besides that of the state.
+    fn change_counts(&self) -> [usize; 6] {
+        [
+            lock(&self.timers).len(),
+            lock(&self.sends).len(),
+            lock(&self.jobs).len(),
+            lock(&self.emitted).as_ref().map_or(0, |it| it.1),
+            self.handler.get().map_or(0, |it| it.cast_count()),
+            self.deletes().into(),
+        ]
+    }
+
     fn transport(&self) -> &Arc<dyn CallTransport> {
         self.transport.as_ref().expect("the handler runs")
+    }
+
+    /// Checks that all members know the formats of this release.
+    fn check_upgraded(&self) -> Result<(), CallError> {
+        let is_upgraded = self.transport().conditions().not_upgraded.is_empty();
+        is_upgraded.then_some(()).ok_or(CallError::NotHosted)
     }
 
     /// Takes the changes that the handler has made to the timers.

@@ -9,11 +9,12 @@ use serde::de::DeserializeOwned;
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
-use crate::protocol::sends::{QueuedSend, RECEIVER_BYTES_MAX};
+use crate::protocol::sends::{QueuedSend, RECEIVER_BYTES_MAX, RESULT_BYTES_MAX};
 use crate::protocol::types::{ActorKind, Epoch, Key};
 use crate::util::sync::lock;
 
-use super::{Context, GenServer};
+use super::send_result::{SendResult, placeholder_in};
+use super::{Accepts, Context, GenServer, ReplyTo};
 
 /// A send that the running handler has made: see [`Context::send`].
 pub struct Sent<'a, G> {
@@ -24,7 +25,9 @@ pub struct Sent<'a, G> {
 impl<G: GenServer> Context<G> {
     /// Sends `call` to the actor of type `H` with that key, reliably. The send is stored with this
     /// handler's change, and nothing is sent if the handler fails or refuses. It then takes effect
-    /// exactly once, after this actor's earlier sends to that receiver. Its answer is discarded.
+    /// exactly once, after this actor's earlier sends to that receiver. Its answer is discarded;
+    /// [`send_with_result`](Self::send_with_result) returns it. For a receiver with methods, write
+    /// [`request.send(cx)`](crate::ActorRequest::send).
     ///
     /// ```
     /// # use statekeeper::{BoxError, Context, GenServer};
@@ -41,25 +44,79 @@ impl<G: GenServer> Context<G> {
     /// A send survives the loss of either node, the deletion of its sender and, with disks, a power
     /// loss. If the outbox is full when the handler ends, its caller gets
     /// [`CallError::Overloaded`], and nothing has changed. See
-    /// [calling other actors](crate::guide::other_servers).
+    /// [calling other actors](crate::guide::sends).
     ///
     /// # Errors
-    /// The key is invalid, or the call cannot be serialized, or has more than 512 KiB.
+    /// The key is invalid, or the call cannot be serialized and read back, or exceeds 512 KiB.
     #[doc(alias = "outbox", alias = "exactly once")]
     pub fn send<H: GenServer>(&self, key: &str, call: H::Call) -> Result<Sent<'_, G>, CallError> {
-        Key::check(key).map_err(CallError::Key)?;
-        let send = QueuedSend {
-            to: Key::new(ActorKind::of(H::NAME), key),
-            number: 0,
-            made_ms: self.time.now_ms,
-            epoch: Epoch(self.version.generation),
-            call: serialized(&call, 0)?,
-            or_else: None,
-        };
+        let send = self.queued::<H>(key, &call)?;
         let mut sends = lock(&self.sends);
         let index = sends.len();
         sends.push(send);
         Ok(Sent { cx: self, index })
+    }
+
+    /// Like [`send`](Self::send), and gives this actor the outcome, exactly once: the receiver's
+    /// reply, its refusal, or why the send has failed. `ask` builds the receiver's call, as for
+    /// [`Server::call`](crate::Server::call). `on_result` builds the call that this actor gets.
+    ///
+    /// ```
+    /// # use statekeeper::{BoxError, Context, GenServer, ReplyTo, SendResult};
+    /// enum Call {
+    ///     Bid { gold: u64, to: ReplyTo<Result<(), String>> },
+    ///     Decided { gold: u64, result: SendResult<Result<(), String>> },
+    /// }
+    /// # fn bid<Trader: GenServer<Call = Call>>(cx: &Context<Trader>, gold: u64)
+    /// # -> Result<(), BoxError> {
+    /// cx.send_with_result::<Trader, _>(
+    ///     "bob",
+    ///     |to| Call::Bid { gold, to },
+    ///     |result| Call::Decided { gold, result },
+    /// )?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// Both closures run at once. So `on_result` gets a placeholder, which it must only move into
+    /// its call. The handler of that call must not refuse or fail: the result would then be
+    /// dropped, and only logged.
+    ///
+    /// A serialized result may have 4 KiB. If the receiver's handler gives a larger answer or none,
+    /// its change is rolled back, and the send has failed. See
+    /// [results](crate::guide::sends#the-result-of-a-send).
+    ///
+    /// # Errors
+    /// As for [`send`](Self::send) and [`Sent::or_else`], or the placeholder is not in the call.
+    /// While a member runs release 0.2.17, the error is [`CallError::NotHosted`]. Nothing is sent.
+    #[doc(alias = "ask", alias = "request", alias = "on_result")]
+    pub fn send_with_result<H: GenServer, T>(
+        &self,
+        key: &str,
+        ask: impl FnOnce(ReplyTo<T>) -> H::Call,
+        on_result: impl FnOnce(SendResult<T>) -> G::Call,
+    ) -> Result<(), CallError> {
+        self.check_upgraded()?;
+        let mut send = self.queued::<H>(key, &ask(ReplyTo::NOBODY))?;
+        let taken = send.call.len() + RESULT_BYTES_MAX;
+        let call = serialized(&on_result(SendResult::PLACEHOLDER), taken)?;
+        send.result_at = Some(placeholder_in(&call).map_err(CallError::Codec)?);
+        send.or_else = Some(call);
+        lock(&self.sends).push(send);
+        Ok(())
+    }
+
+    fn queued<H: GenServer>(&self, key: &str, call: &H::Call) -> Result<QueuedSend, CallError> {
+        Key::check(key).map_err(CallError::Key)?;
+        Ok(QueuedSend {
+            to: Key::new(ActorKind::of(H::NAME), key),
+            number: 0,
+            made_ms: self.time.now_ms,
+            epoch: Epoch(self.version.generation),
+            call: serialized(call, 0)?,
+            or_else: None,
+            result_at: None,
+        })
     }
 
     /// Takes the sends that the handler has made.
@@ -73,10 +130,14 @@ impl<G: GenServer> Sent<'_, G> {
     /// panics. Without it, such a send is dropped and logged. A temporary error is retried instead.
     ///
     /// # Errors
-    /// The call cannot be serialized, or both calls together have more than 512 KiB. The send then
-    /// has no `or_else` call, so let the handler fail.
+    /// The call cannot be serialized and read back, or both calls together have more than 512 KiB.
+    /// The send then has no `or_else` call, so let the handler fail.
     #[doc(alias = "compensation")]
-    pub fn or_else(self, call: G::Call) -> Result<(), CallError> {
+    pub fn or_else<C>(self, call: C) -> Result<(), CallError>
+    where
+        G: Accepts<C>,
+    {
+        let call = G::own_call(call, self.cx.key())?;
         let taken = lock(&self.cx.sends)[self.index].call.len();
         let call = serialized(&call, taken)?;
         lock(&self.cx.sends)[self.index].or_else = Some(call);

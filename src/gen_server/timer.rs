@@ -13,9 +13,11 @@ use crate::protocol::types::Key;
 use crate::util::clock;
 use crate::util::sync::lock;
 
-use super::{BoxError, Context, GenServer};
+use super::{Accepts, BoxError, Context, GenServer};
 
 /// A named timer, whether set or not: see [`Context::timer`].
+///
+/// Its call is a request from [`Context::me`], or the [`Call`](GenServer::Call) of a `GenServer`.
 ///
 /// Setting or cancelling it replaces the previous timer of that name, once the handler has
 /// succeeded. Setting it fails if the call cannot be serialized, or if the name is empty, longer
@@ -36,7 +38,8 @@ enum FirstFiring {
 impl<G: GenServer> Context<G> {
     /// The timer with this name, which sends the actor a call later. Timers are replicated with the
     /// state: the call arrives wherever the actor runs then, even after a crash, the loss of its
-    /// node, or passivation. Its answer is discarded.
+    /// node, or passivation. Its reply is discarded. With methods, the call is a request such as
+    /// `cx.me().release(seat)`.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -63,10 +66,13 @@ impl<G: GenServer> Context<G> {
     ///
     /// # Errors
     /// The call cannot be serialized, or is too large.
-    pub fn send_after(&self, after: Duration, call: G::Call) -> Result<(), BoxError> {
+    pub fn send_after<C>(&self, after: Duration, call: C) -> Result<(), BoxError>
+    where
+        G: Accepts<C>,
+    {
         let after = clock::ms_of(after);
         let due = self.transport().now_ms().saturating_add(after);
-        let call = encoding::collect(|to| encoding::append(&call, to))?;
+        let call = encoding::write_checked(&G::own_call(call, self.key())?)?;
         lock(&self.timers).push(TimerChange::Set(snapshot::StoredTimer::new(
             due, after, call,
         )));
@@ -82,13 +88,19 @@ impl<G: GenServer> Context<G> {
 
 impl<G: GenServer> Timer<'_, G> {
     /// The actor gets `call` once, `delay` after [`Context::now`].
-    pub fn after(self, delay: Duration, call: G::Call) -> Result<(), BoxError> {
-        self.set(FirstFiring::After(delay), None, &call)
+    pub fn after<C>(self, delay: Duration, call: C) -> Result<(), BoxError>
+    where
+        G: Accepts<C>,
+    {
+        self.set(FirstFiring::After(delay), None, call)
     }
 
     /// The actor gets `call` once, at that time. If the time has passed, the timer is due at once.
-    pub fn at(self, time: SystemTime, call: G::Call) -> Result<(), BoxError> {
-        self.set(FirstFiring::At(time), None, &call)
+    pub fn at<C>(self, time: SystemTime, call: C) -> Result<(), BoxError>
+    where
+        G: Accepts<C>,
+    {
+        self.set(FirstFiring::At(time), None, call)
     }
 
     /// The actor gets `call` periodically, starting one `period` after [`Context::now`]. The period
@@ -96,20 +108,21 @@ impl<G: GenServer> Timer<'_, G> {
     ///
     /// The timer keeps firing if a handler fails or panics. It does not drift: after a late firing,
     /// the next one is on schedule, and those missed in between are skipped.
-    pub fn every(self, period: Duration, call: G::Call) -> Result<(), BoxError> {
-        self.set(FirstFiring::After(period), Some(period), &call)
+    pub fn every<C>(self, period: Duration, call: C) -> Result<(), BoxError>
+    where
+        G: Accepts<C>,
+    {
+        self.set(FirstFiring::After(period), Some(period), call)
     }
 
     /// Like [`every`](Self::every), with the first firing at that time. Firings in the past are
     /// skipped: so with [`UNIX_EPOCH`](SystemTime::UNIX_EPOCH) and an hour, the call comes at each
     /// full hour.
-    pub fn every_from(
-        self,
-        first: SystemTime,
-        period: Duration,
-        call: G::Call,
-    ) -> Result<(), BoxError> {
-        self.set(FirstFiring::At(first), Some(period), &call)
+    pub fn every_from<C>(self, first: SystemTime, period: Duration, call: C) -> Result<(), BoxError>
+    where
+        G: Accepts<C>,
+    {
+        self.set(FirstFiring::At(first), Some(period), call)
     }
 
     /// Whether the timer is due by [`Context::now`], but has not fired yet. A call can overtake a
@@ -129,12 +142,10 @@ impl<G: GenServer> Timer<'_, G> {
         }
     }
 
-    fn set(
-        self,
-        first: FirstFiring,
-        period: Option<Duration>,
-        call: &G::Call,
-    ) -> Result<(), BoxError> {
+    fn set<C>(self, first: FirstFiring, period: Option<Duration>, call: C) -> Result<(), BoxError>
+    where
+        G: Accepts<C>,
+    {
         let Self { cx, name } = self;
         Key::check(&name).map_err(|reason| format!("bad name of a timer: {reason}"))?;
         if period == Some(Duration::ZERO) {
@@ -142,7 +153,7 @@ impl<G: GenServer> Timer<'_, G> {
                 format!("the period of the timer '{name}' is zero; give a longer one").into(),
             );
         }
-        let call = encoding::collect(|to| encoding::append(call, to))?;
+        let call = encoding::write_checked(&G::own_call(call, cx.key())?)?;
         let (due, after) = match first {
             FirstFiring::After(delay) => {
                 let after = clock::ms_of(delay);

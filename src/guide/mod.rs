@@ -20,28 +20,30 @@ pages! {
     concepts,
     coming_from,
     tour,
-    servers,
+    actors,
+    gen_server,
     errors,
     retries,
-    other_servers,
+    sends,
+    indexes,
     timers,
     jobs,
     events,
-    changes,
-    places,
+    subscriptions,
+    frontends,
     placement,
-    large_states,
+    serialization,
     databases,
     design,
     testing,
-    programs,
-    web,
+    examples,
+    routes,
     http,
     erlang,
     tracing,
     ractor,
     production,
-    running,
+    custom_main,
     sizing,
     memory,
     deploy,
@@ -60,7 +62,27 @@ pages! {
     features,
     speed,
     how_it_works,
-    checks,
+    verification,
+}
+
+macro_rules! moved {
+    ($($old:ident => $new:ident,)*) => { $(
+        #[doc = concat!("This page is now [`", stringify!($new), "`].")]
+        #[deprecated(since = "0.2.18", note = "the page has another name")]
+        pub mod $old {}
+    )* };
+}
+
+moved! {
+    changes => subscriptions,
+    checks => verification,
+    large_states => serialization,
+    other_servers => sends,
+    places => frontends,
+    programs => examples,
+    running => custom_main,
+    servers => actors,
+    web => routes,
 }
 
 #[cfg_attr(any(doc, doctest), doc = include_str!("links.md"))]

@@ -13,7 +13,7 @@ use futures_util::{Stream, StreamExt};
 use rmpv::Value;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use statekeeper::{CallError, Event, Events, HistoryError, Node, Position};
+use statekeeper::{Event, Events, HistoryError, Node, Position};
 
 use super::boxed::Body;
 use super::json;
@@ -81,7 +81,7 @@ struct JsonPage {
 ///     Path(room): Path<String>,
 ///     request: Parts,
 /// ) -> impl IntoResponse {
-///     let events = node.server::<Room>(&room).events();
+///     let events = node.actor::<Room>(&room).events();
 ///     statekeeper::http::event_stream(&node, events, &request).await
 /// }
 /// ```
@@ -166,7 +166,7 @@ pub(super) fn respond(frames: impl Stream<Item = sse::Event> + Send + 'static) -
     ([("x-accel-buffering", "no")], frames).into_response()
 }
 
-/// Turns a live stream into server-sent events, and resumes it after each gap.
+/// Turns a live stream into server-sent events, and resumes it after each gap or unreadable event.
 struct EventRelay<E> {
     events: Events<E>,
     live: BoxStream<'static, Result<Event<E>, HistoryError>>,
@@ -180,6 +180,7 @@ impl<E: Serialize + DeserializeOwned + Send + 'static> EventRelay<E> {
         let (name, resume) = match next {
             Ok(event) => return with_data(with_id(event.id), &event),
             Err(HistoryError::Dropped { resume }) => ("dropped", resume),
+            Err(HistoryError::Unreadable { position, .. }) => ("unreadable", position),
             Err(HistoryError::Diverged) => {
                 ("reset", beginning(&self.events, self.last).await.ok()?)
             }
@@ -198,7 +199,7 @@ async fn beginning<E>(events: &Events<E>, last: Option<usize>) -> Result<Positio
 where
     E: DeserializeOwned + Send + 'static,
 {
-    let page = events.last(last.unwrap_or(0)).await?;
+    let page = events.positions().last(last.unwrap_or(0)).await?;
     Ok(last.map_or(Position::START, |_| page.start))
 }
 
@@ -222,11 +223,13 @@ fn checked(name: &str, count: usize) -> Result<usize, Problem> {
 impl JsonEvent {
     fn of<E: Serialize>(event: &Event<E>) -> Result<Self, HistoryError> {
         let since_1970 = event.time.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let position = event.position;
+        let unreadable = |reason| HistoryError::Unreadable { position, reason };
         Ok(Self {
-            id: event.position,
-            number: event.position.number(),
+            id: position,
+            number: position.number(),
             time_ms: since_1970.as_millis() as u64,
-            event: json::of_value(&event.value).map_err(CallError::Codec)?,
+            event: json::of_value(&event.value).map_err(unreadable)?,
         })
     }
 }

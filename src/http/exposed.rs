@@ -92,12 +92,12 @@ struct ExposedType<G> {
 
 impl<G: GenServer> ExposedType<G> {
     fn actor(&self, at: Address<'_>) -> Server<G> {
-        let mut actor = at.node.server::<G>(at.key);
+        let mut actor = at.node.actor::<G>(at.key);
         if let Some(id) = at.id {
             actor = actor.with_id(id);
         }
         match self.exposure {
-            Exposure::DurableCalls => actor.sure(),
+            Exposure::DurableCalls => actor.durable(),
             Exposure::Calls | Exposure::ReadOnly => actor,
         }
     }
@@ -185,7 +185,7 @@ impl<G: GenServer> Exposed for ExposedType<G> {
     }
 
     fn names(&self, node: &Node, prefix: &str) -> Names {
-        node.names::<G>(prefix)
+        node.keys_with_prefix::<G>(prefix)
     }
 
     fn local<'a>(&'a self, node: &'a Node) -> ApiFuture<'a, Vec<String>> {

@@ -129,6 +129,11 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             "The age of the oldest waiting send.",
             seconds(Some(it.sends_oldest_ms)),
         ),
+        (
+            "unreadable",
+            "Stored items that this release cannot read.",
+            count(it.unreadable),
+        ),
         ("jobs_running", "Jobs that run.", count(it.jobs_running)),
         (
             "jobs_waiting",
@@ -225,7 +230,7 @@ fn capacity(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         ),
         (
             "busy_actors",
-            "Actors that were called repeatedly, and in the last 30 s.",
+            "Actors that were called repeatedly, and in the last 30 s, or that have a job.",
             Some(it.busy),
         ),
         (

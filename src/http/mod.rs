@@ -64,7 +64,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use axum::Router;
-use statekeeper::{BoxError, GenServer, Node};
+use statekeeper::{ActorType, BoxError, GenServer, Node};
 
 use self::actors::ActorsApi;
 use self::exposed::{ExposedTypes, Exposure};
@@ -121,29 +121,36 @@ impl Http {
         }
     }
 
-    /// Lets clients read, call, list and delete the actors of that type, and read their events.
-    /// By default clients can make any of its calls, including those that you meant for timers and
-    /// other actors. [`GenServer::PUBLIC_CALLS`] restricts that.
+    /// Lets clients read and list the actors of that type, read their events, and call their
+    /// `#[public]` methods. A [`GenServer`] allows every call, even one that is meant for timers,
+    /// and deletion, unless it sets [`GenServer::PUBLIC_CALLS`].
     #[must_use]
-    pub fn expose<G: GenServer>(mut self) -> Self {
-        self.types.add::<G>(Exposure::Calls);
+    pub fn expose<G: ActorType>(mut self) -> Self {
+        self.types.add::<G::Actor>(Exposure::Calls);
         self
     }
 
-    /// Like [`expose`](Self::expose), but each call is [durable](statekeeper::Server::sure): its
+    /// Like [`expose`](Self::expose), but each call is [durable](statekeeper::Server::durable): its
     /// reply waits for the fsync.
-    #[doc(alias = "durable", alias = "fsync")]
+    #[doc(alias = "fsync")]
     #[must_use]
-    pub fn expose_sure<G: GenServer>(mut self) -> Self {
-        self.types.add::<G>(Exposure::DurableCalls);
+    pub fn expose_durable<G: ActorType>(mut self) -> Self {
+        self.types.add::<G::Actor>(Exposure::DurableCalls);
         self
+    }
+
+    /// The former name of [`expose_durable`](Self::expose_durable).
+    #[deprecated(since = "0.2.18", note = "it is called `expose_durable` now")]
+    #[must_use]
+    pub fn expose_sure<G: GenServer>(self) -> Self {
+        self.expose_durable::<G>()
     }
 
     /// Lets clients read, list and follow the actors of that type. Calls, casts and deletions get
     /// the status 403.
     #[must_use]
-    pub fn expose_read_only<G: GenServer>(mut self) -> Self {
-        self.types.add::<G>(Exposure::ReadOnly);
+    pub fn expose_read_only<G: ActorType>(mut self) -> Self {
+        self.types.add::<G::Actor>(Exposure::ReadOnly);
         self
     }
 

@@ -15,6 +15,7 @@ use crate::config::{Config, OnPossibleLoss};
 use crate::door::{Answer, Question};
 use crate::error::StartError;
 use crate::gen_server::GenServer;
+use crate::gen_server::actor_type::ActorRegistry;
 use crate::gen_server::history::pages::Pages;
 use crate::log::warn;
 use crate::net::Partitions;
@@ -22,6 +23,7 @@ use crate::protocol::defect::Planted;
 use crate::protocol::types::ActorKind;
 use crate::runtime::actor::hosted::{Hosted, HostedType};
 use crate::storage::Limit;
+use crate::util::temp_dir::TempDir;
 
 /// Builds a node from its configuration and the actor types that it hosts.
 pub struct NodeBuilder {
@@ -69,7 +71,7 @@ impl NodeBuilder {
     }
 
     /// Sets the function that answers the shells [attached](crate::door) to the node's admin
-    /// socket. It can pass unknown commands to [`Node::answer`], which implements the built-in
+    /// socket. It can pass unknown commands to [`Node::reply`], which implements the built-in
     /// commands and is the default. Shells can also connect through other nodes, so whoever has the
     /// cookie can run these commands.
     #[must_use]
@@ -86,33 +88,8 @@ impl NodeBuilder {
 
     /// Makes the node standalone, so that it answers at once: without a network, backups or an
     /// admin socket, and without files unless it has a [disk](Self::disk). One process can have any
-    /// number of such nodes. This is for getting started, and for testing your own actors:
-    ///
-    /// ```
-    /// # use serde::{Deserialize, Serialize};
-    /// # use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
-    /// # struct Counter;
-    /// # #[derive(Serialize, Deserialize)]
-    /// # struct Add(i64, ReplyTo<i64>);
-    /// # impl GenServer for Counter {
-    /// #     const NAME: &'static str = "counter";
-    /// #     type State = i64;
-    /// #     type Call = Add;
-    /// #     async fn init(&self, _: &Context<Self>) -> Result<i64, BoxError> { Ok(0) }
-    /// #     async fn handle_call(&self, _: &Context<Self>, Add(n, to): Add, total: &mut i64)
-    /// #         -> Result<Answer, BoxError> {
-    /// #         *total += n;
-    /// #         to.reply(total)
-    /// #     }
-    /// # }
-    /// #[tokio::main]
-    /// async fn main() -> Result<(), BoxError> {
-    ///     let node = Node::builder("test").register(Counter).solo().start().await?;
-    ///     let visits = node.server::<Counter>("visits");
-    ///     assert_eq!(visits.call(|to| Add(1, to)).await?, 1);
-    ///     Ok(())
-    /// }
-    /// ```
+    /// number of such nodes. This is for getting started. For a test, use
+    /// [`testing::solo`](crate::testing::solo), which also runs durable calls.
     #[doc(alias = "standalone")]
     #[must_use]
     pub fn solo(mut self) -> Self {
@@ -123,7 +100,7 @@ impl NodeBuilder {
     /// Makes the node persist what it holds to a store in [`Config::data`], with a lag of at most a
     /// second (write-behind). The cluster then survives a full shutdown: see
     /// [disks](crate::guide::disks). Only the answer to a durable call
-    /// ([`Server::sure`](crate::Server::sure)) waits for the disk.
+    /// ([`Server::durable`](crate::Server::durable)) waits for the disk.
     ///
     /// Give all nodes a disk, even those that host nothing, since they keep backups. A
     /// [`solo`](Self::solo) node can have one, too. If the `init` of an actor type reads a
@@ -182,7 +159,7 @@ impl NodeBuilder {
     /// Sets how long the membership must be stable before actors are
     /// [rebalanced](crate::guide::placement): 30 seconds by default. Allow more than the pause
     /// between two nodes of a rolling restart. After a member has gone, the wait is ten times as
-    /// long.
+    /// long. Waiting jobs move without this wait.
     ///
     /// In a [`testing::Cluster`](crate::testing::Cluster), actors are rebalanced automatically only
     /// if this is set.
@@ -264,7 +241,8 @@ impl NodeBuilder {
 
     /// Graceful shutdown: keeps the node answering for this time after it is told to leave. It is
     /// not [ready](Node::is_ready) meanwhile, so that a load balancer's health check has time to
-    /// notice. The leave takes that much longer. By default it begins at once.
+    /// notice. The leave takes that much longer. By default it begins at once. Meanwhile the node
+    /// begins no attempt of a [job](crate::Job), and the running ones can finish.
     #[doc(alias = "graceful shutdown")]
     #[must_use]
     pub fn drain(mut self, time: Duration) -> Self {
@@ -299,6 +277,14 @@ impl NodeBuilder {
             .rebalancing
             .get_or_insert(Rebalancing::OnRequest);
         self.simulate_power_losses()
+    }
+
+    /// Gives the node a disk in a temporary directory, which is removed when the node has stopped.
+    pub(crate) fn temporary_disk(mut self) -> Self {
+        let dir = TempDir::new();
+        self.config.data = Some(dir.path().to_owned());
+        self.platform.temp_dir = Some(Arc::new(dir));
+        self.disk()
     }
 
     fn host<G: GenServer>(mut self, hosted: Hosted<G>) -> Self {
@@ -376,6 +362,16 @@ impl NodeBuilder {
     }
 }
 
+impl ActorRegistry for NodeBuilder {
+    fn register<G: GenServer>(self, actor: G) -> Self {
+        Self::register(self, actor)
+    }
+
+    fn register_shared<G: GenServer>(self, actor: G) -> Self {
+        Self::register_shared(self, actor)
+    }
+}
+
 impl fmt::Debug for NodeBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let types: Vec<&str> = self.types.iter().map(|(_, t)| t.name()).collect();
@@ -396,7 +392,7 @@ impl Node {
             begins_anew: false,
             types: Vec::new(),
             commands: Arc::new(|node, question| {
-                Box::pin(async move { node.answer(question).await })
+                Box::pin(async move { node.reply(question).await })
             }),
             planted: Planted::NONE,
             partitions: None,

@@ -18,12 +18,13 @@ use super::Node;
 use super::jobs::JobInfo;
 use super::sends::WaitingSends;
 use super::slow_handlers::SlowHandler;
+use super::upgrades::item_of;
 
 /// The timeout of `wait_safe`, after which it reports what is still missing.
 const SAFE_MAX: Duration = Duration::from_secs(60);
 
 /// The text of `help`: each command with its arguments, and what it does.
-const COMMANDS: [(&str, &str); 22] = [
+const COMMANDS: [(&str, &str); 27] = [
     ("help", "lists these commands"),
     (
         "view",
@@ -35,7 +36,7 @@ const COMMANDS: [(&str, &str); 22] = [
         "counters",
         "shows memory, what waits, and what was refused or dropped",
     ),
-    ("servers TYPE", "lists the actors of that type on this node"),
+    ("actors TYPE", "lists the actors of that type on this node"),
     (
         "whereis TYPE KEY",
         "shows the nodes of an actor and its keepers",
@@ -50,7 +51,15 @@ const COMMANDS: [(&str, &str); 22] = [
         "slow_handlers",
         "lists the handlers that have run for a second or more",
     ),
+    ("unreadable", "lists what this release cannot read here"),
+    ("discard TYPE KEY KIND [NAME]", "discards such an item"),
+    ("versions", "counts the states of each type and version"),
+    (
+        "migrate TYPE",
+        "stores all its states in the current version",
+    ),
     ("delete TYPE KEY", "deletes an actor with its state"),
+    ("servers TYPE", "is the deprecated name of 'actors'"),
     (
         "export FILE",
         "writes all actors of the cluster as lines of JSON",
@@ -88,7 +97,7 @@ impl Node {
     /// Executes the built-in commands; `help` lists them. An application can set a function of its
     /// own with [`NodeBuilder::commands`](crate::NodeBuilder::commands), and pass the other
     /// commands on to this one.
-    pub async fn answer(&self, question: Question) -> Answer {
+    pub async fn reply(&self, question: Question) -> Answer {
         match question {
             Question::Run { line, .. } => self.run_command(&words(&line)).await,
             Question::Complete { line } => {
@@ -97,6 +106,12 @@ impl Node {
                 Ok(matching.map(str::to_owned).collect())
             }
         }
+    }
+
+    /// The former name of [`reply`](Self::reply).
+    #[deprecated(since = "0.2.18", note = "it is called `reply` now")]
+    pub async fn answer(&self, question: Question) -> Answer {
+        self.reply(question).await
     }
 
     /// Executes a built-in command that is already split into words.
@@ -109,7 +124,7 @@ impl Node {
         match words {
             [] => Ok(Vec::new()),
             ["help"] => {
-                let line = |(usage, about)| format!("{usage:<27} {about}");
+                let line = |(usage, about)| format!("{usage:<28} {about}");
                 let quotes = "A KEY with spaces stands in double quotes.".to_owned();
                 Ok(COMMANDS.map(line).into_iter().chain([quotes]).collect())
             }
@@ -138,7 +153,7 @@ impl Node {
             ["counters"] => {
                 let has = [
                     // Scripts read this name.
-                    ("actors", self.server_count()),
+                    ("actors", self.actor_count()),
                     ("waiting_bytes", self.waiting_bytes()),
                 ];
                 let has = has.map(|(name, n)| format!("{name}: {n}"));
@@ -151,7 +166,7 @@ impl Node {
                     .chain(self.disk_counters())
                     .collect())
             }
-            ["servers", actor_type] => {
+            ["actors" | "servers", actor_type] => {
                 let kind = self.kind(actor_type)?;
                 let _turn = self.shared.queries.listing_turn().await;
                 let found = self.list(kind).await.map_err(failed)?;
@@ -184,12 +199,33 @@ impl Node {
                 Ok(timers.into_iter().map(|it| it.info().to_string()).collect())
             }
             ["delete", actor_type, key] => {
-                Key::check(key).map_err(failed)?;
-                let key = KeyRef::new(self.kind(actor_type)?, key);
-                match self.ask(key, call::delete()).await.map_err(failed)? {
+                let item = item_of(actor_type, key, "type", "").map_err(failed)?;
+                let (existed, missing) = match self.kind(actor_type) {
+                    Ok(_) => {
+                        let existed = self.ask(item.key.borrowed(), call::delete()).await;
+                        (existed, failed("there is no such server"))
+                    }
+                    Err(unhosted) => (Box::pin(self.discard(item)).await, unhosted),
+                };
+                match existed.map_err(failed)? {
                     true => Ok(vec!["deleted".to_owned()]),
-                    false => Err(failed("there is no such server")),
+                    false => Err(missing),
                 }
+            }
+            ["unreadable"] => Ok(self.unreadable().iter().map(ToString::to_string).collect()),
+            ["discard", actor_type, key, kind, name @ ..] if name.len() <= 1 => {
+                let item = item_of(actor_type, key, kind, &name.concat()).map_err(failed)?;
+                match Box::pin(self.discard(item)).await.map_err(failed)? {
+                    true => Ok(vec!["discarded".to_owned()]),
+                    false => Err(failed(
+                        "nothing was discarded; name an item as 'unreadable' lists it, on the node that lists it",
+                    )),
+                }
+            }
+            ["versions"] => Box::pin(self.versions()).await.map_err(failed),
+            ["migrate", actor_type] => {
+                let count = Box::pin(self.migrate(actor_type)).await.map_err(failed)?;
+                Ok(vec![format!("migrated: {count}")])
             }
             ["export" | "import", ..] => Err(transfer::FOR_THE_SHELL.to_owned()),
             [transfer::REQUEST_PREFIX, order] => {
@@ -264,16 +300,26 @@ impl Node {
     }
 }
 
-/// Splits a line into words. A key with spaces is in double quotes, at the end.
+/// Splits a line into words. A key or a name with spaces is in double quotes.
 fn words(line: &str) -> Vec<&str> {
-    let quoted = line
-        .trim_end()
-        .strip_suffix('"')
-        .and_then(|line| line.split_once(" \""));
-    match quoted.filter(|(_, key)| key.contains(char::is_whitespace)) {
-        Some((before, key)) => before.split_whitespace().chain([key]).collect(),
-        None => line.split_whitespace().collect(),
+    let (mut words, mut rest) = (Vec::new(), line.trim());
+    while !rest.is_empty() {
+        let quoted = rest.strip_prefix('"').and_then(|inner| {
+            let last = inner.strip_suffix('"').map(|it| (it, ""));
+            let first = inner.split_once("\" ");
+            // Only `discard` has words after its key. Another command's key may have quotes in it.
+            match words.first() {
+                Some(&"discard") => first.or(last),
+                _ => last,
+            }
+        });
+        let quoted = quoted.filter(|(word, _)| word.contains(char::is_whitespace));
+        let plain = || rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
+        let (word, after) = quoted.unwrap_or_else(plain);
+        words.push(word);
+        rest = after.trim_start();
     }
+    words
 }
 
 fn lines(answer: &impl Display) -> Answer {
@@ -301,6 +347,11 @@ mod tests {
         assert_eq!(
             words(r#" timers  hall "opera""#),
             ["timers", "hall", r#""opera""#]
+        );
+        assert_eq!(words(r#"delete hall "a "b" c""#)[2], r#"a "b" c"#);
+        assert_eq!(
+            words(r#"discard hall "the opera" job "a b""#),
+            ["discard", "hall", "the opera", "job", "a b"]
         );
     }
 }

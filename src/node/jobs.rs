@@ -1,5 +1,5 @@
-//! The jobs of a node as a whole: stops them when the node loses its lease or leaves, and lists
-//! them for operators.
+//! The jobs of a node as a whole: stops them when the node loses its lease, lets them finish when
+//! it leaves, and lists them for operators.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::call;
 use crate::log::{one_line, warn};
 use crate::protocol::jobs::JobRequest;
+use crate::protocol::load::Activity;
 use crate::runtime::client::pending_replies::TICK;
 use crate::runtime::jobs::tasks::JobTask;
 use crate::runtime::shared::Shared;
@@ -19,6 +20,16 @@ use crate::util::sync::lock;
 
 /// How long jobs outlast the lease. Each view change interrupts the lease for a moment.
 const LEASE_GRACE: Duration = Duration::from_secs(1);
+
+/// How long the running attempts have at least, from the request to stop.
+const FINISH_GRACE: Duration = Duration::from_secs(2);
+
+/// After this time and a heartbeat, a node that stops knows whether its peers were told to stop
+/// with it. It is the window of a full shutdown, and a tick.
+const PEERS_KNOWN_AFTER: Duration = Duration::from_millis(1_100);
+
+/// How often a node that stops checks whether the attempts have finished.
+const FINISH_POLL: Duration = Duration::from_millis(10);
 
 /// How long a node that stops waits for the releases of its attempts. It must not miss the window
 /// of a full shutdown.
@@ -119,6 +130,25 @@ pub(super) async fn watch_lease(shared: &Shared) -> Infallible {
                 warn!(node = %shared.name, count, "this node has no lease, and stops its jobs; they start again where their actors run");
             }
         }
+    }
+}
+
+/// Begins no further attempt, and waits for the running ones. The time `drained` counts towards
+/// their grace period. With disks, a node also waits for the attempts of peers that may be
+/// stopping, so that all reach the window of a full shutdown together.
+pub(super) async fn finish(shared: &Shared, drained: Duration) {
+    let (permits, began) = (&shared.jobs().permits, Instant::now());
+    permits.close();
+    let has_stores = shared.members.conditions().has_stores;
+    let heartbeat = Duration::from_millis(shared.config.timings.heartbeat.0);
+    while drained + began.elapsed() < FINISH_GRACE {
+        let knows_peers = drained + began.elapsed() >= PEERS_KNOWN_AFTER + heartbeat;
+        let is_awaited = |it: &Activity| it.jobs.count > 0 && !(knows_peers && it.is_available);
+        let awaits_peer = has_stores && lock(&shared.rebalancer).peers().any(is_awaited);
+        if !awaits_peer && permits.load().count == 0 {
+            return;
+        }
+        sleep(FINISH_POLL).await;
     }
 }
 

@@ -12,6 +12,8 @@
 //! | `sends.rs` | the list of waiting sends, and the cause of their alarm |
 //! | `jobs.rs` | stops and lists the node's jobs |
 //! | `slow_handlers.rs` | the list of slow handlers, their log lines, and the cause of their alarm |
+//! | `unreadable.rs` | the list of what this release cannot read, and the cause of its alarm |
+//! | `upgrades.rs` | discards unreadable items, and migrates states |
 //! | `vitals.rs`, `alarms/` | metrics and alarms |
 //! | `admin.rs`, `commands.rs` | the admin socket, and its built-in commands |
 //! | `transfer.rs` | the node's side of `export` and `import` |
@@ -33,6 +35,8 @@ pub(crate) mod slow_handlers;
 mod start;
 mod store;
 mod transfer;
+pub(crate) mod unreadable;
+mod upgrades;
 mod vitals;
 
 use std::collections::BTreeSet;
@@ -51,8 +55,9 @@ use crate::door::AdminSocket;
 use crate::encoding;
 use crate::error::Failure;
 use crate::error::{CallError, ConnectError, Stopped};
-use crate::gen_server::GenServer;
+use crate::gen_server::actor_type::ActorType;
 use crate::gen_server::handle::Server;
+use crate::gen_server::{GenServer, state_for_client};
 use crate::host::names::PeerSpec;
 use crate::host::registry::Registry;
 use crate::info::{LocalServer, ViewInfo, Whereis};
@@ -192,17 +197,22 @@ impl Node {
             .sum()
     }
 
-    /// The former name of [`server_count`](Self::server_count).
-    #[deprecated(since = "0.2.2", note = "it is called `server_count` now")]
+    /// The former name of [`actor_count`](Self::actor_count).
+    #[deprecated(since = "0.2.2", note = "it is called `actor_count` now")]
     pub fn actors(&self) -> usize {
-        self.server_count()
+        self.actor_count()
     }
 
     /// How many actors this node holds, as owner or as keeper; see
     /// [`Config::actors_max`](crate::config::Config::actors_max).
-    #[doc(alias = "actor_count")]
-    pub fn server_count(&self) -> usize {
+    pub fn actor_count(&self) -> usize {
         self.holdings().total()
+    }
+
+    /// The former name of [`actor_count`](Self::actor_count).
+    #[deprecated(since = "0.2.18", note = "it is called `actor_count` now")]
+    pub fn server_count(&self) -> usize {
+        self.actor_count()
     }
 
     /// Waits until `condition` holds for this node's view of the cluster. If the node stops first,
@@ -216,8 +226,14 @@ impl Node {
         }
     }
 
-    /// A handle to the actor `key` of type `G`, wherever it runs, for calls and casts.
-    #[doc(alias = "actor")]
+    /// A handle to the actor `key` of type `A`, wherever it runs. It is the client of a type with
+    /// [methods](crate::guide::actors), and the [`Server`] of a [`GenServer`].
+    pub fn actor<A: ActorType>(&self, key: &str) -> A::Client {
+        Server::new(&self.transport, key).into()
+    }
+
+    /// The former name of [`actor`](Self::actor).
+    #[deprecated(since = "0.2.18", note = "write `actor::<YourType>(key)`")]
     pub fn server<G: GenServer>(&self, key: &str) -> Server<G> {
         Server::new(&self.transport, key)
     }
@@ -228,11 +244,13 @@ impl Node {
     ///
     /// # Errors
     /// See [`CallError`].
-    pub async fn local<G: GenServer>(&self) -> Result<Vec<LocalServer<G::State>>, CallError> {
+    pub async fn local<G: ActorType>(
+        &self,
+    ) -> Result<Vec<LocalServer<<G::Actor as GenServer>::State>>, CallError> {
         let _turn = self.shared.queries.listing_turn().await;
-        let local = self.list(ActorKind::of(G::NAME)).await?;
+        let local = self.list(ActorKind::of(G::Actor::NAME)).await?;
         // There may be millions of actors: deserializing them would block a thread of the runtime.
-        match tokio::task::spawn_blocking(|| read_local::<G>(local)).await {
+        match tokio::task::spawn_blocking(|| read_local::<G::Actor>(local)).await {
             Ok(found) => found,
             Err(error) => match error.try_into_panic() {
                 Ok(panic) => std::panic::resume_unwind(panic),
@@ -266,8 +284,8 @@ impl Node {
     /// # Errors
     /// See [`CallError`].
     #[doc(alias = "locate")]
-    pub async fn whereis<G: GenServer>(&self, key: &str) -> Result<Option<Whereis>, CallError> {
-        self.locate(key_of::<G>(key)?).await
+    pub async fn whereis<G: ActorType>(&self, key: &str) -> Result<Option<Whereis>, CallError> {
+        self.locate(key_of::<G::Actor>(key)?).await
     }
 
     async fn locate(&self, key: KeyRef<'_>) -> Result<Option<Whereis>, CallError> {
@@ -288,11 +306,11 @@ impl Node {
     ///
     /// # Errors
     /// See [`CallError`].
-    pub async fn delete<G: GenServer>(&self, key: &str) -> Result<bool, CallError> {
-        if G::SURE {
-            return self.server::<G>(key).delete().await;
+    pub async fn delete<G: ActorType>(&self, key: &str) -> Result<bool, CallError> {
+        if G::Actor::DURABLE {
+            return self.actor::<G::Actor>(key).delete().await;
         }
-        self.ask(key_of::<G>(key)?, call::delete()).await
+        self.ask(key_of::<G::Actor>(key)?, call::delete()).await
     }
 
     /// Sends an actor a request that needs no handler, and so no type.
@@ -313,8 +331,8 @@ impl Node {
     ///
     /// # Errors
     /// See [`CallError`].
-    pub async fn kill<G: GenServer>(&self, key: &str) -> Result<bool, CallError> {
-        let key = key_of::<G>(key)?;
+    pub async fn kill<G: ActorType>(&self, key: &str) -> Result<bool, CallError> {
+        let key = key_of::<G::Actor>(key)?;
         let (reply_tx, answer) = oneshot::channel();
         let key = key.to_key();
         let shard = &self.shared.shards[shard_of(key.borrowed())];
@@ -490,7 +508,7 @@ fn read_local<G: GenServer>(
         let Some(state) = snapshot.content.state() else {
             continue;
         };
-        let state = encoding::read_state(G::VERSION, state).map_err(CallError::Codec)?;
+        let state = state_for_client::<G>(state)?;
         let keepers = keepers.into_iter().map(|id| id.name).collect();
         found.push(LocalServer {
             key: key.name().to_owned(),

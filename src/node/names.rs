@@ -10,14 +10,16 @@ use futures_util::{StreamExt, TryStreamExt};
 
 use crate::error::CallError;
 use crate::gen_server::GenServer;
+use crate::gen_server::actor_type::ActorType;
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{Page, Selection};
 use crate::protocol::types::{ActorKind, Key};
 use crate::runtime::shared::Shared;
+use crate::transfer::kind_of;
 
 use super::Node;
 
-/// The keys of the actors of one type that begin with a prefix: see [`Node::names`].
+/// The keys of the actors of one type that begin with a prefix: see [`Node::keys_with_prefix`].
 ///
 /// No state is read, and no actor is activated. An actor that exists throughout the scan counts
 /// once, whichever nodes are lost meanwhile. There is no index: for each query, each node scans all
@@ -43,7 +45,7 @@ impl Node {
     /// ```no_run
     /// # use statekeeper::{CallError, GenServer, Node};
     /// # async fn run<Session: GenServer>(node: Node) -> Result<(), CallError> {
-    /// let of_ann = node.names::<Session>("ann:");
+    /// let of_ann = node.keys_with_prefix::<Session>("ann:");
     /// println!("{} sessions", of_ann.count().await?);
     /// let first = of_ann.page("", 50).await?;
     /// if let Some(last) = first.last() {
@@ -53,10 +55,23 @@ impl Node {
     /// # }
     /// ```
     #[doc(alias = "key scan")]
+    pub fn keys_with_prefix<G: ActorType>(&self, prefix: &str) -> Names {
+        self.names_of(G::Actor::NAME, prefix)
+    }
+
+    /// The former name of [`keys_with_prefix`](Self::keys_with_prefix).
+    #[deprecated(since = "0.2.18", note = "it is called `keys_with_prefix` now")]
     pub fn names<G: GenServer>(&self, prefix: &str) -> Names {
+        self.keys_with_prefix::<G>(prefix)
+    }
+
+    /// Like [`keys_with_prefix`](Self::keys_with_prefix), for a type that this program need not
+    /// have.
+    #[doc(hidden)]
+    pub fn names_of(&self, actor_type: &str, prefix: &str) -> Names {
         Names {
             shared: Arc::clone(&self.shared),
-            kind: ActorKind::of(G::NAME),
+            kind: kind_of(actor_type),
             prefix: prefix.to_owned(),
         }
     }
@@ -80,8 +95,8 @@ impl Node {
     ///
     /// # Errors
     /// See [`CallError`]. The stream ends after an error.
-    pub fn keys<G: GenServer>(&self) -> BoxStream<'static, Result<String, CallError>> {
-        self.names::<G>("").stream()
+    pub fn keys<G: ActorType>(&self) -> BoxStream<'static, Result<String, CallError>> {
+        self.keys_with_prefix::<G>("").stream()
     }
 }
 

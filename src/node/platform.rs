@@ -2,6 +2,7 @@
 //! budget, and how many nodes bootstrap its cluster.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::store::DiskOptions;
@@ -14,6 +15,7 @@ use crate::runtime::load::budget::Budget;
 use crate::runtime::load::rebalancer::Rebalancer;
 use crate::runtime::shared::Shared;
 use crate::util::sync::lock;
+use crate::util::temp_dir::TempDir;
 
 /// The default stabilization delay before rebalancing. It is longer than the pause between two
 /// nodes of a usual rolling restart.
@@ -42,6 +44,8 @@ pub(super) struct Platform {
     pub(super) rebalancing: Option<Rebalancing>,
     /// How many jobs run at a time, if that is not the default.
     pub(super) jobs_max: Option<usize>,
+    /// For tests: the data directory, if it is removed when the node has stopped.
+    pub(super) temp_dir: Option<Arc<TempDir>>,
 }
 
 /// When actors are rebalanced.
@@ -93,7 +97,7 @@ impl Platform {
     /// Gives a new node its budget, its limit of jobs and its rebalancer.
     pub(super) fn apply(&self, shared: &Shared) {
         if let Some(max) = self.jobs_max {
-            shared.jobs().set_running_max(max);
+            shared.jobs().permits.set_max(max);
         }
         shared.memory().set_budget(&shared.name, self.budget);
         let after = match self.rebalancing {

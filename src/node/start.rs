@@ -27,8 +27,8 @@ use crate::protocol::durability::StoreInfo;
 use crate::protocol::membership::{Members, MembershipRecord, Status};
 use crate::protocol::site::Site;
 use crate::protocol::types::{
-    ActorKind, ClusterId, Hosts, Member, Millis, NodeId, NodeName, PROTOCOL_LEVEL, is_page,
-    set_table_secret,
+    ActorKind, ClusterId, Hosts, Member, Millis, NodeId, NodeName, PROTOCOL_LEVEL, Schemas,
+    is_page, set_table_secret,
 };
 use crate::protocol::view::View;
 use crate::runtime::actor::hosted::HostedType;
@@ -111,7 +111,7 @@ impl Node {
             ),
         };
         let cluster = ClusterId(rand::random());
-        let (hosts, off_disk) = (hosts_of(&types)?, off_disk(&types));
+        let (hosts, off_disk, schemas) = (hosts_of(&types)?, off_disk(&types), schemas_of(&types));
         let (shared, runners) =
             create_runtime(id.clone(), cluster, (config, &platform), types, planted);
         let router = NetEventRouter {
@@ -142,6 +142,7 @@ impl Node {
             let me = Member {
                 hosts,
                 off_disk,
+                schemas,
                 stopped_gracefully: previous_incarnation.filter(|_| !claim.ended_uncleanly()),
                 ..member(addr)
             };
@@ -203,6 +204,7 @@ impl Node {
             hosts: hosts_of(&types)?,
             store: store_info.map(|store_info| store_info.id),
             off_disk: off_disk(&types),
+            schemas: schemas_of(&types),
             level: PROTOCOL_LEVEL,
             ..Member::new(id.clone(), addr.to_string())
         };
@@ -343,6 +345,10 @@ fn hosts_of(types: &HashMap<ActorKind, Arc<dyn HostedType>>) -> Result<Hosts, St
     let mut names: Vec<&str> = types.values().map(|hosted| hosted.name()).collect();
     names.sort_unstable();
     Hosts::of(&names).map_err(|reason| StartError::Other(reason.to_owned()))
+}
+
+fn schemas_of(types: &HashMap<ActorKind, Arc<dyn HostedType>>) -> Schemas {
+    Schemas::of(types.values().map(|it| it.schema()).collect())
 }
 
 /// The actor types that are not persisted, sorted.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt;
 use futures_util::future::join_all;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use crate::call;
@@ -23,7 +24,6 @@ use crate::protocol::types::{
 };
 use crate::protocol::{SHARDS, codec};
 use crate::runtime::client::durable;
-use crate::runtime::disk_writer::DiskWriter;
 use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shard::handle::shard_of;
@@ -56,7 +56,8 @@ impl Node {
                 knows_sends: true,
                 knows_jobs: true,
                 knows_events: true,
-            } => self.export_paused(from).await,
+                knows_results,
+            } => self.export_paused(from, knows_results).await,
             TransferRequest::Export { .. } => Err(format!(
                 "this shell is too old to export all that actors have; export with the shell of {OLDEST_RELEASE} or a later release"
             )),
@@ -65,7 +66,7 @@ impl Node {
             | TransferRequest::ImportWithJobs { actors, replaces }
             | TransferRequest::ImportWithEvents { actors, replaces } => {
                 check_batch(actors.len())?;
-                let imports = actors.iter().map(|it| self.import_actor(it, replaces));
+                let imports = actors.into_iter().map(|it| self.import_actor(it, replaces));
                 Ok(TransferReply::Imported(join_all(imports).await))
             }
             TransferRequest::Resume { actors } => {
@@ -84,7 +85,11 @@ impl Node {
     }
 
     /// Exports a page while the sends of all members are paused: see `protocol/src/sends/pause.rs`.
-    async fn export_paused(&self, cursor: Option<ExportCursor>) -> Result<TransferReply, String> {
+    async fn export_paused(
+        &self,
+        cursor: Option<ExportCursor>,
+        knows_results: bool,
+    ) -> Result<TransferReply, String> {
         let (sends, lease) = (&self.shared.sends, &self.shared.lease);
         let id = cursor.map_or_else(|| rand::random::<u64>().max(1), |it| it.pause);
         let renew = |time| sends.change_pause(|it| it.renew(id, lease.now() + time));
@@ -101,6 +106,11 @@ impl Node {
                     "these nodes have not paused their sends: {}",
                     names(&awaited)
                 )))
+            }
+            Ok(TransferReply::Exported { actors, .. })
+                if !knows_results && actors.iter().any(|it| it.content.has_results_or_retries()) =>
+            {
+                Err("this shell is too old to export all that actors have; export with the shell of this node's release".to_owned())
             }
             reply => reply,
         };
@@ -164,11 +174,7 @@ impl Node {
         let backups = page.backups.ok_or(
             "a member has answered without its actors; run the same release on every node",
         )?;
-        let remembered = self.shared.disk.writer().map(DiskWriter::types);
-        let (hosted, remembered) = (self.shared.type_names(), remembered.unwrap_or_default());
-        let known = hosted.values().map(String::as_str);
-        let known = known.chain(remembered.iter().map(|name| name.as_str()));
-        let types = known.map(|name| (ActorKind::of(name), name)).collect();
+        let types = self.shared.stored_type_names();
         let mut has_met_sends = cursor.is_some_and(|it| it.has_met_sends);
         let mut actors = Vec::with_capacity(backups.len());
         for backup in &backups {
@@ -205,13 +211,48 @@ impl Node {
         }
     }
 
-    async fn import_actor(&self, saved: &Saved, replaces: bool) -> Imported {
-        if let Err(reason) = check_content(&saved.content, &self.shared.members.conditions()) {
+    async fn import_actor(&self, saved: Saved, replaces: bool) -> Imported {
+        let (mut content, conditions) = (saved.content, self.shared.members.conditions());
+        if let Err(reason) = check_content(&content, &conditions) {
             return Imported::Refused(reason);
         }
-        let request = call::import(replaces, &transfer::serialize(&saved.content));
-        self.ask_imported(&saved.actor_type, &saved.key, request)
-            .await
+        content.keeps_unreadable &= conditions.not_upgraded.is_empty();
+        let of_sends = self.convert_sends(&mut content);
+        let request = call::import(replaces, &transfer::serialize(&content));
+        let (actor_type, key) = (&saved.actor_type, &saved.key);
+        let imported: Result<(bool, Option<String>), _> = match content.keeps_unreadable {
+            true => self.ask_imported(actor_type, key, request).await,
+            false => {
+                let existed: Result<bool, _> = self.ask_imported(actor_type, key, request).await;
+                existed.map(|it| (it, None))
+            }
+        };
+        let of_sends = of_sends.filter(|_| content.keeps_unreadable);
+        match imported.map(|(existed, unreadable)| (existed, unreadable.or(of_sends))) {
+            Ok((existed, Some(reason))) if replaces || !existed => {
+                Imported::Unreadable { existed, reason }
+            }
+            other => outcome(other.map(|(existed, _)| existed)),
+        }
+    }
+
+    /// Converts the calls of an imported actor's sends, as far as this node hosts their receivers.
+    /// Returns why the first of them does not fit. Such a send waits at its receiver.
+    fn convert_sends(&self, content: &mut SavedContent) -> Option<String> {
+        let mut unreadable = None;
+        for send in content.send_state.iter_mut().flat_map(|it| &mut it.sends) {
+            let receiver = self.shared.types.get(&kind_of(&send.actor_type));
+            match receiver.map(|it| it.convert_call(&send.call)) {
+                Some(Ok(call)) => send.call = call,
+                Some(Err(why)) => {
+                    let (name, key) = (&send.actor_type, &send.key);
+                    unreadable
+                        .get_or_insert(format!("a send to '{key}' does not fit '{name}': {why}"));
+                }
+                None => {}
+            }
+        }
+        unreadable
     }
 
     /// Waits until the lines of an import that began in the epoch `since` are durable.
@@ -249,30 +290,42 @@ impl Node {
                 return Imported::Later(error.to_string());
             }
         }
-        self.ask_imported(actor_type, name, call::resume()).await
+        outcome(self.ask_imported(actor_type, name, call::resume()).await)
     }
 
     /// Resumes all actors that imports have left paused, and returns their number.
     pub(super) async fn resume_imported(&self) -> Result<usize, CallError> {
-        let mut resumed = 0;
+        let resume = |it: &ListedBackup| has_paused_work(it).then(call::resume);
+        let (count, failures) = self.ask_each(resume).await?;
+        failures.first_error.map_or(Ok(count), |(_, it)| Err(it))
+    }
+
+    /// Scans the backups of the cluster, and sends each actor its request, if it has one. Returns
+    /// how many have answered true, and the others.
+    pub(super) async fn ask_each(
+        &self,
+        request_of: impl Fn(&ListedBackup) -> Option<Request>,
+    ) -> Result<(usize, NotDone), CallError> {
+        let (mut count, mut others) = (0, NotDone::default());
         let mut pages = scan(&self.shared, ActorKind(0), Selection::backups());
         while let Some(page) = pages.try_next().await? {
-            let paused = page
-                .backups
-                .iter()
-                .flatten()
-                .filter(|it| has_paused_work(it));
-            for batch in Vec::from_iter(paused).chunks(BATCH_ACTORS_MAX) {
-                let resume = async |it: &&ListedBackup| {
-                    self.ask_and_passivate(it.key.borrowed(), call::resume())
-                        .await
-                };
-                for was_paused in join_all(batch.iter().map(resume)).await {
-                    resumed += usize::from(was_paused?);
+            for batch in page.backups.unwrap_or_default().chunks(BATCH_ACTORS_MAX) {
+                let asked = batch.iter().filter_map(|it| {
+                    let answer = self.ask_and_passivate(it.key.borrowed(), request_of(it)?);
+                    Some(async move { (&it.key, answer.await) })
+                });
+                for (key, answer) in join_all(Vec::from_iter(asked)).await {
+                    count += usize::from(answer == Ok(true));
+                    others.count += usize::from(answer != Ok(true));
+                    match answer {
+                        Ok(false) => _ = others.first_refused.get_or_insert_with(|| key.clone()),
+                        Err(error) => _ = others.first_error.get_or_insert((key.clone(), error)),
+                        Ok(true) => {}
+                    }
                 }
             }
         }
-        Ok(resumed)
+        Ok((count, others))
     }
 
     /// Whether this page exists, and the history of its actor does not have it.
@@ -294,38 +347,57 @@ impl Node {
             .is_none_or(|run| run.id.key(last.page()) != *page))
     }
 
-    /// Sends a request of an import to an actor. A reply of true counts as [`Imported::Existed`].
-    async fn ask_imported(&self, actor_type: &str, key: &str, request: Request) -> Imported {
-        if let Err(reason) = Key::check(key) {
-            return Imported::Refused(CallError::Key(reason).to_string());
-        }
+    /// Sends a request of an import to an actor.
+    async fn ask_imported<T: DeserializeOwned>(
+        &self,
+        actor_type: &str,
+        key: &str,
+        request: Request,
+    ) -> Result<T, Imported> {
+        Key::check(key).map_err(|reason| Imported::Refused(CallError::Key(reason).to_string()))?;
         let key = KeyRef::new(kind_of(actor_type), key);
-        match self.ask_and_passivate(key, request).await {
-            Ok(true) => Imported::Existed,
-            Ok(false) => Imported::New,
-            Err(CallError::NotHosted) => {
+        let answer = self.ask_and_passivate(key, request).await;
+        answer.map_err(|error| match error {
+            CallError::NotHosted => {
                 let hosted = self.view().hosts.into_keys().collect::<Vec<_>>().join(", ");
                 Imported::Refused(format!(
                     "no node hosts the type '{actor_type}', only: {hosted}"
                 ))
             }
-            Err(error @ CallError::Full) => Imported::Refused(error.to_string()),
-            Err(error) if error.is_temporary() => Imported::Later(error.to_string()),
-            Err(error) => Imported::Refused(error.to_string()),
-        }
+            CallError::Full => Imported::Refused(error.to_string()),
+            _ if error.is_temporary() => Imported::Later(error.to_string()),
+            _ => Imported::Refused(error.to_string()),
+        })
     }
 
     /// Passivates the actor that the request has activated, because a million active actors would
     /// fill this node's memory.
-    async fn ask_and_passivate(
+    async fn ask_and_passivate<T: DeserializeOwned>(
         &self,
         key: KeyRef<'_>,
         request: Request,
-    ) -> Result<bool, CallError> {
+    ) -> Result<T, CallError> {
         let reply = self.ask(key, request).await?;
         let inbox = &self.shared.shards[shard_of(key)].inbox;
         inbox.push(ToShard::Passivate(key.to_key()));
         Ok(reply)
+    }
+}
+
+/// The actors that have answered false to a request, or have failed.
+#[derive(Default)]
+pub(super) struct NotDone {
+    pub(super) count: usize,
+    pub(super) first_refused: Option<Key>,
+    pub(super) first_error: Option<(Key, CallError)>,
+}
+
+/// The outcome for an actor that has answered whether it existed.
+fn outcome(existed: Result<bool, Imported>) -> Imported {
+    match existed {
+        Ok(true) => Imported::Existed,
+        Ok(false) => Imported::New,
+        Err(outcome) => outcome,
     }
 }
 
@@ -339,10 +411,12 @@ fn check_content(content: &SavedContent, conditions: &ClusterConditions) -> Resu
         return Err(format!("it has more than {CONTENT_BYTES_MAX} bytes"));
     } else if content.has_timers() && !content.is_paused {
         return Err("it has timers, which this shell cannot pause; import with the shell of a later release".to_owned());
-    } else if content.has_timers() && !conditions.not_upgraded.is_empty() {
+    } else if !conditions.not_upgraded.is_empty()
+        && (content.has_timers() || content.has_results_or_retries())
+    {
         let older = names(&conditions.not_upgraded);
         return Err(format!(
-            "it has timers, so upgrade these nodes first: {older}"
+            "it has timers, results of sends or retried jobs, so upgrade these nodes first: {older}"
         ));
     }
     Ok(())
@@ -359,7 +433,7 @@ fn check_batch(actors: usize) -> Result<(), String> {
 
 fn saved(
     backup: &ListedBackup,
-    types: &BTreeMap<ActorKind, &str>,
+    types: &BTreeMap<ActorKind, String>,
 ) -> Result<(Saved, bool), String> {
     let version = call::Version {
         generation: backup.gen_.0,

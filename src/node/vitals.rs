@@ -88,7 +88,7 @@ impl Node {
             sends_oldest_ms: sends::oldest_ms(&report, clock::now_ms()),
             jobs_running: jobs.running,
             jobs_waiting: jobs.waiting,
-            jobs_max: shared.jobs().running_max() as u64,
+            jobs_max: shared.jobs().permits.max() as u64,
             jobs_oldest_ms: jobs.oldest_ms,
             jobs_highest_attempt: jobs.highest_attempt,
             job_attempts: job_counts.attempts.load(Relaxed),
@@ -96,6 +96,7 @@ impl Node {
             jobs_completed: job_counts.completed.load(Relaxed),
             jobs_failed: job_counts.failed.load(Relaxed),
             jobs_dropped: job_counts.dropped.load(Relaxed),
+            unreadable: self.unreadable().len() as u64,
         }
     }
 
@@ -174,7 +175,7 @@ impl Node {
     /// Lists the handlers on this node that have been waiting for a second or more, each with its
     /// actor and its call. The oldest comes first, and at most 1,000 are listed. A handler that
     /// blocks its thread without ever suspending is not listed. The guide explains
-    /// [the consequences](crate::guide::servers#slow-handlers).
+    /// [the consequences](crate::guide::actors#slow-handlers).
     #[doc(alias = "busy actors")]
     pub fn slow_handlers(&self) -> Vec<SlowHandler> {
         slow_handlers::list(&self.shared)
@@ -296,6 +297,11 @@ mod tests {
             jobs_dropped: 52,
             ..with_sends.clone()
         };
+        let with_unreadable = Vitals {
+            alarms: vec![alarm(&AlarmKind::Unreadable)],
+            unreadable: 53,
+            ..with_jobs.clone()
+        };
         let write = |vitals: &Vitals| {
             let mut bytes = Vec::new();
             encoding::append(vitals, &mut bytes).unwrap();
@@ -305,6 +311,7 @@ mod tests {
                 (0, ..) => "memory_used",
                 (_, 0, _) => "sends_delivered",
                 (.., 0) => "jobs_running",
+                _ if vitals.unreadable == 0 => "unreadable",
                 _ => return bytes,
             };
             if let rmpv::Value::Map(fields) = encoding::read(&bytes).unwrap() {
@@ -325,6 +332,7 @@ mod tests {
                 ("with a certificate", with_certificate),
                 ("with sends", with_sends),
                 ("with jobs", with_jobs),
+                ("with unreadable items", with_unreadable),
             ],
             write,
             |bytes| encoding::read(bytes).ok(),

@@ -15,7 +15,8 @@ use crate::protocol::types::{ActorKind, ClusterId, Key, NodeId, NodeName, is_pag
 use crate::util::sync::lock;
 use crate::vitals::LargestState;
 
-use super::actor::hosted::HostedType;
+use super::actor::hosted::{Hosted, HostedType};
+use super::actor::unhosted::Unhosted;
 use super::client::large_calls::LargeCalls;
 use super::client::limits::QueryLimits;
 use super::client::subscriptions::Subscriptions;
@@ -39,6 +40,7 @@ pub(crate) struct Shared {
     pub(crate) name: NodeName,
     pub(crate) config: Config,
     pub(crate) types: HashMap<ActorKind, Arc<dyn HostedType>>,
+    unhosted: Hosted<Unhosted>,
     pub(crate) planted: Planted,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) this_node: Arc<ThisNode>,
@@ -92,6 +94,7 @@ impl Shared {
             subscriptions: Subscriptions::default(),
             rebalancer: Mutex::new(Rebalancer::new(None, &config.release)),
             stats: NodeStats::default(),
+            unhosted: Hosted::new(Unhosted, true),
             config,
             types,
             planted,
@@ -127,6 +130,11 @@ impl Shared {
         self.lifecycle.begin_leave();
     }
 
+    /// The type that runs the actors of this kind here.
+    pub(crate) fn hosted(&self, kind: ActorKind) -> &dyn HostedType {
+        self.types.get(&kind).map_or(&self.unhosted, |it| &**it)
+    }
+
     /// The name of an actor's type, for messages.
     pub(crate) fn type_name(&self, key: &Key) -> &'static str {
         self.types.get(&key.kind()).map_or("actor", |it| it.name())
@@ -139,7 +147,14 @@ impl Shared {
         names.map(|name| (ActorKind::of(&name), name)).collect()
     }
 
-    /// How many of the actors that this node owns or keeps are paused by an import.
+    /// Like [`type_names`](Self::type_names), with those that only the store remembers.
+    pub(crate) fn stored_type_names(&self) -> BTreeMap<ActorKind, String> {
+        let stored = self.disk.writer().into_iter().flat_map(|it| it.types());
+        let stored = stored.map(|name| (ActorKind::of(&name), name.into()));
+        stored.chain(self.type_names()).collect()
+    }
+
+    /// How many actors whose home is this node are paused by an import.
     pub(crate) fn paused_actors(&self) -> usize {
         self.shards.iter().map(|it| lock(&it.actors).paused).sum()
     }

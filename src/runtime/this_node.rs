@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::call::CallTransport;
+use crate::call::unreadable::UnreadableItems;
 use crate::error::CallError;
 use crate::log::throttle::Throttle;
 use crate::log::warn;
@@ -33,6 +34,7 @@ pub(crate) struct ThisNode {
     pub(crate) throttles: Throttles,
     pub(crate) memory: NodeMemory,
     pub(crate) jobs: Arc<NodeJobs>,
+    pub(crate) unreadable: Arc<UnreadableItems>,
     pub(crate) leave: LeaveSignal,
 }
 
@@ -50,6 +52,7 @@ impl ThisNode {
             throttles: Throttles::default(),
             memory: NodeMemory::default(),
             jobs: Arc::default(),
+            unreadable: Arc::default(),
             leave: LeaveSignal::default(),
         }
     }

@@ -5,7 +5,7 @@
 //! runs, and both end together.
 
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs::{DirBuilder, OpenOptions};
 use std::io::Write;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
-use std::{env, fmt, io};
+use std::{fmt, io};
 
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -27,6 +27,7 @@ use crate::node::builder::NodeBuilder;
 use crate::protocol::membership::Status;
 use crate::protocol::types::NodeName;
 use crate::util::sync::lock;
+use crate::util::temp_dir::TempDir;
 
 /// The timeout for the nodes to form one cluster. They need less than a second on a machine that is
 /// not overloaded.
@@ -37,37 +38,32 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// it then outlives its node.
 const END_MAX: Duration = Duration::from_secs(5);
 
+/// Builds a node of one release.
+type Build = Arc<dyn Fn(Config) -> NodeBuilder + Send + Sync>;
+
 /// A cluster of real nodes in this process. A test calls them, and can [kill](Self::kill) nodes,
-/// [partition](Self::cut) the network, and [restart](Self::restart) nodes.
+/// [partition](Self::cut) the network, and [restart](Self::restart) or [upgrade](Self::upgrade)
+/// nodes.
 ///
 /// ```
-/// # use serde::{Deserialize, Serialize};
 /// use statekeeper::testing::Cluster;
-/// use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
-/// # struct Counter;
-/// # #[derive(Serialize, Deserialize)]
-/// # struct Add(i64, ReplyTo<i64>);
-/// # impl GenServer for Counter {
-/// #     const NAME: &'static str = "counter";
-/// #     type State = i64;
-/// #     type Call = Add;
-/// #     async fn init(&self, _: &Context<Self>) -> Result<i64, BoxError> { Ok(0) }
-/// #     async fn handle_call(
-/// #         &self, _: &Context<Self>, Add(n, to): Add, total: &mut i64,
-/// #     ) -> Result<Answer, BoxError> {
-/// #         *total += n;
-/// #         to.reply(total)
-/// #     }
+/// use statekeeper::{BoxError, Node};
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Counter(u64);
+/// # #[statekeeper::actor(name = "counter")]
+/// # impl Counter {
+/// #     fn add(&mut self, amount: u64) -> u64 { self.0 += amount; self.0 }
 /// # }
 ///
 /// #[tokio::main] // in a test: #[tokio::test]
 /// async fn main() -> Result<(), BoxError> {
-///     let cluster = Cluster::start(3, |config| Node::builder(config).register(Counter)).await?;
-///     let visits = |node| cluster.node(node).server::<Counter>("visits");
-///     assert_eq!(visits(0).call(|to| Add(1, to)).await?, 1);
+///     let node = |config| Node::builder(config).register(Counter::actor());
+///     let cluster = Cluster::start(3, node).await?;
+///     let visits = |node| cluster.node(node).actor::<Counter>("visits");
+///     assert_eq!(visits(0).add(1).await?, 1);
 ///     cluster.kill(0).await;
 ///     cluster.ready().await?;
-///     assert_eq!(visits(1).call(|to| Add(1, to)).await?, 2);
+///     assert_eq!(visits(1).add(1).await?, 2);
 ///     Ok(())
 /// }
 /// ```
@@ -77,7 +73,8 @@ const END_MAX: Duration = Duration::from_secs(5);
 /// pauses tokio's clock cannot use them.
 pub struct Cluster {
     partitions: Arc<Partitions>,
-    builder: Box<dyn Fn(Config) -> NodeBuilder + Send + Sync>,
+    /// The release of each node.
+    builders: Mutex<Vec<Build>>,
     incarnations: Mutex<Vec<TestNode>>,
     /// The files of the nodes. The last field, so that they are removed last.
     files: NodeFiles,
@@ -104,9 +101,10 @@ impl Cluster {
         let files = NodeFiles::create(nodes).map_err(|e| {
             format!("no directory for the files of the test's nodes: {e}; see TMPDIR")
         })?;
+        let builder: Build = Arc::new(builder);
         let cluster = Self {
             partitions: Arc::default(),
-            builder: Box::new(builder),
+            builders: Mutex::new(vec![builder; nodes]),
             incarnations: Mutex::default(),
             files,
         };
@@ -172,7 +170,7 @@ impl Cluster {
     }
 
     /// Restarts a node under its name, with nothing but its files, and waits until it serves. A
-    /// running node is killed first; to test an upgrade, let it [leave](Node::leave) before.
+    /// running node is killed first.
     ///
     /// # Errors
     /// The node cannot start, or finds no cluster within a minute.
@@ -192,6 +190,30 @@ impl Cluster {
             true => Ok(()),
             false => Err(format!("node {node} runs, but does not answer after {READY_MAX:?}; 'heal' ends the partitions of a test. What it sees:\n{view}").into()),
         }
+    }
+
+    /// Replaces a node by another release of the application, as one step of a
+    /// [rolling upgrade](crate::guide::upgrades) or a rollback does. The node leaves gracefully,
+    /// and `builder` builds it from now on. Returns when the cluster is [ready](Self::ready).
+    ///
+    /// # Errors
+    /// The node cannot hand its actors over, or cannot [restart](Self::restart).
+    ///
+    /// # Panics
+    /// There is no such node.
+    #[doc(alias = "deploy", alias = "rollback")]
+    pub async fn upgrade(
+        &self,
+        node: usize,
+        builder: impl Fn(Config) -> NodeBuilder + Send + Sync + 'static,
+    ) -> Result<(), BoxError> {
+        let old = self.node(node);
+        if old.view().status != Status::Leaving {
+            old.leave().await?;
+        }
+        lock(&self.builders)[node] = Arc::new(builder);
+        self.restart(node).await?;
+        self.ready().await
     }
 
     /// Simulates a power loss of all nodes at the same moment. They stop as with
@@ -269,7 +291,8 @@ impl Cluster {
 
     fn begin(&self, node: usize) -> StartingNode {
         let config = self.files.config(node);
-        let builder = (self.builder)(config.clone()).in_test(&config, &self.partitions);
+        let build = Arc::clone(&lock(&self.builders)[node]);
+        let builder = build(config.clone()).in_test(&config, &self.partitions);
         NodeThread::begin(builder)
     }
 
@@ -401,7 +424,7 @@ fn run(
 /// The temporary directory of a cluster, and its IP address. All of 127.0.0.0/8 is loopback, so a
 /// random address keeps other programs off the cluster's ports.
 struct NodeFiles {
-    dir: PathBuf,
+    dir: TempDir,
     ip: Ipv4Addr,
     nodes: usize,
 }
@@ -410,8 +433,8 @@ impl NodeFiles {
     fn create(nodes: usize) -> io::Result<Self> {
         let [a, b, c, ..] = rand::random::<u64>().to_be_bytes();
         let ip = Ipv4Addr::new(127, a.max(1), b, c.clamp(1, 254));
-        let dir = env::temp_dir().join(format!("statekeeper-{}-{ip}", std::process::id()));
-        DirBuilder::new().mode(0o700).create(&dir)?;
+        let dir = TempDir::new();
+        DirBuilder::new().mode(0o700).create(dir.path())?;
         let files = Self { dir, ip, nodes };
         let mut cookie = OpenOptions::new();
         let cookie = cookie.write(true).create_new(true).mode(0o600);
@@ -421,7 +444,7 @@ impl NodeFiles {
     }
 
     fn cookie(&self) -> PathBuf {
-        self.dir.join("cookie")
+        self.dir.path().join("cookie")
     }
 
     fn addr(&self, node: usize) -> (Ipv4Addr, u16) {
@@ -435,7 +458,7 @@ impl NodeFiles {
         Config {
             listen: Some(self.addr(node).into()),
             connect: (0..self.nodes).map(peer).collect(),
-            data: Some(self.dir.join("data")),
+            data: Some(self.dir.path().join("data")),
             cookie_file: Some(self.cookie()),
             crash_files: false,
             timings: Timings {
@@ -447,12 +470,5 @@ impl NodeFiles {
             },
             ..Config::new(name(node))
         }
-    }
-}
-
-impl Drop for NodeFiles {
-    fn drop(&mut self) {
-        // Any leftovers are in the system's temporary directory.
-        let _ = fs::remove_dir_all(&self.dir);
     }
 }

@@ -1,6 +1,6 @@
-//! Test tools for your own actors: an in-process cluster, deterministic simulation, and crash
-//! replay. For most tests, a [solo](crate::NodeBuilder::solo) node is enough. [`Cluster`] runs
-//! several nodes. A [`Simulation`] injects faults into your actors in virtual time. See
+//! Test tools for your own actors. For most tests, a [`solo`] node is enough. [`Cluster`] runs
+//! several nodes. A [`Simulation`] injects faults into your actors in virtual time. [`replay`]
+//! reproduces a crash, and [`assert_compatible`] guards the calls. See
 //! [testing](crate::guide::testing).
 
 // | file | job |
@@ -9,10 +9,13 @@
 // | `simulation.rs` | the public API of the simulator |
 // | `world/` | the simulator |
 // | `simulate.rs`, `linear.rs` | a ready-made linearizability test, and its checker |
+// | `compatibility.rs`, `shapes.rs` | the comparison of an actor type's calls with a file |
 // | `sleep.rs` | a sleep for mocks, in virtual time |
 
 mod cluster;
+mod compatibility;
 mod linear;
+mod shapes;
 mod simulate;
 mod simulation;
 mod sleep;
@@ -23,15 +26,40 @@ use std::sync::Arc;
 
 use crate::call::{CallChain, StubTransport};
 use crate::crash_file::CrashFile;
-use crate::encoding;
-use crate::gen_server::{BoxError, Context, GenServer, HandlerTime};
+use crate::gen_server::{BoxError, Context, GenServer, HandlerTime, read_call};
+use crate::node::Node;
+use crate::node::builder::NodeBuilder;
 use crate::protocol::types::{ActorKind, Key};
 use crate::util::clock;
 
 pub use cluster::Cluster;
+pub use compatibility::assert_compatible;
 pub use simulate::simulate;
-pub use simulation::{Sim, SimTask, Simulation};
+pub use simulation::{IntoSimulatedActor, Sim, SimTask, Simulation};
 pub use sleep::sleep;
+
+/// The builder of a node for a unit test. The node is [solo](NodeBuilder::solo), and has a disk in
+/// a temporary directory, so durable calls work. The directory is removed when the node has
+/// stopped.
+///
+/// ```
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Counter(u64);
+/// # #[statekeeper::actor(name = "counter")]
+/// # impl Counter {
+/// #     fn add(&mut self, amount: u64) -> u64 { self.0 += amount; self.0 }
+/// # }
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), statekeeper::BoxError> {
+/// let node = statekeeper::testing::solo().register(Counter::actor()).start().await?;
+/// assert_eq!(node.actor::<Counter>("visits").add(1).durable().await?, 1);
+/// # Ok(())
+/// # }
+/// ```
+#[must_use]
+pub fn solo() -> NodeBuilder {
+    Node::builder("test").solo().temporary_disk()
+}
 
 /// Reproduces a crash: runs the handler with the state, the call and the time of a crash file. If
 /// the handler does not panic again, returns its error, if any.
@@ -63,7 +91,7 @@ pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<
         )
         .into());
     }
-    let call = encoding::read(&file.call)?;
+    let call = read_call::<G>(&file.call)?;
     let key = Key::new(ActorKind::of(G::NAME), file.key);
     let now_ms = file.now_ms.unwrap_or_else(clock::now_ms);
     let calls = Arc::new(StubTransport::at(now_ms));
@@ -73,7 +101,7 @@ pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<
     };
     let cx = Context::new(&key, file.version, moment, calls, CallChain::new());
     let mut state = match file.state {
-        Some(state) => encoding::read_state(G::VERSION, &state)?,
+        Some(state) => crate::gen_server::states::<G>().read(&state)?,
         None => server.init(&cx).await?,
     };
     server.handle_call(&cx, call, &mut state).await.map(drop)

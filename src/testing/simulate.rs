@@ -38,24 +38,13 @@ const TRIES_MAX: usize = 100;
 /// cluster's replies must be those that one actor would have given without any fault.
 ///
 /// ```
-/// # use serde::{Deserialize, Serialize};
-/// # use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
-/// # struct Counter;
-/// # #[derive(Serialize, Deserialize)]
-/// # struct Add(u64, ReplyTo<u64>);
-/// # impl GenServer for Counter {
-/// #     const NAME: &'static str = "counter";
-/// #     type State = u64;
-/// #     type Call = Add;
-/// #     async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> { Ok(0) }
-/// #     async fn handle_call(
-/// #         &self, _: &Context<Self>, Add(n, to): Add, total: &mut u64,
-/// #     ) -> Result<Answer, BoxError> {
-/// #         *total += n;
-/// #         to.reply(total)
-/// #     }
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Counter(u64);
+/// # #[statekeeper::actor(name = "counter")]
+/// # impl Counter {
+/// #     fn add(&mut self, amount: u64) -> u64 { self.0 += amount; self.0 }
 /// # }
-/// statekeeper::testing::simulate(0..10, || Counter, |number| Add(number % 100, ReplyTo::NOBODY));
+/// statekeeper::testing::simulate(0..10, Counter::actor, |it| CounterCall::Add { amount: it % 9 });
 /// ```
 ///
 /// So the handler must be deterministic: it may depend only on the state, the call and

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 
 use crate::call::CallTransport;
 use crate::error::CallError;
+use crate::gen_server::actor_type::{ActorRegistry, ActorType};
 use crate::gen_server::handle::Server;
 use crate::gen_server::{BoxError, GenServer};
 use crate::protocol::defect::Planted;
@@ -31,29 +32,18 @@ use super::world::{
 ///
 /// ```
 /// # use std::time::Duration;
-/// # use serde::{Deserialize, Serialize};
-/// # use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
-/// # struct Counter;
-/// # #[derive(Serialize, Deserialize)]
-/// # struct Add(u64, ReplyTo<u64>);
-/// # impl GenServer for Counter {
-/// #     const NAME: &'static str = "counter";
-/// #     type State = u64;
-/// #     type Call = Add;
-/// #     async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> { Ok(0) }
-/// #     async fn handle_call(
-/// #         &self, _: &Context<Self>, Add(n, to): Add, total: &mut u64,
-/// #     ) -> Result<Answer, BoxError> {
-/// #         *total += n;
-/// #         to.reply(total)
-/// #     }
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Counter(u64);
+/// # #[statekeeper::actor(name = "counter")]
+/// # impl Counter {
+/// #     fn add(&mut self, amount: u64) -> u64 { self.0 += amount; self.0 }
 /// # }
 /// use statekeeper::testing::Simulation;
 ///
-/// Simulation::new().register(|| Counter).run(0..20, async |sim| {
-///     let visits = sim.server::<Counter>("visits").retry_for(Duration::from_secs(60));
+/// Simulation::new().register(Counter::actor()).run(0..20, async |sim| {
+///     let visits = sim.actor::<Counter>("visits").retry_for(Duration::from_secs(60));
 ///     for day in 1..=7 {
-///         assert_eq!(visits.call(|to| Add(1, to)).await?, day);
+///         assert_eq!(visits.add(1).await?, day);
 ///         sim.sleep(Duration::from_secs(86_400)).await;
 ///     }
 ///     Ok(())
@@ -79,14 +69,19 @@ impl Simulation {
         }
     }
 
-    /// Lets all nodes host an actor type. Each node gets its own value from `server`, and a new one
-    /// when it restarts.
+    /// Lets all nodes host an actor type. They share a value such as `Counter::actor()`. From a
+    /// closure, each node gets its own value, and a new one when it restarts.
     ///
     /// # Panics
     /// A type of this [name](GenServer::NAME) is registered already.
     #[track_caller]
-    pub fn register<G: GenServer>(mut self, server: impl Fn() -> G + 'static) -> Self {
-        let is_new = self.types.add(move || Arc::new(Hosting::new(server())));
+    pub fn register<G: GenServer>(self, actor: impl IntoSimulatedActor<G>) -> Self {
+        actor.register_in(self)
+    }
+
+    #[track_caller]
+    fn host<G: GenServer>(mut self, hosting: impl Fn() -> Arc<Hosting<G>> + 'static) -> Self {
+        let is_new = self.types.add(hosting);
         assert!(
             is_new,
             "two actor types have the name '{}'; register each once, under a name of its own",
@@ -140,6 +135,33 @@ impl Simulation {
     }
 }
 
+/// All nodes of all runs share the value.
+impl ActorRegistry for Simulation {
+    #[track_caller]
+    fn register<G: GenServer>(self, actor: G) -> Self {
+        let hosting = Arc::new(Hosting::new(actor));
+        self.host(move || Arc::clone(&hosting))
+    }
+}
+
+/// The argument of [`Simulation::register`]: the `GenServer` of a type with methods, or a closure
+/// that returns any `GenServer`.
+#[diagnostic::on_unimplemented(
+    message = "a simulation cannot register a `{Self}`",
+    note = "give it `Counter::actor()` for a type with methods, or a closure such as `|| Counter` for a `GenServer`"
+)]
+pub trait IntoSimulatedActor<G> {
+    /// Registers the type.
+    fn register_in(self, simulation: Simulation) -> Simulation;
+}
+
+impl<G: GenServer, F: Fn() -> G + 'static> IntoSimulatedActor<G> for F {
+    #[track_caller]
+    fn register_in(self, simulation: Simulation) -> Simulation {
+        simulation.host(move || Arc::new(Hosting::new(self())))
+    }
+}
+
 impl Default for Simulation {
     fn default() -> Self {
         Self::new()
@@ -155,13 +177,19 @@ pub struct Sim {
 }
 
 impl Sim {
-    /// A handle to an actor, as from [`Node::server`](crate::Node::server). Each try goes through a
+    /// A handle to an actor, as from [`Node::actor`](crate::Node::actor). Each try goes through a
     /// node that the seed chooses.
     ///
     /// Any call can end with an unknown outcome, until the run has [settled](Self::settle). A
     /// minute of [`retry_for`](Server::retry_for) outlasts the faults.
+    pub fn actor<A: ActorType>(&self, key: &str) -> A::Client {
+        Server::new(&self.calls, key).into()
+    }
+
+    /// The former name of [`actor`](Self::actor).
+    #[deprecated(since = "0.2.18", note = "write `actor::<YourType>(key)`")]
     pub fn server<G: GenServer>(&self, key: &str) -> Server<G> {
-        Server::new(&self.calls, key)
+        self.actor::<G>(key)
     }
 
     /// Runs a task concurrently with the test, as another client. Its error or panic fails the run.

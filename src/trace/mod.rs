@@ -242,6 +242,7 @@ impl CallSpan {
             | Operation::Version
             | Operation::Timers
             | Operation::State
+            | Operation::Maintenance(_)
             | Operation::Import { .. } => {
                 return None;
             }

@@ -10,10 +10,15 @@ use crate::encoding;
 /// The variant of a serialized call of type `C`. None if `C` is not an enum.
 pub(crate) fn of<C: DeserializeOwned>(call: &[u8]) -> Option<&'static str> {
     let name = encoding::variant_name(call)?;
+    all::<C>().iter().copied().find(|variant| *variant == name)
+}
+
+/// The names of the variants of `C`. Empty if it is not an enum.
+pub(crate) fn all<C: DeserializeOwned>() -> &'static [&'static str] {
     let mut variants: &[&str] = &[];
     // This always fails.
     let _ = C::deserialize(VariantProbe(&mut variants));
-    variants.iter().copied().find(|variant| *variant == name)
+    variants
 }
 
 /// A deserializer without a value, which records the variant names that an enum passes to it.

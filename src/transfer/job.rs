@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::blob::Blob;
-use crate::protocol::jobs::{JobId, StoredJob};
+use crate::protocol::codec;
+use crate::protocol::jobs::StoredJob;
 use crate::protocol::types::Key;
 
 /// A job of an exported actor.
@@ -13,7 +14,7 @@ pub struct SavedJob {
     pub name: String,
     /// The [`NAME`](crate::Job::NAME) of its type.
     pub kind: String,
-    /// Its [id](crate::JobContext::id).
+    /// Its id, in hexadecimal.
     pub id: String,
     /// When it was started, in milliseconds since 1970.
     pub started_ms: u64,
@@ -25,6 +26,9 @@ pub struct SavedJob {
     pub error: String,
     /// Its input, in MessagePack.
     pub input: Blob,
+    /// The [id](crate::JobContext::id) of the job that it retries.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub retry_of: Option<String>,
 }
 
 impl SavedJob {
@@ -38,20 +42,18 @@ impl SavedJob {
             failures: job.failures,
             error: job.error,
             input: job.input,
+            retry_of: job.retry_of.map(|it| it.to_string()),
         }
     }
 
     /// The job for an import, paused. An error is a text for the user.
     pub(crate) fn into_stored(self) -> Result<StoredJob, String> {
         Key::check(&self.name).map_err(|reason| format!("bad name of a job: {reason}"))?;
-        let id = u128::from_str_radix(&self.id, 16)
-            .ok()
-            .filter(|_| self.id.len() == 32);
-        let id = id.ok_or("the id of a job must have 32 hexadecimal digits")?;
         Ok(StoredJob {
             name: self.name.into(),
             kind: self.kind.into(),
-            id: JobId(id.to_be_bytes()),
+            id: self.id.parse()?,
+            retry_of: self.retry_of.map(|it| it.parse()).transpose()?,
             input: self.input,
             started_ms: self.started_ms,
             attempt: self.attempt,

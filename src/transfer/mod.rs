@@ -33,7 +33,7 @@ pub use history::{SavedEvent, SavedHistory, SavedSegment};
 pub use job::SavedJob;
 pub use saved::{Saved, SavedContent, SavedTimer};
 pub use sends::{SavedHighWaterMark, SavedSend, SavedSendState};
-pub(crate) use type_names::kind_of;
+pub(crate) use type_names::{kind_of, name_of};
 
 /// The first word of a line with a [`TransferRequest`].
 pub const REQUEST_PREFIX: &str = "statekeeper:transfer";
@@ -72,6 +72,9 @@ pub enum TransferRequest {
         /// Whether the shell understands events.
         #[serde(default, skip_serializing_if = "codec::is_default")]
         knows_events: bool,
+        /// Whether the shell understands results of sends and retried jobs.
+        #[serde(default, skip_serializing_if = "codec::is_default")]
+        knows_results: bool,
     },
     /// Imports these actors.
     Import {
@@ -162,6 +165,14 @@ pub enum Imported {
     Later(String),
     /// No retry will succeed, for this reason. Nothing has changed.
     Refused(String),
+    /// The actor was created or replaced, but a part of it is unreadable. Only a shell that has set
+    /// [`SavedContent::keeps_unreadable`] gets this.
+    Unreadable {
+        /// Whether it was replaced.
+        existed: bool,
+        /// Why the first such part is unreadable.
+        reason: String,
+    },
 }
 
 /// Serializes a request, a reply, or the content of an actor.

@@ -50,6 +50,10 @@ pub struct SavedContent {
     /// Whether an import pauses the actor, and will resume it. An export never sets this.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_paused: bool,
+    /// Whether an import keeps the values that the node cannot read, instead of refusing the actor.
+    /// An export never sets this.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keeps_unreadable: bool,
 }
 
 /// A timer of a [`SavedContent`].
@@ -72,7 +76,7 @@ impl Saved {
         key: &Key,
         version: Version,
         backup: &[u8],
-        types: &BTreeMap<ActorKind, &str>,
+        types: &BTreeMap<ActorKind, String>,
     ) -> Result<(Self, bool), String> {
         let actor_type = name_of(key.kind(), types);
         let unreadable = |reason| {
@@ -98,7 +102,7 @@ impl SavedContent {
     fn of_snapshot(
         key: &Key,
         snapshot: Snapshot,
-        types: &BTreeMap<ActorKind, &str>,
+        types: &BTreeMap<ActorKind, String>,
     ) -> Result<Self, String> {
         let Snapshot {
             content,
@@ -143,8 +147,14 @@ impl SavedContent {
             history: history
                 .map(|it| SavedHistory::of(&it, key).map(Box::new))
                 .transpose()?,
-            is_paused: false,
+            ..Self::default()
         })
+    }
+
+    /// Whether it has results of sends or retried jobs, which release 0.2.17 would lose.
+    pub(crate) fn has_results_or_retries(&self) -> bool {
+        let has_results = self.send_state.as_ref().is_some_and(|it| it.has_results());
+        has_results || self.jobs.iter().any(|it| it.retry_of.is_some())
     }
 
     /// Whether an import sets a timer: one of the actor, or the one that drops its old events.

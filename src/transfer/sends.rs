@@ -9,7 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use super::type_names::{kind_of, name_of};
 use crate::protocol::blob::Blob;
-use crate::protocol::sends::{HighWaterMark, QueuedSend, SendOutcome, SendState};
+use crate::protocol::codec;
+use crate::protocol::sends::{
+    ByteRange, HighWaterMark, QueuedSend, RESULT_BYTES_MAX, SendOutcome, SendState,
+};
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
 
 /// The send state of an exported actor that has sends or high-water marks.
@@ -42,6 +45,9 @@ pub struct SavedSend {
     pub call: Blob,
     /// The call that the sender gets if the receiver refuses.
     pub or_else: Option<Blob>,
+    /// Whether that call takes the result of the send, whatever its outcome.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub wants_result: bool,
 }
 
 /// A high-water mark of a [`SavedSendState`]: the latest send received from one stream.
@@ -57,6 +63,9 @@ pub struct SavedHighWaterMark {
     pub number: u64,
     /// `accepted`, `refused` or `announced`.
     pub outcome: String,
+    /// The result of the send, in MessagePack. Empty unless the send wants one.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub result: Blob,
 }
 
 impl SavedSendState {
@@ -64,7 +73,7 @@ impl SavedSendState {
     pub(super) fn of(
         send_state: SendState,
         is_deleted: bool,
-        types: &BTreeMap<ActorKind, &str>,
+        types: &BTreeMap<ActorKind, String>,
     ) -> Self {
         let send = |it: QueuedSend| SavedSend {
             actor_type: name_of(it.to.kind(), types),
@@ -73,6 +82,7 @@ impl SavedSendState {
             made_ms: it.made_ms,
             call: it.call,
             or_else: it.or_else,
+            wants_result: it.result_at.is_some(),
         };
         let mark = |it: HighWaterMark| SavedHighWaterMark {
             actor_type: name_of(it.from.kind(), types),
@@ -80,6 +90,7 @@ impl SavedSendState {
             stream: it.stream,
             number: it.number,
             outcome: word_of(it.outcome).to_owned(),
+            result: it.result,
         };
         Self {
             is_deleted,
@@ -90,8 +101,13 @@ impl SavedSendState {
         }
     }
 
-    /// The send state for an import in this epoch. An error is a text for the user.
-    pub(crate) fn into_stored(self, epoch: Epoch) -> Result<SendState, String> {
+    /// The send state for an import in this epoch. `placeholder_in` finds the place of the result
+    /// in a call. An error is a text for the user.
+    pub(crate) fn into_stored(
+        self,
+        epoch: Epoch,
+        placeholder_in: fn(&[u8]) -> Result<ByteRange, String>,
+    ) -> Result<SendState, String> {
         if self.stream == 0 && !self.sends.is_empty() {
             return Err("it has sends, but no stream".to_owned());
         }
@@ -109,7 +125,9 @@ impl SavedSendState {
                     send.key
                 ));
             }
+            let or_else = send.or_else.as_deref().filter(|_| send.wants_result);
             send_state.outbox.push(QueuedSend {
+                result_at: or_else.map(placeholder_in).transpose()?,
                 to,
                 number: send.number,
                 made_ms: send.made_ms,
@@ -123,6 +141,10 @@ impl SavedSendState {
             let from = key_of(&mark.actor_type, &mark.key)?;
             if !streams.insert((from.clone(), mark.stream)) {
                 return Err(format!("it has one stream of '{}' twice", mark.key));
+            } else if mark.result.len() > 2 * RESULT_BYTES_MAX {
+                // JSON may have doubled its size, since it turns each `f32` into an `f64`.
+                let key = mark.key;
+                return Err(format!("its result for '{key}' is too large"));
             }
             send_state.marks.push(HighWaterMark {
                 from,
@@ -130,9 +152,16 @@ impl SavedSendState {
                 number: mark.number,
                 epoch,
                 outcome: outcome_of(&mark.outcome)?,
+                result: mark.result,
             });
         }
         Ok(send_state)
+    }
+
+    /// Whether a send wants a result, or a mark has one.
+    pub(super) fn has_results(&self) -> bool {
+        let mut marks = self.marks.iter();
+        self.sends.iter().any(|it| it.wants_result) || marks.any(|it| !it.result.is_empty())
     }
 
     /// The approximate size in bytes.
@@ -142,7 +171,8 @@ impl SavedSendState {
             it.actor_type.len() + it.key.len() + it.call.len() + or_else
         });
         let marks = self.marks.iter();
-        let of_marks = marks.map(|it| it.actor_type.len() + it.key.len() + it.outcome.len());
+        let of_marks =
+            marks.map(|it| it.actor_type.len() + it.key.len() + it.outcome.len() + it.result.len());
         of_sends.chain(of_marks).map(|bytes| bytes + 32).sum()
     }
 }

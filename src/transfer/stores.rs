@@ -128,7 +128,7 @@ impl Merge {
     pub fn export(&self, mut take: impl FnMut(Saved) -> Result<(), String>) -> Result<(), String> {
         let names = self.stores.iter().flat_map(|it| &it.manifest.types);
         let types = names
-            .map(|name| (ActorKind::of(name), name.as_str()))
+            .map(|name| (ActorKind::of(name), name.to_string()))
             .collect();
         let off_disk = &self.latest().off_disk;
         let mut left = self.newest.len();

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use crate::protocol::types::ActorKind;
 
 /// The name of an actor type, or `#` and its hash if `types` does not have it.
-pub(super) fn name_of(kind: ActorKind, types: &BTreeMap<ActorKind, &str>) -> String {
+pub(crate) fn name_of(kind: ActorKind, types: &BTreeMap<ActorKind, String>) -> String {
     match types.get(&kind) {
-        Some(name) => (*name).to_owned(),
+        Some(name) => name.clone(),
         None => format!("#{:08x}", kind.0),
     }
 }

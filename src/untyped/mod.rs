@@ -1,22 +1,14 @@
 //! Makes a typed call from an untyped value, and maps its errors to stable codes. The HTTP API, the
-//! Erlang listener and the shell call actors through this module, and an import converts its states
-//! here.
-//!
-//! | file | job |
-//! | --- | --- |
-//! | `lenient.rs` | deserializes a call or a state |
-//! | `exact.rs` | which values of another type are accepted |
-//! | `mismatch.rs` | why a value does not fit |
-//! | `hash.rs` | hashes a call for its fingerprint |
+//! Erlang listener and the shell call actors through this module. `hash.rs` hashes a call for its
+//! fingerprint.
 
-mod exact;
 mod hash;
-mod lenient;
-mod mismatch;
 
 use rmpv::Value;
 use serde::Serialize;
+use serde::de::IgnoredAny;
 
+use crate::call::Maintenance;
 use crate::call::NO_ANSWER;
 use crate::encoding;
 use crate::error::{CallError, Outcome};
@@ -24,8 +16,8 @@ use crate::gen_server::GenServer;
 use crate::gen_server::handle::Server;
 use crate::protocol::dedup::Fingerprint;
 
-pub use lenient::convert;
-pub(crate) use lenient::read;
+pub use crate::lenient::convert;
+pub(crate) use crate::lenient::read;
 
 /// The retry limit for a call with an id whose reply is lost with a node.
 const RESENDS_MAX: usize = 2;
@@ -51,7 +43,7 @@ pub enum Privilege {
 
 /// Whether some calls of that type are not public.
 pub const fn is_restricted<G: GenServer>() -> bool {
-    G::PUBLIC_CALLS.0.is_some()
+    G::PUBLIC_CALLS.is_public.is_some()
 }
 
 /// Whether a call was carried out, and its handler has no answer for it.
@@ -59,19 +51,41 @@ pub fn has_no_answer(error: &CallError) -> bool {
     matches!(error, CallError::Answer(reason) if reason == NO_ANSWER)
 }
 
-/// Deserializes a call of that actor type. If its calls are restricted, all refusals have one text:
-/// a reason would reveal the names and the arguments of the calls that are not public.
-pub fn call_of<G: GenServer>(call: &mut Value, by: Privilege) -> Result<G::Call, Unanswered> {
-    let filter = G::PUBLIC_CALLS.0.filter(|_| by == Privilege::Client);
-    let reason = match (read(call), filter) {
-        (Ok(call), _) if filter.is_none_or(|is_public| is_public(&call)) => return Ok(call),
-        (Err(reason), None) => reason,
+/// Deserializes a call of that actor type. If its calls are restricted, a reason could reveal the
+/// names and the arguments of those that are not public, so such refusals have one text. While the
+/// members run different releases, another of them may know the call.
+fn call_of<G: GenServer>(
+    actor: &Server<G>,
+    call: &mut Value,
+    by: Privilege,
+) -> Result<G::Call, Unanswered> {
+    let filter = G::PUBLIC_CALLS
+        .is_public
+        .filter(|_| by == Privilege::Client);
+    let is_secret =
+        filter.is_some() && !name_of(call).is_some_and(|it| G::PUBLIC_CALLS.variants.contains(&it));
+    let reason = match read(call) {
+        Ok(call) if filter.is_none_or(|is_public| is_public(&call)) => return Ok(call),
+        Err(reason) if !is_secret => reason,
         _ => "the call is unknown, or its values do not fit".to_owned(),
     };
+    let may_be_new = filter.is_some() || encoding::is_unknown_variant(&reason);
+    if may_be_new && actor.is_mixed() {
+        return Err(Unanswered::Call(CallError::NotHosted));
+    }
     Err(Unanswered::BadCall(format!(
         "this is not a valid call of '{}': {reason}",
         G::NAME
     )))
+}
+
+/// The name of the variant, in each form that a call can have.
+fn name_of(call: &Value) -> Option<&str> {
+    match call {
+        Value::Map(pairs) if pairs.len() == 1 => pairs[0].0.as_str(),
+        Value::Array(items) => items.first()?.as_str(),
+        name => name.as_str(),
+    }
 }
 
 /// Calls an actor, and returns its reply as an untyped value.
@@ -80,8 +94,21 @@ pub async fn call<G: GenServer>(
     mut call: Value,
     by: Privilege,
 ) -> Result<Value, Unanswered> {
-    let typed = call_of::<G>(&mut call, by)?;
-    send(actor, (typed, call), by).await
+    match call_of(actor, &mut call, by) {
+        Ok(typed) => send(actor, (typed, call), by).await,
+        Err(refusal) => Err(unless_executed(actor, refusal).await),
+    }
+}
+
+/// A call that this node does not know may be the retry of one that has run through an upgraded
+/// node. Its outcome is then unknown here.
+async fn unless_executed<G: GenServer>(actor: &Server<G>, refusal: Unanswered) -> Unanswered {
+    if !actor.has_id() || !matches!(refusal, Unanswered::Call(CallError::NotHosted)) {
+        return refusal;
+    }
+    let lookup = actor.ask::<IgnoredAny>(Maintenance::Lookup.request());
+    let error = lookup.await.err().filter(CallError::is_temporary);
+    Unanswered::Call(error.unwrap_or(CallError::Lost))
 }
 
 /// Like [`call`], and also returns whether the outcome is that of another call with the same id.
@@ -92,7 +119,7 @@ pub async fn call_detecting_reuse<G: GenServer>(
 ) -> (Result<Value, Unanswered>, bool) {
     match fingerprinted_call(&mut actor, &mut call, by) {
         Ok(typed) => (send(&actor, (typed, call), by).await, actor.is_id_reused()),
-        Err(bad) => (Err(bad), false),
+        Err(refusal) => (Err(unless_executed(&actor, refusal).await), false),
     }
 }
 
@@ -103,7 +130,7 @@ pub fn fingerprinted_call<G: GenServer>(
     call: &mut Value,
     by: Privilege,
 ) -> Result<G::Call, Unanswered> {
-    let typed = call_of::<G>(call, by)?;
+    let typed = call_of(actor, call, by)?;
     // A call that cannot be serialized fails when it is sent.
     if actor.has_id()
         && let Ok(decoded) = packed(&typed).and_then(|bytes| encoding::read(&bytes))
@@ -126,7 +153,7 @@ async fn send<G: GenServer>(
             Err(CallError::Lost) if resends > 0 => resends -= 1,
             answer => return answer.map_err(Unanswered::Call),
         }
-        typed = call_of::<G>(&mut call, by)?;
+        typed = call_of(actor, &mut call, by)?;
     }
 }
 

@@ -13,3 +13,4 @@ pub(crate) mod clock;
 pub(crate) mod file_lock;
 pub(crate) mod panics;
 pub(crate) mod sync;
+pub(crate) mod temp_dir;

@@ -82,8 +82,8 @@ impl GenServer for Account {
                 return to.reply(balance);
             }
             Call::Send(key) => _ = cx.send::<Self>(&key, credit())?,
-            Call::Cast(key) => cx.server::<Self>(&key).cast(credit())?,
-            Call::Ask(key) => _ = add(&cx.server(&key), 1).await?,
+            Call::Cast(key) => cx.actor::<Self>(&key).cast(credit())?,
+            Call::Ask(key) => _ = add(&cx.actor::<Self>(&key), 1).await?,
             Call::Pay(key, to) => {
                 cx.send::<Self>(&key, Call::Receive(1))?.or_else(credit())?;
                 return to.reply(&());

@@ -124,10 +124,10 @@ impl Counter {
             Step::Wait => self.gate.pass().await,
             Step::TryToPass if self.gate.arrive() => {}
             Step::TryToPass => return Err(CallError::Overloaded.into()),
-            Step::CallTo(key, steps) => _ = run(&cx.server::<G>(&key), steps).await?,
-            Step::CastTo(key, steps) => cx.server::<G>(&key).cast(script(steps))?,
+            Step::CallTo(key, steps) => _ = run(&cx.actor::<G>(&key), steps).await?,
+            Step::CastTo(key, steps) => cx.actor::<G>(&key).cast(script(steps))?,
             Step::SendTo(key, steps) => _ = cx.send::<G>(&key, script(steps))?,
-            Step::AwaitActor(key) => while cx.server::<G>(&key).state().await?.is_none() {},
+            Step::AwaitActor(key) => while cx.actor::<G>(&key).state().await?.is_none() {},
             Step::After(delay, steps) => cx.send_after(delay, script(steps))?,
             Step::At(time, steps) => cx.timer("at").at(time, script(steps))?,
             Step::Every(period, steps) => cx.timer("every").every(period, script(steps))?,

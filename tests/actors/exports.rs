@@ -16,7 +16,7 @@ pub(crate) async fn export(node: &Node) -> Res<String> {
 /// Executes a line of the admin shell.
 pub(crate) async fn command(node: &Node, line: &str) -> Result<Vec<String>, String> {
     let (line, person) = (line.to_owned(), false);
-    node.answer(Question::Run { line, person }).await
+    node.reply(Question::Run { line, person }).await
 }
 
 pub(crate) async fn ask(node: &Node, request: &TransferRequest) -> Result<TransferReply, String> {
@@ -24,18 +24,19 @@ pub(crate) async fn ask(node: &Node, request: &TransferRequest) -> Result<Transf
     transfer::decode(&command(node, &line).await?.concat())
 }
 
-/// Asks for one page, as a shell does. One that is not `is_current` knows no events.
+/// Asks for one page, as a shell does. That shell knows no results of sends.
 pub(crate) async fn page(
     node: &Node,
     from: Option<ExportCursor>,
-    is_current: bool,
+    knows_events: bool,
 ) -> Result<Option<ExportCursor>, String> {
     let request = TransferRequest::Export {
         from,
         allows_incomplete: true,
         knows_sends: true,
         knows_jobs: true,
-        knows_events: is_current,
+        knows_events,
+        knows_results: false,
     };
     match ask(node, &request).await? {
         TransferReply::Exported { next, .. } => Ok(next),
@@ -47,9 +48,9 @@ pub(crate) async fn page(
 pub(crate) async fn pages(
     node: &Node,
     mut from: Option<ExportCursor>,
-    is_current: bool,
+    knows_events: bool,
 ) -> Result<(), String> {
-    while let Some(next) = page(node, from, is_current).await? {
+    while let Some(next) = page(node, from, knows_events).await? {
         from = Some(next);
     }
     Ok(())

@@ -9,6 +9,7 @@ pub(crate) mod exports;
 pub(crate) mod gate;
 pub(crate) mod own_process;
 pub(crate) mod text;
+pub(crate) mod wallet;
 
 use std::time::Duration;
 
@@ -59,7 +60,7 @@ pub(crate) async fn cluster<G: GenServer + Clone>(
 
 /// A handle that retries: on a busy machine, live nodes may be evicted too.
 pub(crate) fn actor<G: GenServer>(node: &Node, key: &str) -> Server<G> {
-    node.server(key).retry_for(WAIT_TIMEOUT)
+    node.actor::<G>(key).retry_for(WAIT_TIMEOUT)
 }
 
 /// Repeats a read while its error is temporary. Any other error fails the test.

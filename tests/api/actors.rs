@@ -105,7 +105,7 @@ impl GenServer for Desk {
             }
             Call::Copy { to, fails, done } => {
                 pile.notes.push("mine".to_owned());
-                let other = cx.server::<Self>(&to);
+                let other = cx.actor::<Self>(&to);
                 other.cast(Call::Put("a copy".to_owned(), ReplyTo::NOBODY))?;
                 match fails {
                     true => Err("no copy either".into()),
@@ -116,7 +116,7 @@ impl GenServer for Desk {
                 let Some(desk) = next.pop() else {
                     return to.reply(&pile.notes.len());
                 };
-                let others = cx.server::<Self>(&desk);
+                let others = cx.actor::<Self>(&desk);
                 let others = others.call(|to| Call::Chain(next, to)).await?;
                 to.reply(&(pile.notes.len() + others))
             }
@@ -147,7 +147,7 @@ impl GenServer for Desk {
 /// Starts a node, and returns it with the desk "one".
 async fn start() -> (Node, Server<Desk>) {
     let node = solo(Desk).await.expect("a node");
-    let desk = node.server("one");
+    let desk = node.actor::<Desk>("one");
     (node, desk)
 }
 
@@ -202,7 +202,7 @@ async fn after_an_error_or_a_panic_the_state_is_as_before() {
 #[tokio::test]
 async fn an_actor_that_cannot_begin_does_not_exist() {
     let (node, _) = start().await;
-    let desk = node.server::<Desk>("nobody's");
+    let desk = node.actor::<Desk>("nobody's");
     let failed = Err(CallError::Failed("nobody sits there".to_owned()));
     assert_eq!(put(&desk, "a").await, failed);
     let is_gone = async || node.whereis::<Desk>("nobody's").await == Ok(None);
@@ -235,9 +235,9 @@ async fn a_cast_leaves_after_the_handler_and_only_if_it_succeeds() {
         });
         assert_eq!(copied.await.is_err(), fails);
     }
-    let three = node.server::<Desk>("three");
+    let three = node.actor::<Desk>("three");
     has_notes(&three, &["a copy"]).await;
-    assert!(notes(&node.server("two")).await.is_empty());
+    assert!(notes(&node.actor::<Desk>("two")).await.is_empty());
     // A client can cast as well.
     three
         .cast(Call::Put("b".to_owned(), ReplyTo::NOBODY))
@@ -250,7 +250,7 @@ async fn a_call_that_comes_back_fails_at_once() {
     let (node, _) = start().await;
     let chain = async |desks: &[&str]| {
         let mut desks: Vec<String> = desks.iter().map(|desk| (*desk).to_owned()).collect();
-        let first = node.server::<Desk>(&desks.pop().expect("a desk"));
+        let first = node.actor::<Desk>(&desks.pop().expect("a desk"));
         first.call(|to| Call::Chain(desks, to)).await
     };
     assert_eq!(chain(&["three", "two", "one"]).await, Ok(0));
@@ -324,7 +324,7 @@ async fn a_client_can_have_a_timeout_of_its_own() {
 async fn an_actor_is_passivated_and_comes_back_with_its_state() {
     let builder = with_short_idle().register_shared(Desk);
     let node = builder.start().await.expect("a node");
-    let desk = node.server::<Desk>("one");
+    let desk = node.actor::<Desk>("one");
     assert_eq!(put(&desk, "a").await, Ok(1));
     until("it is passivated", async || !is_active(&node).await).await;
     assert_eq!(put(&desk, "b").await, Ok(2));
@@ -350,7 +350,7 @@ async fn an_actor_gets_the_call_that_it_wanted_later_once() {
 async fn a_timer_activates_a_passivated_actor() {
     let builder = with_short_idle().register(Desk);
     let node = builder.start().await.expect("a node");
-    let desk = node.server::<Desk>("one");
+    let desk = node.actor::<Desk>("one");
     let remind = desk.call(|to| Call::Remind(1_000, Then::Nothing, to));
     assert_eq!(remind.await, Ok(()));
     until("it is passivated", async || !is_active(&node).await).await;
@@ -365,7 +365,7 @@ async fn every_actor_is_listed_once() {
     let count = at_depth(500, 20_000, 20_000);
     let names: BTreeSet<String> = (0..count).map(|n| n.to_string()).collect();
     for name in &names {
-        assert_eq!(put(&node.server(name), "a").await, Ok(1));
+        assert_eq!(put(&node.actor::<Desk>(name), "a").await, Ok(1));
     }
     assert_eq!(node.delete::<Desk>("7").await, Ok(true));
     let listed: Vec<String> = node.keys::<Desk>().try_collect().await.expect("all names");
@@ -381,7 +381,7 @@ async fn who_waits_for_a_change_hears_of_the_next_one() {
     let mut seen = Version::default();
     assert_eq!(desk.changed(&mut seen).await, Ok(()));
     for count in 1..5 {
-        let others = async { put(&node.server("one"), "a").await };
+        let others = async { put(&node.actor::<Desk>("one"), "a").await };
         let (changed, put) = tokio::join!(desk.changed(&mut seen), others);
         assert_eq!((changed, put), (Ok(()), Ok(count)));
         let reads = async {

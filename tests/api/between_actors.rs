@@ -60,7 +60,7 @@ impl GenServer for Hall {
         match call {
             Ask::Sell(number, way, to) => {
                 sold.push(number);
-                let purse = cx.server::<Counter>("ann").with_id(("seat", number));
+                let purse = cx.actor::<Counter>("ann").with_id(("seat", number));
                 let purse = purse.timeout(Duration::from_millis(50));
                 let charge = if number < AFFORDABLE { Add(25) } else { Fail };
                 let paid = run(&purse, [Wait, charge]).await;
@@ -79,7 +79,7 @@ impl GenServer for Hall {
                 to.reply(&())
             }
             Ask::Sold(to) => to.reply(&sold.len()),
-            Ask::Delete(name, to) => to.reply(&cx.server::<Hall>(&name).delete().await?),
+            Ask::Delete(name, to) => to.reply(&cx.actor::<Hall>(&name).delete().await?),
         }
     }
 }
@@ -89,7 +89,7 @@ async fn start() -> (Node, Server<Hall>, Arc<Gate>) {
     let purse = Counter::default();
     let builder = Node::builder("test").register(purse.clone()).register(Hall);
     let node = builder.solo().start().await.expect("a node");
-    let hall = node.server("opera");
+    let hall = node.actor::<Hall>("opera");
     (node, hall, purse.gate)
 }
 
@@ -126,7 +126,7 @@ async fn a_client_hears_that_a_handler_does_not_know_the_outcome_and_may_ask_aga
         }
     }
     assert_eq!(opera.call(Ask::Sold).await, Ok(4));
-    let paid = node.server::<Counter>("ann").state().await;
+    let paid = node.actor::<Counter>("ann").state().await;
     assert_eq!(paid, Ok(Some(100)), "each seat is paid once");
 }
 
@@ -168,7 +168,7 @@ async fn a_deletion_with_an_id_counts_once() {
     }
     assert_eq!(hall.call(Ask::Sold).await, Ok(1));
     // A handler can delete another actor, but not one that waits for the handler.
-    let other = node.server::<Hall>("arena");
+    let other = node.actor::<Hall>("arena");
     let delete = |name: &str| {
         let name = name.to_owned();
         other.call(move |to| Ask::Delete(name, to))

@@ -23,7 +23,7 @@ async fn counters(nodes: usize) -> Res<Cluster> {
 
 /// Adds to the counter "visits" through that node.
 async fn add(cluster: &Cluster, node: usize, n: u64) -> Result<u64, CallError> {
-    let actor = cluster.node(node).server::<Counter>("visits");
+    let actor = cluster.node(node).actor::<Counter>("visits");
     let actor = actor.with_id(rand::random::<u64>());
     loop {
         match counter::add(&actor, n).await {
@@ -66,7 +66,7 @@ async fn no_call_times_out_early() -> Res {
         sleep(Duration::from_millis(300 + 25 * round)).await;
         cluster.cut(0, 1);
         let begun = Instant::now();
-        let actor = cluster.node(0).server::<Counter>("visits");
+        let actor = cluster.node(0).actor::<Counter>("visits");
         let answer = counter::add(&actor.timeout(call_timeout), 1).await;
         if let Err(CallError::Unknown { .. }) = answer {
             assert!(begun.elapsed() >= call_timeout, "{:?}", begun.elapsed());
@@ -111,7 +111,7 @@ async fn a_partitioned_node_answers_nobody_and_comes_back() -> Res {
     cluster.cut(0, 1);
     cluster.cut(0, 2);
     assert_eq!(add(&cluster, 1, 1).await?, 2, "the majority goes on");
-    let stranded = cluster.node(0).server::<Counter>("visits");
+    let stranded = cluster.node(0).actor::<Counter>("visits");
     let answer = counter::add(&stranded, 10).await;
     assert!(answer.is_err(), "{answer:?}");
     cluster.heal();
@@ -126,7 +126,7 @@ async fn a_partitioned_node_answers_nobody_and_comes_back() -> Res {
 async fn what_ran_on_a_killed_node_has_no_effect() -> Res {
     let counter = Counter::default();
     let cluster = cluster(3, &counter, Node::builder).await?;
-    let slow = cluster.node(0).server::<Counter>("slow");
+    let slow = cluster.node(0).actor::<Counter>("slow");
     let steps = [Wait, CallTo("visits".into(), vec![Add(1)]), Arrive, Add(1)];
     let call = tokio::spawn(async move { run(&slow, steps).await });
     counter.gate.has(1).await;

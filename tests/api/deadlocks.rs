@@ -60,8 +60,8 @@ impl GenServer for Desk {
                 };
                 let node = self.node.get().ok_or("it has started")?;
                 let to: Server<Self> = match past_context {
-                    true => node.server(&to),
-                    false => cx.server(&to),
+                    true => node.actor::<Self>(&to),
+                    false => cx.actor::<Self>(&to),
                 };
                 let pass = |here| Call::Pass {
                     next,
@@ -96,7 +96,7 @@ async fn start(together: usize) -> Node {
 /// clients' results, and the number of notes on each desk.
 async fn pass(count: usize, past_context: bool) -> (Vec<Result<usize, CallError>>, Vec<usize>) {
     let node = start(count).await;
-    let desk = |at: usize| node.server::<Desk>(&at.to_string()).timeout(CALL_TIMEOUT);
+    let desk = |at: usize| node.actor::<Desk>(&at.to_string()).timeout(CALL_TIMEOUT);
     let passed = (0..count).map(|at| {
         let to = ((at + 1) % count).to_string();
         let desk = desk(at);
@@ -145,7 +145,7 @@ async fn a_deadlock_ends_also_if_some_of_its_calls_are_being_handled() {
     for round in 0..20 {
         let pass = async |from: &str, next: &[&str]| {
             let next = next.iter().map(|desk| format!("{desk}{round}")).collect();
-            let from = node.server::<Desk>(&format!("{from}{round}"));
+            let from = node.actor::<Desk>(&format!("{from}{round}"));
             let pass = |here| Call::Pass {
                 next,
                 is_first: true,

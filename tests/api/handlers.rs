@@ -39,7 +39,7 @@ impl Scene {
             }
         });
         let cluster = cluster.await?;
-        let slow = cluster.node(0).server::<Counter>("slow");
+        let slow = cluster.node(0).actor::<Counter>("slow");
         // The first call creates the actor on this node. Later calls go to it directly, bypassing
         // its shard.
         assert_eq!(add(&slow.clone().timeout(WAIT_TIMEOUT), 5).await?, 5);
@@ -55,7 +55,7 @@ impl Scene {
     }
 
     async fn add(&self, key: &str, n: u64) -> Result<u64, CallError> {
-        add(&self.cluster.node(0).server::<Counter>(key), n).await
+        add(&self.cluster.node(0).actor::<Counter>(key), n).await
     }
 
     async fn is_active(&self, key: &str) -> bool {

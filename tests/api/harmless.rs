@@ -68,7 +68,7 @@ async fn sends_arrive_through_faults_in_quick_succession() -> Res {
         for customer in customers.iter().cycle().take(8) {
             // The shop confirms each order with a send.
             let confirm = SendTo((*customer).into(), vec![Add(1)]);
-            let customer = actor(&cluster, round % 3, customer).sure();
+            let customer = actor(&cluster, round % 3, customer).durable();
             run(&customer, [SendTo("shop".into(), vec![confirm])]).await?;
         }
         match round {
@@ -109,7 +109,7 @@ async fn a_slow_send_survives_any_number_of_graceful_restarts() -> Res {
         config.data = Some(data.path().to_owned());
         let builder = Node::builder(config).register(counter.clone());
         let node = builder.solo().disk().start().await?;
-        let ann = node.server::<Counter>("ann").retry_for(WAIT_TIMEOUT);
+        let ann = node.actor::<Counter>("ann").retry_for(WAIT_TIMEOUT);
         if arrivals == 1 {
             run(&ann, slow_send("ann")).await?;
         }
@@ -165,7 +165,7 @@ async fn a_request_is_not_blamed_for_crashes_while_it_is_queued() -> Res {
         _ => with_long_timeout(config).register(counter.clone()),
     });
     let cluster = cluster.await?;
-    let ann = cluster.node(0).server::<Counter>("ann");
+    let ann = cluster.node(0).actor::<Counter>("ann");
     add(&actor(&cluster, 0, "ann"), 1).await?;
     let queued = async {
         gate.has(1).await;

@@ -42,13 +42,13 @@ async fn a_state_and_an_answer_of_the_greatest_length_pass_through_any_node() ->
     let cluster = cluster(3, &Text, steady).await?;
     let names = ["a", "b", "c"];
     for (node, name) in names.into_iter().enumerate() {
-        let own = cluster.node(node).server::<Text>(name);
+        let own = cluster.node(node).actor::<Text>(name);
         let made = own.call(|to| Call::Swap(text(name), to)).await;
         assert_eq!(made, Ok(String::new()));
     }
     // The first actor lives on the node of the client.
     for name in &names[at_depth(2, 0, 0)..] {
-        use_it(cluster.node(0).server(name), name).await;
+        use_it(cluster.node(0).actor::<Text>(name), name).await;
     }
     Ok(())
 }
@@ -92,7 +92,7 @@ impl GenServer for Shelves {
 #[tokio::test]
 async fn a_refusal_reloads_only_a_state_that_it_has_changed() -> Res {
     let cluster = cluster(2, &Shelves, steady).await?;
-    let shelf = cluster.node(0).server::<Shelves>("one");
+    let shelf = cluster.node(0).actor::<Shelves>("one");
     let before = shelf.call(ShelfCall::Keys).await?;
     assert_eq!(
         shelf.call(|to| ShelfCall::Refuse(10_000, to)).await?,

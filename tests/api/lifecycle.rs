@@ -47,7 +47,7 @@ fn builder(name: &str) -> NodeBuilder {
 
 /// Adds 1 to that counter.
 async fn add(node: &Node, key: &str) -> Result<u64, CallError> {
-    counter::add(&node.server::<Counter>(key), 1).await
+    counter::add(&node.actor::<Counter>(key), 1).await
 }
 
 /// Starts a node, without connecting it.
@@ -208,7 +208,7 @@ fn who_waits_for_an_answer_of_a_node_that_ends_hears_that_it_got_lost() {
         let node = start("a").await;
         let _keeper = with_keeper(&node).await;
         assert_eq!(add(&node, "one").await, Ok(1));
-        let one = node.server::<Counter>("one");
+        let one = node.actor::<Counter>("one");
         let mut waiting = pin!(run(&one, [Wait]));
         assert!(waiting.as_mut().now_or_never().is_none());
         inside().pop().expect("the node's actors").kill();
@@ -223,7 +223,7 @@ fn the_report_of_a_crash_has_its_message_whoever_has_the_panic_hook() {
         let _keeper = with_keeper(&node).await;
         assert_eq!(add(&node, "one").await, Ok(1));
         std::panic::set_hook(Box::new(|_| {}));
-        let one = node.server::<Counter>("one");
+        let one = node.actor::<Counter>("one");
         let crashed = run(&one, [Panic("no such thing".to_owned())]);
         let crashed = crashed.await.expect_err("it panics").to_string();
         assert!(crashed.contains("no such thing"), "{crashed}");
@@ -270,7 +270,7 @@ fn a_destructor_that_blocks_holds_nobody_up() {
         let node = builder("a").register(Stubborn(0)).start().await;
         let node = node.expect("a node");
         let _keeper = with_keeper(&node).await;
-        let one = node.server::<Stubborn>("one");
+        let one = node.actor::<Stubborn>("one");
         assert_eq!(one.call(|to| (1, to)).await, Ok(1));
         assert_eq!(node.kill::<Stubborn>("one").await, Ok(true));
         while !IS_DROPPED.load(SeqCst) {
@@ -400,7 +400,7 @@ fn no_panic_of_the_applications_code_ends_a_node() {
         let node = builder.start().await.expect("a node");
         let _keeper = with_keeper(&node).await;
         IS_SET.store(true, SeqCst);
-        let actor = node.server::<Hostile>("one");
+        let actor = node.actor::<Hostile>("one");
         let broken = std::task::Waker::from(Arc::new(PanickingWaker));
         for round in 1..4 {
             let number = std::mem::ManuallyDrop::new(Trap(1));
@@ -415,7 +415,7 @@ fn no_panic_of_the_applications_code_ends_a_node() {
             assert!(unread.await.is_err());
             // A task whose waker panics waits for an answer.
             let mut context = std::task::Context::from_waker(&broken);
-            let slow = node.server::<Counter>("slow");
+            let slow = node.actor::<Counter>("slow");
             // On a busy machine the answer may be ready at the first poll.
             let waiting = loop {
                 let mut call = Box::pin(counter::add(&slow, 1));
@@ -428,7 +428,7 @@ fn no_panic_of_the_applications_code_ends_a_node() {
             }
             let sum = waiting.await.expect("the answer is there");
             assert_eq!(add(&node, "slow").await, Ok(sum + 1));
-            let unborn = node.server::<Hostile>("unborn");
+            let unborn = node.actor::<Hostile>("unborn");
             assert!(unborn.call(Attack::Error).await.is_err());
             let admin = statekeeper::door::Attached::to("a", None).expect("an admin socket");
             let asked = statekeeper::door::Question::Run {

@@ -131,7 +131,7 @@ async fn flood(node: &Node, count: usize) -> Tally {
         let tally_of = tally.clone();
         let mut call = Box::pin(async move {
             let steps = [Ballast(" ".repeat(ballast())), Add(1)];
-            let result = run(&node.server::<Counter>(&key), steps).await;
+            let result = run(&node.actor::<Counter>(&key), steps).await;
             tally_of.lock().expect("a tally").record(&key, result);
         });
         if (&mut call).now_or_never().is_none() {

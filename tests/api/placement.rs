@@ -27,7 +27,7 @@ async fn start() -> Res<Cluster> {
 }
 
 fn counter(cluster: &Cluster, node: usize, key: impl ToString) -> Server<Counter> {
-    cluster.node(node).server(&key.to_string())
+    cluster.node(node).actor::<Counter>(&key.to_string())
 }
 
 /// Creates a counter on node 0, and reads it often through the node `through`.

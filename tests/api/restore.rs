@@ -59,7 +59,7 @@ async fn restore_through_a_kill_and_a_power_loss(replaces: bool) -> Res {
     let (importer, other) = (cluster.node(0), cluster.node(1));
     let import = tokio::spawn(async move { importer.import(reader).await });
     writer.write_all(first.as_bytes()).await?;
-    let accounts = other.names::<Account>("");
+    let accounts = other.keys_with_prefix::<Account>("");
     until("the first lines have arrived", async || {
         assert!(!import.is_finished(), "the import has failed");
         accounts.count().await == Ok(4)
@@ -120,8 +120,8 @@ async fn a_failed_import_raises_an_alarm_until_its_actors_are_resumed() -> Res {
         () = goes_on => {}
         fired = another_timer_fires(&other, 5_000) => fired?,
     }
-    until("the two holders of the actor raise it", async || {
-        alarms(&cluster) >= 2
+    until("the home of the actor raises it", async || {
+        alarms(&cluster) == 1
     })
     .await;
     assert_eq!(balance(&other, "ann").await, 100);
@@ -199,6 +199,7 @@ async fn an_actor_with_jobs_is_paused_also_by_a_shell_of_the_previous_release() 
             knows_sends: true,
             knows_jobs: true,
             knows_events: true,
+            knows_results: true,
         };
         let TransferReply::Exported {
             actors: page, next, ..

@@ -25,7 +25,7 @@ async fn start(owner: usize) -> Res<Cluster> {
         Node::builder(config).never_rebalance()
     };
     let cluster = cluster(3, &Counter::default(), builder).await?;
-    add(&cluster.node(owner).server::<Counter>(KEY), 0).await?;
+    add(&cluster.node(owner).actor::<Counter>(KEY), 0).await?;
     Ok(cluster)
 }
 
@@ -47,7 +47,7 @@ impl Crowd {
     ) -> Res {
         let crowd = Arc::new(Self::default());
         let caller = async |n: u64| {
-            let counter = cluster.node(n as usize % 2).server::<Counter>(KEY);
+            let counter = cluster.node(n as usize % 2).actor::<Counter>(KEY);
             let mut round = 0u64;
             while !crowd.is_over.load(Relaxed) {
                 let (kind, add) = (n / 2 % 4, |to| Call::AddPadded(1, len, to));
@@ -71,7 +71,7 @@ impl Crowd {
             Res::Ok(())
         };
         tokio::try_join!(try_join_all((0..callers).map(caller)), action)?;
-        let counter = cluster.node(0).server::<Counter>(KEY);
+        let counter = cluster.node(0).actor::<Counter>(KEY);
         assert_eq!(add(&counter, 0).await?, crowd.adds.load(Relaxed));
         Ok(())
     }
@@ -118,7 +118,7 @@ async fn graceful_restarts_lose_no_long_reply() -> Res {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_actor_continues_after_its_replies_have_filled_the_cache() -> Res {
     let cluster = start(0).await?;
-    let counter = cluster.node(1).server::<Counter>(KEY);
+    let counter = cluster.node(1).actor::<Counter>(KEY);
     for _ in 0..2 {
         let reads = (0..40).map(|_| counter.call(|to| Call::AddPadded(0, 1 << 20, to)));
         let replies = try_join_all(reads).await?;

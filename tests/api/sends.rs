@@ -75,7 +75,7 @@ enum Way {
 
 impl<const KIND: usize> GenServer for Scripted<KIND> {
     const NAME: &'static str = ["plain", "late", "durable"][KIND];
-    const SURE: bool = KIND == 2;
+    const DURABLE: bool = KIND == 2;
     type State = Vec<i64>;
     type Call = Script;
 
@@ -105,7 +105,7 @@ impl<const KIND: usize> GenServer for Scripted<KIND> {
                     let before = script([Witness(list.len())]);
                     list.push(0);
                     let after = script([Witness(list.len())]);
-                    let witness = cx.server::<Plain>("witness");
+                    let witness = cx.actor::<Plain>("witness");
                     match way {
                         Way::Cast => witness.cast(after)?,
                         Way::Timer => cx
@@ -242,7 +242,7 @@ async fn a_send_whose_node_is_lost_while_its_keeper_hangs_has_no_effect_without_
         cluster.cut(keeper, node);
     }
     // The keeper does not acknowledge the first change, so the second one is never sent to it.
-    let ann = cluster.node(owner).server::<Plain>("ann");
+    let ann = cluster.node(owner).actor::<Plain>("ann");
     let ann = ann.timeout(Duration::from_millis(300));
     for number in [1, 2] {
         assert!(run(&ann, [Log(number), send(&key, number)]).await.is_err());
@@ -326,7 +326,7 @@ async fn a_receiver_that_nobody_hosts_holds_up_no_others_and_its_sends_are_bound
     let late = |number| SendLate("cy".into(), number);
     run(&ann, Vec::from_iter((0..RECEIVER_MAX).map(late))).await?;
 
-    let once = cluster.node(0).server::<Plain>("ann");
+    let once = cluster.node(0).actor::<Plain>("ann");
     let too_much = vec![Log(-1), send("bob", -1), late(-1)];
     let refused = once.call(|to| Script(too_much, to)).await;
     assert_eq!(refused, Err(CallError::Overloaded));
@@ -387,7 +387,7 @@ async fn a_send_creates_a_deleted_receiver_anew_and_no_earlier_send_is_repeated(
 async fn an_actor_sends_to_itself_also_on_a_solo_node() -> Res {
     let cluster = three().await?;
     let solo = solo(Plain::default()).await?;
-    for ann in [actor(&cluster, 0, "ann"), solo.server("ann")] {
+    for ann in [actor(&cluster, 0, "ann"), solo.actor::<Plain>("ann")] {
         let again = SendTo("ann".into(), vec![Log(2), send("ann", 4)]);
         run(&ann, [again, send("ann", 3), Log(1)]).await?;
         assert_eq!(list_with(&ann, 4).await, [1, 2, 3, 4]);
@@ -398,7 +398,7 @@ async fn an_actor_sends_to_itself_also_on_a_solo_node() -> Res {
 #[tokio::test]
 async fn a_send_that_can_never_succeed_fails_instead_of_blocking_its_actors() -> Res {
     let solo = solo(Plain::default()).await?;
-    let [ann, bob] = ["ann", "bob"].map(|key| solo.server::<Plain>(key));
+    let [ann, bob] = ["ann", "bob"].map(|key| solo.actor::<Plain>(key));
     let too_many = Vec::from_iter((0..=RECEIVER_MAX).map(|it| send("bob", it)));
     let refused = ann.call(|to| Script(too_many, to)).await;
     assert!(matches!(refused, Err(CallError::Failed(why)) if why.contains("more than an outbox")));
@@ -419,7 +419,7 @@ async fn a_send_that_can_never_succeed_fails_instead_of_blocking_its_actors() ->
 #[tokio::test]
 async fn a_loop_of_sends_waits_while_another_receiver_fills_the_outbox() -> Res {
     let solo = solo(Plain::default()).await?;
-    let ann = solo.server::<Plain>("ann");
+    let ann = solo.actor::<Plain>("ann");
     run(&ann, [Flood(8)]).await?;
     list_with(&ann, 1).await;
     Ok(())
@@ -428,7 +428,7 @@ async fn a_loop_of_sends_waits_while_another_receiver_fills_the_outbox() -> Res 
 #[tokio::test]
 async fn time_advances_along_a_chain_of_sends() -> Res {
     let solo = solo(Plain::default()).await?;
-    let (ann, last) = (solo.server::<Plain>("ann"), vec![LogTime, Log(0)]);
+    let (ann, last) = (solo.actor::<Plain>("ann"), vec![LogTime, Log(0)]);
     let first = vec![LogTime, Sleep(20), SendTo("ann".into(), last)];
     run(&ann, [SendTo("ann".into(), first)]).await?;
     let list = list_with(&ann, 0).await;
@@ -492,7 +492,7 @@ async fn no_cast_timer_or_call_of_a_durable_type_has_an_effect_before_its_cause_
     // Timers come last, because they fire again after the power loss.
     for way in [Way::Cast, Way::Call, Way::Timer] {
         let key = format!("{way:?}");
-        let source = cluster.node(0).server::<Durable>(&key);
+        let source = cluster.node(0).actor::<Durable>(&key);
         seen.store(0, SeqCst);
         until("effects are seen", async || {
             let _ = source.cast(script([Tell(way)]));
@@ -513,7 +513,8 @@ fn sends_and_their_or_else_calls_arrive_once_and_in_order_under_simulated_faults
     let simulation = Simulation::new().register(Plain::default);
     simulation.run(0..at_depth(20, 60, 1_000), async |sim| {
         let minute = Duration::from_secs(60);
-        let [ann, bob, cy] = ["ann", "bob", "cy"].map(|it| sim.server(it).retry_for(minute));
+        let [ann, bob, cy] =
+            ["ann", "bob", "cy"].map(|it| sim.actor::<Plain>(it).retry_for(minute));
         for number in 0..8 {
             let refused = SendOr("bob".into(), vec![Log(-1), Refuse], vec![Log(number)]);
             run(&ann, [send("bob", number), refused]).await?;
@@ -521,7 +522,7 @@ fn sends_and_their_or_else_calls_arrive_once_and_in_order_under_simulated_faults
             sim.sleep(Duration::from_millis(sim.random(0..1_000))).await;
         }
         sim.settle().await;
-        for actor in [ann, bob, sim.server("dee")] {
+        for actor in [ann, bob, sim.actor::<Plain>("dee")] {
             assert_eq!(actor.state().await?, Some(Vec::from_iter(0..8)));
         }
         assert_eq!(cy.state().await?, None);

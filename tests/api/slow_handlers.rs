@@ -23,16 +23,23 @@ fn buy() -> Vec<Step> {
 }
 
 async fn add(node: &Node, key: &str, n: u64) -> Result<u64, CallError> {
-    counter::add(&node.server::<Counter>(key), n).await
+    counter::add(&node.actor::<Counter>(key), n).await
 }
 
 #[tokio::test]
 async fn the_committed_state_is_read_on_each_node_while_a_handler_waits() -> Res {
     let counter = Counter::default();
     let cluster = cluster(3, &counter, steady).await?;
-    let ann = |node| cluster.node(node).server::<Counter>("ann");
+    let ann = |node| cluster.node(node).actor::<Counter>("ann");
     assert_eq!(ann(1).committed_state().await?, None);
-    assert_eq!(cluster.node(0).names::<Counter>("").count().await?, 0);
+    assert_eq!(
+        cluster
+            .node(0)
+            .keys_with_prefix::<Counter>("")
+            .count()
+            .await?,
+        0
+    );
     add(&cluster.node(0), "ann", 5).await?;
     ann(0).cast(script(buy()))?;
     ann(0).cast(script([Add(1)]))?;
@@ -56,7 +63,7 @@ async fn the_committed_state_is_read_on_each_node_while_a_handler_waits() -> Res
 fn a_simulation_reads_the_committed_state_under_faults_and_beside_a_handler() {
     let simulation = Simulation::new().register(Counter::default);
     simulation.run(0..20, async |sim| {
-        let ann = || sim.server::<Counter>("ann").retry_for(60 * SECOND);
+        let ann = || sim.actor::<Counter>("ann").retry_for(60 * SECOND);
         let write = async || {
             for _ in 0..20 {
                 let sum = counter::add(&ann(), 1).await?;
@@ -79,7 +86,7 @@ fn a_simulation_reads_the_committed_state_under_faults_and_beside_a_handler() {
         ann().cast(script([Add(100), AwaitActor("signal".into())]))?;
         sim.sleep(SECOND).await;
         assert_eq!(ann().committed_state().await?, Some(20));
-        let signal = sim.server::<Counter>("signal");
+        let signal = sim.actor::<Counter>("signal");
         counter::add(&signal, 1).await?;
         assert_eq!(ann().state().await?, Some(120));
         Ok(())
@@ -95,7 +102,7 @@ async fn the_other_actors_of_a_leaving_node_move_while_a_handler_waits() -> Res 
     for key in keys.iter().map(String::as_str).chain(["ann"]) {
         add(&leaver, key, 1).await?;
     }
-    let ann = leaver.server::<Counter>("ann");
+    let ann = leaver.actor::<Counter>("ann");
     let purchase = tokio::spawn(async move { run(&ann, buy()).await });
     counter.gate.has(1).await;
     let leave = tokio::spawn({
@@ -113,7 +120,7 @@ async fn the_other_actors_of_a_leaving_node_move_while_a_handler_waits() -> Res 
         let place = cluster.node(1).whereis::<Counter>(key).await?;
         assert_ne!(place.and_then(|it| it.node).as_ref(), Some(leaver.name()));
     }
-    let ann = cluster.node(1).server::<Counter>("ann");
+    let ann = cluster.node(1).actor::<Counter>("ann");
     assert_eq!(ann.committed_state().await?, Some(1));
 
     // The handler was not aborted, so nothing above has waited for the end of its grace period.
@@ -141,7 +148,7 @@ async fn slow_timer() -> Res {
     };
     let builder = Node::builder(config).register(counter.clone());
     let node = builder.solo().start().await?;
-    let (ann, before) = (node.server::<Counter>("ann"), SystemTime::now() - SECOND);
+    let (ann, before) = (node.actor::<Counter>("ann"), SystemTime::now() - SECOND);
     let timer = After(Duration::ZERO, buy());
     run(&ann.clone().timeout(WAIT_TIMEOUT), [timer]).await?;
 

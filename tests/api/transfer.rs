@@ -17,7 +17,7 @@ use crate::support::WAIT_TIMEOUT;
 const ACTORS: u64 = 1_200;
 
 async fn add(node: &Node, key: u64, amount: i64) -> Res<i64> {
-    Ok(account::add(&node.server(&key.to_string()), amount).await?)
+    Ok(account::add(&node.actor::<account::Account>(&key.to_string()), amount).await?)
 }
 
 /// Starts a solo node with that many accounts. Each has one more than its key.
@@ -98,7 +98,7 @@ async fn exports_under_load_restore_with_the_right_sum() -> Res {
         let (node, stops) = (cluster.node(client as usize), Arc::clone(&stops));
         tokio::spawn(async move {
             for round in (client..).take_while(|_| !stops.load(Relaxed)) {
-                let from = node.server::<Account>(&(round % ACCOUNTS).to_string());
+                let from = node.actor::<Account>(&(round % ACCOUNTS).to_string());
                 let receiver = (round * 7 + round / ACCOUNTS + client) % ACCOUNTS;
                 // A full outbox refuses the payment. Account 0 refuses to receive it.
                 let _ = from.call(|to| Call::Pay(receiver.to_string(), to)).await;
@@ -178,7 +178,7 @@ async fn an_export_without_a_pause_fails_only_if_actors_use_sends() -> Res {
     pages(&node, lapsed, true).await?;
 
     for key in 0..ACCOUNTS {
-        let account = node.server::<Account>(&key.to_string());
+        let account = node.actor::<Account>(&key.to_string());
         account.call(|to| Call::Pay("1".into(), to)).await?;
     }
     let error = pages(&node, lapsed, true).await.expect_err("it has lapsed");

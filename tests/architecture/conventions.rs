@@ -63,7 +63,9 @@ fn all_sources() -> Vec<(PathBuf, String)> {
 
 /// Whether a file is in the source of one of the crates.
 fn is_shipped(path: &Path) -> bool {
-    path.starts_with("src") || path.starts_with(PROTOCOL)
+    ["src", PROTOCOL, "crates/macros/src"]
+        .iter()
+        .any(|dir| path.starts_with(dir))
 }
 
 /// The types that the crates define outside of its tests, each with its files.

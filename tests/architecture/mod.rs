@@ -14,7 +14,7 @@ use syn::visit::Visit;
 
 /// The modules from the bottom to the top. A file may import from its own module and from those
 /// listed before it.
-const LAYERS: [&str; 29] = [
+const LAYERS: [&str; 30] = [
     "util",
     "log",
     "storage",
@@ -24,6 +24,7 @@ const LAYERS: [&str; 29] = [
     "info",
     "vitals",
     "http_stats",
+    "lenient",
     "encoding",
     "call",
     "trace",

@@ -20,6 +20,7 @@ mod depth;
 #[path = "../../benches/harness/mod.rs"]
 #[allow(dead_code, reason = "the benches use more of it")]
 mod harness;
+mod methods;
 mod node;
 #[path = "../../crates/protocol/tests/support/skipped.rs"]
 mod skipped;
@@ -83,6 +84,10 @@ fn judge() -> Res<()> {
             above.extend(compare(what, figures[node], budget[node]));
         }
     }
+    // The timers of an idle node add a little to each figure.
+    let [with_methods, by_hand] = methods::measure()?;
+    let what = "allocations with methods, against by hand".to_owned();
+    above.extend(compare(what, with_methods, by_hand + 0.3));
     let what = "bytes on the wire, 1024 at a time";
     if is_installed("ss") {
         let bytes = wire(fleet, 20_000, 1_024)?;

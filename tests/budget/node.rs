@@ -46,7 +46,7 @@ pub(crate) async fn run(role: &[&str]) -> Res<()> {
     serve(&node, async |words| match *words {
         ["prepare"] => {
             for key in keys.iter() {
-                node.server::<Player>(key).call(Call::Points).await?;
+                node.actor::<Player>(key).call(Call::Points).await?;
             }
             Ok("ready".into())
         }
@@ -56,10 +56,7 @@ pub(crate) async fn run(role: &[&str]) -> Res<()> {
             Clients::start(in_flight.parse()?, client).join().await?;
             Ok("given".into())
         }
-        ["allocations"] => {
-            let stats = ALLOCATOR.stats();
-            json(&(stats.allocations + stats.reallocations))
-        }
+        ["allocations"] => json(&allocations()),
         ["address"] => json(&node.addr()),
         _ => Err(unknown(words)),
     })
@@ -73,7 +70,13 @@ async fn give(node: Node, keys: Arc<[String]>, given: Arc<AtomicUsize>, count: u
         if number >= count {
             return Ok(());
         }
-        let player = node.server::<Player>(&keys[number % PLAYERS]);
+        let player = node.actor::<Player>(&keys[number % PLAYERS]);
         player.call(|to| Call::Reward(1, to)).await?;
     }
+}
+
+/// How many allocations this process has made.
+pub(crate) fn allocations() -> usize {
+    let stats = ALLOCATOR.stats();
+    stats.allocations + stats.reallocations
 }

@@ -136,10 +136,10 @@ async fn chat(dir: &Path) -> Res<()> {
 async fn run_node(port: String) -> Res<()> {
     let port: u16 = port.parse()?;
     let builder = Node::builder(format!("{}{port}", web::NAME));
-    let builder = builder.register(Room).register(Log);
+    let builder = builder.register(Room::actor()).register(Log::actor());
     let node = builder
-        .register(Reporting)
-        .register(Analytics)
+        .register(Reporting::actor())
+        .register(Analytics::actor())
         .start()
         .await?;
     let listener = TcpListener::bind(("127.0.0.1", port)).await?;

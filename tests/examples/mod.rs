@@ -2,6 +2,7 @@
 
 mod answers;
 mod chat;
+mod index;
 mod manual;
 mod recipes;
 mod shop;

@@ -1,16 +1,14 @@
 //! Tests the recipes of the guide while nodes are killed. Their code is in `examples/recipes`, and
 //! the guide must show the same.
 
-use std::fmt;
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use serde::de::DeserializeOwned;
 use statekeeper::testing::{Cluster, Sim, Simulation};
-use statekeeper::{CallError, GenServer, Node, ReplyTo};
+use statekeeper::{CallError, Node};
 use tempfile::TempDir;
 
 use crate::actors::{Res, number_of};
@@ -88,9 +86,9 @@ async fn start() -> Res<(Cluster, TempDir)> {
         match is_front {
             true => builder,
             false => builder
-                .register(Account)
-                .register(Price)
-                .register(Player(Table(table.clone()))),
+                .register(Account::actor())
+                .register(Price::actor())
+                .register(Player::actor(Table(table.clone()))),
         }
     });
     Ok((cluster.await?, dir))
@@ -98,34 +96,15 @@ async fn start() -> Res<(Cluster, TempDir)> {
 
 /// Pays, and retries until the outcome is known. Returns whether the payment was accepted.
 async fn pay(node: &Node, number: u64, (from, to): (&str, &str), amount: u64) -> bool {
-    let account = node.server::<Account>(from).with_id((from, number));
+    let account = node.actor::<Account>(from).with_id((from, number));
     let begun = Instant::now();
     loop {
-        let pay = |reply| payments::Call::Pay(to.to_owned(), amount, reply);
-        match account.call(pay).await {
+        match account.pay(to.to_owned(), amount).await {
             Ok(Ok(_)) | Err(CallError::Answer(_)) => return true,
             // The reason for the refusal has left the dedup window.
             Err(CallError::Failed(_)) => return false,
             Ok(Err(_)) => return false,
             Err(error) => assert!(begun.elapsed() < WAIT_TIMEOUT / 2, "{from}: {error}"),
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
-/// Polls an actor until its answer satisfies `is_wanted`.
-async fn until<G: GenServer, T: DeserializeOwned + fmt::Debug>(
-    node: &Node,
-    name: &str,
-    show: fn(ReplyTo<T>) -> G::Call,
-    is_wanted: impl Fn(&T) -> bool,
-) -> T {
-    let (actor, begun) = (node.server::<G>(name), Instant::now());
-    loop {
-        let shown = actor.call(show).await;
-        match shown {
-            Ok(shown) if is_wanted(&shown) => return shown,
-            shown => assert!(begun.elapsed() < WAIT_TIMEOUT / 2, "{name} says {shown:?}"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -150,8 +129,8 @@ async fn pay_each_other(node: &Node, accounts: usize, goes_on: impl Fn(u64) -> b
         let sent: u64 = paid[at].iter().sum();
         let received: u64 = paid.iter().map(|paid| paid[at]).sum();
         let due = 1_000 + received - sent;
-        let account = node.server::<Account>(name);
-        let is_paid = async || account.state().await == Ok(Some(due));
+        let account = node.actor::<Account>(name);
+        let is_paid = async || matches!(account.state().await, Ok(Some(it)) if it.0 == due);
         crate::support::until(&format!("{name} has {due}"), is_paid).await;
     }
 }
@@ -162,8 +141,8 @@ async fn whichever_node_is_killed_the_recipes_hold() -> Res {
     let node = &cluster.node(FRONT);
     let (seen, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
     let goes_on = || !is_over.load(SeqCst);
-    let tea = node.server::<Price>("tea");
-    while tea.call(rounds::Call::Follow).await.is_err() {}
+    let tea = node.actor::<Price>("tea");
+    while tea.start().await.is_err() {}
     let kill_all_in_turn = async {
         for loss in 0..at_depth(3, 9, 9) {
             // Wait for two rounds, or the timer's call would be quarantined for the deaths of two
@@ -179,18 +158,20 @@ async fn whichever_node_is_killed_the_recipes_hold() -> Res {
     };
     let watch = async {
         while goes_on() {
-            let (show, last) = (rounds::Call::Show, seen.load(SeqCst));
-            let known = until::<Price, _>(node, "tea", show, |known| known.rounds > last).await;
-            seen.store(known.rounds, SeqCst);
+            let has_polled = async || {
+                let rounds = tea.state().await.ok().flatten().map_or(0, |it| it.rounds);
+                seen.fetch_max(rounds, SeqCst) < rounds
+            };
+            crate::support::until("the price is polled again", has_polled).await;
         }
     };
     let reward = async {
         let mut points = 0;
         while goes_on() {
             points += 5;
-            let alice = node.server::<Player>("alice").with_id(points);
+            let alice = node.actor::<Player>("alice").with_id(points);
             loop {
-                match alice.call(|to| database::Reward(5, to)).await {
+                match alice.reward(5).await {
                     Err(CallError::Answer(_)) | Ok(_) => break,
                     Err(CallError::Crashed(crash)) => panic!("{crash}"),
                     Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
@@ -221,7 +202,9 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// Runs a test under simulated faults. No run may end early, as it would with a quarantined call.
 fn simulate(test: impl AsyncFn(Sim) -> Res) {
     let (seeds, mut ended) = (at_depth(20, 60, 1_000), 0);
-    let simulation = Simulation::new().register(|| Account).register(|| Trader);
+    let simulation = Simulation::new()
+        .register(Account::actor())
+        .register(Trader::actor());
     simulation.run(0..seeds, async |sim| {
         test(sim).await?;
         ended += 1;
@@ -234,12 +217,12 @@ fn simulate(test: impl AsyncFn(Sim) -> Res) {
 fn each_accepted_payment_is_credited_once_under_simulated_faults() {
     simulate(async |sim| {
         let client = async |from: usize| {
-            let account = sim.server::<Account>(NAMES[from]).retry_for(MINUTE);
+            let account = sim.actor::<Account>(NAMES[from]).retry_for(MINUTE);
             let mut paid = [0; NAMES.len()];
             for _ in 0..6 {
                 let (to, amount) = (sim.random(0..3) as usize, sim.random(1..700));
-                let pay = |reply| payments::Call::Pay(NAMES[to].into(), amount, reply);
-                if account.call(pay).await.expect("a reply").is_ok() {
+                let pay = account.pay(NAMES[to].into(), amount);
+                if pay.await.expect("a reply").is_ok() {
                     paid[to] += amount;
                 }
                 sim.sleep(Duration::from_millis(sim.random(0..1_000))).await;
@@ -251,44 +234,42 @@ fn each_accepted_payment_is_credited_once_under_simulated_faults() {
         for (at, name) in NAMES.iter().enumerate() {
             let received: u64 = paid.iter().map(|paid| paid[at]).sum();
             let due = 1_000 + received - paid[at].iter().sum::<u64>();
-            let balance = sim.server::<Account>(name).state().await?;
-            assert_eq!(balance, Some(due), "{name}");
+            let balance = sim.actor::<Account>(name).state().await?;
+            assert_eq!(balance.map(|it| it.0), Some(due), "{name}");
         }
         Ok(())
     });
 }
 
-/// Bids for the sword that `first_owner` began with. Returns whether the buyer made the bid.
-async fn bid(sim: &Sim, [buyer, seller, first_owner]: [&str; 3], price: u64) -> bool {
-    let item = format!("{first_owner}'s sword");
-    let buy = |to| exchange::Call::Buy(seller.into(), item, price, to);
-    let buyer = sim.server::<Trader>(buyer).retry_for(MINUTE);
-    buyer.call(buy).await.expect("a reply").is_ok()
+/// Bids for a sword, and waits for the decision.
+async fn bid(sim: &Sim, [buyer, seller]: [&str; 2], price: u64) -> Result<(), String> {
+    let buyer = sim.actor::<Trader>(buyer).retry_for(MINUTE);
+    let bought = exchange::buy_and_wait(&buyer, seller.into(), price).await;
+    bought.map_err(|it| it.to_string())
 }
 
-/// The gold and the items of each trader, once all sends have arrived.
-async fn bags(sim: &Sim) -> Res<Vec<(u64, Vec<String>)>> {
+/// The gold and the swords of each trader, once all sends have arrived.
+async fn bags(sim: &Sim) -> Res<Vec<(u64, u64)>> {
     sim.settle().await;
     let mut bags = Vec::new();
     for name in NAMES {
-        let bag = sim.server::<Trader>(name).state().await?.ok_or(name)?;
-        bags.push((bag.gold, bag.items.into_keys().collect()));
+        let trader = sim.actor::<Trader>(name).state().await?.ok_or(name)?;
+        bags.push((trader.gold, trader.swords));
     }
     Ok(bags)
 }
 
 #[test]
-fn of_two_bids_for_one_item_one_wins_and_each_refused_bid_is_refunded() {
+fn of_two_bids_for_one_sword_one_wins_and_each_refused_bidder_learns_why() {
     simulate(async |sim| {
-        assert!(!bid(&sim, ["ann", "cy", "cy"], 101).await, "ann refuses");
-        assert!(
-            bid(&sim, ["ann", "bob", "bob"], 29).await,
-            "only bob refuses"
-        );
-        let bids = ["ann", "bob"].map(|buyer| bid(&sim, [buyer, "cy", "cy"], 40));
-        assert_eq!(join_all(bids).await, [true, true]);
-        let bags = bags(&sim).await?;
-        let mut bags = Vec::from_iter(bags.iter().map(|(gold, items)| (*gold, items.len())));
+        let refusal = async |names, price| bid(&sim, names, price).await.unwrap_err();
+        assert_eq!(refusal(["ann", "cy"], 101).await, "no gold");
+        assert_eq!(refusal(["ann", "bob"], 29).await, "too low, bid 30");
+        let bids = ["ann", "bob"].map(|buyer| bid(&sim, [buyer, "cy"], 40));
+        let mut decisions = join_all(bids).await;
+        decisions.sort();
+        assert_eq!(decisions, [Ok(()), Err("sold out".into())]);
+        let mut bags = bags(&sim).await?;
         bags[..2].sort_unstable();
         assert_eq!(bags, [(60, 2), (100, 1), (140, 0)]);
         Ok(())
@@ -296,21 +277,26 @@ fn of_two_bids_for_one_item_one_wins_and_each_refused_bid_is_refunded() {
 }
 
 #[test]
-fn random_trades_neither_lose_nor_duplicate_gold_or_items_under_simulated_faults() {
+fn random_trades_neither_lose_nor_duplicate_gold_or_swords_under_simulated_faults() {
     simulate(async |sim| {
-        let anyone = || NAMES[sim.random(0..3) as usize];
         let client = async |buyer| {
             for _ in 0..8 {
-                bid(&sim, [buyer, anyone(), anyone()], sim.random(20..70)).await;
+                let seller = NAMES[sim.random(0..3) as usize];
+                if let Err(why) = bid(&sim, [buyer, seller], sim.random(20..70)).await {
+                    assert!(
+                        ["no gold", "sold out", "too low, bid 30"].contains(&&*why),
+                        "{why}"
+                    );
+                }
                 sim.sleep(Duration::from_millis(sim.random(0..1_000))).await;
             }
         };
         join_all(NAMES.map(client)).await;
-        let (gold, items): (Vec<_>, Vec<_>) = bags(&sim).await?.into_iter().unzip();
-        assert_eq!(gold.iter().sum::<u64>(), 300);
-        let mut items = items.concat();
-        items.sort();
-        assert_eq!(items, NAMES.map(|name| format!("{name}'s sword")));
+        let bags = bags(&sim).await?.into_iter();
+        assert_eq!(
+            bags.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1)),
+            (300, 3)
+        );
         Ok(())
     });
 }
@@ -319,12 +305,12 @@ fn random_trades_neither_lose_nor_duplicate_gold_or_items_under_simulated_faults
 fn the_guide_shows_the_recipes_as_they_are_tested() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     for (recipe, page) in [
-        ("recipes/payments", "other_servers"),
-        ("recipes/exchange", "other_servers"),
-        ("recipes/rounds", "timers"),
+        ("recipes/payments", "sends"),
+        ("recipes/exchange", "sends"),
+        ("recipes/index", "indexes"),
         ("recipes/database", "databases"),
         ("recipes/traces", "tracing"),
-        ("polls", "web"),
+        ("polls", "routes"),
         ("bank", "production"),
     ] {
         let read = |path: &str| fs::read_to_string(root.join(path)).expect("a file");

@@ -8,9 +8,8 @@ mod store;
 
 use std::time::Duration;
 
-use statekeeper::Server;
 use statekeeper::testing::Cluster;
-use store::{Call, STORE, Store};
+use store::{STORE, Store, StoreActor, StoreClient};
 use tokio::time::{sleep, timeout};
 
 use crate::actors::{Res, number_of, owner, steady};
@@ -27,7 +26,7 @@ const IN_STOCK: u64 = 500;
 async fn each_order_buys_once_while_a_backend_is_killed() -> Res {
     let cluster = Cluster::start(4, |config| {
         match BACKENDS.contains(&number_of(&config.name)) {
-            true => steady(config).register(Store),
+            true => steady(config).register(Store::actor()),
             false => steady(config),
         }
     });
@@ -36,7 +35,7 @@ async fn each_order_buys_once_while_a_backend_is_killed() -> Res {
 }
 
 async fn buy_all(cluster: &Cluster) -> Res {
-    let store = |node| cluster.node(node).server::<Store>(STORE);
+    let store = |node| cluster.node(node).actor::<Store>(STORE);
     let customers = FRONTENDS.iter().flat_map(|frontend| {
         let customers = (0..CUSTOMERS).map(|_| tokio::spawn(buy(store(*frontend))));
         customers.collect::<Vec<_>>()
@@ -44,7 +43,7 @@ async fn buy_all(cluster: &Cluster) -> Res {
     let customers: Vec<_> = customers.collect();
     // Wait until some customers have bought, and others have not.
     while sold(&store(BACKENDS[0])).await? <= IN_STOCK / 10 {}
-    let active = owner::<Store>(cluster, STORE).await;
+    let active = owner::<StoreActor>(cluster, STORE).await;
     let active = active.ok_or("the store is nowhere")?;
     let standby = BACKENDS[1 - active];
     cluster.kill(active).await;
@@ -57,19 +56,19 @@ async fn buy_all(cluster: &Cluster) -> Res {
     Ok(())
 }
 
-async fn sold(store: &Server<Store>) -> Res<u64> {
-    let items = store.call(Call::All).await?;
+async fn sold(store: &StoreClient) -> Res<u64> {
+    let items = store.all().await?;
     Ok(IN_STOCK - u64::from(items[&1].left))
 }
 
 /// Orders one piece after another, and retries each order until it is answered. Returns how many
 /// pieces were bought.
-async fn buy(store: Server<Store>) -> u64 {
+async fn buy(store: StoreClient) -> u64 {
     let mut bought = 0;
     for _ in 0..WANTED {
-        let (item, order) = (1, rand::random());
+        let order = rand::random();
         let answer = loop {
-            match store.call(|to| Call::Buy { item, order, to }).await {
+            match store.buy(1, order).await {
                 Ok(answer) => break answer,
                 Err(_) => sleep(Duration::from_millis(10)).await,
             }

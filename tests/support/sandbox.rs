@@ -38,7 +38,7 @@ pub(crate) fn example(name: &str, source: &str) -> PathBuf {
     };
     let mut newer = in_crate("find");
     newer
-        .args(["src", "crates/protocol/src", source])
+        .args(["src", "crates/macros/src", "crates/protocol/src", source])
         .args(["-name", "*.rs", "-newer"])
         .arg(&binary);
     let newer = newer.output().expect("find runs");

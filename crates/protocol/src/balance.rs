@@ -11,6 +11,8 @@
 //! - *The members agree without a coordinator.* Each computes the same [`transfers`] from the
 //!   counts that all report, and performs its own. A band around the mean (hysteresis) keeps noise
 //!   from moving anything.
+//! - *Waiting jobs outrank locality.* An actor whose jobs wait for a permit loses nothing by a
+//!   move, so it goes to a member with a much shorter queue at once: see [`shorter_queue`].
 //! - *A request ends.* It concerns only the actors that were active when it began. Actors that are
 //!   passivated and activated elsewhere would otherwise disturb the balance for ever.
 //!
@@ -215,6 +217,11 @@ impl CallHistory {
             && tick.wrapping_sub(self.called_at) <= BUSY_TICKS
     }
 
+    /// Whether most of the recent calls have come through one node.
+    pub fn has_main_caller(&self, tick: u32) -> bool {
+        self.has_recent_traffic(tick) && matches!(self.callers.pattern(true), Pattern::Leans(_))
+    }
+
     /// Where the actor should live. An operator's request is urgent, and does not wait until the
     /// traffic is sustained.
     pub fn affinity(&self, tick: u32, is_urgent: bool) -> Affinity {
@@ -281,6 +288,14 @@ pub fn paced(counts: &[u64], transfer: u64, pace: u64) -> u64 {
     let surplus = counts.iter().map(|it| u128::from(*it).saturating_sub(mean));
     let share = (u128::from(transfer) * u128::from(pace)).div_ceil(surplus.sum::<u128>().max(1));
     share.min(transfer.into()) as u64
+}
+
+/// The member that should take `count` waiting jobs from a queue of the length `own`, by its
+/// position in `others`. A negative length counts free permits. Queues that differ by less than a
+/// factor of two stay as they are, since both members are busy.
+pub fn shorter_queue(own: i64, others: &[i64], count: i64) -> Option<usize> {
+    let (at, least) = others.iter().enumerate().min_by_key(|it| *it.1)?;
+    (own > 0 && 2 * least < own && least + count < own).then_some(at)
 }
 
 fn sum(counts: &[u64]) -> u128 {
@@ -412,6 +427,16 @@ mod tests {
         assert_eq!(actor.history.affinity(actor.tick, true), Affinity::Here);
         actor.after(mixed);
         assert_eq!(actor.history.affinity(actor.tick, true), Affinity::Anywhere);
+    }
+
+    #[test]
+    fn waiting_jobs_move_only_to_a_much_shorter_queue() {
+        assert_eq!(shorter_queue(1, &[0, -1], 1), Some(1));
+        assert_eq!(shorter_queue(100, &[49, 80], 1), Some(0));
+        assert_eq!(shorter_queue(100, &[50], 1), None, "both are busy");
+        assert_eq!(shorter_queue(1, &[0], 1), None, "it would wait there too");
+        assert_eq!(shorter_queue(40, &[-10], 50), None, "more would wait there");
+        assert_eq!(shorter_queue(0, &[-30], 1), None, "none waits");
     }
 
     #[test]

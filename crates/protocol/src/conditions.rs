@@ -1,6 +1,7 @@
 //! The facts about the cluster that the rules for sends, jobs, events and poison messages depend
 //! on, as one node sees them.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use crate::types::{ActorKind, Epoch, NodeId, NodeName};
@@ -37,6 +38,8 @@ pub struct ClusterConditions {
     pub lived: Vec<(NodeName, Range<u64>)>,
     /// The epoch of the last cold start.
     pub restored_at: Epoch,
+    /// The actor types whose schema differs between members, as during an upgrade.
+    pub mixed: Vec<ActorKind>,
     lost_at: Epoch,
     off_disk: Vec<ActorKind>,
 }
@@ -65,7 +68,11 @@ impl ClusterConditions {
         let is_loss = self.me.as_ref() != Some(me)
             || self.members.iter().any(has_died)
             || restored_at != self.restored_at;
+        let schemas = BTreeSet::from_iter(members.clone().flat_map(|it| it.schemas.iter()));
+        let pairs = schemas.iter().zip(schemas.iter().skip(1));
+        let mixed = pairs.filter(|(one, next)| one.kind == next.kind);
         Self {
+            mixed: mixed.map(|(one, _)| one.kind).collect(),
             epoch: view.epoch,
             is_repairing: view.members.len() > 1,
             has_stores: view.has_stores(),

@@ -109,6 +109,8 @@ defects! {
     OvertakenForgotten,
     /// The home grants a key to a node that does not host the actor type.
     AnybodyHosts,
+    /// Any host of an actor's type counts as a reader of its state, whatever the schema version.
+    VersionIgnored,
     /// An actor executes a late duplicate of a request whose reply was received and evicted from
     /// the dedup window.
     LateRequest,
@@ -143,6 +145,8 @@ defects! {
     SendOvertakes,
     /// A receiver handles a send without a high-water mark even if its number is below the floor.
     NoFloor,
+    /// A batch continues after a send that wants its result, so the next mark replaces that.
+    ResultReplaced,
     /// An actor accepts the calls of a job's earlier attempt.
     StaleAttemptAccepted,
     /// An actor accepts the calls of a job that was replaced by another with its name.
@@ -443,7 +447,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 142);
+        assert_eq!(Defect::ALL.len(), 144);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -18,11 +18,13 @@
 //!   two attempts that ran share a number, and the actor accepts only the latest.
 //! - *The end counts once.* The last call and the removal of the job are one version.
 //! - *Poison jobs.* An attempt that has not ended may be evidence against the job: see
-//!   `attempts.rs`. A job fails where a message would be quarantined. Only the witnesses of a leave
-//!   and the node's next process know of it, so a node that stops also *releases* its attempts, if
-//!   it still can.
+//!   `attempts.rs`. A job fails where a message would be quarantined, at the limit of its type.
+//!   Only the witnesses of a leave and the node's next process know of it, so a node that stops
+//!   also *releases* its attempts, if it still can.
 //! - *Failures.* The further attempts of a failed job only report the failure to the actor. If that
 //!   call fails for good, or is poison as well, the job is dropped and logged.
+//! - *Retries.* A job that a handler retries is a new job with a new id, so the attempts of the old
+//!   one stay fenced. Only the idempotency key that the application sees is the old one.
 //!
 //! A task has no state that matters. This file touches no other state.
 
@@ -46,8 +48,17 @@ pub const JOB_BYTES_MAX: usize = 1024 * 1024;
 /// limit of release 0.2.17, which reads that field.
 const LOSSES_OF_FAILED_JOB: u32 = 2;
 
-/// The longest backoff between two attempts.
+/// The value of [`StoredJob::failures`] that marks a job as failed by an operator.
+pub const FAILURES_OF_DISCARDED_JOB: u32 = u32::MAX;
+
+/// The longest backoff between two attempts, unless the first one is longer.
 const BACKOFF_MS_MAX: u64 = 60_000;
+
+/// The longest backoff of such a job type, unless its first one is longer still.
+const LONG_BACKOFF_MS_MAX: u64 = 24 * 3_600_000;
+
+/// The most lost nodes that a job type may tolerate. The job stores the name of each.
+pub const LOST_NODES_MAX: u32 = 100;
 
 /// How long a lost job waits before it checks the copies again.
 const REPAIR_POLL_MS: u64 = 200;
@@ -59,7 +70,7 @@ pub const BLOCKED_POLL_MS: u64 = 10_000;
 const ERROR_CHARS_MAX: usize = 256;
 
 /// The most bytes that a serialized job takes, without its texts and its input.
-const ENTRY_BYTES: usize = 160;
+const ENTRY_BYTES: usize = 180;
 
 /// Identifies one start of a job. It is random, and the same in all attempts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
@@ -96,6 +107,9 @@ pub struct StoredJob {
     /// The earlier attempts whose nodes were lost.
     #[serde(default, skip_serializing_if = "is_default")]
     pub evidence: Evidence,
+    /// The idempotency key of the job that this one retries.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub retry_of: Option<JobId>,
     /// Unknown fields of later releases.
     #[serde(default)]
     pub later: UnknownFields,
@@ -119,6 +133,8 @@ pub struct RetryPolicy {
     pub failures_max: u32,
     /// The backoff after the first. It doubles with each.
     pub backoff_ms: u64,
+    /// How many lost nodes make the job fail.
+    pub nodes_max: usize,
 }
 
 /// A request of a job's task to its actor.
@@ -172,7 +188,29 @@ pub type JobDecision = (JobReply, Option<JobChange>);
 #[serde(transparent)]
 pub struct JobTable(pub Vec<StoredJob>);
 
+impl RetryPolicy {
+    /// The backoff after `failures` earlier ones. Up to a quarter is `jitter`, so that jobs that
+    /// fail together do not retry together. No jitter takes it below the first backoff.
+    fn backoff_after(self, failures: u32, jitter: u8) -> u64 {
+        let longest = match self.backoff_ms {
+            ..=BACKOFF_MS_MAX => BACKOFF_MS_MAX,
+            first => first.max(LONG_BACKOFF_MS_MAX),
+        };
+        let doubled = self
+            .backoff_ms
+            .saturating_mul(2_u64.saturating_pow(failures));
+        let full = doubled.min(longest);
+        let least = self.backoff_ms.max(full - full / 4);
+        least.saturating_add((full / 4).saturating_mul(jitter.into()) / 255)
+    }
+}
+
 impl StoredJob {
+    /// The id that the application sees.
+    pub fn idempotency_key(&self) -> JobId {
+        self.retry_of.unwrap_or(self.id)
+    }
+
     /// The token of the latest attempt.
     pub fn attempt_id(&self) -> AttemptId {
         AttemptId {
@@ -203,7 +241,11 @@ impl StoredJob {
             return wait(BLOCKED_POLL_MS, "its import has not ended; see 'alarms'");
         }
         // A longer wait means that the clock was set back.
-        if let wait_ms @ 1..=BACKOFF_MS_MAX = self.retry_ms.saturating_sub(now_ms) {
+        let longest_ms = policy
+            .backoff_after(self.failures, u8::MAX)
+            .max(BACKOFF_MS_MAX);
+        let wait_ms = self.retry_ms.saturating_sub(now_ms);
+        if (1..=longest_ms).contains(&wait_ms) {
             return (self.backoff(wait_ms), None);
         }
         let mut next = Box::new(self.clone());
@@ -217,7 +259,12 @@ impl StoredJob {
         } else if !planted.has(Defect::JobLossUncounted) {
             next.evidence.0.extend(unfinished);
         }
-        match next.evidence.judge(NODES_MAX, conditions, now_ms, planted) {
+        // A report is a call like any other, and has the limit of those.
+        let limit = match self.has_failed(policy) {
+            true => NODES_MAX,
+            false => policy.nodes_max,
+        };
+        match next.evidence.judge(limit, conditions, now_ms, planted) {
             Ruling::Later | Ruling::Wait => {
                 return wait(
                     REPAIR_POLL_MS,
@@ -232,7 +279,6 @@ impl StoredJob {
                 let nodes = next.evidence.names();
                 return self.dropped(&format!("{nodes} were lost while they had that call"));
             }
-            // The report may lose as many nodes as the job.
             Ruling::Quarantine => {
                 (next.losses, next.evidence) = (LOSSES_OF_FAILED_JOB, Evidence::default())
             }
@@ -260,13 +306,7 @@ impl StoredJob {
         if next.has_failed(policy) {
             next.forgive();
         } else {
-            let doubled = 2_u64.saturating_pow(self.failures);
-            let full = policy
-                .backoff_ms
-                .saturating_mul(doubled)
-                .min(BACKOFF_MS_MAX);
-            // Up to a quarter is jitter, so that jobs that fail together do not retry together.
-            wait_ms = full - full * u64::from(self.id.0[0]) / 1_024;
+            wait_ms = policy.backoff_after(self.failures, self.id.0[0]);
         }
         next.retry_ms = now_ms.saturating_add(wait_ms);
         (next.backoff(wait_ms), Some(JobChange::Put(next)))
@@ -281,6 +321,15 @@ impl StoredJob {
             next.forgive();
             JobChange::Put(next)
         })
+    }
+
+    /// Fails the job for good. Its running attempt ends, and the next one reports the failure.
+    pub fn fail_permanently(&self, reason: &str) -> JobChange {
+        let mut next = Box::new(self.clone());
+        (next.runner, next.failures, next.retry_ms) = (None, FAILURES_OF_DISCARDED_JOB, 0);
+        next.error = reason.to_owned();
+        next.forgive();
+        JobChange::Put(next)
     }
 
     /// The change that goes into one version with the job's last call.
@@ -407,6 +456,17 @@ impl std::fmt::Display for JobId {
     }
 }
 
+impl std::str::FromStr for JobId {
+    type Err = &'static str;
+
+    fn from_str(digits: &str) -> Result<Self, Self::Err> {
+        let id = u128::from_str_radix(digits, 16).ok();
+        let id = id.filter(|_| digits.len() == 32 && !digits.starts_with('+'));
+        let id = id.ok_or("the id of a job must have 32 hexadecimal digits")?;
+        Ok(Self(id.to_be_bytes()))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -414,6 +474,7 @@ mod tests {
     const POLICY: RetryPolicy = RetryPolicy {
         failures_max: 20,
         backoff_ms: 1_000,
+        nodes_max: NODES_MAX,
     };
 
     /// The conditions of the only member, which has that incarnation.
@@ -445,6 +506,7 @@ mod tests {
     #[test]
     fn the_backoff_doubles_up_to_a_minute_and_survives_a_clock_that_is_set_back() {
         let (mut job, mut waits) = (StoredJob::default(), Vec::new());
+        job.id.0[0] = u8::MAX;
         for _ in 0..8 {
             job = stored(job.fail(POLICY, "no answer", 1_000_000));
             waits.push((job.retry_ms - 1_000_000) / 1_000);
@@ -456,6 +518,20 @@ mod tests {
             [at(1_060_000), at(5)],
             [JobReply::Run(_), JobReply::Run(_)]
         ));
+    }
+
+    #[test]
+    fn a_backoff_of_an_hour_doubles_up_to_a_day_and_jitter_never_shortens_the_first() {
+        let minutes = |backoff_ms, failures| {
+            let policy = RetryPolicy {
+                backoff_ms,
+                ..POLICY
+            };
+            [0, u8::MAX].map(|jitter| policy.backoff_after(failures, jitter) / 60_000)
+        };
+        let of_hour = [0, 1, 99].map(|failures| minutes(3_600_000, failures));
+        assert_eq!(of_hour, [[60, 75], [90, 120], [1_080, 1_440]]);
+        assert_eq!(minutes(u64::MAX, 3), [u64::MAX / 60_000; 2]);
     }
 
     #[test]

@@ -30,7 +30,8 @@
 //! - **Lineage** (`engine/epoch/layout.rs`). A home has *authority* over a key if it was the home
 //!   in the last view whose barrier it completed, and in every view since.
 //! - **Rebalancing** (`balance.rs`). An actor that is nearly always called through one node moves
-//!   to that node. Busy actors with mixed callers move to even the load.
+//!   to that node. Busy actors with mixed callers move to even the load, and waiting jobs move to
+//!   shorter queues.
 //! - **Move** (`engine/queues/moves.rs`). To migrate an actor, its owner defers new requests until
 //!   it can passivate the actor. The home reserves the key for the target, which claims the key
 //!   when the deferred requests arrive.
@@ -74,9 +75,12 @@
 //!   there. Otherwise the request waits, and the node claims the key from its home.
 //! - **Grant** (`engine/home/directory.rs`). Only a home with authority answers a claim: it names
 //!   the owner, or grants the key. A grant does not acknowledge a copy; the new owner confirms the
-//!   grant with a Put. Only a node that hosts the actor type gets a grant. To any other claimant
-//!   the home names the first host in the ranking, which then claims the key. A home without
-//!   capacity refuses an actor that does not exist yet.
+//!   grant with a Put. If any member hosts the actor type, only a host gets a grant. To any other
+//!   claimant the home names the first host in the ranking, which then claims the key. A home
+//!   without capacity refuses an actor that does not exist yet.
+//! - **Readers** (`engine/epoch/readers.rs`). Members announce the schema versions of their actor
+//!   types. An actor is granted to a member that can read its state, and moves to one when it
+//!   joins. If no member hosts its type, any member owns it for its sends and for operators.
 //! - **Key recovery** (`engine/home/key_recovery.rs`). A home without authority asks all members
 //!   what they have of one key, and gains authority over that key when all have reported. So a
 //!   failover does not wait for the copies of all keys. A member that reports nothing does not own

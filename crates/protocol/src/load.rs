@@ -2,6 +2,7 @@
 //! imports. No membership rule reads it.
 
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use super::codec::is_default;
 use super::memory::Usage;
@@ -41,4 +42,31 @@ pub struct Activity {
     pub asks: u64,
     /// The latest such request for which it has nothing to move.
     pub answers: u64,
+    /// Its jobs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub jobs: JobLoad,
+}
+
+/// Identifies a job type by its actor type and its name.
+pub type JobTypeId = (ActorKind, SmolStr);
+
+/// The jobs of one member that have a permit, or wait for one.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct JobLoad {
+    /// How many there are, without those that wait for the limit of their type.
+    pub count: u32,
+    /// How many it runs at a time. 0 if it does not rebalance automatically.
+    pub max: u32,
+    /// How many there are of each type that has a limit, with those that wait.
+    pub of_types: Vec<(JobTypeId, u32)>,
+}
+
+impl JobLoad {
+    /// The queue of a job type with that limit: how many jobs wait ahead of a new one. If it is
+    /// negative, so many more could run.
+    pub fn queue_len(&self, id: &JobTypeId, max: u32) -> i64 {
+        let of_type = self.of_types.iter().find(|it| it.0 == *id);
+        let of_type = i64::from(of_type.map_or(0, |it| it.1)) - i64::from(max);
+        of_type.max(i64::from(self.count) - i64::from(self.max))
+    }
 }

@@ -17,6 +17,10 @@ use super::sends::SendState;
 /// replies and ids of the dedup window. It is below the transport's frame limit.
 pub const BACKUP_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX + 3 * DEDUP_BYTES_MAX;
 
+/// No MessagePack value begins with this byte. Before a state or an event, it marks that a schema
+/// version follows, in four bytes. Without it, the version is 0.
+pub const VERSIONED: u8 = 0xc1;
+
 /// What the keepers store of an actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Snapshot {
@@ -225,6 +229,12 @@ pub fn state(snapshot: &[u8]) -> Option<&[u8]> {
             .and_then(|_timer| codec::take_prefixed(&mut remaining)),
         _ => None,
     }
+}
+
+/// The schema version of the state in a serialized [`Snapshot`]. 0 if there is no state.
+pub fn schema_version(snapshot: &[u8]) -> u32 {
+    let version = state(snapshot).and_then(|it| it.strip_prefix(&[VERSIONED])?.first_chunk());
+    version.map_or(0, |it| u32::from_le_bytes(*it))
 }
 
 /// The due time of the first timer in a serialized [`Snapshot`].

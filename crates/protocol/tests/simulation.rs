@@ -195,12 +195,14 @@ const RARE: [Defect; 7] = [
 /// names too few, the membership records of one machine, last nodes that leave, a second cluster, a
 /// newcomer that some cannot reach, poison messages, members with other settings, a leaving owner
 /// whose keepers lack its latest version, an attempt that is later than any pause, repeating
-/// timers, a full shutdown, a late grant or a changed order after a move, and a loss just after a
-/// degraded read or an early drop. Runs with disks are slow, and miss many more. Runs with
-/// workflows are slower still, and look only for [`OF_WORKFLOWS`]. The model checks or the rule's
-/// own tests find these.
+/// timers, a full shutdown, a late grant or a changed order after a move, schema versions, and a
+/// loss just after a degraded read or an early drop. Runs with disks are slow, and miss many more.
+/// Runs with workflows are slower still, and look only for [`OF_WORKFLOWS`]. The model checks or
+/// the rule's own tests find these.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 81] = [
+const UNSEEN: [Defect; 83] = [
+    Defect::ResultReplaced,
+    Defect::VersionIgnored,
     Defect::DurableOnOwner,
     Defect::SyncedUnkept,
     Defect::SyncedByEarlierCheckpoint,

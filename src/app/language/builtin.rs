@@ -13,14 +13,25 @@ pub(crate) const REPLACE: &str = "--replace";
 /// The option that lets an import accept an incomplete export.
 pub(crate) const ALLOW_INCOMPLETE: &str = "--allow-incomplete";
 
+/// The built-in commands that release 0.2.17 did not have. An application may have had a command of
+/// such a name first, so its own one replaces ours. Each new command belongs here.
+pub(crate) const REPLACEABLE: [&str; 6] = [
+    "actors",
+    "discard",
+    "migrate",
+    "resume_imported",
+    "unreadable",
+    "versions",
+];
+
 /// In the order of `help`.
 pub(crate) const BUILT_IN: &[Verb] = &[
     Verb {
         name: "call",
         arguments: "TYPE KEY JSON [--id N]",
-        example: r#"call account ann {"Deposit": [5]}"#,
+        example: r#"call account ann {"deposit": {"amount": 5}}"#,
         about: "calls an actor, and shows its reply",
-        details: "Makes any call of an actor, and creates the actor if it does not exist. The call is JSON without its ReplyTo, as in the HTTP API; one without values is just its name. A retry with the same --id, on any node, counts only once.",
+        details: "Makes any call of an actor, and creates the actor if it does not exist. The call is JSON, as in the HTTP API; one without arguments is just its name. A retry with the same --id, on any node, counts only once.",
         completes: &[Type, Key],
         ..Verb::EMPTY
     },
@@ -47,11 +58,19 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         ..Verb::EMPTY
     },
     Verb {
-        name: "servers",
+        name: "actors",
         arguments: "TYPE",
-        example: "servers account",
+        example: "actors account",
         about: "lists the actors of this node",
         details: "Lists the actors of that type that are active on this node, with their keepers and versions.",
+        is_read_only: true,
+        completes: &[Type],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "servers",
+        arguments: "TYPE",
+        about: "is the deprecated name of 'actors'",
         is_read_only: true,
         completes: &[Type],
         ..Verb::EMPTY
@@ -105,11 +124,46 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         ..Verb::EMPTY
     },
     Verb {
+        name: "unreadable",
+        example: "unreadable",
+        about: "lists what this release cannot read",
+        details: "Lists the stored items that this node has failed to read, the oldest first: a state, a timer, a send, a job, events, or an actor whose type no node hosts. Each line has the actor, the kind, the name, since when, and the error. Each item is kept, and continues under a release that can read it; 'discard' discards it. Run it on each node to see all.",
+        is_read_only: true,
+        synonyms: &["stuck"],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "discard",
+        arguments: "TYPE KEY KIND [NAME]",
+        example: "discard order ann job receipt",
+        about: "discards an unreadable send, job or timer",
+        details: "Discards an item of 'unreadable' for good. Run it on the node that lists the item. A timer is cancelled. The receiver refuses the waiting sends of that name, so their senders get the 'or_else' calls. A job is removed. If its input can be read, it is stopped instead, even if it is healthy, and its actor gets the 'failed' call. For a state or a type, the actor is deleted. Events stay stored, and are no longer reported.",
+        completes: &[Type, Key],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "versions",
+        example: "versions",
+        about: "counts the states of each type and version",
+        details: "Counts the states of the whole cluster by actor type and schema version (VERSION). It reads all states, as an export does.",
+        is_read_only: true,
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "migrate",
+        arguments: "TYPE",
+        example: "migrate account",
+        about: "stores all states in the current version",
+        details: "Rewrites each state of that type that has an earlier schema version, while the cluster keeps serving. All members must run the same release. Earlier releases cannot read the result.",
+        completes: &[Type],
+        ..Verb::EMPTY
+    },
+    Verb {
         name: "delete",
         arguments: "TYPE KEY",
         example: "delete account ann",
         about: "deletes an actor and its state for good",
-        details: "Deletes an actor with its state, its timers and its backups, wherever it is.",
+        details: "Deletes an actor with its state, its timers and its backups, wherever it is, even if no node hosts its type.",
         completes: &[Type, Key],
         ..Verb::EMPTY
     },

@@ -90,7 +90,7 @@ pub struct Options {
 
     /// Make the changes that come through the shell, the JSON API and Erlang durable: reply only
     /// after an fsync on the owner and its keepers, so that no power loss undoes them
-    #[arg(long, visible_alias = "durable", env = "STATEKEEPER_SURE", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    #[arg(long = "durable", visible_alias = "sure", env = "STATEKEEPER_SURE", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) sure: bool,
 
     /// Actors share a few ractor actors instead of having one each. They need a fraction of the
@@ -239,7 +239,7 @@ pub enum RestartMethod {
 
 impl Options {
     /// Whether `--durable` was given. It applies to the shell, the JSON API and Erlang. Your own
-    /// routes decide for themselves, with [`Server::sure`](statekeeper::Server::sure).
+    /// routes decide for themselves, with [`Server::durable`](statekeeper::Server::durable).
     pub const fn is_durable(&self) -> bool {
         self.sure
     }

@@ -92,7 +92,7 @@ fn contradiction(options: &Options) -> Option<(ErrorKind, &'static str)> {
         Some((ErrorKind::MissingRequiredArgument, why))
     } else if needs_disk && options.starts_node() && !options.has_disk() {
         let why =
-            "--keep and --sure need a disk: leave out --no-disk, and give --cluster with --keep";
+            "--keep and --durable need a disk: leave out --no-disk, and give --cluster with --keep";
         Some((ErrorKind::ArgumentConflict, why))
     } else {
         None

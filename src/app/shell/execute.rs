@@ -9,7 +9,7 @@ use statekeeper::door::{Answer, Question};
 use statekeeper::untyped::{self, Unanswered};
 use statekeeper::{Node, NodeName, Outcome, transfer};
 
-use crate::app::actor_type::{ActorAddress, ActorType};
+use crate::app::actor_type::{ActorAddress, TypeOperations};
 use crate::app::language::builtin::{AFTER, ID};
 use crate::app::language::command::ShellCommand;
 use crate::app::language::complete::{self, Candidates};
@@ -30,7 +30,7 @@ pub(crate) type OwnCommand =
 #[derive(Default)]
 pub(crate) struct Interpreter {
     pub(crate) own: Vec<(Verb, OwnCommand)>,
-    pub(crate) types: BTreeMap<&'static str, ActorType>,
+    pub(crate) types: BTreeMap<&'static str, TypeOperations>,
     /// Whether changes are durable calls.
     pub(crate) is_durable: bool,
 }
@@ -44,7 +44,7 @@ impl Interpreter {
     pub(crate) async fn answer(self: Arc<Self>, node: Node, question: Question) -> Answer {
         match question {
             Question::Run { ref line, .. } if line.starts_with(transfer::REQUEST_PREFIX) => {
-                node.answer(question).await
+                node.reply(question).await
             }
             Question::Run { line, person } => match self.vocabulary().parse(&line) {
                 Ok(Some(command)) => self.execute(node, command, person).await,
@@ -103,11 +103,13 @@ impl Interpreter {
                     .map_err(call_error)?;
                 render::json(&state.ok_or_else(|| missing(name, key))?)
             }
-            ("delete", [name, key]) => match (self.actors(name)?.delete)(at(key)).await {
-                Ok(true) => "deleted".to_owned(),
-                Ok(false) => return Err(missing(name, key)),
-                Err(failure) => return Err(call_error(failure)),
-            },
+            ("delete", [name, key]) if self.types.contains_key(name) => {
+                match (self.actors(name)?.delete)(at(key)).await {
+                    Ok(true) => "deleted".to_owned(),
+                    Ok(false) => return Err(missing(name, key)),
+                    Err(failure) => return Err(call_error(failure)),
+                }
+            }
             ("keys", [name, prefix @ ..]) => {
                 let (prefix, after) = (prefix.concat(), command.option(AFTER));
                 return self.keys(&node, name, &prefix, after, is_interactive).await;
@@ -131,6 +133,9 @@ impl Interpreter {
             }
             ("slow_handlers", _) if is_interactive && node.slow_handlers().is_empty() => {
                 "no handler is slow on this node".to_owned()
+            }
+            ("unreadable", _) if is_interactive && node.unreadable().is_empty() => {
+                "this node has found nothing unreadable".to_owned()
             }
             ("help", topic) => {
                 let vocabulary = self.vocabulary();
@@ -170,12 +175,15 @@ impl Interpreter {
         } else {
             u32::MAX as usize
         };
-        let names = (self.actors(name)?.names)(node, prefix);
+        let names = node.names_of(name, prefix);
         // Fetch one extra key to detect whether there is a next page.
         let page = names
             .page(after.unwrap_or_default(), most.saturating_add(1))
             .await;
         let keys = page.map_err(|failure| render::call_error(&failure))?;
+        if keys.is_empty() && after.is_none() {
+            self.actors(name)?;
+        }
         let mut lines = render::names(&keys[..keys.len().min(most)]);
         if keys.len() > most {
             let [name, prefix, last] = [name, prefix, &keys[most - 1]].map(quoted);
@@ -186,7 +194,7 @@ impl Interpreter {
         Ok(lines)
     }
 
-    fn actors(&self, name: &str) -> Result<&ActorType, String> {
+    fn actors(&self, name: &str) -> Result<&TypeOperations, String> {
         self.types.get(name).ok_or_else(|| {
             let known = Vec::from_iter(self.types.keys().copied()).join(", ");
             render::error(&format!("no actor type '{name}'; there are: {known}"))
@@ -196,7 +204,7 @@ impl Interpreter {
 
 /// Makes a call that is given as JSON, and returns the reply as JSON. Any other word is the name of
 /// a call without values.
-async fn call(actors: &ActorType, at: ActorAddress<'_>, text: &str) -> Result<String, String> {
+async fn call(actors: &TypeOperations, at: ActorAddress<'_>, text: &str) -> Result<String, String> {
     let call = match serde_json::from_str(text) {
         Ok(value) => json::original(value).map_err(|why| render::error(&why))?,
         Err(_) if text.starts_with(char::is_alphabetic) => text.into(),

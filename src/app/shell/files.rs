@@ -109,6 +109,11 @@ pub(super) async fn import(
     let tally = read_all(place, &mut input, replaces, allows_incomplete).await;
     let tally = tally.map_err(|reason| render::error(&reason))?;
     let (done, check) = (tally.done(replaces), &tally.check);
+    if let Some(lines) = tally.unreadable.describe() {
+        warn(&format!(
+            "imported, but unreadable in this release: {lines}; these parts wait for a release that can read them; see 'help unreadable'"
+        ));
+    }
     let mut errors = Vec::from_iter(tally.refusals());
     match check.gap() {
         Some(gap) if allows_incomplete => warn(&format!("{name} is incomplete: {gap}")),

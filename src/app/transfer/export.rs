@@ -26,6 +26,7 @@ pub(crate) async fn write_all(
             knows_sends: true,
             knows_jobs: true,
             knows_events: true,
+            knows_results: true,
         };
         let (actors, next) = match client.send(&request).await? {
             TransferReply::Exported {

@@ -7,6 +7,7 @@
 
 use std::collections::VecDeque;
 
+use statekeeper::Version;
 use statekeeper::transfer::{
     BATCH_ACTORS_MAX, CONTENT_BYTES_MAX, Imported, NOT_UNDERSTOOD, PAGE_TYPES, Saved,
     TransferReply, TransferRequest,
@@ -39,9 +40,9 @@ type Number = u64;
 pub(crate) struct ImportTally {
     pub(crate) new: u64,
     pub(crate) existed: u64,
-    refused: u64,
-    /// The first lines that were refused, each with the reason.
-    named: Vec<(Number, String)>,
+    refused: NamedLines,
+    /// The lines that were imported with something that the nodes cannot read.
+    pub(crate) unreadable: NamedLines,
     /// Whether an actor may have been paused, and is not resumed yet.
     has_paused: bool,
     /// The type and the key of each actor that this import or an earlier one may have paused, and
@@ -49,6 +50,13 @@ pub(crate) struct ImportTally {
     to_resume: Vec<(String, String)>,
     /// Whether the input was a complete export.
     pub(crate) check: CompletenessCheck,
+}
+
+/// A count of lines, and the first of them with their reasons.
+#[derive(Default)]
+pub(crate) struct NamedLines {
+    pub(crate) count: u64,
+    named: Vec<(Number, String)>,
 }
 
 type ExportReader<'a> = &'a mut (dyn AsyncRead + Send + Unpin);
@@ -82,7 +90,8 @@ pub(crate) async fn read_all(
         };
         import_all(&mut client, &mut lines, replaces, &mut tally).await?;
         tally.check = std::mem::take(&mut lines.check);
-        let is_whole = tally.refused == 0 && (allows_incomplete || tally.check.gap().is_none());
+        let is_whole =
+            tally.refused.count == 0 && (allows_incomplete || tally.check.gap().is_none());
         if let Some(since) = since.filter(|_| is_whole && tally.has_paused) {
             sync(&mut client, TransferRequest::Sync(since)).await?;
         }
@@ -156,9 +165,11 @@ async fn import_all(
                     // An actor that is not replaced yet may send to any that is.
                     content.is_paused = has_work || replaces;
                     tally.has_paused |= content.is_paused;
+                    // Only an export writes `version`. Elsewhere, an unreadable value is a mistake.
+                    content.keeps_unreadable = saved.version != Version::default();
                     open.push((number, saved));
                 }
-                Err(reason) => tally.refuse(number, reason),
+                Err(reason) => tally.refused.add(number, reason),
             }
         }
         while !open.is_empty() {
@@ -200,6 +211,17 @@ async fn send_batch(
     };
     let mut later = None;
     for ((number, saved), outcome) in std::mem::take(open).into_iter().zip(outcomes) {
+        let outcome = match outcome {
+            Imported::Unreadable { existed, reason } => {
+                tally.unreadable.add(number, reason);
+                if existed {
+                    Imported::Existed
+                } else {
+                    Imported::New
+                }
+            }
+            other => other,
+        };
         let needs_resume = saved.content.is_paused || PAGE_TYPES.contains(&&*saved.actor_type);
         // An earlier import may have paused an actor that exists.
         if outcome == Imported::Existed || outcome == Imported::New && needs_resume {
@@ -207,9 +229,9 @@ async fn send_batch(
             tally.to_resume.push(actor);
         }
         match outcome {
-            Imported::New => tally.new += 1,
+            Imported::New | Imported::Unreadable { .. } => tally.new += 1,
             Imported::Existed => tally.existed += 1,
-            Imported::Refused(reason) => tally.refuse(number, reason),
+            Imported::Refused(reason) => tally.refused.add(number, reason),
             Imported::Later(reason) => {
                 open.push((number, saved));
                 later = Some(reason);
@@ -243,7 +265,9 @@ async fn resume_all(
         let mut later = None;
         for (actor, outcome) in paused.split_off(start).into_iter().zip(outcomes) {
             match outcome {
-                Imported::New | Imported::Existed => client.record_progress(),
+                Imported::New | Imported::Existed | Imported::Unreadable { .. } => {
+                    client.record_progress();
+                }
                 Imported::Refused(reason) => return Err(reason),
                 Imported::Later(reason) => {
                     paused.push(actor);
@@ -316,14 +340,27 @@ impl<'a> LineReader<'a> {
     }
 }
 
-impl ImportTally {
-    fn refuse(&mut self, line: Number, reason: String) {
-        self.refused += 1;
+impl NamedLines {
+    fn add(&mut self, line: Number, reason: String) {
+        self.count += 1;
         self.named.push((line, reason));
         self.named.sort_unstable();
         self.named.truncate(NAMED_MAX);
     }
 
+    /// The lines, for a message. None if there are none.
+    pub(crate) fn describe(&self) -> Option<String> {
+        let named = self.named.iter();
+        let named = Vec::from_iter(named.map(|(line, reason)| format!("line {line}: {reason}")));
+        match (named.join("; "), self.count - named.len() as u64) {
+            _ if self.count == 0 => None,
+            (named, 0) => Some(named),
+            (named, more) => Some(format!("{named}; and {more} more")),
+        }
+    }
+}
+
+impl ImportTally {
     /// How many actors were imported, for a message.
     pub(crate) fn done(&self, replaces: bool) -> String {
         let (new, existed) = (render::actors(self.new), self.existed);
@@ -344,12 +381,6 @@ impl ImportTally {
 
     /// The lines that were refused, for a message. None if there are none.
     pub(crate) fn refusals(&self) -> Option<String> {
-        let named = self.named.iter();
-        let named = Vec::from_iter(named.map(|(line, reason)| format!("line {line}: {reason}")));
-        match (named.join("; "), self.refused - named.len() as u64) {
-            _ if self.refused == 0 => None,
-            (named, 0) => Some(format!("refused {named}")),
-            (named, more) => Some(format!("refused {named}; and {more} more")),
-        }
+        Some(format!("refused {}", self.refused.describe()?))
     }
 }

@@ -18,6 +18,8 @@ pub(super) struct ExportJob {
     #[serde(rename = "type")]
     kind: String,
     pub(super) id: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    retry_of: Option<String>,
     started_ms: u64,
     #[serde(default)]
     attempt: u32,
@@ -34,6 +36,7 @@ impl ExportJob {
             name: job.name,
             kind: job.kind,
             id: job.id,
+            retry_of: job.retry_of,
             started_ms: job.started_ms,
             attempt: job.attempt,
             failures: job.failures,
@@ -47,6 +50,7 @@ impl ExportJob {
             name: self.name,
             kind: self.kind,
             id: self.id,
+            retry_of: self.retry_of,
             started_ms: self.started_ms,
             attempt: self.attempt,
             failures: self.failures,

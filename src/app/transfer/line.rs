@@ -122,7 +122,7 @@ pub(super) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> R
             .marks
             .into_iter()
             .map(ExportHighWaterMark::of)
-            .collect(),
+            .collect::<Result<_, _>>()?,
         deleted: send_state.is_deleted,
         state_version: content.state_version,
         state: (!send_state.is_deleted)
@@ -189,7 +189,7 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
         marks: received
             .into_iter()
             .map(ExportHighWaterMark::into_saved)
-            .collect(),
+            .collect::<Result<_, _>>()?,
     };
     if has_duplicates(timers.iter().map(|it| &it.name)) {
         return Err("two timers have one name, or none; give each its own".to_owned());
@@ -223,7 +223,7 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
             .into_iter()
             .map(timer)
             .collect::<Result<_, String>>()?,
-        is_paused: false,
+        ..SavedContent::default()
     };
     // A longer request would not reach the node, which then could not refuse this line alone.
     if content.approx_bytes() > CONTENT_BYTES_MAX

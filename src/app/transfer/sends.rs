@@ -29,6 +29,8 @@ pub(super) struct ExportSend {
 #[serde(deny_unknown_fields, expecting = "an object with call")]
 struct ExportOrElse {
     call: Value,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    takes_result: bool,
 }
 
 /// An element of `received`.
@@ -44,6 +46,8 @@ pub(super) struct ExportHighWaterMark {
     stream: ExportStream,
     number: u64,
     outcome: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    result: Option<Value>,
 }
 
 /// The id of a stream. It is written in hexadecimal, since some tools round large integers.
@@ -60,11 +64,15 @@ impl ExportSend {
             number: send.number,
             made_ms: send.made_ms,
             call: json::of_packed(&send.call)?,
-            or_else: or_else.transpose()?.map(|call| ExportOrElse { call }),
+            or_else: or_else.transpose()?.map(|call| ExportOrElse {
+                call,
+                takes_result: send.wants_result,
+            }),
         })
     }
 
     pub(super) fn into_saved(self) -> Result<SavedSend, String> {
+        let wants_result = self.or_else.as_ref().is_some_and(|it| it.takes_result);
         let or_else = self.or_else.map(|it| json::packed(it.call));
         Ok(SavedSend {
             actor_type: self.actor_type,
@@ -73,29 +81,34 @@ impl ExportSend {
             made_ms: self.made_ms,
             call: json::packed(self.call)?.into(),
             or_else: or_else.transpose()?.map(Into::into),
+            wants_result,
         })
     }
 }
 
 impl ExportHighWaterMark {
-    pub(super) fn of(mark: SavedHighWaterMark) -> Self {
-        Self {
+    pub(super) fn of(mark: SavedHighWaterMark) -> Result<Self, String> {
+        let result = (!mark.result.is_empty()).then(|| json::of_packed(&mark.result));
+        Ok(Self {
             actor_type: mark.actor_type,
             key: mark.key,
             stream: ExportStream(mark.stream),
             number: mark.number,
             outcome: mark.outcome,
-        }
+            result: result.transpose()?,
+        })
     }
 
-    pub(super) fn into_saved(self) -> SavedHighWaterMark {
-        SavedHighWaterMark {
+    pub(super) fn into_saved(self) -> Result<SavedHighWaterMark, String> {
+        let result = self.result.map(json::packed).transpose()?;
+        Ok(SavedHighWaterMark {
             actor_type: self.actor_type,
             key: self.key,
             stream: self.stream.0,
             number: self.number,
             outcome: self.outcome,
-        }
+            result: result.unwrap_or_default().into(),
+        })
     }
 }
 

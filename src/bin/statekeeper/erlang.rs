@@ -13,7 +13,7 @@ pub(crate) fn expose(listener: Erlang) -> Erlang {
 /// Answers `interface:Function(Arguments)`.
 async fn interface(node: Node, function: String, arguments: Vec<Term>) -> Result<Term, Exception> {
     let to_change = |player: &Term, id: &[Term]| {
-        let player = node.server::<Player>(&player.key()?);
+        let player = node.actor::<Player>(&player.key()?);
         Ok::<_, Exception>(players::for_changes(player, id.first().and_then(Term::id)))
     };
     Ok(match (function.as_str(), &arguments[..]) {

@@ -191,7 +191,7 @@ pub(crate) fn for_changes(
         player = player.with_id(id);
     }
     match is_durable() {
-        true => player.sure(),
+        true => player.durable(),
         false => player,
     }
 }
@@ -204,7 +204,7 @@ pub(crate) async fn reward_player(
     amount: &str,
     id: Option<u128>,
 ) -> Result<Result<i64, Refused>, CallError> {
-    let player = for_changes(node.server(player), id);
+    let player = for_changes(node.actor::<Player>(player), id);
     player.call(|to| Call::Reward(amount.to_owned(), to)).await
 }
 
@@ -214,7 +214,7 @@ pub(crate) async fn points(node: &Node, player: &str) -> Result<Option<i64>, Cal
     if whereis(node, player).await?.is_none() {
         return Ok(None);
     }
-    node.server::<Player>(player).call(Call::Points).await
+    node.actor::<Player>(player).call(Call::Points).await
 }
 
 /// A sorted page of player names.
@@ -280,7 +280,7 @@ pub(crate) async fn whereis(node: &Node, player: &str) -> Result<Option<Whereis>
 /// Deletes a player, wherever it is; false if there is no such player. A retry with the same id
 /// does not delete a player that was created later.
 pub(crate) async fn delete(node: &Node, player: &str, id: Option<u128>) -> Result<bool, CallError> {
-    for_changes(node.server(player), id).delete().await
+    for_changes(node.actor::<Player>(player), id).delete().await
 }
 
 /// Kills a player's actor to demonstrate the restart. False if the player is not on this node.
@@ -337,7 +337,7 @@ mod tests {
         let node = Node::builder("a").register(Player).solo().start().await;
         let node = node.unwrap();
         // Simulates a player that is deleted after `points` has found it.
-        let gone = node.server::<Player>("p").call(Call::Points).await;
+        let gone = node.actor::<Player>("p").call(Call::Points).await;
         assert_eq!(gone, Ok(None));
         assert_eq!(points(&node, "p").await, Ok(None));
         assert_eq!(players(&node, "", None, 9).await.unwrap().first, [""; 0]);

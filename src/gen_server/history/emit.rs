@@ -10,7 +10,8 @@ use crate::error::CallError;
 use crate::protocol::history::{EVENT_BYTES_MAX, HistoryEdit, NewEvent, Retention};
 use crate::util::sync::lock;
 
-use super::super::{Context, GenServer};
+use super::super::stored::StoredValue;
+use super::super::{BoxError, Context, GenServer};
 
 /// The most bytes of the events that one call emits, and what each counts beside its data. Their
 /// pages must fit into an empty outbox.
@@ -18,7 +19,8 @@ const CALL_BYTES_MAX: usize = 1024 * 1024;
 const OVERHEAD_BYTES: usize = 16;
 
 /// An actor type whose actors each have a history: a numbered log of events, which anybody can read
-/// and follow. See [events](crate::guide::events).
+/// and follow. For a type with methods, the option `event` implements this. See
+/// [events](crate::guide::events).
 ///
 /// ```
 /// # use serde::{Deserialize, Serialize};
@@ -48,21 +50,37 @@ const OVERHEAD_BYTES: usize = 16;
 /// }
 /// ```
 #[doc(alias = "event log", alias = "journal", alias = "pub/sub")]
+#[diagnostic::on_unimplemented(
+    message = "the actor type `{Self}` has no events",
+    note = "add the option `event = YourEvent` to its attribute, or implement `History`"
+)]
 pub trait History: GenServer {
     /// The type of the events. It is serialized like a [state](GenServer::State), and follows the
-    /// same rules for [upgrades](crate::guide::upgrades). Stored events are never rewritten, so the
-    /// type must be able to read all that are still kept.
+    /// same rules for [upgrades](crate::guide::upgrades).
     type Event: Serialize + DeserializeOwned + Send + 'static;
 
-    /// The schema version of the events. A reader fails at an event with a later version than its
-    /// own, and does not misread it.
+    /// The schema version of the events. Events of earlier versions go through
+    /// [`migrate_event`](Self::migrate_event). An event of a later version is
+    /// [unreadable](crate::HistoryError::Unreadable). Raise [`GenServer::VERSION`] with it, so that
+    /// the old nodes of a rolling upgrade know of the new release. Their readers then get
+    /// [`NotHosted`](crate::CallError::NotHosted) for such an event, and do not skip it.
     const EVENT_VERSION: u32 = 0;
 
     /// Which events each actor keeps. An actor adopts a change of this with its next event.
     const RETENTION: Retention = Retention::DEFAULT;
+
+    /// Like [`GenServer::migrate`], for an event. Stored events are never rewritten, so keep each
+    /// case while retention keeps such events.
+    ///
+    /// # Errors
+    /// The event is then [unreadable](crate::HistoryError::Unreadable).
+    #[doc(alias = "upcast")]
+    fn migrate_event(_from_version: u32, stored: StoredValue<'_>) -> Result<Self::Event, BoxError> {
+        stored.read()
+    }
 }
 
-impl<G: History> Context<G> {
+impl<G> Context<G> {
     /// Appends an event to this actor's history, and returns its [number](crate::Position::number).
     /// The event is stored with this handler's change, and no reader sees it before that is
     /// replicated. If the handler fails, refuses or deletes the actor, there is no event.
@@ -74,7 +92,10 @@ impl<G: History> Context<G> {
     /// The event cannot be serialized, does not survive a round trip, or has more than
     /// [`EVENT_BYTES_MAX`](crate::EVENT_BYTES_MAX). Or this call's events have more than 1 MiB.
     #[doc(alias = "publish", alias = "append")]
-    pub fn emit(&self, event: &G::Event) -> Result<u64, CallError> {
+    pub fn emit(&self, event: &G::Event) -> Result<u64, CallError>
+    where
+        G: History,
+    {
         let unfit = |reason| CallError::Codec(format!("an event of '{}': {reason}", self.key()));
         let data = encoding::write_state(G::EVENT_VERSION, event).map_err(unfit)?;
         let len = data.len();
@@ -105,9 +126,7 @@ impl<G: History> Context<G> {
         events.push(NewEvent { nonce, data });
         Ok(self.last_event + events.len() as u64)
     }
-}
 
-impl<G> Context<G> {
     /// Tells the handler the number of its actor's latest event.
     pub(crate) fn set_last_event(&mut self, number: u64) {
         self.last_event = number;

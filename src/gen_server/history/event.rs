@@ -2,12 +2,8 @@
 
 use std::time::SystemTime;
 
-use serde::de::DeserializeOwned;
-
-use crate::encoding;
 use crate::error::CallError;
-use crate::protocol::history::{HistoryGap, Position, StoredEvent};
-use crate::util::clock;
+use crate::protocol::history::{HistoryGap, Position};
 
 /// An event of an actor's [history](crate::History).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -69,18 +65,5 @@ impl From<HistoryGap> for HistoryError {
             HistoryGap::Dropped(resume) => Self::Dropped { resume },
             HistoryGap::Diverged => Self::Diverged,
         }
-    }
-}
-
-impl<E: DeserializeOwned> Event<E> {
-    /// Deserializes an event, unless its schema version is later than `version`.
-    pub(super) fn decode(stored: &StoredEvent, version: u32) -> Result<Self, HistoryError> {
-        let position = stored.position;
-        let value = encoding::read_state(version, &stored.data);
-        Ok(Self {
-            position,
-            time: clock::from_ms(stored.time_ms),
-            value: value.map_err(|reason| HistoryError::Unreadable { position, reason })?,
-        })
     }
 }

@@ -1,12 +1,11 @@
 //! The handle through which clients read a history.
 
 use std::fmt;
-use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::call::reads::ReadPermit;
 use crate::protocol::blob::VALUE_BYTES_MAX;
@@ -18,6 +17,7 @@ use crate::protocol::types::{ActorKind, Key};
 
 use super::super::GenServer;
 use super::super::handle::Server;
+use super::super::stored::Decoder;
 use super::emit::History;
 use super::event::{Event, EventPage, HistoryError};
 use super::source::HistorySource;
@@ -30,7 +30,7 @@ use super::stream;
 /// # use statekeeper::{History, HistoryError, Node};
 ///
 /// # async fn run<Room: History<Event = String>>(node: Node) -> Result<(), HistoryError> {
-/// let lines = node.server::<Room>("kitchen").events();
+/// let lines = node.actor::<Room>("kitchen").events();
 /// let mut stream = lines.stream(lines.last(50).await?.start);
 /// while let Some(line) = stream.try_next().await? {
 ///     println!("{}: {}", line.position.number(), line.value);
@@ -45,23 +45,26 @@ use super::stream;
 /// created.
 pub struct Events<E> {
     source: HistorySource,
-    version: u32,
-    of: PhantomData<fn() -> E>,
+    decoder: Decoder<E>,
 }
 
 impl<G: History> Server<G> {
     /// A handle to the actor's history. It has the [retries](Self::retry_for) and the
     /// [timeout](Self::timeout) of this handle, for each record that it reads. Through a
-    /// [durable](Self::sure) handle it returns only events that survive a power loss.
+    /// [durable](Self::durable) handle it returns only events that survive a power loss.
     pub fn events(&self) -> Events<G::Event> {
-        self.events_as(G::EVENT_VERSION)
+        let (version, migrate) = (G::EVENT_VERSION, G::migrate_event);
+        Events {
+            decoder: Decoder { version, migrate },
+            ..self.events_as(version)
+        }
     }
 }
 
 impl<G: GenServer> Server<G> {
     /// The history as events of any type, up to this schema version.
     #[doc(hidden)]
-    pub fn events_as<E>(&self, version: u32) -> Events<E> {
+    pub fn events_as<E: DeserializeOwned>(&self, version: u32) -> Events<E> {
         let source = HistorySource {
             transport: Arc::clone(&self.transport),
             actor: Key::new(ActorKind::of(G::NAME), self.name.clone()),
@@ -69,11 +72,23 @@ impl<G: GenServer> Server<G> {
             timeout: self.call_timeout,
             retries: self.retries.unwrap_or_default(),
         };
-        Events {
-            source,
+        Events::unmigrated(source, version)
+    }
+}
+
+impl<E: DeserializeOwned> Events<E> {
+    fn unmigrated(source: HistorySource, version: u32) -> Self {
+        let decoder = Decoder {
             version,
-            of: PhantomData,
-        }
+            migrate: |_, stored| stored.read(),
+        };
+        Self { source, decoder }
+    }
+
+    /// The same history without the values, so that no event is unreadable.
+    #[doc(hidden)]
+    pub fn positions(&self) -> Events<IgnoredAny> {
+        Events::unmigrated(self.source.clone(), u32::MAX)
     }
 }
 
@@ -107,7 +122,7 @@ impl<E: DeserializeOwned + Send + 'static> Events<E> {
         }
         events.truncate(limit);
         // The readable events come first, so that a resumption after the error skips only one.
-        let is_readable = |it: &StoredEvent| Event::<E>::decode(it, self.version).is_ok();
+        let is_readable = |it: &StoredEvent| self.source.decode(self.decoder, it).is_ok();
         self.page(position, &events).or_else(|error| {
             match events.iter().take_while(|it| is_readable(it)).count() {
                 0 => Err(error),
@@ -168,7 +183,7 @@ impl<E: DeserializeOwned + Send + 'static> Events<E> {
             timeout: None,
             ..self.source.clone()
         };
-        stream::of(source, position, self.version)
+        stream::of(source, position, self.decoder)
     }
 
     /// Puts earlier events before `events`, which follow `start`.
@@ -219,7 +234,7 @@ impl<E: DeserializeOwned + Send + 'static> Events<E> {
     }
 
     fn page(&self, start: Position, stored: &[StoredEvent]) -> Result<EventPage<E>, HistoryError> {
-        let events = stored.iter().map(|it| Event::decode(it, self.version));
+        let events = stored.iter().map(|it| self.source.decode(self.decoder, it));
         Ok(EventPage {
             events: events.collect::<Result<_, _>>()?,
             start,

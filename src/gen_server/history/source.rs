@@ -3,16 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
+
 use crate::call::reads::ReadPermit;
+use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
 use crate::call::{self, CallTransport};
+use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::VALUE_BYTES_MAX;
 use crate::protocol::engine::Request;
-use crate::protocol::history::{EVENT_BYTES_MAX, HistoryQuery, HistorySlice};
+use crate::protocol::history::{EVENT_BYTES_MAX, HistoryQuery, HistorySlice, StoredEvent};
 use crate::protocol::types::Key;
 use crate::util::clock;
 
 use super::super::retry;
+use super::super::stored::Decoder;
+use super::event::{Event, HistoryError};
 
 /// How often a query is repeated after it was taken for a poison message. It runs no code of the
 /// application, so only a cluster with a node of release 0.2.17 does that.
@@ -37,6 +43,36 @@ impl HistorySource {
         let bytes = count.saturating_add(1).saturating_mul(EVENT_BYTES_MAX);
         let feeds = self.transport.feeds();
         feeds.reads.admit(bytes.min(VALUE_BYTES_MAX)).await
+    }
+
+    /// Deserializes an event. An import does not know the type of events, so they are converted
+    /// here. An unreadable event is reported, unless a member with another release may read it.
+    pub(super) fn decode<E: DeserializeOwned>(
+        &self,
+        decoder: Decoder<E>,
+        stored: &StoredEvent,
+    ) -> Result<Event<E>, HistoryError> {
+        let (position, data, transport) = (stored.position, &stored.data, &self.transport);
+        let is_mixed = || transport.conditions().mixed.contains(&self.actor.kind());
+        let is_newer = |reason: &str| {
+            encoding::is_later(data, decoder.version) || encoding::is_unknown_variant(reason)
+        };
+        match decoder.read(data).or_else(|_| decoder.convert(data)) {
+            Ok(value) => Ok(Event {
+                position,
+                time: clock::from_ms(stored.time_ms),
+                value,
+            }),
+            Err(reason) if is_newer(&reason) && is_mixed() => Err(CallError::NotHosted.into()),
+            Err(reason) => {
+                let item = UnreadableItem::new(UnreadableKind::Event, &self.actor, "");
+                let error = format!("the event {position}: {reason}");
+                let failure =
+                    ReadFailure::not_retried(transport.now_ms(), &error).since(stored.time_ms);
+                transport.unreadable().record(item, failure);
+                Err(HistoryError::Unreadable { position, reason })
+            }
+        }
     }
 
     /// Sends a query to this page, or else to the actor.

@@ -22,6 +22,7 @@ use crate::protocol::history::{
 use crate::protocol::types::Key;
 
 use super::super::follow::later;
+use super::super::stored::Decoder;
 use super::event::{Event, HistoryError};
 use super::source::HistorySource;
 
@@ -38,7 +39,7 @@ struct LiveReader {
 pub(super) fn of<E: DeserializeOwned + Send + 'static>(
     source: HistorySource,
     position: Position,
-    version: u32,
+    decoder: Decoder<E>,
 ) -> BoxStream<'static, Result<Event<E>, HistoryError>> {
     if let Err(reason) = Key::check(source.actor.name()) {
         return stream::iter([Err(CallError::Key(reason).into())]).boxed();
@@ -51,7 +52,7 @@ pub(super) fn of<E: DeserializeOwned + Send + 'static>(
     };
     let next = move |mut live: LiveReader| async move {
         match live.next().await {
-            Ok(event) => Ok(Some((Event::decode(&event, version)?, live))),
+            Ok(event) => Ok(Some((live.source.decode(decoder, &event)?, live))),
             Err(HistoryError::Call(CallError::Leaving)) => Ok(None),
             Err(error) => Err(error),
         }

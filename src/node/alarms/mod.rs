@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use super::slow_handlers::{self, SlowHandlerLog};
+use super::unreadable::{self, UnreadableLog};
 use crate::error::{CallError, waits_for};
 use crate::info::{self, ViewInfo};
 use crate::log::{info, warn};
@@ -52,6 +53,7 @@ pub(super) async fn watch(shared: &Shared) -> Infallible {
     let (mut views, mut causes) = (shared.members.watch(), Causes::default());
     let (start, mut should_serve) = (Instant::now(), false);
     let mut slow_handler_log = SlowHandlerLog::default();
+    let mut unreadable_log = UnreadableLog::default();
     loop {
         let view = views.borrow_and_update().clone();
         should_serve |= view.status == Status::Serving || start.elapsed() > ALONE_MAX;
@@ -68,6 +70,10 @@ pub(super) async fn watch(shared: &Shared) -> Infallible {
             warn!(target: TARGET, node = %shared.name, "alarm {}: {text}", kind.name());
         }
         slow_handler_log.poll(shared);
+        unreadable_log.poll(
+            shared,
+            now.iter().any(|it| it.kind == AlarmKind::Unreadable),
+        );
         // The channel cannot close, because `shared` holds the sender.
         let _ = timeout(POLL_INTERVAL, views.changed()).await;
     }
@@ -95,6 +101,7 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::TooMuchWaits
         | AlarmKind::DiskNearLimit
         | AlarmKind::ImportPaused
+        | AlarmKind::Unreadable
         // After a cold start or an import, sends are old although they leave at once.
         | AlarmKind::SendsStuck => DEBOUNCE,
         AlarmKind::PossibleLoss
@@ -163,6 +170,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
             (at.elapsed() < POISON_ALARM).then_some(text)
         }
         AlarmKind::ImportPaused => import_paused(shared),
+        AlarmKind::Unreadable => unreadable::cause(shared),
         AlarmKind::Other => None,
     }
 }
@@ -171,7 +179,7 @@ fn import_paused(shared: &Shared) -> Option<String> {
     let paused = shared.paused_actors();
     (paused > 0 && !shared.stats.imports.is_any_running(shared.lease.now())).then(|| {
         format!(
-            "an import has not ended, so the timers, sends and jobs of {paused} actors and replicas on this node are paused; repeat the import if lines are missing, or else type 'resume_imported' to go on with the actors that it has brought"
+            "an import has not ended, so the timers, sends and jobs of {paused} actors whose home is this node are paused; repeat the import if lines are missing, or else type 'resume_imported' to go on with the actors that it has brought"
         )
     })
 }

@@ -46,9 +46,10 @@ use crate::runtime::inbox::Wake;
 use crate::runtime::inbox::messages::{ToMembers, ToShard};
 use crate::runtime::shared::Shared;
 
-/// The timeout for a leaving node to drain its open requests and then hand over its data.
+/// The timeout for a leaving node to finish its jobs, drain its open requests, and hand over its
+/// data.
 const HAND_OVER_MAX: Duration = Duration::from_secs(7);
-/// How much of that time draining the open requests may take.
+/// How much of that time the jobs and the open requests may take.
 const QUIESCE_MAX: Duration = Duration::from_millis(3_500);
 /// If draining takes longer than this, the actors that other nodes call move away meanwhile.
 const EVACUATE_AFTER: Duration = Duration::from_millis(50);
@@ -101,7 +102,7 @@ impl ShutdownHandle {
             ends::log_start(&shared, platform, claim);
             Watchdog::start(shared.name.to_string())
         });
-        let drain = platform.drain;
+        let (drain, temp_dir) = (platform.drain, platform.temp_dir.clone());
         let root = Root {
             shared: Arc::clone(&shared),
         };
@@ -129,6 +130,7 @@ impl ShutdownHandle {
             let _ = timeout(DEPART_MAX, tokio::spawn(departing)).await;
             let until = (began + HAND_OVER_MAX + DEPART_MAX).max(Instant::now() + CLOSE_MIN);
             let why = disk::close(&shared, why, for_good, until).await;
+            drop(temp_dir);
             if for_good && let (Some(net), Some(claim)) = (shared.net(), &claim) {
                 let (addr, incarnation) = (net.local_addr(), shared.me().incarnation);
                 if let Err(error) = claim.record(addr, incarnation, &MembershipRecord::default()) {
@@ -199,16 +201,19 @@ async fn run(
     root_ended: impl Future<Output = ()>,
 ) -> (Stopped, bool, Instant) {
     let left = async {
-        tokio::select! {
-            () = drained(shared, asked, drain) => {}
-            () = disk::reached(shared, ShutdownMode::Ordered) => {}
-        }
+        let drained = tokio::select! {
+            drained = drained(shared, asked, drain) => drained,
+            () = disk::reached(shared, ShutdownMode::Ordered) => Duration::ZERO,
+        };
         let (for_good, began) = (for_good.load(Ordering::Acquire), Instant::now());
+        shared.lifecycle.begin_drain();
+        jobs::finish(shared, drained).await;
+        let quiesce_max = QUIESCE_MAX.saturating_sub(began.elapsed());
         jobs::release(shared).await;
         let handed_over = tokio::select! {
             biased;
             () = disk::reached(shared, ShutdownMode::Together) => Ok(Ok(())),
-            handed_over = timeout_at(began + HAND_OVER_MAX, hand_over(shared, for_good)) => handed_over,
+            handed_over = timeout_at(began + HAND_OVER_MAX, hand_over(shared, for_good, quiesce_max)) => handed_over,
         };
         let handed_over = handed_over.unwrap_or(Err(Failure::NotHandedOver));
         (Stopped::Left(handed_over), for_good, began)
@@ -226,16 +231,20 @@ async fn run(
     (Stopped::Failed(reason), false, Instant::now())
 }
 
-/// Waits until the node is told to leave, and then for the time `drain` if it is serving.
-async fn drained(shared: &Shared, asked: &Notify, drain: Duration) {
+/// Waits until the node is told to leave, and then for the time `drain` if it is serving. Returns
+/// the length of that second wait, in which the node begins no attempt of a job.
+async fn drained(shared: &Shared, asked: &Notify, drain: Duration) -> Duration {
     asked.notified().await;
     shared.lifecycle.begin_drain();
-    if !drain.is_zero() && !shared.lifecycle.refuses() {
-        sleep(drain).await;
+    shared.jobs().permits.close();
+    if drain.is_zero() || shared.lifecycle.refuses() {
+        return Duration::ZERO;
     }
+    sleep(drain).await;
+    drain
 }
 
-async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
+async fn hand_over(shared: &Shared, for_good: bool, quiesce_max: Duration) -> Result<(), Failure> {
     let has_members = shared.net().is_some() && shared.members.inbox.actor().is_some();
     if !has_members && shared.lifecycle.refuses() {
         return Ok(()); // the start has failed
@@ -255,7 +264,7 @@ async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
     if !timeout(suspicion, answered).await.unwrap_or(false) {
         return Err(Failure::NotHandedOver);
     }
-    quiesce(shared).await;
+    quiesce(shared, quiesce_max).await;
     if !has_members {
         return Ok(()); // a solo node has nobody to hand over to
     }
@@ -264,14 +273,14 @@ async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
     answer.await.unwrap_or(Err(Failure::NotHandedOver))
 }
 
-/// Waits until the open requests are answered, for [`QUIESCE_MAX`] at most.
-async fn quiesce(shared: &Shared) {
+/// Waits until the open requests are answered, for `time` at most.
+async fn quiesce(shared: &Shared, time: Duration) {
     let mut quiet = pin!(shared.ask_all_shards(ToShard::Quiesce));
     if timeout(EVACUATE_AFTER, &mut quiet).await.is_ok() {
         return;
     }
     shared.for_all_shards(|| ToShard::Evacuate);
-    let time_left = QUIESCE_MAX.saturating_sub(EVACUATE_AFTER);
+    let time_left = time.saturating_sub(EVACUATE_AFTER);
     if timeout(time_left, quiet).await.is_err() {
         let slowest = slow_handlers::list(shared).into_iter().next();
         let cause = slowest.map(|it| format!("; {it}")).unwrap_or_default();

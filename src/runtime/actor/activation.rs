@@ -47,7 +47,7 @@ pub(crate) struct Instance {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Traffic {
     pub(crate) history: CallHistory,
-    /// Whether the actor counts as busy for rebalancing: it was called repeatedly and recently.
+    /// Whether the actor counts as busy for rebalancing: it has jobs, or recent traffic.
     is_busy: bool,
 }
 

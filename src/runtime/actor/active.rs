@@ -186,7 +186,12 @@ impl<G: GenServer> ActiveActor<G> {
             Some(Operation::Timers) => live.timers(),
             Some(Operation::State) => live.serialized_state(),
             Some(Operation::Import { replaces, content }) => {
-                Box::pin(live.try_import::<G>(at, (request, attempt), (replaces, content))).await
+                let import = |it: &mut Live<_>| it.import::<G>(at, replaces, content);
+                Box::pin(live.try_without_handler::<G>(at, (request, attempt), import)).await
+            }
+            Some(Operation::Maintenance(asked)) => {
+                let maintain = |it: &mut Live<_>| it.maintain(&self.hosting, at, asked);
+                Box::pin(live.try_without_handler::<G>(at, (request, attempt), maintain)).await
             }
             Some(Operation::DeadlockProbe) => live.answer_deadlock_probe(),
             Some(Operation::Version) => live.version(instance),

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::call::{self, CallChain, CallFailure};
 use crate::encoding;
-use crate::gen_server::{Answer, BoxError, Context, GenServer, HandlerTime};
+use crate::gen_server::{Answer, BoxError, Context, GenServer, HandlerTime, read_call};
 use crate::protocol::blob::Blob;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::{Delivery, SendChange};
@@ -19,6 +19,7 @@ use super::done::Done;
 use super::history::HistoryEditor;
 use super::hosting::{DecodedState, Hosting};
 use super::live::{Live, state_error};
+use super::unreadable;
 use crate::runtime::jobs::list;
 use crate::runtime::sends::outbox;
 use crate::runtime::this_node::ThisNode;
@@ -69,9 +70,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
             state,
         } = self;
         let name = instance.key.name();
-        let unread = |reason| CallFailure::Codec(format!("the call of '{name}': {reason}"));
+        let unread = |reason: String| unreadable::of_call::<G>(instance, &reason);
         let bad_state = |reason: String| CallFailure::Codec(state_error(name, &reason));
-        let call = encoding::read(encoded).map_err(unread)?;
+        let call = read_call::<G>(encoded).map_err(unread)?;
         let next = instance.version(backup.ver() + 1);
         let call_transport = transport.take();
         let call_transport = call_transport.unwrap_or_else(|| Arc::clone(&this_node.transport));
@@ -100,7 +101,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 let written = None;
                 state.insert(DecodedState { value, written })
             }
-            (None, Some(backup)) => state.insert(hosting.read(backup).map_err(bad_state)?),
+            (None, Some(backup)) => state.insert(Hosting::<G>::read(backup).map_err(|reason| {
+                unreadable::of_state::<G>((instance, this_node), backup, &reason)
+            })?),
         };
         // Only now end the timer: if this release cannot deserialize the call or the state, the
         // timer stays for one that can.
@@ -191,19 +194,25 @@ impl<S: Serialize + Send + 'static> Live<S> {
 
     /// The result of the handler of a send or of a job's last call, which no client waits for. A
     /// refusal fails it for good, and so does a state that cannot be stored. If the state or the
-    /// call cannot be deserialized, another release may still succeed.
+    /// call is unreadable, and only then, the failure is [`CallFailure::Codec`].
     pub(super) fn classify_unawaited<G: GenServer>(
         &self,
+        at: (&Instance, &ThisNode),
         call: &[u8],
         handled: Result<Done, CallFailure>,
     ) -> Result<Done, CallFailure> {
-        let can_read = || self.state.is_some() && encoding::read::<G::Call>(call).is_ok();
         match handled {
             Ok(done) if call::is_refusal(&done.reply) => {
                 Err(CallFailure::Failed("refused".to_owned()))
             }
-            Err(CallFailure::Codec(reason)) if can_read() => Err(CallFailure::Failed(reason)),
-            other => other,
+            Ok(done) => Ok(done),
+            Err(failure) => Err(
+                match (self.why_unhandled::<G>(at, call, &failure), failure) {
+                    (Some(reason), _) => CallFailure::Codec(reason),
+                    (None, CallFailure::Codec(reason)) => CallFailure::Failed(reason),
+                    (None, failure) => failure,
+                },
+            ),
         }
     }
 }

@@ -5,9 +5,12 @@ use std::sync::Arc;
 
 use ractor::ActorCell;
 
-use crate::gen_server::GenServer;
+use crate::gen_server::{GenServer, convert_call};
 use crate::protocol::blob::Blob;
+use crate::protocol::types::{ActorKind, Schema};
 use crate::supervisor::Restart;
+use crate::trace::variants;
+use crate::util::panics::caught;
 
 use super::activation::Instance;
 use super::active::ActiveActor;
@@ -25,6 +28,10 @@ const RACTOR_BYTES: usize = 10 * 1024;
 pub(crate) trait HostedType: Send + Sync {
     /// Its name.
     fn name(&self) -> &'static str;
+    /// The schema that this node announces for the actor type.
+    fn schema(&self) -> Schema;
+    /// Converts an imported call if it does not deserialize as it is.
+    fn convert_call(&self, call: &Blob) -> Result<Blob, String>;
     /// The restart policy of its actors.
     fn restart(&self) -> Restart;
     /// Whether nodes may persist its actors.
@@ -53,13 +60,21 @@ pub(crate) struct Hosted<G: GenServer> {
     hosting: Arc<Hosting<G>>,
     /// Read once, at registration, so that the supervisor does not run user code.
     restart: Restart,
+    schema: Schema,
     /// Whether its actors have no ractor actors of their own.
     is_shared: bool,
 }
 
 impl<G: GenServer> Hosted<G> {
     pub(crate) fn new(hosted: G, is_shared: bool) -> Self {
+        let names = caught(variants::all::<G::Call>).unwrap_or_default().iter();
+        let schema = Schema {
+            kind: ActorKind::of(G::NAME),
+            version: G::VERSION,
+            calls: names.fold(0, |hash, name| hash ^ ActorKind::of(name).0),
+        };
         Self {
+            schema,
             restart: hosted.restart(),
             hosting: Arc::new(Hosting::new(hosted)),
             is_shared,
@@ -70,6 +85,15 @@ impl<G: GenServer> Hosted<G> {
 impl<G: GenServer> HostedType for Hosted<G> {
     fn name(&self) -> &'static str {
         G::NAME
+    }
+
+    fn schema(&self) -> Schema {
+        self.schema
+    }
+
+    fn convert_call(&self, call: &Blob) -> Result<Blob, String> {
+        let fitted = caught(|| convert_call::<G>(call));
+        fitted.unwrap_or_else(|| Err("its deserialization panics".to_owned()))
     }
 
     fn restart(&self) -> Restart {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::encoding;
-use crate::gen_server::GenServer;
+use crate::gen_server::{GenServer, read_call, states};
 use crate::protocol::blob::Blob;
 
 use super::contain::discard;
@@ -59,8 +59,8 @@ impl<G: GenServer> Hosting<G> {
         state: Option<&Blob>,
         call: &[u8],
     ) -> Result<(Option<Blob>, Blob), String> {
-        let mut call = encoding::read(call)?;
-        let state = state.map(|state| encoding::read_state(G::VERSION, state));
+        let mut call = read_call::<G>(call)?;
+        let state = state.map(|state| states::<G>().read(state));
         let mut state = state.transpose()?;
         self.handlers.redact(state.as_mut(), &mut call);
         let redacted = state
@@ -74,8 +74,8 @@ impl<G: GenServer> Hosting<G> {
     }
 
     /// Deserializes the state of a backup.
-    pub(super) fn read(&self, backup: &Blob) -> Result<DecodedState<G::State>, String> {
-        let value = encoding::read_state(G::VERSION, backup)?;
+    pub(super) fn read(backup: &Blob) -> Result<DecodedState<G::State>, String> {
+        let value = states::<G>().read(backup)?;
         let written = encoding::write_state(G::VERSION, &value)?;
         let written = (written != *backup).then(|| Box::new(written));
         Ok(DecodedState { value, written })

@@ -1,12 +1,10 @@
 //! Applies the state, the timers, the sends, the jobs and the history of an import to an actor. No
-//! handler runs, but apart from events only what the actor type can deserialize is accepted, if
-//! necessary after an exact conversion.
+//! handler runs. A value that does not deserialize as it is gets an exact conversion. If that fails
+//! too, an exported actor keeps the value as it is, and any other line is refused.
 
-use serde::de::DeserializeOwned;
-
-use crate::call::{self, CallFailure};
+use crate::call::{self, CallFailure, Transient};
 use crate::encoding;
-use crate::gen_server::GenServer;
+use crate::gen_server::{GenServer, convert_call, send_result, states};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::history::HistoryEdit;
@@ -15,37 +13,72 @@ use crate::protocol::sends::{SendChange, SendState};
 use crate::protocol::shard::{Backup, StateChange, TimerChange};
 use crate::protocol::snapshot::StoredTimer;
 use crate::protocol::types::{Epoch, Key};
-use crate::transfer::{SavedContent, SavedJob, SavedSendState, SavedTimer};
+use crate::transfer::{SavedContent, SavedJob, SavedTimer};
 
 use super::activation::Instance;
 use super::contain::discard;
 use super::done::Done;
 use super::live::Live;
-use crate::runtime::jobs::list::runnable;
+use super::unhosted::{NO_HOST, is_unhosted};
+use super::unreadable;
+use crate::runtime::jobs::list::type_of;
 use crate::runtime::this_node::ThisNode;
 
+/// The values of one actor that do not fit its type.
+struct UnreadableValues {
+    are_kept: bool,
+    /// Why the first of them does not fit.
+    first: Option<String>,
+}
+
+impl UnreadableValues {
+    /// Replaces a value by the one that fits, if there is one. `what` names it.
+    fn fit<G: GenServer>(
+        &mut self,
+        what: impl FnOnce() -> String,
+        value: &mut Blob,
+        fit: impl FnOnce(&Blob) -> Result<Blob, String>,
+    ) -> Result<(), CallFailure> {
+        match fit(value).map_err(|why| format!("{} does not fit '{}': {why}", what(), G::NAME)) {
+            Ok(fitting) => *value = fitting,
+            Err(reason) if self.are_kept => _ = self.first.get_or_insert(reason),
+            Err(reason) => return Err(CallFailure::Codec(reason)),
+        }
+        Ok(())
+    }
+}
+
 impl<S: Send + 'static> Live<S> {
-    /// Applies the content of an import, and answers whether the actor existed.
+    /// Applies the content of an import, and answers whether the actor existed. If the content may
+    /// keep unreadable values, the answer also has the reason for the first.
     pub(super) fn import<G: GenServer>(
         &mut self,
-        (instance, this_node): (&Instance, &ThisNode),
+        at @ (instance, this_node): (&Instance, &ThisNode),
         replaces: bool,
         content: &[u8],
     ) -> Result<Done, CallFailure> {
         let mut content: SavedContent =
             codec::read(content).map_err(|_| call::of_another_release())?;
         let exists = exists(&self.backup, &content);
-        let reply = call::answered(&exists).map_err(CallFailure::Codec)?;
-        if exists && !replaces {
-            return Ok(Done::plain(reply, StateChange::None));
+        let are_kept = content.keeps_unreadable;
+        let answer = |unreadable: Option<String>| match are_kept {
+            true => Done::answering(&(exists, unreadable)),
+            false => Done::answering(&exists),
+        };
+        if is_unhosted::<G>() && !are_kept {
+            return Err(CallFailure::Transient(Transient::NotHosted));
+        } else if exists && !replaces {
+            return answer(None);
         }
+        let first = is_unhosted::<G>().then(|| NO_HOST.to_owned());
+        let mut values = UnreadableValues { are_kept, first };
         let epoch = this_node.transport.conditions().epoch_of(instance.gen_);
         let history = content
             .history
             .take()
             .map(|it| it.into_stored(&instance.key));
         let history = history.transpose().map_err(CallFailure::Codec)?;
-        let mut done = changes::<G>(&self.backup, content, epoch)?;
+        let mut done = changes::<G>(&self.backup, content, epoch, &mut values)?;
         if history.is_some() || self.backup.history().is_some() {
             let edit = HistoryEdit::Replace(history.unwrap_or_default());
             self.editor(instance, this_node)
@@ -53,6 +86,13 @@ impl<S: Send + 'static> Live<S> {
         }
         // The next call reloads the state from the backup.
         discard(self.state.take());
+        this_node.unreadable.forget(&instance.key);
+        if let (Some(_), StateChange::State(state)) = (&values.first, &done.change.state)
+            && let Err(reason) = states::<G>().read(state).map(discard)
+        {
+            unreadable::of_state::<G>(at, state, &reason);
+        }
+        let reply = answer(values.first)?.reply;
         Ok(Done { reply, ..done })
     }
 }
@@ -71,9 +111,16 @@ fn changes<G: GenServer>(
     backup: &Backup,
     mut content: SavedContent,
     epoch: Epoch,
+    values: &mut UnreadableValues,
 ) -> Result<Done, CallFailure> {
     let is_deleted = content.send_state.as_ref().is_some_and(|it| it.is_deleted);
-    let mut imported = send_state::<G>(*content.send_state.take().unwrap_or_default(), epoch)?;
+    let mut saved = content.send_state.take().unwrap_or_default();
+    // The calls of the sends belong to the types of their receivers: see `node/transfer.rs`.
+    for call in saved.sends.iter_mut().flat_map(|it| &mut it.or_else) {
+        values.fit::<G>(|| "an 'or_else' call".to_owned(), call, convert_call::<G>)?;
+    }
+    let imported = saved.into_stored(epoch, send_result::placeholder_in);
+    let mut imported = imported.map_err(CallFailure::Codec)?;
     // A shell of release 0.2.17 does not ask for the pause, but resumes each actor with jobs.
     imported.is_paused = content.is_paused || !content.jobs.is_empty();
     // An actor that is not paused, and has never used sends, gets no send state.
@@ -85,120 +132,73 @@ fn changes<G: GenServer>(
         let deleted = Done::plain(Blob::EMPTY, StateChange::Deleted);
         return Ok(deleted.with_send_change(send_change));
     }
-    let unfit =
-        |reason| CallFailure::Codec(format!("the state does not fit '{}': {reason}", G::NAME));
-    // Keep the bytes unchanged: they may have fields that only another release knows.
-    let mut state = encoding::join_state(content.state_version, &content.state).map_err(unfit)?;
-    match encoding::read_state::<G::State>(G::VERSION, &state) {
-        Ok(value) => discard(value),
-        Err(reason) if content.state_version > G::VERSION => return Err(unfit(reason)),
-        Err(reason) => {
-            let write = |value: &G::State| encoding::write_state(G::VERSION, value);
-            state = converted(&content.state, reason, write).map_err(unfit)?;
-        }
-    }
+    let state = encoding::join_state(content.state_version, &content.state);
+    let mut state = state.map_err(|reason| CallFailure::Codec(format!("the state: {reason}")))?;
+    values.fit::<G>(|| "the state".to_owned(), &mut state, converted_state::<G>)?;
     let cancels = backup
         .timers()
         .iter()
         .map(|it| Ok(TimerChange::Cancel(it.name.clone())));
-    let timers = cancels.chain(content.timers.into_iter().map(set::<G>));
+    let timers = content.timers.into_iter().map(|it| set::<G>(it, values));
     let mut done =
         Done::plain(Blob::EMPTY, StateChange::State(state)).with_send_change(send_change);
-    done.change.timers = timers.collect::<Result<_, _>>()?;
-    done.change.jobs = jobs::<G>(backup.jobs(), content.jobs).map_err(CallFailure::Codec)?;
+    done.change.timers = cancels.chain(timers).collect::<Result<_, _>>()?;
+    done.change.jobs = jobs::<G>(backup.jobs(), content.jobs, values)?;
     Ok(done)
 }
 
+/// A state that the actor type can deserialize: this one, or its conversion. The bytes stay as they
+/// are if possible, since they may have fields that only another release knows.
+fn converted_state<G: GenServer>(state: &Blob) -> Result<Blob, String> {
+    if states::<G>().read(state).map(discard).is_ok() {
+        return Ok(state.clone());
+    }
+    let value = states::<G>().convert(state)?;
+    let written = encoding::write_state(G::VERSION, &value);
+    discard(value);
+    written
+}
+
 /// The changes that replace the jobs of an actor.
-fn jobs<G: GenServer>(before: &JobTable, saved: Vec<SavedJob>) -> Result<Vec<JobChange>, String> {
+fn jobs<G: GenServer>(
+    before: &JobTable,
+    saved: Vec<SavedJob>,
+    values: &mut UnreadableValues,
+) -> Result<Vec<JobChange>, CallFailure> {
     let mut changes = Vec::from_iter(before.0.iter().map(|it| JobChange::Remove(it.name.clone())));
     for job in saved {
-        let mut job = job.into_stored()?;
-        runnable::<G>(&job)?;
+        let mut job = job.into_stored().map_err(CallFailure::Codec)?;
+        let (found, what) = (type_of::<G>(&job), || format!("the job '{}'", job.name));
+        values.fit::<G>(what, &mut job.input, |input| (found?.fit)(input))?;
         // The number of an attempt that still runs must not be used again.
         job.attempt = job
             .attempt
             .max(before.get(job.id).map_or(0, |it| it.attempt));
         changes.push(JobChange::Put(Box::new(job)));
     }
-    before.after(&changes).check_limits()?;
-    Ok(changes)
+    let checked = before.after(&changes).check_limits();
+    checked.map(|()| changes).map_err(CallFailure::Codec)
 }
 
-/// Only the `or_else` calls can be checked here. The others belong to the types of their receivers.
-fn send_state<G: GenServer>(saved: SavedSendState, epoch: Epoch) -> Result<SendState, CallFailure> {
-    let mut send_state = saved.into_stored(epoch).map_err(CallFailure::Codec)?;
-    let unfit = |reason| {
-        CallFailure::Codec(format!(
-            "an 'or_else' call does not fit '{}': {reason}",
-            G::NAME
-        ))
-    };
-    for send in &mut send_state.outbox {
-        let or_else = send.or_else.take().map(fitting_call::<G>);
-        send.or_else = or_else.transpose().map_err(unfit)?;
-    }
-    Ok(send_state)
-}
-
-fn set<G: GenServer>(timer: SavedTimer) -> Result<TimerChange, CallFailure> {
+fn set<G: GenServer>(
+    timer: SavedTimer,
+    values: &mut UnreadableValues,
+) -> Result<TimerChange, CallFailure> {
     let SavedTimer {
         name,
         due_ms,
         every_ms,
-        call,
+        mut call,
     } = timer;
     if !name.is_empty() {
         Key::check(&name)
             .map_err(|reason| CallFailure::Codec(format!("bad name of a timer: {reason}")))?;
     }
-    let unfit = |reason| {
-        CallFailure::Codec(format!(
-            "the call of the timer '{name}' does not fit '{}': {reason}",
-            G::NAME
-        ))
-    };
-    let call = fitting_call::<G>(call).map_err(unfit)?;
+    let what = || format!("the call of the timer '{name}'");
+    values.fit::<G>(what, &mut call, convert_call::<G>)?;
     Ok(TimerChange::Set(StoredTimer {
         name: name.into(),
         every: every_ms,
         ..StoredTimer::new(due_ms, u64::MAX, call)
     }))
-}
-
-/// A call that the actor type can deserialize: this one, or its conversion.
-fn fitting_call<G: GenServer>(call: Blob) -> Result<Blob, String> {
-    match encoding::read::<G::Call>(&call) {
-        Ok(value) => {
-            discard(value);
-            Ok(call)
-        }
-        Err(reason) => {
-            let write = |value: &G::Call| encoding::collect(|to| encoding::append(value, to));
-            converted(&call, reason, write)
-        }
-    }
-}
-
-/// Converts a value that does not deserialize as it is, and serializes it with `write`.
-#[cfg(any(feature = "erlang", feature = "http-parts"))]
-fn converted<T: DeserializeOwned + Send + 'static>(
-    bytes: &[u8],
-    _reason: String,
-    write: impl FnOnce(&T) -> Result<Blob, String>,
-) -> Result<Blob, String> {
-    let value = crate::untyped::convert(&encoding::read(bytes)?)?;
-    let written = write(&value);
-    discard(value);
-    written
-}
-
-/// Without these features, a node has no untyped values.
-#[cfg(not(any(feature = "erlang", feature = "http-parts")))]
-fn converted<T: DeserializeOwned + Send + 'static>(
-    _: &[u8],
-    reason: String,
-    _: impl FnOnce(&T) -> Result<Blob, String>,
-) -> Result<Blob, String> {
-    Err(reason)
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use serde::Serialize;
 
 use crate::call::{self, CallFailure};
-use crate::gen_server::GenServer;
+use crate::gen_server::{GenServer, JobType};
 use crate::log::{error, one_line, warn};
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
@@ -20,7 +20,7 @@ use super::handler::HandlerInput;
 use super::hosting::Hosting;
 use super::live::{Live, made_ms};
 use super::poison::attempt_context::AttemptContext;
-use crate::runtime::jobs::list::{runnable, type_of};
+use crate::runtime::jobs::list::type_of;
 use crate::runtime::this_node::ThisNode;
 
 /// The answer to the call of an attempt that is not the latest.
@@ -58,7 +58,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                     };
                     let handled = self.try_request(hosting, at, (request, cx), input).await;
                     // The handler's own reply is discarded.
-                    self.classify_unawaited::<G>(call, handled)
+                    self.classify_unawaited::<G>(at, call, handled)
                         .and_then(|done| {
                             let reply = Done::answering(&JobReply::Gone)?.reply;
                             Ok(Done { reply, ..done })
@@ -74,10 +74,12 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 replying((JobReply::Gone, None))
             }
             Some(asked) => match job_of(table, asked) {
-                Some(job) => decide::<G>(job, at, asked, now_ms).and_then(|decision| {
-                    counter = report(at, (G::NAME, job), asked, &decision.0);
-                    replying(decision)
-                }),
+                Some(job) => self
+                    .decide::<G>(job, at, asked, now_ms)
+                    .and_then(|decision| {
+                        counter = report(at, (G::NAME, job), asked, &decision.0);
+                        replying(decision)
+                    }),
                 None if matches!(asked, JobRequest::Fail(..)) => replying(superseded()),
                 None => replying((JobReply::Gone, None)),
             },
@@ -97,6 +99,34 @@ impl<S: Serialize + Send + 'static> Live<S> {
         }
         (ran, casts)
     }
+
+    /// Decides a request that needs no handler.
+    fn decide<G: GenServer>(
+        &self,
+        job: &StoredJob,
+        at @ (instance, this_node): (&Instance, &ThisNode),
+        asked: &JobRequest,
+        now_ms: u64,
+    ) -> Result<JobDecision, CallFailure> {
+        let conditions = this_node.transport.conditions();
+        let policy = || {
+            type_of::<G>(job)
+                .map(JobType::policy)
+                .map_err(CallFailure::Codec)
+        };
+        Ok(match asked {
+            JobRequest::Release(_) => (JobReply::Gone, job.release(&conditions)),
+            JobRequest::Fail(_, reason) => job.fail(policy()?, reason, now_ms),
+            _ => match self.why_job_waits::<G>(at, job) {
+                Some(reason) => (JobReply::Wait(BLOCKED_POLL_MS, reason), None),
+                None => {
+                    let owner = (instance.gen_, &*conditions);
+                    let when = (now_ms, matches!(asked, JobRequest::BeginIsolated(_)));
+                    job.begin(policy()?, owner, when, Planted::NONE)
+                }
+            },
+        })
+    }
 }
 
 /// The job of a request that needs no handler, unless the job or its attempt has ended.
@@ -108,31 +138,6 @@ fn job_of<'a>(table: &'a JobTable, asked: &JobRequest) -> Option<&'a StoredJob> 
         JobRequest::Fail(attempt, _) => table.current(attempt, Planted::NONE),
         JobRequest::Call(..) | JobRequest::End(..) => None,
     }
-}
-
-/// Decides a request that needs no handler.
-fn decide<G: GenServer>(
-    job: &StoredJob,
-    (instance, this_node): (&Instance, &ThisNode),
-    asked: &JobRequest,
-    now_ms: u64,
-) -> Result<JobDecision, CallFailure> {
-    let conditions = this_node.transport.conditions();
-    Ok(match asked {
-        JobRequest::Release(_) => (JobReply::Gone, job.release(&conditions)),
-        JobRequest::Fail(_, reason) => {
-            let found = type_of::<G>(job).map_err(CallFailure::Codec)?;
-            job.fail(found.policy(), reason, now_ms)
-        }
-        _ => match runnable::<G>(job) {
-            Ok(found) => {
-                let owner = (instance.gen_, &*conditions);
-                let when = (now_ms, matches!(asked, JobRequest::BeginIsolated(_)));
-                job.begin(found.policy(), owner, when, Planted::NONE)
-            }
-            Err(reason) => (JobReply::Wait(BLOCKED_POLL_MS, reason), None),
-        },
-    })
 }
 
 /// Logs the reply to such a request. Returns the counter to raise once it is committed.
@@ -159,7 +164,7 @@ fn report<'a>(
         }
         (JobReply::Report(job), _) if job.has_lost_nodes() => {
             if let Some(suppressed) = jobs.throttle.pass() {
-                warn!(target: "statekeeper::crash", %node, suppressed, "the job '{name}' of {actor} '{key}' has failed: three nodes were lost while they ran it");
+                warn!(target: "statekeeper::crash", %node, suppressed, "the job '{name}' of {actor} '{key}' has failed: too many nodes were lost while they ran it");
             }
             None
         }

@@ -61,6 +61,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         this_node: &ThisNode,
     ) -> Result<Done, CallFailure> {
         discard(self.state.take());
+        this_node.unreadable.forget(&instance.key);
         let existed = self.backup.state().is_some();
         let mut done = Done::answering(&existed)?;
         if existed {

@@ -20,6 +20,9 @@
 //! | `done.rs` | the result of a request before its commit |
 //! | `admission.rs` | checks that there is memory for a write |
 //! | `import.rs` | applies an imported state |
+//! | `unreadable.rs` | finds and records what this release cannot read |
+//! | `unhosted.rs` | stands in for an actor type that no member hosts |
+//! | `maintenance.rs` | discards what is unreadable, and stores a migrated state |
 //! | `sends.rs` | handles the sends that arrive, and answers the courier |
 //! | `timers.rs` | fires a due timer |
 //! | `jobs.rs` | answers the tasks of the actor's jobs |
@@ -41,11 +44,14 @@ pub(crate) mod hosting;
 mod import;
 mod jobs;
 mod live;
+mod maintenance;
 pub(crate) mod poison;
 mod sends;
 mod slot;
 pub(crate) mod suspensions;
 mod timers;
+pub(crate) mod unhosted;
+mod unreadable;
 
 #[cfg(test)]
 mod tests;

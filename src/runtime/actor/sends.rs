@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::call::{self, CallFailure, Transient};
 use crate::error::Crash;
-use crate::gen_server::GenServer;
+use crate::gen_server::{GenServer, send_result};
 use crate::protocol::attempts::Candidate;
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
@@ -25,8 +25,10 @@ use super::done::Done;
 use super::handler::HandlerInput;
 use super::hosting::Hosting;
 use super::live::Live;
+use super::maintenance::DISCARDED;
 use super::poison::attempt_context::AttemptContext;
 use super::poison::probation::NotRun;
+use super::unreadable::record_if_waiting;
 use crate::runtime::sends::outbox::{number_at, recent_numbers, send_state_of};
 use crate::runtime::this_node::ThisNode;
 
@@ -91,10 +93,21 @@ impl<S: Serialize + Send + 'static> Live<S> {
     /// before.
     pub(super) fn refuse_send(
         &mut self,
-        (instance, this_node): (&Instance, &ThisNode),
+        at: (&Instance, &ThisNode),
         request: &Request,
         delivery: &Delivery,
         reason: &str,
+    ) -> Option<Ran> {
+        self.refuse_send_with(at, request, delivery, (reason, None))
+    }
+
+    /// Like [`refuse_send`](Self::refuse_send), with the handler's refusal as the result.
+    fn refuse_send_with(
+        &mut self,
+        (instance, this_node): (&Instance, &ThisNode),
+        request: &Request,
+        delivery: &Delivery,
+        (reason, refusal): (&str, Option<Blob>),
     ) -> Option<Ran> {
         let screening = send_state_of(&self.backup).screen(delivery, Planted::NONE);
         // The send to a page may be the only copy of its events, so it is tried again.
@@ -103,10 +116,16 @@ impl<S: Serialize + Send + 'static> Live<S> {
         }
         // The handler may have changed the state. The next call reloads it from the backup.
         discard(self.state.take());
-        let reply = SendReply::Decided(ReceiptOutcome::Refused(reason.to_owned())).outcome();
         let epoch = this_node.transport.conditions().epoch_of(instance.gen_);
-        let send_change = Committed::of(delivery, SendOutcome::Refused, epoch);
-        let send_change = SendChange::Commit(Box::new(send_change));
+        let mut committed = Committed::of(delivery, SendOutcome::Refused, epoch);
+        let refused = || SendReply::Decided(ReceiptOutcome::Refused(reason.to_owned()));
+        let result = || refusal.unwrap_or_else(|| send_result::of_failure(reason));
+        let reply = delivery
+            .wants_result
+            .then(result)
+            .and_then(|it| committed.set_result(it));
+        let reply = reply.unwrap_or_else(refused).outcome();
+        let send_change = SendChange::Commit(Box::new(committed));
         let (changes, now_ms) = (changing(send_change), || this_node.transport.now_ms());
         let data = self.backup.write_with(request, &reply, changes, now_ms);
         data.ok().map(|data| Ran::Done { reply, data })
@@ -134,6 +153,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         (request, attempt): (&Request, &mut AttemptContext<'_>),
         delivery: &Delivery,
     ) -> (Ran, Vec<Cast>) {
+        let mut refusal = None;
         let done = match send_state_of(&self.backup).screen(delivery, Planted::NONE) {
             // The floor of a busy receiver keeps rising, so ask for a number of the present.
             Screening::Reply(SendReply::Decided(ReceiptOutcome::BelowFloor(floor))) => {
@@ -142,6 +162,11 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 Ok(replying(&SendReply::Decided(outcome)))
             }
             Screening::Reply(reply) => Ok(replying(&reply)),
+            // The marks that this delivery lets go may be the reason for the wait.
+            Screening::Later if !delivery.forgotten.is_empty() => {
+                let forget = SendChange::forget(delivery.forgotten.clone());
+                Ok(replying(&SendReply::OutOfOrder).with_send_change(forget))
+            }
             Screening::Later => Err(CallFailure::Transient(Transient::Overloaded)),
             Screening::Handle => {
                 instance.record_call(Some(Caller::of(request.id)));
@@ -164,15 +189,38 @@ impl<S: Serialize + Send + 'static> Live<S> {
                     return (ran, Vec::new());
                 }
                 let handled = handled.unwrap_or_else(|why| Err(why.into()));
-                let handled = self.classify_unawaited::<G>(&delivery.call, handled);
-                handled.map(|done| Done {
-                    reply: send_state_of(&self.backup).acceptance().outcome(),
-                    ..done
+                let (handled, result) = with_result(delivery, handled);
+                let is_refusal = handled.as_ref().is_ok_and(|it| call::is_refusal(&it.reply));
+                refusal = result.clone().filter(|_| is_refusal);
+                let handled = match self.classify_unawaited::<G>(at, &delivery.call, handled) {
+                    // The refusal is committed like that of a handler, so no later release can
+                    // handle a send whose sender has got the `or_else` call.
+                    Err(CallFailure::Codec(reason))
+                        if !record_if_waiting::<G>(
+                            at,
+                            (send_state_of(&self.backup), delivery),
+                            &reason,
+                        ) =>
+                    {
+                        Err(CallFailure::Failed(format!("{DISCARDED}: {reason}")))
+                    }
+                    other => other,
+                };
+                handled.map(|mut done| {
+                    // The sender's entry has the credit for the result in the reply.
+                    done.entry_bytes += result.as_ref().map_or(0, |it| it.len());
+                    let returned = match (&mut done.change.send_change, result) {
+                        (SendChange::Commit(committed), Some(it)) => committed.set_result(it),
+                        _ => None,
+                    };
+                    let accepted = || send_state_of(&self.backup).acceptance();
+                    done.reply = returned.unwrap_or_else(accepted).outcome();
+                    done
                 })
             }
         };
         if let Err(CallFailure::Failed(reason)) = &done
-            && let Some(ran) = self.refuse_send(at, request, delivery, reason)
+            && let Some(ran) = self.refuse_send_with(at, request, delivery, (reason, refusal))
         {
             return (ran, Vec::new());
         }
@@ -216,10 +264,26 @@ impl<S: Serialize + Send + 'static> Live<S> {
             Collected::default()
         } else {
             let (send_state, recent) = (send_state_of(&self.backup), recent_numbers(now_ms));
-            send_state.collect((key, gen_), &asked, recent, &conditions)
+            send_state.collect((key, gen_), &asked, recent, &conditions, Planted::NONE)
         };
         let reply = SendReply::Collected(collected).outcome();
         Ran::Done { reply, data }
+    }
+}
+
+/// Adds the serialized result to the outcome of a handler, if its send wants one. An answer that
+/// cannot be a result fails the handler.
+fn with_result(
+    delivery: &Delivery,
+    handled: Result<Done, CallFailure>,
+) -> (Result<Done, CallFailure>, Option<Blob>) {
+    let done = handled.as_ref().ok().filter(|_| delivery.wants_result);
+    match done
+        .map(|it| send_result::of_outcome(&it.reply))
+        .transpose()
+    {
+        Ok(result) => (handled, result),
+        Err(reason) => (Err(CallFailure::Failed(reason)), None),
     }
 }
 

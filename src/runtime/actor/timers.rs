@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::call::CallFailure;
+use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
 use crate::gen_server::{Answer, GenServer};
 use crate::protocol::attempts::Candidate;
 use crate::protocol::engine::Request;
@@ -40,7 +41,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         instance.record_call(None);
         let (transport, conditions) = (&this_node.transport, this_node.transport.conditions());
         // The change that has set the timer must be durable. After a failure the timer stays due.
-        if G::SURE && conditions.has_stores {
+        if G::DURABLE && conditions.has_stores {
             let version = instance.version(self.backup.ver());
             let waits = |error| CallFailure::Codec(format!("a timer waits for the disks: {error}"));
             let durable = transport.durable(instance.key.borrowed(), version, None);
@@ -52,6 +53,14 @@ impl<S: Serialize + Send + 'static> Live<S> {
             .try_handle(hosting, at, (request, attempt), &message, input)
             .await
         {
+            Ok(Err(failure)) => {
+                let reason = self.why_unhandled::<G>(at, &timer.call, &failure);
+                let seen = ReadFailure::retried(transport.now_ms(), &reason.ok_or(failure)?);
+                let item = UnreadableItem::new(UnreadableKind::Timer, &instance.key, &timer.name);
+                this_node.unreadable.record(item, seen.since(timer.time()));
+                // No handler has ended the timer, so it stays.
+                Ok(done)
+            }
             Ok(handled) => handled,
             Err(NotRun::Later) => {
                 self.backup.defer_timer();

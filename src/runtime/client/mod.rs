@@ -28,6 +28,7 @@ use tokio::time::{Instant, timeout};
 use crate::call::feeds::Feeds;
 use crate::call::meter::Meter;
 use crate::call::reads::PendingPermit;
+use crate::call::unreadable::UnreadableItems;
 use crate::call::{
     self, Calls, Changes, Commits, Confirmation, Executor, ExistenceProbe, StartedCall, Version,
 };
@@ -341,6 +342,11 @@ impl Changes for NodeTransport {
     fn feeds(&self) -> Arc<Feeds> {
         let feeds = self.node().map(|it| Arc::clone(&it.subscriptions.feeds));
         feeds.unwrap_or_default()
+    }
+
+    fn unreadable(&self) -> Arc<UnreadableItems> {
+        let items = self.node().map(|it| Arc::clone(&it.this_node.unreadable));
+        items.unwrap_or_default()
     }
 }
 

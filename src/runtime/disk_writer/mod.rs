@@ -316,6 +316,10 @@ impl WriterThread {
             let dir = self.store.store_dir().dir().display();
             warn!(target: TARGET, node = %self.node, "files in {dir} were removed or changed while this node ran: it sets the remaining files aside, and writes all its records again; keep other programs out of that directory");
         }
+        if let Some(shard) = self.shards.first() {
+            let bytes = shard.this_node.memory.for_dirty_pages();
+            self.store.set_unsynced_max(bytes as u64);
+        }
         self.clear()?;
         self.write_unwritten()?;
         self.lacks_records |=

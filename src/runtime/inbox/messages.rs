@@ -45,6 +45,8 @@ pub(crate) enum ToShard {
     },
     /// An import has finished with an actor, which may now be passivated.
     Passivate(Key),
+    /// The jobs of an actor wait for a permit, and this member has a shorter queue.
+    MoveForJobs(Key, NodeId),
     /// An actor has handled the oldest call in its queue.
     Ran { actor: Arc<Instance>, ran: Ran },
     /// An actor has made a version that announces an attempt.

@@ -16,7 +16,7 @@ use crate::protocol::jobs::{JobReply, JobRequest, JobTable};
 use crate::protocol::types::{DurableSince, Key};
 use crate::util::sync::lock;
 
-use super::tasks::{JobGuard, JobStatus};
+use super::tasks::{JobGuard, JobStatus, TypeLimit};
 use crate::runtime::actor::contain::contained;
 use crate::runtime::actor::poison::attempts::{AttemptTurn, HOLD_MAX, NodeAttempts};
 use crate::runtime::this_node::ThisNode;
@@ -35,8 +35,14 @@ const END_TRIES_MAX: usize = 300;
 pub(crate) type RunAttempt = Arc<dyn Fn(AttemptStart) -> AttemptFuture<'static> + Send + Sync>;
 
 /// Makes the tasks of a node match the jobs of one of its actors.
-pub(crate) fn update(this_node: &ThisNode, key: &Key, table: &JobTable, run: &RunAttempt) {
-    for (guard, registration) in this_node.jobs.update(key, table) {
+pub(crate) fn update(
+    this_node: &ThisNode,
+    key: &Key,
+    table: &JobTable,
+    limit_of: TypeLimit,
+    run: &RunAttempt,
+) {
+    for (guard, registration) in this_node.jobs.update(key, table, limit_of) {
         let driver = JobDriver {
             guard,
             transport: Arc::clone(&this_node.transport),
@@ -64,7 +70,7 @@ impl JobDriver {
                 Err(error) => (RETRY_PAUSE, error.to_string()),
             };
             // The backup has the backoff, and a wake-up of the actor starts a new task.
-            if pause >= RETRY_PAUSE && self.guard.jobs.is_nearly_full() {
+            if pause >= RETRY_PAUSE && self.guard.jobs.is_nearly_full(&self.guard.task) {
                 return;
             }
             self.guard.task.set_waiting(reason);
@@ -75,7 +81,10 @@ impl JobDriver {
     /// Makes one attempt, if the actor allows it. Returns the actor's last reply.
     async fn attempt(&self) -> Result<JobReply, CallError> {
         let (JobGuard { jobs, task }, transport) = (&self.guard, &self.transport);
-        let _turn = jobs.turn(task).await;
+        let _permit = jobs
+            .permits
+            .acquire(&task.place, transport.now_ms(), |it| task.set_waiting(it))
+            .await;
         let is_restart = lock(&task.status).attempt > 0;
         if is_restart {
             transport
@@ -128,6 +137,8 @@ impl JobDriver {
                 Ok(reply) => return Ok(reply),
                 // The report of a failure must not be dropped while it can still succeed.
                 Err(error) if is_report && may_pass(&error) => return Err(error),
+                // An unreadable state uses up no attempt. The next one waits for another release.
+                Err(error @ CallError::Codec(_)) => return Err(error),
                 Err(error) => format!("its last call has failed: {error}"),
             },
             Ok(Err(error)) => error,
@@ -236,7 +247,9 @@ mod tests {
             Key::new(ActorKind(1), "ann"),
             JobTable(vec![StoredJob::default()]),
         );
-        let (guard, _) = Arc::new(NodeJobs::default()).update(&key, &table).pop()?;
+        let (guard, _) = Arc::new(NodeJobs::default())
+            .update(&key, &table, |_| ("", 1))
+            .pop()?;
         let (attempts, seen) = (Arc::<NodeAttempts>::default(), Arc::new(Mutex::new(None)));
         let of_actor = is_busy.then(|| Arc::clone(&attempts));
         let actor = isolating(of_actor.unwrap_or_default());

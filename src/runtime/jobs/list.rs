@@ -27,7 +27,9 @@ pub(crate) fn update_tasks<G: GenServer>(
         let hosting = Arc::clone(&hosting);
         Box::pin(async move { (type_of::<G>(&start.job)?.run)(&hosting.handlers, start).await })
     });
-    driver::update(this_node, &instance.key, table, &run);
+    let limit_of =
+        |job: &StoredJob| type_of::<G>(job).map_or(("", u32::MAX), |it| (it.name, it.concurrency));
+    driver::update(this_node, &instance.key, table, limit_of, &run);
 }
 
 /// Checks the changes that a handler makes to these jobs.
@@ -49,7 +51,7 @@ pub(crate) fn type_of<G: GenServer>(job: &StoredJob) -> Result<&'static JobType<
     let found = G::JOBS.iter().find(|it| it.name == job.kind);
     found.ok_or_else(|| {
         let (kind, actor) = (one_line(&job.kind), G::NAME);
-        format!("'{actor}' has no job type '{kind}' in its JOBS")
+        format!("'{actor}' has no job type '{kind}'")
     })
 }
 

@@ -4,9 +4,11 @@
 //! | file | job |
 //! | --- | --- |
 //! | `list.rs` | checks a handler's jobs, and finds their types |
-//! | `tasks.rs` | the table of a node's tasks, and its limits |
+//! | `tasks.rs` | the table of a node's tasks |
+//! | `permits.rs` | limits the jobs that run |
 //! | `driver.rs` | one task: runs the attempts of its job |
 
 mod driver;
 pub(crate) mod list;
+pub(crate) mod permits;
 pub(crate) mod tasks;

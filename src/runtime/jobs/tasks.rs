@@ -1,5 +1,5 @@
-//! The jobs of a node's active actors: a task for each, the limits on them, and their counts.
-//! `driver.rs` has what a task does.
+//! The jobs of a node's active actors: a task for each, and their counts. `driver.rs` has what a
+//! task does.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -8,36 +8,37 @@ use std::time::Duration;
 
 use futures_util::future::{AbortHandle, AbortRegistration};
 use smol_str::SmolStr;
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::sync::Notify;
 
 use crate::log::throttle::Throttle;
 use crate::protocol::jobs::{JobId, JobTable, StoredJob};
 use crate::protocol::types::Key;
 use crate::util::sync::lock;
 
+use super::permits::{JobPermits, JobQueue, QueuePlace};
 use crate::runtime::actor::poison::attempts::Isolation;
 
-/// The default limit of the jobs that run on a node.
-const RUNNING_MAX: usize = 10_000;
-
-/// How many more jobs have a task that waits. Further ones wait in their backups, until their home
-/// wakes their actor again.
+/// How many jobs of one type have a task that waits. Further ones wait in their backups, until
+/// their home wakes their actor again.
 const WAITING_MAX: usize = 10_000;
 
 /// The least time between two restarts of jobs, so that a failover does not start all at once.
 const RESTART_INTERVAL_MS: u64 = 1;
 
+/// The name and the limit of a job's type. All unknown types share the empty name.
+pub(crate) type TypeLimit = fn(&StoredJob) -> (&'static str, u32);
+
 /// The jobs of one node.
+#[derive(Default)]
 pub(crate) struct NodeJobs {
     tasks: Mutex<JobTasks>,
     /// The number of tasks, readable without the lock.
     count: AtomicUsize,
     /// Notified for each new task.
     pub(crate) added: Notify,
-    turns: Semaphore,
+    pub(crate) permits: JobPermits,
     /// Isolated jobs queue here first, so that at most one of them makes the handlers wait.
     pub(crate) isolation: Isolation,
-    running_max: AtomicUsize,
     next_restart_ms: Mutex<u64>,
     pub(crate) counts: JobCounts,
     /// Limits the log lines about failed attempts.
@@ -69,6 +70,7 @@ pub(crate) struct JobTask {
     pub(crate) kind: SmolStr,
     pub(crate) started_ms: u64,
     pub(crate) status: Mutex<JobStatus>,
+    pub(crate) place: QueuePlace,
     is_paused: bool,
     abort: AbortHandle,
 }
@@ -82,53 +84,63 @@ pub(crate) struct JobStatus {
     pub(crate) waits_for: Option<SmolStr>,
 }
 
+/// An actor with jobs that wait in one queue.
+pub(crate) struct WaitingActor {
+    /// Since when the first of them waits.
+    pub(crate) since_ms: u64,
+    pub(crate) key: Key,
+    pub(crate) count: usize,
+    /// Whether it also has jobs that wait in other queues.
+    pub(crate) waits_elsewhere: bool,
+}
+
 /// Removes a task from its node when it ends or is dropped.
 pub(crate) struct JobGuard {
     pub(crate) jobs: Arc<NodeJobs>,
     pub(crate) task: Arc<JobTask>,
 }
 
-impl Default for NodeJobs {
-    fn default() -> Self {
-        Self {
-            tasks: Mutex::default(),
-            count: AtomicUsize::new(0),
-            added: Notify::new(),
-            turns: Semaphore::new(RUNNING_MAX),
-            isolation: Isolation::default(),
-            running_max: AtomicUsize::new(RUNNING_MAX),
-            next_restart_ms: Mutex::new(0),
-            counts: JobCounts::default(),
-            throttle: Throttle::default(),
-        }
-    }
-}
-
 impl NodeJobs {
-    /// Sets the limit of running jobs, before the first one starts.
-    pub(crate) fn set_running_max(&self, max: usize) {
-        let max = max.min(Semaphore::MAX_PERMITS);
-        self.turns
-            .forget_permits(self.running_max.swap(max, Relaxed));
-        self.turns.add_permits(max);
-    }
-
-    pub(crate) fn running_max(&self) -> usize {
-        self.running_max.load(Relaxed)
-    }
-
     pub(crate) fn len(&self) -> usize {
         self.count.load(Relaxed)
     }
 
     /// Whether a task that would only sleep should end, to leave its place to a job that can run.
-    pub(crate) fn is_nearly_full(&self) -> bool {
-        self.len() > self.running_max() + WAITING_MAX / 2
+    pub(crate) fn is_nearly_full(&self, task: &JobTask) -> bool {
+        self.permits.backlog(&task.place) > WAITING_MAX / 2
     }
 
     /// Whether this actor has a job here.
     pub(crate) fn has(&self, key: &Key) -> bool {
         self.len() > 0 && lock(&self.tasks).by_actor.contains_key(key)
+    }
+
+    /// Whether a job of this actor has a permit.
+    pub(crate) fn runs(&self, key: &Key) -> bool {
+        let runs = |of_actor: &Vec<Arc<JobTask>>| of_actor.iter().any(|it| it.place.runs());
+        self.len() > 0 && lock(&self.tasks).by_actor.get(key).is_some_and(runs)
+    }
+
+    /// The actors that run no job, and have some that wait in this queue.
+    pub(crate) fn waiting_in(&self, queue: &Arc<JobQueue>) -> Vec<WaitingActor> {
+        let (tasks, mut found) = (lock(&self.tasks), Vec::new());
+        for (key, of_actor) in &tasks.by_actor {
+            let places = of_actor.iter().map(|it| &it.place);
+            let here = places.clone().filter(|it| Arc::ptr_eq(&it.queue, queue));
+            let times = here.filter_map(QueuePlace::waits_since_ms);
+            if let Some(since_ms) = times.clone().min()
+                && !places.clone().any(QueuePlace::runs)
+            {
+                let count = times.count();
+                found.push(WaitingActor {
+                    since_ms,
+                    key: key.clone(),
+                    count,
+                    waits_elsewhere: places.filter_map(QueuePlace::waits_since_ms).count() > count,
+                });
+            }
+        }
+        found
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<JobTask>> {
@@ -145,6 +157,7 @@ impl NodeJobs {
         self: &Arc<Self>,
         key: &Key,
         table: &JobTable,
+        limit_of: TypeLimit,
     ) -> Vec<(JobGuard, AbortRegistration)> {
         // A job that an import has paused or resumed needs a new task.
         let is_current = |task: &JobTask, job: &StoredJob| job.is_paused == task.is_paused;
@@ -154,8 +167,14 @@ impl NodeJobs {
         let (mut tasks, mut added) = (lock(&self.tasks), Vec::new());
         for job in &table.0 {
             let mut known = tasks.by_actor.get(key).into_iter().flatten();
-            let is_full = self.len() >= self.running_max() + WAITING_MAX;
-            if known.any(|it| it.id == job.id) || is_full || tasks.is_closed {
+            if known.any(|it| it.id == job.id) || tasks.is_closed {
+                continue;
+            }
+            let (name, max) = limit_of(job);
+            let place = self
+                .permits
+                .place((key.kind(), SmolStr::new_static(name)), max);
+            if self.permits.backlog(&place) > WAITING_MAX {
                 continue;
             }
             let (abort, registration) = AbortHandle::new_pair();
@@ -169,6 +188,7 @@ impl NodeJobs {
                     attempt: job.attempt,
                     waits_for: Some("starting".into()),
                 }),
+                place,
                 is_paused: job.is_paused,
                 abort,
             });
@@ -190,6 +210,11 @@ impl NodeJobs {
         self.stop_where(key, |_| true);
     }
 
+    /// Stops one job. If its actor still has it, the next update starts it again.
+    pub(crate) fn stop_job(&self, key: &Key, id: JobId) {
+        self.stop_where(key, |task| task.id == id);
+    }
+
     /// Stops all jobs of these actors, and returns them. The actors' wake-ups start them again.
     pub(crate) fn stop_of_actors(&self, is_it: impl Fn(&Key) -> bool) -> Vec<Arc<JobTask>> {
         let (mut tasks, mut stopped) = (lock(&self.tasks), Vec::new());
@@ -206,14 +231,6 @@ impl NodeJobs {
     pub(crate) fn close(&self) -> Vec<Arc<JobTask>> {
         lock(&self.tasks).is_closed = true;
         self.stop_of_actors(|_| true)
-    }
-
-    /// Waits until fewer jobs run than the limit. The tasks get their turns in order.
-    pub(crate) async fn turn(&self, task: &JobTask) -> Option<SemaphorePermit<'_>> {
-        if self.turns.available_permits() == 0 {
-            task.set_waiting("this node runs as many jobs as it may");
-        }
-        self.turns.acquire().await.ok()
     }
 
     /// Reserves the next time at which a job may restart, and returns the wait until then.
@@ -263,11 +280,12 @@ mod tests {
     use crate::protocol::types::ActorKind;
 
     #[test]
-    fn tasks_are_bounded_and_restart_a_millisecond_apart() {
+    fn tasks_are_bounded_for_each_type_and_restart_a_millisecond_apart() {
         let jobs = Arc::new(NodeJobs::default());
-        jobs.set_running_max(5);
+        jobs.permits.set_max(5);
         let table = JobTable(vec![StoredJob::default()]);
-        let add = |key: usize| jobs.update(&Key::new(ActorKind(1), key.to_string()), &table);
+        let key = |key: usize| Key::new(ActorKind(1), key.to_string());
+        let add = |it| jobs.update(&key(it), &table, |_| ("slow", u32::MAX));
         let mut tasks = Vec::from_iter((0..2 * WAITING_MAX).flat_map(add));
         assert_eq!(
             (tasks.len(), jobs.len()),
@@ -275,6 +293,9 @@ mod tests {
         );
         tasks.pop();
         assert_eq!((add(0).len(), add(2 * WAITING_MAX).len()), (0, 1));
+        let _full = add(2 * WAITING_MAX);
+        let other = jobs.update(&key(3 * WAITING_MAX), &table, |_| ("other", 1));
+        assert_eq!(other.len(), 1, "each type has its own bound");
 
         let delays = [7_000, 7_000, 7_000, 7_001, 8_000].map(|now| jobs.restart_delay(now));
         assert_eq!(delays.map(|it| it.as_millis()), [0, 1, 2, 2, 0]);

@@ -61,6 +61,9 @@ const FEEDS_SHARE: u64 = 64;
 /// always take a frame.
 const LINKS_SHARE: u64 = 32;
 
+/// The store fsyncs when its dirty pages take this fraction of the budget.
+const DIRTY_PAGES_SHARE: u64 = 32;
+
 /// Each kind of buffer for clients may always take this fraction of the budget.
 const CLIENTS_SHARE: u64 = 16;
 
@@ -139,6 +142,11 @@ impl NodeMemory {
     /// How many bytes the feeds of all actors may buffer.
     pub(crate) fn for_feeds(&self) -> usize {
         self.share(FEEDS_SHARE)
+    }
+
+    /// How many bytes the store may write between two fsyncs.
+    pub(crate) fn for_dirty_pages(&self) -> usize {
+        self.share(DIRTY_PAGES_SHARE)
     }
 
     /// How many bytes each link may queue in each direction.

@@ -7,9 +7,11 @@
 //! | `budget.rs` | the memory budget, which follows the container's limit |
 //! | `heap.rs` | returns the free pages of the heap to the kernel |
 //! | `rebalancer.rs` | decides when actors move, and how many |
+//! | `job_mover.rs` | picks the actors that move because their jobs wait |
 
 pub(crate) mod budget;
 mod heap;
+mod job_mover;
 pub(crate) mod memory;
 pub(crate) mod rebalancer;
 pub(crate) mod sampler;

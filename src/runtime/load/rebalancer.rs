@@ -4,14 +4,14 @@
 //!
 //! Actors move only while all members agree: each reports in its pings whether it has seen a stable
 //! membership for long enough. An operator's request is also carried in the pings, and ends when
-//! all members have answered it.
+//! all members have answered it. Jobs that wait for a permit need no stable membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use crate::protocol::balance::{self, Affinity, Caller};
 use crate::protocol::dedup::Issuer;
-use crate::protocol::load::Activity;
+use crate::protocol::load::{Activity, JobLoad};
 use crate::protocol::types::{ActorKind, Member, NodeId};
 use crate::protocol::view::View;
 use crate::util::clock;
@@ -52,7 +52,9 @@ pub(crate) struct Rebalancer {
     plan: Option<Plan>,
     /// The actor types whose load is being balanced.
     uneven: BTreeSet<ActorKind>,
-    /// How many actors without jobs the shards have picked to move.
+    /// When the moves of waiting jobs were last planned.
+    jobs_planned_at: Option<Instant>,
+    /// How many actors without running jobs the shards have picked to move.
     pub(crate) picked_without_jobs: u64,
 }
 
@@ -107,6 +109,7 @@ impl Rebalancer {
             request: None,
             plan: None,
             uneven: BTreeSet::new(),
+            jobs_planned_at: None,
             picked_without_jobs: 0,
         }
     }
@@ -164,6 +167,33 @@ impl Rebalancer {
         {
             self.plan = Some(self.make_plan(me, now, short));
         }
+    }
+
+    /// Records the jobs of this node. Returns the members that may take waiting jobs now. During an
+    /// operator's request none may, since a steady flow of jobs would keep that from ending.
+    pub(crate) fn tick_jobs(
+        &mut self,
+        now: Instant,
+        jobs: JobLoad,
+        short: &[NodeId],
+    ) -> Vec<(Member, JobLoad)> {
+        let max = self.after.map_or(0, |_| jobs.max);
+        self.own.jobs = JobLoad { max, ..jobs };
+        let agrees = |it: &Activity| it.jobs.max > 0 && it.release == self.own.release;
+        let is_due =
+            self.own.jobs.count > 0 && self.jobs_planned_at.is_none_or(|at| now - at >= PLAN_EVERY);
+        if !is_due || self.request.is_some() || !self.is_available() || !self.all().all(agrees) {
+            return Vec::new();
+        }
+        self.jobs_planned_at = Some(now);
+        let members = self.members.iter().filter(|it| !short.contains(&it.id));
+        let with_load = |it: &Member| Some((it.clone(), self.peers.get(&it.id)?.jobs.clone()));
+        members.filter_map(with_load).collect()
+    }
+
+    /// The activities that the peers have reported.
+    pub(crate) fn peers(&self) -> impl Iterator<Item = &Activity> {
+        self.peers.values()
     }
 
     /// None if no actor may move now. Otherwise, whether an operator is waiting for the moves.

@@ -18,6 +18,7 @@ use crate::protocol::view::View;
 use crate::util::sync::lock;
 
 use super::heap::HeapTrimmer;
+use super::job_mover::move_waiting_jobs;
 use super::memory::MemoryCounts;
 use super::rebalancer::MoveProgress;
 use crate::runtime::client::durable;
@@ -78,7 +79,15 @@ impl LoadSampler {
             .unwrap_or_default();
         let is_available = status == Status::Serving && !shared.lifecycle.is_draining();
         let counted = (busy.into_iter().collect(), MoveProgress { moves, scans });
-        lock(&shared.rebalancer).tick((&me, Instant::now()), is_available, counted, &short);
+        let (now, jobs) = (Instant::now(), shared.jobs().permits.load());
+        let targets = {
+            let mut rebalancer = lock(&shared.rebalancer);
+            rebalancer.tick((&me, now), is_available, counted, &short);
+            rebalancer.tick_jobs(now, jobs, &short)
+        };
+        if !targets.is_empty() {
+            move_waiting_jobs(shared, &targets);
+        }
         shared.sends.change_pause(|it| it.tick(shared.lease.now()));
         let needs_headroom = status == Status::Syncing && memory.usage().refuses_copies;
         if needs_headroom && self.dropping.as_ref().is_none_or(JoinHandle::is_finished) {

@@ -59,7 +59,7 @@ impl MembersActor {
         let mut now = info_of(&s.machine, status);
         let disk_progress = s.machine.disk_progress(self.shared.lease.now());
         storage_driver::publish(&self.shared, now.epoch, disk_progress);
-        self.record_waits(s);
+        self.record_waits(s, status);
         let (time, timings) = (self.shared.lease.now(), &self.shared.config.timings);
         s.blocked_joins.update(&s.machine, time, timings.heartbeat);
         if let Some((wanted, there)) = s.machine.begins_later() {
@@ -107,8 +107,12 @@ impl MembersActor {
 
     /// Records why this node waits for the stores of other nodes, for all messages that name those
     /// nodes.
-    fn record_waits(&self, s: &MembersState) {
-        let (me, waits) = (self.shared.name.as_str(), s.machine.waits());
+    fn record_waits(&self, s: &MembersState, status: Status) {
+        let (me, mut waits) = (self.shared.name.as_str(), s.machine.waits());
+        // A node that has just started takes no store for missing: its peers may be serving.
+        if status == Status::Joining && !s.machine.view().waits() && !self.refuses(s, status) {
+            waits.retain(|(_, wait)| !matches!(wait, StoreWait::Absent(Absence::NotThere)));
+        }
         for name in &s.seen.info.waiting_for {
             if waits.iter().all(|(awaited, _)| awaited != name) {
                 unlinked::end_wait(me, name.as_str());

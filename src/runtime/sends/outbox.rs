@@ -30,8 +30,11 @@ pub(crate) fn of_handler(
 ) -> Result<SendChange, CallFailure> {
     let (transport, send_state) = (&this_node.transport, send_state_of(backup));
     let epoch = transport.conditions().epoch_of(instance.gen_);
-    if !sends.is_empty() && !send_state.has_capacity(&sends, delivery.is_some()) {
-        check_that_waiting_helps((&instance.key, send_state), &sends, delivery)?;
+    let me = delivery
+        .map(|it| &it.from)
+        .filter(|it| **it == instance.key);
+    if !sends.is_empty() && !send_state.has_capacity_beside(&sends, delivery.is_some(), me) {
+        check_that_waiting_helps(send_state, &sends, delivery.is_some(), me)?;
         // The courier may have receipts that free capacity.
         transport.wake_courier(&instance.key, false);
         if let Some(suppressed) = this_node.throttles.sends.pass() {
@@ -83,24 +86,26 @@ pub(crate) fn stamp(
     }
 }
 
-/// Fails a handler for good if waiting would never free capacity for its sends.
+/// Fails a handler for good if waiting would never free capacity for its sends. `me` is its actor,
+/// if it handles a send from itself.
 fn check_that_waiting_helps(
-    (actor, send_state): (&Key, &SendState),
+    send_state: &SendState,
     sends: &[QueuedSend],
-    delivery: Option<&Delivery>,
+    handles_send: bool,
+    me: Option<&Key>,
 ) -> Result<(), CallFailure> {
-    // Only the handlers of an actor's sends to itself free capacity for more of those.
-    let blocks_itself = || {
-        let own = send_state
-            .outbox
-            .iter()
-            .chain(sends)
-            .filter(|it| it.to == *actor);
-        !SendState::default().has_capacity(&Vec::from_iter(own.cloned()), true)
+    let fits = |outbox| {
+        let remaining = SendState {
+            outbox,
+            ..SendState::default()
+        };
+        remaining.has_capacity_beside(sends, handles_send, me)
     };
-    let reason = if !SendState::default().has_capacity(sends, delivery.is_some()) {
+    // The sends to itself wait for this handler, and so cannot leave.
+    let own = send_state.outbox.iter().filter(|it| Some(&it.to) == me);
+    let reason = if !fits(Vec::new()) {
         "the handler sends more than an outbox holds; send the rest in a later call"
-    } else if delivery.is_some_and(|it| it.from == *actor) && blocks_itself() {
+    } else if !fits(own.cloned().collect()) {
         "the actor has filled its outbox with sends to itself; keep its work in its state"
     } else {
         return Ok(());

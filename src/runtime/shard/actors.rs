@@ -103,8 +103,7 @@ impl ActiveActors {
         if is_page(key.kind()) {
             self.pages.push_back((key.clone(), self.ticks));
         }
-        let hosted = self.shared.types.get(&key.kind());
-        let hosted = hosted.expect("a shard owns only what its node hosts");
+        let hosted = self.shared.hosted(key.kind());
         self.bytes += hosted.active_bytes() + data.len();
         let instance = Instance::new(key, gen_, self.idle.now());
         instance.set_bytes(data.len());
@@ -172,8 +171,7 @@ impl ActiveActors {
             // Even if its ractor actor has ended, a handler may still be suspended.
             actor.stop();
             let kind = instance.key.kind();
-            let hosted = self.shared.types.get(&kind);
-            self.bytes -= hosted.map_or(0, |it| it.active_bytes()) + instance.bytes();
+            self.bytes -= self.shared.hosted(kind).active_bytes() + instance.bytes();
             lock(&instance.traffic).set_busy(false, self.busy.entry(kind).or_default());
         }
         self.idle.ended(&instance.key);
@@ -241,13 +239,18 @@ impl ActiveActors {
             }
             let mut traffic = lock(&instance.traffic);
             traffic.history.sample(instance.callers(), tick);
-            let is_busy = traffic.history.has_recent_traffic(tick)
+            let has_jobs = self.shared.jobs().has(&instance.key);
+            let is_busy = (has_jobs || traffic.history.has_recent_traffic(tick))
                 && asked_at.is_none_or(|it| traffic.history.was_active_at(it));
             if is_busy != traffic.is_busy() {
                 traffic.set_busy(is_busy, self.busy.entry(instance.key.kind()).or_default());
             }
             if let Some(is_urgent) = urgency.filter(|_| is_busy) {
-                found(instance, traffic.history.affinity(tick, is_urgent));
+                // An actor that is busy only with its jobs moves for balance only on request.
+                match has_jobs && is_urgent && !traffic.history.has_main_caller(tick) {
+                    true => found(instance, Affinity::Anywhere),
+                    false => found(instance, traffic.history.affinity(tick, is_urgent)),
+                }
             }
         });
     }

@@ -121,11 +121,11 @@ fn send(this_node: &ThisNode, casts: Vec<Cast>) -> impl Future<Output = ()> {
                 Err(error) => Err(error),
             };
             // The home repeats a timer or a wake-up until it is handled, so a timeout or a full
-            // queue loses nothing. If a slow handler is the cause, its own node logs that.
+            // queue loses nothing. A slow handler or a missing type has an alarm of its own.
             if is_repeated
                 && matches!(
                     outcome,
-                    Err(CallError::Unknown { .. } | CallError::Overloaded)
+                    Err(CallError::Unknown { .. } | CallError::Overloaded | CallError::NotHosted)
                 )
             {
                 continue;

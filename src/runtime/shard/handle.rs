@@ -52,7 +52,7 @@ pub(crate) struct ActorCounts {
     /// See [`Mover`](super::mover::Mover).
     pub(crate) moves: u64,
     pub(crate) scans: u64,
-    /// How many of the actors that the shard owns or keeps are paused by an import.
+    /// How many actors of the shard, whose home is this node, are paused by an import.
     pub(crate) paused: usize,
 }
 

@@ -1,8 +1,8 @@
 //! Rebalancing in one shard: scans the active actors round-robin, and picks those to move. A token
 //! bucket limits the rate.
 //!
-//! A move restarts the actor's jobs. So an actor with jobs moves only for balance, and only after a
-//! whole scan has found no other to move.
+//! An actor with jobs moves only for balance. A move restarts those that run, so their actor moves
+//! only after a whole scan has found no other to move.
 
 use std::sync::Arc;
 
@@ -54,6 +54,16 @@ struct SkippedJobs {
 }
 
 impl Mover {
+    /// Whether the rate limit allows another move now.
+    pub(crate) fn has_tokens(&self) -> bool {
+        self.debt < TICK_BYTES
+    }
+
+    /// Charges the rate limit for the move of an actor.
+    pub(crate) fn charge(&mut self, instance: &Instance) {
+        self.debt += instance.bytes().max(MOVE_BYTES_MIN);
+    }
+
     /// Scans the next actors. Returns those that should move, each with its target.
     pub(crate) fn tick(
         &mut self,
@@ -85,8 +95,11 @@ impl Mover {
         });
         let mut rebalancer = lock(&shared.rebalancer);
         for (instance, mut affinity) in candidates {
-            let has_jobs = shared.jobs().has(&instance.key);
-            if has_jobs {
+            if shared.jobs().has(&instance.key) {
+                affinity = Affinity::Anywhere;
+            }
+            let runs_jobs = shared.jobs().runs(&instance.key);
+            if runs_jobs {
                 let picks = rebalancer.picked_without_jobs;
                 let skipped = self.jobs_skipped.filter(|it| it.picks == picks);
                 let skipped = skipped.unwrap_or(SkippedJobs { picks, scans: 0 });
@@ -96,15 +109,14 @@ impl Mover {
                     self.has_skipped |= rebalancer.has_quota();
                     continue;
                 }
-                affinity = Affinity::Anywhere;
             }
-            if self.debt >= TICK_BYTES {
+            if !self.has_tokens() {
                 self.has_skipped = true;
                 break;
             }
             if let Some(to) = rebalancer.target(shard as u16, instance.key.kind(), affinity) {
-                self.debt += instance.bytes().max(MOVE_BYTES_MIN);
-                rebalancer.picked_without_jobs += u64::from(!has_jobs);
+                self.charge(&instance);
+                rebalancer.picked_without_jobs += u64::from(!runs_jobs);
                 picked.push((instance, to));
             }
         }

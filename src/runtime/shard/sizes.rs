@@ -1,11 +1,13 @@
 //! Tracks the largest record of one shard, and the largest state of each actor type. A local write
 //! that changes a size counts at once. Backups, and states that have shrunk, count once a slow
-//! background scan of the table has passed them.
+//! background scan of the table has passed them. That scan also finds the states of other releases.
 
 use crate::protocol::engine::Engine;
 use crate::protocol::shard::TICK_MS;
 use crate::protocol::snapshot;
-use crate::protocol::types::ActorKind;
+use crate::protocol::types::{ActorKind, Key};
+
+use crate::runtime::shared::Shared;
 
 /// The scan takes at most five minutes. It is slow because each bucket costs a cache miss or two.
 const SCAN_TICKS: usize = (300_000 / TICK_MS) as usize;
@@ -34,14 +36,32 @@ impl Sizes {
         }
     }
 
-    /// Continues the scan. Only types for which `is_hosted` is true count, since only they have
-    /// names here and their number is bounded.
-    pub(super) fn tick(&mut self, engine: &Engine, is_hosted: impl Fn(ActorKind) -> bool) {
-        let buckets = engine.buckets();
+    /// For how many milliseconds a scan of this table runs.
+    pub(super) fn period_ms(engine: &Engine) -> u64 {
+        engine
+            .buckets()
+            .div_ceil(BUCKETS_PER_TICK_MIN)
+            .min(SCAN_TICKS) as u64
+            * TICK_MS
+    }
+
+    /// Continues the scan. Only the types of this node count, since only they have names here and
+    /// their number is bounded. Returns the records that this node cannot read, each with its
+    /// schema version.
+    pub(super) fn scan_next(&mut self, engine: &Engine, shared: &Shared) -> Vec<(Key, u32)> {
+        let (buckets, mut unreadable) = (engine.buckets(), Vec::new());
         let end = buckets.min(self.next + buckets.div_ceil(SCAN_TICKS).max(BUCKETS_PER_TICK_MIN));
-        for (kind, snapshot) in (self.next..end).filter_map(|it| engine.snapshot_at(it)) {
-            if is_hosted(kind) {
-                self.record(kind, snapshot);
+        for bucket in self.next..end {
+            let Some((kind, data)) = engine.snapshot_at(bucket) else {
+                continue;
+            };
+            let (hosted, version) = (shared.types.get(&kind), snapshot::schema_version(data));
+            if hosted.is_some() {
+                self.record(kind, data);
+            }
+            let reads = hosted.is_some_and(|it| it.schema().reads(kind, version));
+            if !reads && !snapshot::is_stateless(data) {
+                unreadable.extend(engine.key_at(bucket).map(|key| (key, version)));
             }
         }
         self.next = end;
@@ -52,6 +72,7 @@ impl Sizes {
                 *before = std::mem::take(now);
             }
         }
+        unreadable
     }
 
     /// The size of the largest record.

@@ -53,6 +53,8 @@ pub(crate) struct Store {
     has_records: bool,
     /// Saves each checkpoint a directory scan for previous stores.
     may_have_previous: bool,
+    /// From this many bytes that are not fsynced, the next batch waits for an fsync.
+    unsynced_max: u64,
     /// For tests: the bytes that were written but not fsynced. They are dropped with the store, as
     /// in a power loss.
     unsynced: Option<Vec<u8>>,
@@ -75,8 +77,15 @@ impl Store {
             damage: Vec::new(),
             has_records: true,
             may_have_previous: true,
+            unsynced_max: u64::MAX,
             unsynced: None,
         }
+    }
+
+    /// Limits the dirty pages of this store. They count against the memory limit of a container,
+    /// and the kernel may kill the process instead of waiting for their writeback.
+    pub(crate) fn set_unsynced_max(&mut self, bytes: u64) {
+        self.unsynced_max = bytes;
     }
 
     /// Simulates power losses: dropping this store discards everything that was not fsynced.
@@ -164,6 +173,9 @@ impl Store {
         }
         let more = (HEADER_LEN + FRAME_HEADER_LEN) as u64 + batch.len();
         self.limit.check(self.store_dir.dir(), self.bytes(), more)?;
+        if self.files.last_len().saturating_sub(self.files.on_disk) >= self.unsynced_max {
+            self.sync()?;
+        }
         self.has_records |= !batch.is_manifest();
         self.append(batch)
     }

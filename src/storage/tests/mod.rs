@@ -416,3 +416,16 @@ fn without_a_limit_the_records_still_leave_space_for_others() {
     let refused = Limit(u64::MAX).check(data.0.path(), 0, u64::MAX / 2);
     assert!(matches!(refused, Err(Error::LowSpace(_))), "{refused:?}");
 }
+
+#[test]
+fn a_store_fsyncs_before_its_dirty_pages_exceed_their_limit() {
+    let (data, long) = (Data::new(), "x".repeat(600));
+    let (mut store, ..) = data.open();
+    store.simulate_power_losses();
+    store.set_unsynced_max(1_000);
+    for name in ["a", "b", "c", "d"] {
+        write(&mut store, &[(name, &long)]);
+    }
+    drop(store);
+    assert_eq!(data.open().2, records(&[("a", &long), ("b", &long)]));
+}

@@ -14,6 +14,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::call::feeds::Feeds;
 use crate::call::meter::Meter;
+use crate::call::unreadable::UnreadableItems;
 use crate::call::{self, Calls, Changes, Commits, Confirmation, Executor, StartedCall, Version};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
@@ -308,6 +309,10 @@ impl Changes for SimCalls {
 
     fn feeds(&self) -> Arc<Feeds> {
         Arc::clone(&self.feeds)
+    }
+
+    fn unreadable(&self) -> Arc<UnreadableItems> {
+        Arc::default()
     }
 }
 

@@ -337,6 +337,7 @@ fn asked(request: &Request) -> Option<String> {
         | Operation::History(_)
         | Operation::DeadlockProbe
         | Operation::Version
+        | Operation::Maintenance(_)
         | Operation::Import { .. } => None,
     }
 }

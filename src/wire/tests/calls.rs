@@ -142,6 +142,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
                 knows_sends: false,
                 knows_jobs: false,
                 knows_events: false,
+                knows_results: false,
             },
         ),
         (
@@ -152,6 +153,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
                 knows_sends: false,
                 knows_jobs: false,
                 knows_events: false,
+                knows_results: false,
             },
         ),
         (
@@ -214,6 +216,7 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
             made_ms: 1_700_000_000_000,
             call: Blob::from(b"a call"),
             or_else: Some(Blob::from(b"another")),
+            wants_result: false,
         }],
         marks: vec![transfer::SavedHighWaterMark {
             actor_type: actor_type.clone(),
@@ -221,6 +224,7 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
             stream: 7,
             number: 6,
             outcome: "accepted".to_owned(),
+            result: Blob::EMPTY,
         }],
     };
     let saved = Saved {
@@ -242,6 +246,7 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
         knows_sends: true,
         knows_jobs: false,
         knows_events: false,
+        knows_results: false,
     };
     let import = TransferRequest::ImportWithSends {
         actors: vec![saved],

@@ -83,6 +83,7 @@ fn what_stores_events_is_read_and_written_as_recorded() {
         knows_sends: true,
         knows_jobs: true,
         knows_events: true,
+        knows_results: false,
     };
     let import = TransferRequest::ImportWithEvents {
         actors: vec![Saved {

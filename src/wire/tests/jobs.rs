@@ -39,7 +39,13 @@ fn what_stores_jobs_is_read_and_written_as_recorded() {
         send_state: Some(Box::default()),
         ..backup.clone()
     };
-    let samples = [("a job", backup), ("a job and a mailbox", with_send_state)];
+    let mut with_retry = backup.clone();
+    with_retry.jobs.0[0].retry_of = Some(JobId([8; 16]));
+    let samples = [
+        ("a job", backup),
+        ("a job and a mailbox", with_send_state),
+        ("a retried job", with_retry),
+    ];
     for bytes in samples.iter().map(|(_, it)| transfer::serialize(it)) {
         assert_eq!(
             (
@@ -74,6 +80,7 @@ fn what_stores_jobs_is_read_and_written_as_recorded() {
         knows_sends: true,
         knows_jobs: true,
         knows_events: false,
+        knows_results: false,
     };
     let import = TransferRequest::ImportWithJobs {
         actors: vec![saved],

@@ -72,6 +72,8 @@ struct ZonedMember {
     #[serde(default, skip_serializing_if = "is_default")]
     responsive_since: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]
+    schemas: Vec<u8>,
+    #[serde(default, skip_serializing_if = "is_default")]
     more_addrs: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     zone: Option<String>,
@@ -95,6 +97,7 @@ fn zoned(name: &str) -> ZonedMember {
         joins_in_groups: true,
         level: 1,
         responsive_since: None,
+        schemas: Vec::new(),
         more_addrs: vec!["192.168.0.1:4000".to_owned()],
         zone: Some("east".to_owned()),
     }

@@ -3,7 +3,7 @@
 use super::super::*;
 use super::recorded::check;
 use super::samples::{id, somewhere};
-use crate::protocol::load::{Activity, NodeLoad};
+use crate::protocol::load::{Activity, JobLoad, NodeLoad};
 use crate::protocol::memory::Usage;
 use crate::protocol::sends::pause::PauseReport;
 use crate::protocol::types::{Member, Millis};
@@ -42,6 +42,7 @@ fn load() -> NodeLoad {
             moves: 10,
             asks: 11,
             answers: 12,
+            jobs: JobLoad::default(),
         },
         pause: None,
         import_ms: 0,
@@ -71,12 +72,19 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
         import_ms: 9_000,
         ..load()
     };
+    let mut with_jobs = load();
+    with_jobs.actors.jobs = JobLoad {
+        count: 13,
+        max: 14,
+        of_types: vec![((ActorKind::of("room"), "mail".into()), 15)],
+    };
     let (view, asked) = (degraded_view(), epoch);
     let samples = [
         ("Ping: load", ping(load())),
         ("Ping: export pause", ping(exporting)),
         ("ViewIs: degraded", membership::Msg::ViewIs { view, asked }),
         ("Ping: import", ping(importing)),
+        ("Ping: jobs", ping(with_jobs)),
     ];
     check("load", &samples, control, |bytes| read_control(bytes).ok());
 }

@@ -30,6 +30,7 @@ fn delivery() -> Delivery {
         has_or_else: true,
         is_on_probation: false,
         forgotten: vec![mark_id()],
+        wants_result: false,
     }
 }
 
@@ -51,6 +52,7 @@ fn backups_with_a_send_state_are_read_and_written_as_recorded() {
         epoch: Epoch(300),
         call: Blob::from(b"a call"),
         or_else,
+        result_at: None,
     };
     let outcomes = [
         ("c", SendOutcome::Accepted),
@@ -87,7 +89,16 @@ fn backups_with_a_send_state_are_read_and_written_as_recorded() {
         }],
         ..deleted.clone()
     };
-    let samples = [("deleted", deleted), ("a state and a timer", living)];
+    let mut with_results = deleted.clone();
+    let send_state = with_results.send_state.get_or_insert_default();
+    send_state.outbox[0].result_at = Some((2, 7));
+    send_state.marks[0].result = Blob::from(b"a result");
+    send_state.discards.push(("Remind".into(), MADE_MS));
+    let samples = [
+        ("deleted", deleted),
+        ("a state and a timer", living),
+        ("results and a discard", with_results),
+    ];
     check_codec("mailboxes", &samples);
 }
 
@@ -121,6 +132,13 @@ fn requests_about_sends_are_read_and_written_as_recorded() {
         ("Wake", SendRequest::Wake),
         ("Collect", SendRequest::Collect(collect)),
         ("Deliver", SendRequest::Deliver(delivery())),
+        (
+            "Deliver: result",
+            SendRequest::Deliver(Delivery {
+                wants_result: true,
+                ..delivery()
+            }),
+        ),
         ("Query", query),
         ("Resume", SendRequest::Resume),
         ("Forget", SendRequest::Forget(vec![mark_id()])),
@@ -147,6 +165,13 @@ fn replies_about_sends_are_read_and_written_as_recorded() {
         ("Accepted", ReceiptOutcome::Accepted),
         ("Refused", ReceiptOutcome::Refused("why".to_owned())),
         ("BelowFloor", ReceiptOutcome::BelowFloor(NUMBER)),
+        (
+            "Returned",
+            ReceiptOutcome::Returned {
+                is_refused: true,
+                result: Blob::from(b"a result"),
+            },
+        ),
     ];
     check_all_variants(&outcomes);
     let mut samples = vec![

@@ -12,7 +12,7 @@ use crate::protocol::engine::{DelegatedReply, Msg, Request};
 use crate::protocol::jobs::{JobTable, StoredJob};
 use crate::protocol::outage::{Absent, Outage};
 use crate::protocol::snapshot::{Snapshot, SnapshotContent, StoredTimer};
-use crate::protocol::types::{Epoch, Member, RequestId, StoreId};
+use crate::protocol::types::{ActorKind, Epoch, Member, RequestId, Schema, Schemas, StoreId};
 
 #[test]
 fn the_backups_of_actors_are_read_and_written_as_recorded() {
@@ -117,6 +117,21 @@ fn the_evidence_against_poison_messages_is_read_and_written_as_recorded() {
         "attempt_members",
         &[("a member that has outlived an eviction", member)],
     );
+}
+
+#[test]
+fn the_schemas_of_a_member_are_read_and_written_as_recorded() {
+    let schema = |name, version| Schema {
+        kind: ActorKind::of(name),
+        version,
+        calls: 7,
+    };
+    let member = Member {
+        level: 1,
+        schemas: Schemas::of(vec![schema("room", 0), schema("wallet", 2)]),
+        ..flagless(id("a@h"), "10.0.0.1:4000")
+    };
+    check_codec("schemas", &[("a member with two types", member)]);
 }
 
 #[test]

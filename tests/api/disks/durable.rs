@@ -15,11 +15,11 @@ async fn a_durable_call_and_a_durable_deletion_survive_an_immediate_power_loss()
     let cluster = Cluster::start(3, with_disk).await?;
     let counter = |node| actor::<Counter>(&cluster.node(node), "visits");
     for node in 0..3 {
-        assert_eq!(add(&counter(node).sure(), 1).await?, node as u64 + 1);
+        assert_eq!(add(&counter(node).durable(), 1).await?, node as u64 + 1);
         power_cycle(&cluster).await?;
     }
     assert_eq!(add(&counter(0), 0).await?, 3);
-    assert!(counter(1).sure().delete().await?);
+    assert!(counter(1).durable().delete().await?);
     power_cycle(&cluster).await?;
     assert_eq!(locate::<Counter>(&cluster.node(2), "visits").await, None);
     Ok(())
@@ -46,7 +46,7 @@ async fn all_replies_of_a_durable_type_survive_an_immediate_power_loss() -> Res 
 async fn concurrent_durable_calls_share_their_fsyncs() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let node = cluster.node(0);
-    let one = async |key: u64| add(&actor::<Counter>(&node, &key.to_string()).sure(), 1).await;
+    let one = async |key: u64| add(&actor::<Counter>(&node, &key.to_string()).durable(), 1).await;
     let (mut in_a_row, mut together) = (Duration::MAX, Duration::MAX);
     // Alternate the two, so that a busy machine slows both.
     for _ in 0..3 {
@@ -73,7 +73,7 @@ async fn a_durable_call_is_not_carried_out_if_a_member_has_no_disk_and_names_it(
     let cluster = cluster.await?;
     for node in (0..3).map(|node| cluster.node(node)) {
         let counter = actor::<Counter>(&node, "visits");
-        let by_call = add(&counter.clone().sure(), 1).await;
+        let by_call = add(&counter.clone().durable(), 1).await;
         let by_type = add(&actor::<Account>(&node, "bob"), 1).await;
         for refused in [by_call, by_type] {
             let error = refused.expect_err("a member has no disk");

@@ -41,7 +41,7 @@ async fn a_hung_disk_delays_only_the_actors_with_a_copy_on_it() -> Res {
     // A sync round would wait until the disk is marked failed, and would fail then.
     for round in 1..=2 {
         for (at, via) in (1..).zip([&node, &other, &hung]) {
-            let total = add(&actor::<Counter>(via, &free).sure(), 1).await?;
+            let total = add(&actor::<Counter>(via, &free).durable(), 1).await?;
             assert_eq!(total, 3 * (round - 1) + at);
         }
         run(&counter(&free), send(&free_receiver)).await?;
@@ -53,7 +53,7 @@ async fn a_hung_disk_delays_only_the_actors_with_a_copy_on_it() -> Res {
     }
 
     let refused = Err(CallError::Suspended(vec![hung.name().clone()]));
-    let without_retries = node.server::<Counter>(&held).sure();
+    let without_retries = node.actor::<Counter>(&held).durable();
     assert_eq!(add(&without_retries, 1).await, refused);
     assert!(has(&held, 0).await, "the refused call has changed nothing");
     run(&counter(&held), send(&free_receiver)).await?;
@@ -70,7 +70,7 @@ async fn a_hung_disk_delays_only_the_actors_with_a_copy_on_it() -> Res {
         has(&free_receiver, 3).await && has(&held_receiver, 1).await
     })
     .await;
-    assert_eq!(add(&counter(&held).sure(), 1).await, Ok(1));
+    assert_eq!(add(&counter(&held).durable(), 1).await, Ok(1));
     power_cycle(&cluster).await?;
     let node = cluster.node(0);
     assert_eq!(add(&actor::<Counter>(&node, &free), 0).await, Ok(6));

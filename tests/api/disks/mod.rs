@@ -49,7 +49,7 @@ macro_rules! counter {
     };
 }
 
-counter!(Account, "account", SURE = true);
+counter!(Account, "account", DURABLE = true);
 counter!(Cache, "cache", ON_DISK = false);
 // The same type, in a release that persists it.
 counter!(CacheOnDisk, "cache");
@@ -153,7 +153,7 @@ async fn a_timer_that_was_due_while_the_power_was_off_fires_once() -> Res {
         let due = SystemTime::now() + Duration::from_secs(seconds);
         let clock = actor::<Counter>(&node, "clock");
         let remind = CastTo(target.clone(), vec![Add(1)]);
-        run(&clock.sure(), [At(due, vec![remind])]).await?;
+        run(&clock.durable(), [At(due, vec![remind])]).await?;
         cluster.power_off().await;
         let was_in_time = SystemTime::now() < due;
         until("the timer is due", async || SystemTime::now() > due).await;
@@ -177,7 +177,7 @@ async fn the_id_of_a_call_still_counts_after_a_power_loss() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let order = |node, id: u64| actor::<Counter>(&cluster.node(node), "shop").with_id(id);
     assert_eq!(add(&order(0, 1), 5).await?, 5);
-    assert_eq!(add(&order(0, 2).sure(), 5).await?, 10);
+    assert_eq!(add(&order(0, 2).durable(), 5).await?, 10);
     power_cycle(&cluster).await?;
     assert_eq!(add(&order(1, 1), 5).await?, 5, "the first answer");
     assert_eq!(add(&order(2, 3), 1).await?, 11);
@@ -218,7 +218,7 @@ async fn versions_grow_also_past_those_that_a_power_loss_rolled_back() -> Res {
     let mut last = Version::default();
     for round in 0..3 {
         let counter = actor::<Counter>(&cluster.node(round), "counter");
-        for counter in [counter.clone().sure(), counter.clone(), counter] {
+        for counter in [counter.clone().durable(), counter.clone(), counter] {
             let version = counter.call(Call::Change).await?;
             assert!(version > last, "{version:?} after {last:?}");
             last = version;

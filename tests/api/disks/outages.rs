@@ -24,7 +24,7 @@ async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomple
     let (mut served, mut begun_anew) = (0, 0);
     for key in (0..ACTORS).map(|it| it.to_string()) {
         begun_anew += 1 - add(&actor::<Cache>(&node, &key), 0).await?;
-        let (counter, mut answer) = (node.server::<Counter>(&key), Err(CallError::Lost));
+        let (counter, mut answer) = (node.actor::<Counter>(&key), Err(CallError::Lost));
         // A busy machine may cost the node its lease for a moment.
         until("the node decides", async || {
             answer = add(&counter, 0).await;
@@ -49,7 +49,7 @@ async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomple
         Some(Err(CallError::PossibleLoss(missing.to_vec())))
     );
     assert_eq!(names.len() as u64, served);
-    let caches = node.names::<Cache>("");
+    let caches = node.keys_with_prefix::<Cache>("");
     assert_eq!(retried(async || caches.count().await).await, ACTORS);
     let unsafe_now = node.wait_safe(Duration::ZERO).await.expect_err("keys wait");
     assert!(

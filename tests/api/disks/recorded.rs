@@ -214,7 +214,7 @@ async fn the_recorded_store_of_a_solo_node_opens_in_each_format() -> Res {
 async fn the_format_of_this_release_is_recorded() -> Res {
     let data = tempdir()?;
     let node = start_solo(data.path()).await?;
-    player(&node, 0).sure().call(Call::Show).await?;
+    player(&node, 0).durable().call(Call::Show).await?;
     node.leave().await?;
     let format = format_of(data.path())?;
     let is_there = fixtures_dir().join(&format).exists();
@@ -252,7 +252,10 @@ async fn newly_recorded_stores_open() -> Res {
     cluster.restart(2).await?;
     cluster.node(2).wait_safe(WAIT_TIMEOUT).await?;
     for _ in 0..10 {
-        player(&cluster.node(0), 0).sure().call(Call::Show).await?;
+        player(&cluster.node(0), 0)
+            .durable()
+            .call(Call::Show)
+            .await?;
     }
     stop_all(&cluster).await?;
     cluster.power_on().await?;
@@ -275,7 +278,7 @@ async fn newly_recorded_stores_open() -> Res {
 async fn first_run(node: &Node) -> Res {
     for number in 0..PLAYERS {
         let give = |to| Call::Give(number, "sword".to_owned(), to);
-        player(node, number).sure().call(give).await?;
+        player(node, number).durable().call(give).await?;
     }
     Ok(())
 }

@@ -131,7 +131,7 @@ async fn at_the_limit_answers_go_on_and_the_node_says_so_and_restarts_fix_it() -
     let trouble = node.disks().into_iter().find_map(|disk| disk.trouble);
     assert!(trouble.is_some_and(|text| text.contains("limit")));
     add_to_all::<Counter>(&node, 1, 1).await?;
-    let durable = add(&node.server::<Counter>("0").sure(), 1).await;
+    let durable = add(&node.actor::<Counter>("0").durable(), 1).await;
     assert_eq!(durable, Err(CallError::Suspended(node.view().members)));
     let stop = node.stop_all().await;
     assert_eq!(stop, Err(DiskError::GivenUp(node.view().members)));

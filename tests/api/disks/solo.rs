@@ -63,7 +63,7 @@ async fn a_solo_node_answers_nothing_after_its_final_checkpoint() -> Res {
     let data = tempdir()?;
     let node = start("solo", data.path()).await?;
     let busy = |key: u64| {
-        let counter = node.server::<Counter>(&key.to_string());
+        let counter = node.actor::<Counter>(&key.to_string());
         tokio::spawn(async move {
             let mut answered = 0;
             while let Ok(total) = add(&counter, 1).await {
@@ -73,7 +73,7 @@ async fn a_solo_node_answers_nothing_after_its_final_checkpoint() -> Res {
         })
     };
     let clients = Vec::from_iter((0..ACTORS).map(busy));
-    let first = node.server::<Counter>("0");
+    let first = node.actor::<Counter>("0");
     let is_answered = async || first.state().await.is_ok_and(|total| total > Some(1));
     until("a client has an answer", is_answered).await;
     flush(&node).await?;
@@ -112,7 +112,7 @@ async fn a_solo_node_without_a_disk_has_no_files_and_no_durable_replies() -> Res
     let data = tempdir()?;
     let node = without_disk(config("solo", data.path()));
     let node = node.solo().start().await?;
-    let durable = add(&actor::<Counter>(&node, "0").sure(), 1).await;
+    let durable = add(&actor::<Counter>(&node, "0").durable(), 1).await;
     assert!(matches!(durable, Err(CallError::Failed(why)) if why.contains("no disk on solo@")));
     add_to_all::<Counter>(&node, 1, 1).await?;
     node.leave().await?;
@@ -180,7 +180,7 @@ async fn the_advice_for_a_damaged_solo_store_saves_the_intact_actors() -> Res {
     let node = start("solo", &data).await?;
     let imported = node.import(&fs::read(export)?[..]).await;
     assert!(imported.is_err_and(|why| why.to_string().contains("incomplete")));
-    assert!(node.names::<Counter>("").count().await? >= ACTORS - 1);
+    assert!(node.keys_with_prefix::<Counter>("").count().await? >= ACTORS - 1);
     assert!(data.join("solo.disk.old/records").is_dir());
     Ok(node.leave().await?)
 }

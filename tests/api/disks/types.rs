@@ -97,7 +97,7 @@ async fn a_type_that_the_next_release_takes_off_the_disk_does_not_come_back() ->
         })
         .await?;
     add_to_all::<CacheOnDisk>(&cluster.node(0), 1, 1).await?;
-    add(&actor::<CacheOnDisk>(&cluster.node(0), SECRET).sure(), 1).await?;
+    add(&actor::<CacheOnDisk>(&cluster.node(0), SECRET).durable(), 1).await?;
     assert!(has_secret(&data));
 
     release.switch(&cluster, true).await?;
@@ -120,7 +120,7 @@ async fn a_type_that_nobody_registers_is_kept_and_exported_under_its_name() -> R
         .await?;
     add_to_all::<Account>(&cluster.node(0), 7, 7).await?;
     release.switch(&cluster, true).await?;
-    let bob = cluster.node(0).server::<Account>("bob");
+    let bob = cluster.node(0).actor::<Account>("bob");
     assert_eq!(add(&bob, 1).await, Err(CallError::NotHosted));
     // This node starts with an empty store, and gets its copies from the others.
     cluster.restart(1).await?;

@@ -178,7 +178,7 @@ async fn an_earlier_release_stops_at_an_event_of_a_later_version() -> Res {
 #[tokio::test]
 async fn a_bad_key_is_an_error_and_a_stream_ends_with_its_node() -> Res {
     let (node, room) = solo::<ALL>().await?;
-    let bad = node.server::<Room>("a\nb").events();
+    let bad = node.actor::<Room>("a\nb").events();
     let error = next_error(&mut bad.stream(Position::START)).await?;
     assert!(matches!(error, HistoryError::Call(CallError::Key(_))));
     assert_eq!(bad.last(1).await, Err(error));

@@ -12,7 +12,7 @@ fn follow_through_faults(simulation: Simulation, seeds: u64) {
     simulation
         .register(<Room>::default)
         .run(0..seeds, async |sim| {
-            let room = sim.server::<Room>("kitchen").retry_for(10 * MINUTE);
+            let room = sim.actor::<Room>("kitchen").retry_for(10 * MINUTE);
             let write = async {
                 for _ in 0..CALLS {
                     room.call(|to| Call::Say(2, 500, to)).await?;
@@ -59,7 +59,7 @@ fn the_simulation_finds_a_read_of_events_that_are_not_backed_up() {
 fn events_expire_without_a_call() {
     let simulation = Simulation::new().register(Room::<ONE_MINUTE>::default);
     simulation.run(0..at_depth(5, 20, 200), async |sim| {
-        let room = sim.server::<Room<ONE_MINUTE>>("kitchen");
+        let room = sim.actor::<Room<ONE_MINUTE>>("kitchen");
         let room = room.retry_for(10 * MINUTE);
         let began = sim.now();
         say(&room, 200).await?;

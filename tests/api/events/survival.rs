@@ -78,7 +78,7 @@ async fn a_power_loss_keeps_what_a_durable_reader_saw_and_tells_the_others() -> 
     // The last events must be lost, which the disks may prevent by chance.
     while !has_diverged {
         say(&room(), 1_000).await?;
-        let durable = room().sure().events().last(0).await?.end;
+        let durable = room().durable().events().last(0).await?.end;
         say(&room(), 1).await?;
         let seen = room().events().last(1).await?;
         power_cycle(&cluster).await?;
@@ -107,7 +107,7 @@ async fn a_history_that_has_filled_the_memory_can_be_read_and_deleted() -> Res {
     let (node, mut last) = (cluster.node(0), 0);
     let has_refused = |node| cluster.node(node).vitals().writes_refused > 0;
     until("the memory is full", async || {
-        let room = node.server::<Room>("kitchen");
+        let room = node.actor::<Room>("kitchen");
         loop {
             match room.call(|to| Call::Say(1, 200_000, to)).await {
                 Ok(number) => last = number,

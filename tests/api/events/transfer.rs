@@ -79,7 +79,7 @@ async fn a_reader_is_told_of_a_lost_page_and_resumes_after_it() -> Res {
     let lost: serde_json::Value = serde_json::from_str(lost)?;
     restored.import(lines.as_bytes()).await?;
     let key = lost["key"].as_str().ok_or("no key")?;
-    assert!(restored.server::<Page>(key).delete().await?);
+    assert!(restored.actor::<Page>(key).delete().await?);
 
     let mut lines = there.events().stream(Position::START);
     let before: Position = serde_json::from_value(lost["history"]["after"].clone())?;

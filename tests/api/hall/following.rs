@@ -33,7 +33,7 @@ async fn streams_end_when_a_leave_begins_also_in_the_middle_of_a_call() -> Res {
     let hall = Hall::default();
     let cluster = hall.cluster(steady).await?;
     let node = cluster.node(0);
-    let mut idle = node.server::<Hall>("quiet").follow(Call::Taken);
+    let mut idle = node.actor::<Hall>("quiet").follow(Call::Taken);
     idle.try_next().await?;
     let busy = tokio::spawn(opera(&node).timeout(HOUR).follow(Call::Stall).count());
     hall.gate.has(1).await;
@@ -54,7 +54,7 @@ async fn streams_end_when_a_leave_begins_also_in_the_middle_of_a_call() -> Res {
 async fn an_error_that_will_not_pass_is_the_last_item() -> Res {
     let node = solo(Hall::default()).await?;
     let all = async |key| {
-        node.server::<Hall>(key)
+        node.actor::<Hall>(key)
             .follow(Call::Fail)
             .collect::<Vec<_>>()
             .await

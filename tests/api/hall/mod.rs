@@ -100,7 +100,7 @@ impl GenServer for Hall {
                     }
                     let reported = || Call::Note(seat.to_string());
                     cx.timer(seat.to_string()).after(HOUR, reported())?;
-                    cx.server::<Self>("office").cast(reported())?;
+                    cx.actor::<Self>("office").cast(reported())?;
                 }
                 to.reply(&Ok(seats.taken.len()))
             }
@@ -131,7 +131,7 @@ impl GenServer for Hall {
                 _ => note(seats, "round"),
             },
             Call::Ask => {
-                add(&cx.server::<Counter>("nobody"), 0).await?;
+                add(&cx.actor::<Counter>("nobody"), 0).await?;
                 Ok(Answer::NONE)
             }
             Call::Stall(to) => {

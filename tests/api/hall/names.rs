@@ -24,7 +24,7 @@ async fn pages_go_on_through_any_node_and_across_a_loss() -> Res {
     create(&cluster.node(1), "änne:", 10).await?;
     let deleted = actor::<Hall>(&cluster.node(2), &wanted.remove(3));
     deleted.delete().await?;
-    let names = |node| cluster.node(node).names::<Hall>("änn:");
+    let names = |node| cluster.node(node).keys_with_prefix::<Hall>("änn:");
     let mut all = retried(async || names(0).page("", 10).await).await;
     cluster.kill(0).await;
     for (node, len) in [(1, 10), (2, 10), (1, 5), (2, 0)] {
@@ -44,13 +44,13 @@ async fn many_names_are_counted_and_listed_once_each() -> Res {
     let count = at_depth(500, 20_000, 90_000);
     let wanted = create(&node, "a", count).await?;
     create(&node, "b", 7).await?;
-    let names = node.names::<Hall>("a");
+    let names = node.keys_with_prefix::<Hall>("a");
     assert_eq!(names.count().await?, count);
     assert_eq!(names.page(&wanted[9], 300).await?, wanted[10..310]);
     let mut all: Vec<String> = names.stream().try_collect().await?;
     all.sort();
     assert_eq!(all, wanted);
-    assert_eq!(node.names::<Counter>("").count().await?, 0);
+    assert_eq!(node.keys_with_prefix::<Counter>("").count().await?, 0);
     assert!(matches!(names.page("\n", 1).await, Err(CallError::Key(_))));
     Ok(())
 }
@@ -58,7 +58,7 @@ async fn many_names_are_counted_and_listed_once_each() -> Res {
 #[tokio::test]
 async fn many_clients_count_at_once() -> Res {
     let cluster = Hall::default().cluster(steady).await?;
-    let names = cluster.node(1).names::<Hall>("");
+    let names = cluster.node(1).keys_with_prefix::<Hall>("");
     let counts = retried(async || try_join_all((0..50).map(|_| names.count())).await).await;
     assert_eq!(counts, [1; 50]);
     Ok(())

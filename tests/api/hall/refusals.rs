@@ -12,7 +12,7 @@ async fn a_refusal_takes_back_state_timers_and_casts() -> Res {
     assert_eq!(take(&hall, &[2, 1]).await, Err(Refusal::Taken(1)));
     assert_eq!(take(&hall, &[3]).await, Ok(2));
     assert_eq!(timer_names(&hall).await?, ["1", "3"]);
-    let reported = notes(&node.server("office"), 2).await?;
+    let reported = notes(&node.actor::<Hall>("office"), 2).await?;
     assert!(reported.iter().all(|(seat, _)| seat != "2"), "{reported:?}");
     Ok(())
 }
@@ -21,14 +21,14 @@ async fn a_refusal_takes_back_state_timers_and_casts() -> Res {
 async fn a_refused_first_call_creates_no_actor() -> Res {
     let node = solo(Hall::default()).await?;
     for n in 0..20 {
-        let hall = node.server::<Hall>(&format!("guess {n}"));
+        let hall = node.actor::<Hall>(&format!("guess {n}"));
         assert_eq!(hall.call(Call::Taken).await?, Err(Refusal::Empty));
         assert_eq!(
             take(&hall.with_id(n), &[4, 4]).await,
             Err(Refusal::Taken(4))
         );
     }
-    assert_eq!(node.server::<Hall>("asked for timers").timers().await?, []);
+    assert_eq!(node.actor::<Hall>("asked for timers").timers().await?, []);
     assert_eq!(node.keys::<Hall>().try_next().await?, None);
     Ok(())
 }

@@ -12,7 +12,7 @@ async fn all_tries_of_a_call_count_once_and_each_call_counts() -> Res {
     let open_late = async {
         hall.gate.has(1).await;
         // Once a later call has timed out, the first attempt has, too.
-        let plain = node.server::<Hall>("opera").timeout(10 * MOMENT);
+        let plain = node.actor::<Hall>("opera").timeout(10 * MOMENT);
         assert!(plain.call(Call::Show).await.is_err());
         hall.gate.open();
     };
@@ -64,7 +64,7 @@ async fn a_call_waits_until_its_node_has_a_majority_again() -> Res {
     let node = cluster.node(1);
     cluster.cut(1, 0);
     cluster.cut(1, 2);
-    let plain = node.server::<Hall>("opera");
+    let plain = node.actor::<Hall>("opera");
     until("the node refuses calls", async || {
         matches!(plain.call(Call::Show).await, Err(CallError::Suspended(_)))
     })
@@ -79,7 +79,7 @@ async fn a_call_waits_until_its_node_has_a_majority_again() -> Res {
 async fn a_try_that_was_dropped_may_have_counted() -> Res {
     let hall = Hall::default();
     let node = solo(hall.clone()).await?;
-    let order = node.server::<Hall>("opera").with_id(7);
+    let order = node.actor::<Hall>("opera").with_id(7);
     tokio::select! {
         _ = order.call(Call::Stall) => unreachable!("it stalls"),
         () = hall.gate.has(1) => hall.gate.open(),

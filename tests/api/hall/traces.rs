@@ -46,10 +46,10 @@ impl GenServer for Desk {
         let say = |text: &str| Call::Say(text.to_owned(), ReplyTo::NOBODY);
         match call {
             Call::Buy(to) => {
-                cx.server::<Self>("purse")
+                cx.actor::<Self>("purse")
                     .call::<()>(|_| say("paid"))
                     .await?;
-                cx.server::<Self>("office").cast(say("noted"))?;
+                cx.actor::<Self>("office").cast(say("noted"))?;
                 cx.timer("soon").after(Duration::ZERO, say("rung"))?;
                 to.reply(&())
             }

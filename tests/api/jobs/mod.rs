@@ -1,6 +1,7 @@
 //! Jobs on real nodes and in the simulation. This file has the actor and the job of these tests.
 
 mod lifecycle;
+mod scheduling;
 mod simulated;
 mod survival;
 
@@ -38,11 +39,16 @@ struct Outside {
 #[derive(Serialize, Deserialize)]
 enum Call {
     Start(Vec<(String, Work)>, ReplyTo<Result<(), ()>>),
+    StartTuned(Work, ReplyTo<()>),
+    StartLimited(Work, ReplyTo<()>),
+    Retry(JobFailure, Work),
     StartAndRefuse(Work, ReplyTo<Result<(), ()>>),
     Cancel(String, ReplyTo<()>),
     Log(String, ReplyTo<()>),
     Lines(ReplyTo<Vec<String>>),
     Nap(ReplyTo<()>),
+    /// Naps for at most that many seconds. Replies whether that was enough.
+    NapWithin(u64, ReplyTo<bool>),
     Exists(ReplyTo<bool>),
     /// Leaves a state that is too large.
     Grow,
@@ -65,7 +71,17 @@ enum Work {
     /// Fails, and its actor refuses the report too.
     FailRefused,
     Sleep,
+    /// Takes that many milliseconds, and times out after a minute.
+    Take(u64),
 }
+
+/// A job that runs beside at most one other.
+#[derive(Serialize, Deserialize)]
+struct Limited(Work);
+
+/// A job that tolerates no lost node, and is then retried. Its backoff is an hour.
+#[derive(Serialize, Deserialize)]
+struct Tuned(Work);
 
 /// Counts an attempt until it is dropped.
 struct Alive<'a>(&'a Outside);
@@ -122,20 +138,63 @@ impl Job for Work {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 Ok(log("slept"))
             }
+            Self::Take(ms) => {
+                let work = cx.sleep(Duration::from_millis(ms));
+                cx.timeout(Duration::from_secs(60), work).await?;
+                Ok(log("end"))
+            }
         }
     }
 
     fn failed(self, failure: JobFailure) -> Call {
         match self {
             Self::FailRefused => Call::Refuse(ReplyTo::NOBODY),
+            _ if failure.is_discarded => log("discarded"),
             _ => log(format!("failed: {failure}")),
+        }
+    }
+}
+
+impl Job for Limited {
+    const NAME: &'static str = "limited";
+    const CONCURRENCY: u32 = 2;
+    type Actor = Worker;
+
+    async fn run(self, worker: &Worker, cx: &JobContext<Worker>) -> Res<Call> {
+        self.0.run(worker, cx).await
+    }
+
+    fn failed(self, failure: JobFailure) -> Call {
+        self.0.failed(failure)
+    }
+}
+
+impl Job for Tuned {
+    const NAME: &'static str = "tuned";
+    const ATTEMPTS: u32 = 2;
+    const BACKOFF: Duration = Duration::from_secs(3_600);
+    const LOST_NODES: u32 = 0;
+    type Actor = Worker;
+
+    async fn run(self, worker: &Worker, cx: &JobContext<Worker>) -> Res<Call> {
+        self.0.run(worker, cx).await
+    }
+
+    fn failed(self, failure: JobFailure) -> Call {
+        match failure.has_lost_nodes {
+            true => Call::Retry(failure, self.0),
+            false => self.0.failed(failure),
         }
     }
 }
 
 impl GenServer for Worker {
     const NAME: &'static str = "worker";
-    const JOBS: &'static [JobType<Self>] = &[JobType::of::<Work>()];
+    const JOBS: &'static [JobType<Self>] = &[
+        JobType::of::<Work>(),
+        JobType::of::<Limited>(),
+        JobType::of::<Tuned>(),
+    ];
     type State = Vec<String>;
     type Call = Call;
 
@@ -155,6 +214,23 @@ impl GenServer for Worker {
                     cx.job(name).start(work)?;
                 }
                 to.reply(&Ok(()))
+            }
+            Call::StartTuned(work, to) => {
+                cx.job("job").start(Tuned(work))?;
+                to.reply(&())
+            }
+            Call::StartLimited(work, to) => {
+                cx.job("job").start(Limited(work))?;
+                to.reply(&())
+            }
+            Call::Retry(failure, work) => {
+                cx.job(&failure.name).retry(&failure.id, Tuned(work))?;
+                lines.push("retried".into());
+                Ok(Answer::NONE)
+            }
+            Call::NapWithin(seconds, to) => {
+                let nap = testing::sleep(Duration::from_secs(5));
+                to.reply(&cx.timeout(Duration::from_secs(seconds), nap).await.is_ok())
             }
             Call::StartAndRefuse(work, to) => {
                 cx.job("job").start(work)?;

@@ -8,7 +8,7 @@ fn a_long_job_resumes_from_its_progress_and_ends_once_under_simulated_faults() {
     let simulation = Simulation::new().register(<Worker>::default);
     simulation.run(0..at_depth(30, 100, 2_000), async |sim| {
         let ann = sim
-            .server::<Worker>("ann")
+            .actor::<Worker>("ann")
             .retry_for(Duration::from_secs(60));
         start(&ann, Work::Count(6)).await?;
         sim.sleep(Duration::from_secs(600)).await;
@@ -20,7 +20,7 @@ fn a_long_job_resumes_from_its_progress_and_ends_once_under_simulated_faults() {
             other => {
                 assert_eq!(
                     other,
-                    "failed: three nodes were lost while they ran the job"
+                    "failed: too many nodes were lost while they ran the job"
                 );
                 lines.len()
             }
@@ -39,7 +39,8 @@ fn a_simulation_says_that_a_job_cannot_use_tokio() {
         .register(<Worker>::default)
         .run(0..1, async |sim| {
             start(
-                &sim.server("ann").retry_for(Duration::from_secs(60)),
+                &sim.actor::<Worker>("ann")
+                    .retry_for(Duration::from_secs(60)),
                 Work::Sleep,
             )
             .await?;
@@ -55,8 +56,78 @@ fn a_handler_sleeps_in_virtual_time() {
         .run(0..3, async |sim| {
             sim.settle().await;
             let began = sim.now();
-            sim.server::<Worker>("ann").call(Call::Nap).await?;
+            sim.actor::<Worker>("ann").call(Call::Nap).await?;
             assert!(sim.now() >= began + Duration::from_secs(5));
             Ok(())
         });
+}
+
+#[test]
+fn a_timeout_takes_virtual_time_in_a_handler_and_in_a_job() {
+    let simulation = Simulation::new().register(<Worker>::default);
+    simulation.run(0..3, async |sim| {
+        sim.settle().await;
+        let ann = sim.actor::<Worker>("ann");
+        for (seconds, is_enough) in [(4, false), (6, true), (u64::MAX, true)] {
+            assert_eq!(
+                ann.call(|to| Call::NapWithin(seconds, to)).await?,
+                is_enough
+            );
+        }
+        for ms in [59_000, 61_000] {
+            start(&ann, Work::Take(ms)).await?;
+            sim.sleep(Duration::from_secs(600)).await;
+        }
+        let timed_out = "failed: timed out after 60s; the outcome is unknown";
+        assert_eq!(ann.call(Call::Lines).await?, ["end", timed_out]);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_job_that_is_retried_after_lost_nodes_keeps_its_id_under_simulated_faults() {
+    let (worker, mut retries): (Worker, _) = (Worker::default(), 0);
+    let outside = Arc::clone(&worker.0);
+    let simulation = Simulation::new().register(move || worker.clone());
+    simulation.run(0..at_depth(30, 60, 1_000), async |sim| {
+        outside.attempts.lock().unwrap().clear();
+        let ann = sim
+            .actor::<Worker>("ann")
+            .retry_for(Duration::from_secs(60));
+        ann.call(|to| Call::StartTuned(Work::Take(15_000), to))
+            .await?;
+        sim.sleep(Duration::from_secs(60)).await;
+        sim.settle().await;
+        let (mut lines, attempts) = (ann.call(Call::Lines).await?, outside.attempts());
+        assert_eq!(lines.pop().as_deref(), Some("end"));
+        assert!(lines.iter().all(|it| it == "retried"), "{lines:?}");
+        assert!(
+            attempts.iter().all(|it| it.0 == attempts[0].0),
+            "{attempts:?}"
+        );
+        retries += lines.len();
+        Ok(())
+    });
+    assert!(retries > 0);
+}
+
+#[test]
+fn a_backoff_of_an_hour_is_honoured_under_simulated_faults() {
+    let worker: Worker = Worker::default();
+    let outside = Arc::clone(&worker.0);
+    let simulation = Simulation::new().register(move || worker.clone());
+    simulation.run(0..at_depth(3, 5, 100), async |sim| {
+        sim.settle().await;
+        outside.attempts.lock().unwrap().clear();
+        let ann = sim.actor::<Worker>("ann");
+        ann.call(|to| Call::StartTuned(Work::Fail, to)).await?;
+        sim.sleep(Duration::from_secs(10)).await;
+        sim.resume_faults();
+        sim.sleep(Duration::from_secs(59 * 60)).await;
+        assert_eq!(outside.attempts().len(), 1);
+        sim.settle().await;
+        sim.sleep(Duration::from_secs(17 * 60)).await;
+        assert_eq!(ann.call(Call::Lines).await?, ["failed: no service"]);
+        Ok(())
+    });
 }

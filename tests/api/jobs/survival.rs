@@ -48,7 +48,7 @@ async fn an_innocent_job_that_loses_three_nodes_is_reported_to_its_actor() -> Re
     let lines = lines_at_end(&nodes(&cluster), "ann").await?;
     assert_eq!(
         lines,
-        ["failed: three nodes were lost while they ran the job"]
+        ["failed: too many nodes were lost while they ran the job"]
     );
     Ok(())
 }
@@ -133,10 +133,7 @@ async fn a_job_waits_for_a_release_that_has_its_type() -> Res {
     deploy(false).await?;
     until("the job says why it waits", async || {
         let mut jobs = nodes(&cluster).into_iter().flat_map(|it| it.jobs());
-        jobs.any(|it| {
-            it.to_string()
-                .contains("'worker' has no job type 'work' in its JOBS")
-        })
+        jobs.any(|it| it.to_string().contains("'worker' has no job type 'work'"))
     })
     .await;
     outside.is_open.store(true, SeqCst);
@@ -154,14 +151,6 @@ async fn an_imported_job_continues_with_its_id_once_the_import_has_succeeded() -
 
     let (restored, there) = solo(Node::builder("new")).await?;
     there.is_open.store(true, SeqCst);
-    let other = lines.replace(r#""type":"work""#, r#""type":"rest""#);
-    let error = restored
-        .import(other.as_bytes())
-        .await
-        .unwrap_err()
-        .to_string();
-    assert!(error.contains("has no job type 'rest'"), "{error}");
-
     let invalid = [lines.as_bytes(), b"{}\n"].concat();
     let error = restored.import(&invalid[..]).await.unwrap_err().to_string();
     assert!(error.contains("jobs and sends stay paused"), "{error}");

@@ -91,7 +91,7 @@ async fn a_full_cluster_delivers_its_backlog_and_then_grows_again() -> Res {
     let nodes = nodes(&cluster, &[0, 1, 2]);
     let depot = |key: &str| {
         nodes[key.len() % 3]
-            .server::<Depot>(key)
+            .actor::<Depot>(key)
             .retry_for(WAIT_TIMEOUT)
     };
     let senders = 60;
@@ -160,7 +160,7 @@ async fn one_event_under_a_lowered_retention_frees_a_full_cluster() -> Res {
     let room = || {
         cluster
             .node(0)
-            .server::<Room<true>>("hall")
+            .actor::<Room<true>>("hall")
             .retry_for(WAIT_TIMEOUT)
     };
     for _ in 0..100 {

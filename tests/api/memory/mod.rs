@@ -28,7 +28,7 @@ fn limited(mut config: Config) -> NodeBuilder {
 }
 
 fn text(node: &Node, number: usize) -> Server<Text> {
-    node.server::<Text>(&number.to_string())
+    node.actor::<Text>(&number.to_string())
 }
 
 /// Writes a text, and retries while the node is overloaded, or has lost its lease on a busy

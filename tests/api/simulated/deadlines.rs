@@ -62,7 +62,7 @@ impl GenServer for Session {
 }
 
 async fn visit_just_too_late(sim: Sim) -> Res {
-    let session = sim.server::<Session>("ann").retry_for(MINUTE);
+    let session = sim.actor::<Session>("ann").retry_for(MINUTE);
     assert_eq!(session.call(Call::Visit).await?, 1);
     sim.sleep(2 * HOUR).await;
     assert_eq!(session.call(Call::Visit).await?, 1);

@@ -49,7 +49,7 @@ fn one_call_of_a_deadlock_is_refused_and_the_seed_decides_which() {
         theatre().run(0..20, async |sim| {
             sim.settle().await;
             let ask = async |one, other: &str| {
-                sim.server::<Hall>(one)
+                sim.actor::<Hall>(one)
                     .call(|to| Call::Ask(other.into(), to))
                     .await
             };
@@ -73,7 +73,7 @@ fn casts_timeouts_and_panics_have_their_usual_outcomes() {
         sim.settle().await;
         purse(&sim).cast(Money::Charge(5, ReplyTo::NOBODY))?;
         assert_eq!(purse(&sim).call(Money::Paid).await?, 5);
-        let hasty = sim.server::<Purse>("ann").timeout(Duration::from_millis(1));
+        let hasty = sim.actor::<Purse>("ann").timeout(Duration::from_millis(1));
         assert_eq!(
             hasty.call(|to| Money::Charge(1, to)).await,
             Err(CallError::Unknown { timeout_ms: 1 })

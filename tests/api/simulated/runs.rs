@@ -128,7 +128,7 @@ fn a_test_that_does_not_retry_is_told_to() {
             sim.settle().await;
             sim.resume_faults();
             loop {
-                sim.server::<Hall>("opera").call(Call::Count).await?;
+                sim.actor::<Hall>("opera").call(Call::Count).await?;
             }
         })
     });

@@ -13,11 +13,11 @@ pub(super) fn theatre() -> Simulation {
 }
 
 pub(super) fn hall(sim: &Sim, key: &str) -> Server<Hall> {
-    sim.server(key).retry_for(MINUTE)
+    sim.actor::<Hall>(key).retry_for(MINUTE)
 }
 
 pub(super) fn purse(sim: &Sim) -> Server<Purse> {
-    sim.server("ann").retry_for(MINUTE)
+    sim.actor::<Purse>("ann").retry_for(MINUTE)
 }
 
 /// Its state is the total that it has paid.
@@ -92,7 +92,7 @@ impl GenServer for Hall {
     }
 
     async fn handle_call(&self, cx: &Context<Self>, call: Call, count: &mut u64) -> Res<Answer> {
-        let (purse, charge) = (cx.server::<Purse>("ann"), |to| Money::Charge(25, to));
+        let (purse, charge) = (cx.actor::<Purse>("ann"), |to| Money::Charge(25, to));
         match call {
             Call::Buy(order, by, to) => {
                 match by {
@@ -116,7 +116,7 @@ impl GenServer for Hall {
                 Ok(Answer::NONE)
             }
             Call::Count(to) => to.reply(count),
-            Call::Ask(other, to) => to.reply(&cx.server::<Hall>(&other).call(Call::Count).await?),
+            Call::Ask(other, to) => to.reply(&cx.actor::<Hall>(&other).call(Call::Count).await?),
             Call::Every(period, to) => {
                 cx.timer("round").every(period, Call::Round)?;
                 to.reply(&())

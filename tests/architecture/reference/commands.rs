@@ -70,7 +70,7 @@ fn each_command_of_the_shell_has_a_row_with_its_arguments() {
 async fn the_commands_that_are_built_into_the_library_are_marked() {
     let node = Node::builder("a").solo().start().await.expect("a node");
     let (line, person) = ("help".to_owned(), false);
-    let help = node.answer(Question::Run { line, person }).await;
+    let help = node.reply(Question::Run { line, person }).await;
     let help = help.expect("the commands");
     let commands = help.iter().filter(|it| it.starts_with(char::is_lowercase));
     let code = commands.filter_map(|line| line.split(' ').next());

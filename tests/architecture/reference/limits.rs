@@ -26,12 +26,17 @@ const LIMITS: &str = "
 | Sends in an outbox for one | protocol/src/sends/outbox.rs | RECEIVER_SENDS_MAX |
 | Size of the sends for one | protocol/src/sends/outbox.rs | RECEIVER_BYTES_MAX |
 | Size of one send | protocol/src/sends/outbox.rs | RECEIVER_BYTES_MAX |
-| Senders that one receiver | protocol/src/sends/outbox.rs | HIGH_WATER_MARKS_MAX |
+| Senders that one receiver | protocol/src/sends/screening.rs | HIGH_WATER_MARKS_MAX |
+| Size of the result | protocol/src/sends/outbox.rs | RESULT_BYTES_MAX |
+| Results that one receiver | protocol/src/sends/screening.rs | MARKED_RESULT_BYTES_MAX |
+| Discarded calls | protocol/src/sends/outbox.rs | DISCARDS_MAX |
 | Jobs of an actor | protocol/src/jobs.rs | JOBS_MAX |
 | Size of their inputs | protocol/src/jobs.rs | JOB_BYTES_MAX |
-| Running [jobs] | runtime/jobs/tasks.rs | RUNNING_MAX |
+| Running [jobs] | runtime/jobs/permits.rs | RUNNING_MAX |
 | Waiting jobs | runtime/jobs/tasks.rs | WAITING_MAX |
 | Backoff between | protocol/src/jobs.rs | BACKOFF_MS_MAX |
+| Lost nodes that | protocol/src/jobs.rs | LOST_NODES_MAX |
+| Time for running jobs | node/jobs.rs | FINISH_GRACE |
 | Tries of a job | runtime/jobs/driver.rs | END_TRIES_MAX |
 | Size of the events of one call | gen_server/history/emit.rs | CALL_BYTES_MAX |
 | Pages that wait | protocol/src/sends/outbox.rs | OUTBOX_BYTES_MAX |

@@ -90,7 +90,7 @@ async fn each_metric_has_a_row_with_its_type_and_labels() -> Result<(), BoxError
     let (mut code, deadline) = (Facts::new(), Instant::now() + Duration::from_secs(20));
     while table.keys().any(|name| !code.contains_key(name)) && Instant::now() < deadline {
         for node in &nodes {
-            node.server::<Counter>("a").call(Increment).await?;
+            node.actor::<Counter>("a").call(Increment).await?;
             code.extend(scrape(node, &token).await?);
         }
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -88,7 +88,7 @@ fn a_call_with_an_id_counts_once_whether_it_comes_from_erlang_or_rust() {
             (r#"Call({a, {add_item, a, 1}, <<"order-7">>})"#, "2"),
             ("[Call({b, {add_item, a, 1}, nil}) || _ <- [1, 2]]", "[1,2]"),
         ]);
-        let cart = scene.node.server::<Cart>("a").with_id("order-7");
+        let cart = scene.node.actor::<Cart>("a").with_id("order-7");
         let again = cart.call(|to| Call::AddItem("a".to_owned(), 1, to));
         assert_eq!(scene.runtime.block_on(again), Ok(2));
     });
@@ -108,7 +108,7 @@ fn the_casts_and_calls_of_one_process_keep_their_order_through_any_node() {
         .runtime
         .block_on(listener.open())
         .expect("an Erlang listener");
-    let far = cluster.node(1).server::<Cart>("far");
+    let far = cluster.node(1).actor::<Cart>("far");
     let made = far.call(|to| Call::AddItem("a".to_owned(), 1, to));
     assert_eq!(scene.runtime.block_on(made), Ok(1));
     // These casts exceed the listener's backpressure limit.

@@ -57,7 +57,7 @@ fn with_the_option_a_reused_key_is_refused_and_the_first_call_can_still_be_retri
         assert!(detail.contains("first call may have counted"), "{detail}");
         assert_eq!(api.answer(&keyed(key, first)).0, status);
     }
-    let account = node.server::<super::Account>("a").with_id("order-7");
+    let account = node.actor::<super::Account>("a").with_id("order-7");
     let in_rust = runtime.block_on(account.call(|to| super::Call::Add(700, to)));
     assert_eq!(in_rust, Ok(5), "with_id compares nothing");
 }

@@ -205,7 +205,7 @@ fn misses_no_event_between_two_connections(browser: fn(&Sandbox, &str) -> KillOn
     let (runtime, node) = start_solo(Node::builder("solo").register(Feed));
     let (connections, (seen, events)) = (Arc::new(AtomicU64::new(0)), mpsc::channel());
     let live = async move |request: Parts| {
-        let (feed, number) = (node.server::<Feed>("a"), connections.fetch_add(1, Relaxed));
+        let (feed, number) = (node.actor::<Feed>("a"), connections.fetch_add(1, Relaxed));
         if number == 1 {
             feed.call(|to| (vec![1], to)).await.expect("an event");
         }

@@ -70,7 +70,7 @@ fn a_call_that_is_not_public_is_refused_like_an_unknown_one_and_so_is_deletion()
     );
     assert_eq!(api.ask("GET /servers/purse/ann"), (200, json!(5)));
 
-    let purse = node.server::<Purse>("ann");
+    let purse = node.actor::<Purse>("ann");
     assert_eq!(
         runtime.block_on(purse.call(|to| PurseCall::Settle(2, to))),
         Ok(7)
@@ -84,7 +84,7 @@ fn erlang_can_make_only_the_public_calls_too() {
         let call = Term::tuple([Term::atom(name), Term::Integer(5)]);
         format!(
             "{:?}",
-            runtime.block_on(erlang::call(node.server::<Purse>("ann"), call))
+            runtime.block_on(erlang::call(node.actor::<Purse>("ann"), call))
         )
     };
     assert_eq!(call("settle"), call("steal"));
@@ -94,7 +94,7 @@ fn erlang_can_make_only_the_public_calls_too() {
 #[test]
 fn a_read_only_type_can_be_read_and_listed_but_not_changed() {
     let (runtime, node, api) = solo(|it| it.expose_read_only::<Account>());
-    let account = node.server::<Account>("ann");
+    let account = node.actor::<Account>("ann");
     assert_eq!(runtime.block_on(account.call(|to| Call::Add(5, to))), Ok(5));
     for refused in [
         api.call("ann", r#"{"Add": 1}"#),

@@ -69,7 +69,7 @@ fn sends_to_an_unhosted_type_are_listed_until_a_node_hosts_it() {
         }
     });
     let cluster = runtime.block_on(cluster).expect("a cluster");
-    let till = cluster.node(0).server::<Till>("shop");
+    let till = cluster.node(0).actor::<Till>("shop");
     runtime.block_on(till.call(Order::Pay)).expect("it sends");
     let (owner, listed) = wait_for("the first try has failed", || {
         let mut oldest =
@@ -81,7 +81,7 @@ fn sends_to_an_unhosted_type_are_listed_until_a_node_hosts_it() {
         line.starts_with("till 'shop' to actor 'ann': 2 since 2"),
         "{line}"
     );
-    assert!(line.ends_with("start one that registers it"), "{line}");
+    assert!(line.ends_with("no member hosts its type"), "{line}");
     assert_eq!(
         runtime.block_on(node.run_command(&["sends"])),
         Ok(vec![line])
@@ -94,7 +94,7 @@ fn sends_to_an_unhosted_type_are_listed_until_a_node_hosts_it() {
     let other = (owner + 1) % 3;
     runtime.block_on(cluster.kill(other));
     runtime.block_on(cluster.restart(other)).expect("it starts");
-    let account = node.server::<Account>("ann");
+    let account = node.actor::<Account>("ann");
     wait_until("both have arrived", || {
         let state = runtime.block_on(account.state());
         state.ok().flatten().is_some_and(|it| it.by_year.len() == 2)
@@ -109,7 +109,7 @@ fn each_send_is_counted_by_its_outcome() {
     let (runtime, node) = start_solo(Node::builder("solo").register(Till));
     let (api, till) = (
         Api::open(&runtime, &node, |it| it),
-        node.server::<Till>("shop"),
+        node.actor::<Till>("shop"),
     );
     runtime.block_on(till.call(Order::Pay)).expect("it sends");
     runtime.block_on(till.call(Order::Fail)).expect("it sends");

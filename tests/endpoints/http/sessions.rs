@@ -17,7 +17,9 @@ use store::Session;
 #[test]
 fn a_program_in_python_keeps_its_sessions_although_its_first_node_is_lost() {
     let runtime = Runtime::new().expect("a runtime");
-    let cluster = Cluster::start(3, |config| Node::builder(config).register_shared(Session));
+    let cluster = Cluster::start(3, |config| {
+        Node::builder(config).register_shared(Session::actor())
+    });
     let cluster = runtime.block_on(cluster).expect("a cluster");
     let api = |node| Api::open(&runtime, &cluster.node(node), |it| it.expose::<Session>());
     let urls = [0, 1, 2].map(|node| format!("http://{}{MOUNT}", api(node).0));
@@ -50,7 +52,7 @@ fn a_program_in_python_keeps_its_sessions_although_its_first_node_is_lost() {
     let shown =
         format!("$ examples/sessions/client.py http://127.0.0.1:830{{1,2,3}}\n{printed}```");
     assert!(
-        include_str!("../../../docs/programs.md").contains(&shown),
+        include_str!("../../../docs/examples.md").contains(&shown),
         "{printed}"
     );
 }

@@ -33,7 +33,7 @@ fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_applicat
     own.inc();
     api.call("a", r#"{"Add": [1]}"#);
     api.call("a", r#""Crash""#);
-    let account = node.server::<Account>("b");
+    let account = node.actor::<Account>("b");
     assert_eq!(runtime.block_on(account.call(|to| Call::Add(1, to))), Ok(1));
     for (name, value) in [
         ("shop_orders_total", 1.0),
@@ -263,7 +263,7 @@ fn too_much_that_waits_is_an_alarm_until_it_has_gone() {
     let mut config = statekeeper::config::Config::new("solo");
     (config.waiting_max, config.call_timeout) = (1, WAIT_TIMEOUT);
     let (runtime, node) = start_solo(Node::builder(config));
-    let account = node.server::<Account>("a");
+    let account = node.actor::<Account>("a");
     let client = runtime.spawn(async move { account.call(Call::Hang).await });
     wait_until("the alarm begins", || {
         alarms(&node) == [AlarmKind::TooMuchWaits]

@@ -6,137 +6,140 @@ use std::time::Duration;
 use futures_util::TryStreamExt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use statekeeper::testing::Cluster;
-use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo};
+use statekeeper::testing::{self, Cluster};
+use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, Reply, ReplyTo};
 
 use crate::actors::steady;
 
-struct Shop;
-
 #[derive(Serialize, Deserialize)]
-struct Buy(u32, ReplyTo<Result<u32, SoldOut>>);
+struct Shop {
+    stock: u32,
+}
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct SoldOut;
 
-impl GenServer for Shop {
-    const NAME: &'static str = "shop";
-    type State = u32;
-    type Call = Buy;
+impl statekeeper::Refusal for SoldOut {}
 
-    async fn init(&self, _: &Context<Self>) -> Result<u32, BoxError> {
-        Ok(10)
+#[statekeeper::actor(name = "shop", event = u32)]
+impl Shop {
+    fn init() -> Self {
+        Self { stock: 10 }
     }
 
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        Buy(count, to): Buy,
-        stock: &mut u32,
-    ) -> Result<Answer, BoxError> {
-        if count > *stock {
-            return to.refuse(SoldOut);
-        }
-        *stock -= count;
-        to.reply(&Ok(*stock))
+    fn buy(&mut self, cx: &Context<Self>, count: u32) -> Reply<u32, SoldOut> {
+        self.stock = self.stock.checked_sub(count).ok_or(SoldOut)?; // may refuse
+        cx.emit(&count)?; // may fail
+        Ok(self.stock)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Wallet {
+    owner: String,
+    cents: u64,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+enum WalletError {
+    NotFound,
+    Taken,
+}
+
+#[statekeeper::actor(name = "wallet", missing = WalletError::NotFound)]
+impl Wallet {
+    #[create(exists = WalletError::Taken)]
+    fn open(owner: String) -> Self {
+        Self { owner, cents: 0 }
+    }
+
+    fn balance(&self) -> u64 {
+        self.cents
     }
 }
 
 #[tokio::test]
+async fn a_wallet_must_be_opened() -> Result<(), BoxError> {
+    let node = testing::solo().register(Wallet::actor()).start().await?;
+    let wallet = node.actor::<Wallet>("ann");
+    assert_eq!(wallet.balance().await?, Err(WalletError::NotFound));
+    assert_eq!(wallet.open("Ann".into()).await?, Ok(()));
+    assert_eq!(wallet.balance().await?, Ok(0));
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_refusal_is_a_typed_reply() -> Result<(), BoxError> {
-    let node = Node::builder("shop").register(Shop).solo().start().await?;
-    let shop = node.server::<Shop>("books");
-    assert_eq!(shop.call(|to| Buy(50, to)).await?, Err(SoldOut));
-    assert_eq!(shop.state().await?, None);
-    assert_eq!(shop.call(|to| Buy(3, to)).await?, Ok(7));
+    let node = testing::solo().register(Shop::actor()).start().await?;
+    let shop = node.actor::<Shop>("books");
+    assert_eq!(shop.buy(50).await?, Err(SoldOut));
+    assert!(shop.state().await?.is_none());
+    assert_eq!(shop.buy(3).await?, Ok(7));
     Ok(())
 }
 
 #[tokio::test]
 async fn a_call_with_an_id_is_applied_once() -> Result<(), BoxError> {
-    let node = Node::builder("shop").register(Shop).solo().start().await?;
-    let shop = node.server::<Shop>("books");
+    let node = testing::solo().register(Shop::actor()).start().await?;
+    let shop = node.actor::<Shop>("books");
     let shop = shop.retry_for(Duration::from_secs(10));
-    assert_eq!(shop.call(|to| Buy(1, to)).await?, Ok(9));
-    assert_eq!(shop.call(|to| Buy(1, to)).await?, Ok(8)); // a new id
+    assert_eq!(shop.buy(1).await?, Ok(9));
+    assert_eq!(shop.buy(1).await?, Ok(8)); // a new id
 
     let order = shop.with_id(("order", 4711));
-    assert_eq!(order.call(|to| Buy(3, to)).await?, Ok(5));
-    assert_eq!(order.call(|to| Buy(3, to)).await?, Ok(5)); // applied once
+    assert_eq!(order.buy(3).await?, Ok(5));
+    assert_eq!(order.buy(3).await?, Ok(5)); // applied once
     Ok(())
 }
 
 #[tokio::test]
 async fn a_call_needs_a_node_that_hosts_its_type() -> Result<(), BoxError> {
     let frontend = Node::builder("frontend1").solo().start().await?;
-    let shop = frontend.server::<Shop>("books");
-    assert_eq!(shop.call(|to| Buy(1, to)).await, Err(CallError::NotHosted));
+    let shop = frontend.actor::<Shop>("books");
+    assert_eq!(shop.buy(1).await, Err(CallError::NotHosted));
     Ok(())
 }
 
-struct Room;
-
-#[derive(Serialize, Deserialize)]
-enum Call {
-    Say(String, ReplyTo<()>),
-    SayIn(String, String, ReplyTo<()>),
-    Lines(ReplyTo<Vec<String>>),
-    Count(ReplyTo<usize>),
-    SayBriefly(String, ReplyTo<()>),
-    Expire(String),
+#[derive(Default, Serialize, Deserialize)]
+struct Room {
+    lines: Vec<String>,
 }
 
 const LIFETIME: Duration = Duration::from_millis(50);
 
-impl GenServer for Room {
-    const NAME: &'static str = "room";
-    type State = Vec<String>;
-    type Call = Call;
-
-    async fn init(&self, _: &Context<Self>) -> Result<Vec<String>, BoxError> {
-        Ok(Vec::new())
+#[statekeeper::actor(name = "room")]
+impl Room {
+    fn say(&mut self, line: String) {
+        self.lines.push(line);
     }
 
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Call,
-        lines: &mut Vec<String>,
-    ) -> Result<Answer, BoxError> {
-        match call {
-            Call::Say(line, to) => {
-                lines.push(line);
-                to.reply(&())
-            }
-            Call::SayIn(key, line, to) => {
-                let other = cx.server::<Room>(&key);
-                other.cast(Call::Say(line, ReplyTo::NOBODY))?;
-                to.reply(&())
-            }
-            Call::Lines(to) => to.reply(lines),
-            Call::Count(to) => Ok(to.reply(&lines.len())?.unchanged()),
-            Call::SayBriefly(line, to) => {
-                let expire = Call::Expire(line.clone());
-                cx.timer(&line).after(LIFETIME, expire)?;
-                lines.push(line);
-                to.reply(&())
-            }
-            Call::Expire(line) => {
-                lines.retain(|other| *other != line);
-                Ok(Answer::NONE)
-            }
-        }
+    fn say_in(&mut self, cx: &Context<Self>, key: String, line: String) -> Result<(), BoxError> {
+        cx.actor::<Room>(&key).say(line).cast()?;
+        Ok(())
+    }
+
+    fn lines(&self) -> &[String] {
+        &self.lines
+    }
+
+    fn say_briefly(&mut self, cx: &Context<Self>, line: String) -> Result<(), BoxError> {
+        self.lines.push(line.clone());
+        cx.timer(&line).after(LIFETIME, cx.me().expire(line))
+    }
+
+    fn expire(&mut self, line: String) {
+        self.lines.retain(|other| *other != line);
     }
 }
 
 #[tokio::test]
 async fn a_subscription_yields_each_change_until_its_node_leaves() -> Result<(), BoxError> {
-    let node = Node::builder("chat").register(Room).solo().start().await?;
-    let room = node.server::<Room>("kitchen");
-    let mut lines = room.follow(Call::Lines);
+    let node = testing::solo().register(Room::actor()).start().await?;
+    let room = node.actor::<Room>("kitchen");
+    let mut lines = room.lines().follow();
     assert_eq!(lines.try_next().await?, Some(vec![]));
 
-    room.call(|to| Call::Say("dinner!".into(), to)).await?;
+    room.say("dinner!".into()).await?;
     assert_eq!(lines.try_next().await?, Some(vec!["dinner!".into()]));
 
     node.leave().await?;
@@ -146,9 +149,9 @@ async fn a_subscription_yields_each_change_until_its_node_leaves() -> Result<(),
 
 /// Waits until a room has that many lines.
 async fn wait_for_lines(node: &Node, key: &str, count: usize) -> Result<(), BoxError> {
-    let mut counts = node.server::<Room>(key).follow(Call::Count);
+    let mut lines = node.actor::<Room>(key).lines().follow();
     let wait = async {
-        while counts.try_next().await?.ok_or("the node has left")? != count {}
+        while lines.try_next().await?.ok_or("the node has left")?.len() != count {}
         Ok(())
     };
     tokio::time::timeout(Duration::from_secs(60), wait).await?
@@ -156,28 +159,27 @@ async fn wait_for_lines(node: &Node, key: &str, count: usize) -> Result<(), BoxE
 
 #[tokio::test]
 async fn a_cast_reaches_another_actor() -> Result<(), BoxError> {
-    let node = Node::builder("chat").register(Room).solo().start().await?;
-    let say = |to| Call::SayIn("hall".into(), "dinner!".into(), to);
-    node.server::<Room>("kitchen").call(say).await?;
+    let node = testing::solo().register(Room::actor()).start().await?;
+    let kitchen = node.actor::<Room>("kitchen");
+    kitchen.say_in("hall".into(), "dinner!".into()).await?;
     wait_for_lines(&node, "hall", 1).await
 }
 
 #[tokio::test]
 async fn a_timer_removes_a_line() -> Result<(), BoxError> {
-    let node = Node::builder("chat").register(Room).solo().start().await?;
-    let say = |to| Call::SayBriefly("dinner!".into(), to);
-    node.server::<Room>("kitchen").call(say).await?;
+    let node = testing::solo().register(Room::actor()).start().await?;
+    let kitchen = node.actor::<Room>("kitchen");
+    kitchen.say_briefly("dinner!".into()).await?;
     wait_for_lines(&node, "kitchen", 0).await
 }
 
 #[tokio::test]
 async fn an_actor_moves_to_its_caller_on_request() -> Result<(), BoxError> {
-    let cluster = Cluster::start(2, |config| steady(config).register(Room)).await?;
+    let cluster = Cluster::start(2, |config| steady(config).register(Room::actor())).await?;
     let (first, second) = (cluster.node(0), cluster.node(1));
-    let say = |to| Call::Say("hello".into(), to);
-    first.server::<Room>("hall").call(say).await?;
+    first.actor::<Room>("hall").say("hello".into()).await?;
     for _ in 0..25 {
-        second.server::<Room>("hall").call(say).await?;
+        second.actor::<Room>("hall").say("hello".into()).await?;
     }
     assert_eq!(first.rebalance().await?.moved, 1);
     let found = first.whereis::<Room>("hall").await?;
@@ -214,7 +216,7 @@ where
 {
     let builder = Node::builder("holder").register(Holder(state));
     let node = builder.solo().start().await?;
-    let holder = node.server::<Holder<T>>("one");
+    let holder = node.actor::<Holder<T>>("one");
     match holder.call(|to| to).await {
         Err(CallError::Codec(_)) => return Ok(None),
         other => other?,

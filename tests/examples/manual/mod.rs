@@ -3,4 +3,3 @@
 mod calls;
 mod disks;
 mod testing;
-mod upgrades;

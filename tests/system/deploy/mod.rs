@@ -241,7 +241,7 @@ fn the_same_containers_run_an_example_and_its_guardian_reports_a_crash() {
     (0..3).for_each(|_| containers.start());
     all_are_safe(&containers);
     let names = containers.names();
-    let deposit = r#"call account ann {"Deposit": 5}"#;
+    let deposit = r#"call account ann {"deposit": {"amount": 5}}"#;
     assert_eq!(answer(&containers, &names[0], deposit), "5\n");
     containers.machines().crash(&names[0]);
     assert_eq!(answer(&containers, &names[1], deposit), "10\n");

@@ -92,7 +92,10 @@ fn with_one_full_volume_all_pods_return_to_the_service() {
         }
     }
     wait_until("the volume is still full", is_full);
-    assert_eq!(answer(&pods, "app-2", &format!("points {name}0")), "1\n");
+    // On a busy machine, the node may be without a lease for a moment.
+    wait_until("the player has its point", || {
+        answer(&pods, "app-2", &format!("points {name}0")) == "1\n"
+    });
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn run_bank(sandbox: &Sandbox, arguments: &[&str], input: &str) -> Ended {
 fn the_shell_calls_and_reads_any_type_as_json_and_has_the_commands_of_the_application() {
     let cluster = start(2, |_, spec| spec.option("--bonus", "100"));
     for (line, answer) in [
-        (r#"call account "ann b" {"Deposit": [ 5 ]}"#, "105"),
+        (r#"call account "ann b" {"deposit": [ 5 ]}"#, "105"),
         (r#"call account bob ["deposit", 100] --id 7"#, "200"),
         (r#"call account bob ["deposit", 100] --id 7"#, "200"),
         (r#"read account "ann b""#, "105"),
@@ -68,12 +68,12 @@ fn the_shell_calls_and_reads_any_type_as_json_and_has_the_commands_of_the_applic
     }
     let b = cluster.node("b");
     // An operator may make a call that is not public.
-    assert_eq!(b.ask("call account bob Interest"), "ok");
+    assert_eq!(b.ask("call account bob pay_interest"), "null");
     assert_eq!(b.ask("read account bob"), "202");
     assert!(b.ask("timers account bob").contains(" interest, every "));
     assert!(b.ask("whereis account bob").starts_with("node a@"));
     assert!(
-        b.ask(r#"call account bob {"Deposit": "#)
+        b.ask(r#"call account bob {"deposit": "#)
             .contains("nothing was done")
     );
     let help = b.lines("help").join("\n");
@@ -99,8 +99,11 @@ fn the_routes_of_the_application_and_the_http_api_share_one_port() {
     };
     let anonymous = |line| Request::new(line).without("authorization");
     let call = |json| Request::new("POST /servers/account/ann").json(json);
-    assert_eq!(ask(call(r#"{"Deposit": 5}"#)), (200, "5\n".into()));
-    assert_eq!(ask(call(r#""Interest""#)).0, 422);
+    assert_eq!(
+        ask(call(r#"{"deposit": {"amount": 5}}"#)),
+        (200, "5\n".into())
+    );
+    assert_eq!(ask(call(r#""pay_interest""#)).0, 422);
     assert_eq!(ask(anonymous("GET /")), (200, "accounts: 1\n".into()));
     for (request, status) in [
         (anonymous("GET /readyz"), 200),
@@ -137,7 +140,9 @@ fn the_binary_is_its_own_guardian_and_has_all_tools() {
     let sandbox = &cluster.sandbox;
     let eval = |line: &str| run_bank(sandbox, &["--remsh", "b", "--eval", line], "");
     assert_eq!(
-        cluster.node("a").ask(r#"call account ann {"Deposit": 5}"#),
+        cluster
+            .node("a")
+            .ask(r#"call account ann {"deposit": {"amount": 5}}"#),
         "5"
     );
     cluster.kill9("a");
@@ -159,7 +164,10 @@ fn the_binary_is_its_own_guardian_and_has_all_tools() {
         "{help}"
     );
 
-    let crash = eval(&format!(r#"call account ann {{"Deposit": {}}}"#, u64::MAX));
+    let crash = eval(&format!(
+        r#"call account ann {{"deposit": [{}]}}"#,
+        u64::MAX
+    ));
     assert!(
         crash.stderr.starts_with("** CRASH account 'ann'"),
         "{crash:?}"
@@ -199,7 +207,7 @@ fn all_nodes_of_a_local_cluster_get_the_flags_of_the_application() {
         "--remsh",
         "app_node3",
         "--eval",
-        r#"call account ann {"Deposit": 1}"#,
+        r#"call account ann {"deposit": [1]}"#,
     ];
     assert_eq!(run_bank(&sandbox, &call, "").stdout, "10\n");
     first.signal(Signal::SIGTERM);

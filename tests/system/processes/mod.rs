@@ -13,3 +13,4 @@ mod export;
 mod network;
 mod operation;
 mod shell;
+mod upgrades;

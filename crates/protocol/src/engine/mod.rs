@@ -57,6 +57,7 @@ pub use containers::queue::Queue;
 pub use effect::{BarrierProgress, Effect, Effects};
 pub use epoch::headroom::Headroom;
 pub use epoch::proof::Proof;
+pub use epoch::readers::{IMPORT, MAINTENANCE, SENDS};
 pub use home::key_scan::SCANS_MAX;
 pub use input::{Input, Ran};
 pub use machine::Engine;

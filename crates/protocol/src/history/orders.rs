@@ -99,6 +99,7 @@ impl PageOrder {
             epoch: Epoch(0),
             call: Blob::from(call),
             or_else: None,
+            result_at: None,
         }
     }
 }

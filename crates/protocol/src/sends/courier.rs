@@ -514,7 +514,7 @@ impl Courier {
             ReceiptOutcome::BelowFloor(_) => &[],
             _ => &pair.deliveries[..=index],
         };
-        let is_refused = matches!(outcome, ReceiptOutcome::Refused(_));
+        let is_refused = outcome.is_refused();
         self.counts.delivered += (ended.len() - usize::from(is_refused)) as u64;
         self.counts.refused += u64::from(is_refused);
         if let ReceiptOutcome::Refused(reason) = &outcome

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::blob::Blob;
-use crate::codec;
+use crate::codec::{self, is_default};
 use crate::types::Key;
 
 /// The first byte of a reply. A failure begins with another.
@@ -68,6 +68,13 @@ pub enum ReceiptOutcome {
     Refused(String),
     /// The send was not handled. It needs a number above this floor.
     BelowFloor(u64),
+    /// The send wants its result, and has been handled.
+    Returned {
+        /// Whether the handler has refused or failed.
+        is_refused: bool,
+        /// The result, as the layer above serializes it.
+        result: Blob,
+    },
 }
 
 /// Identifies a high-water mark.
@@ -104,6 +111,9 @@ pub struct Delivery {
     pub is_on_probation: bool,
     /// Marks that the receiver may forget in the same version.
     pub forgotten: Vec<HighWaterMarkId>,
+    /// Whether the sender gets the result.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub wants_result: bool,
 }
 
 /// The reply to a [`SendRequest`].
@@ -113,7 +123,8 @@ pub enum SendReply {
     Collected(Collected),
     /// The outcome of a delivery.
     Decided(ReceiptOutcome),
-    /// The send was not handled, since the previous one has not been accepted.
+    /// The send was not handled: the previous one has not been accepted, or the receiver has no
+    /// capacity for its mark yet. The courier retries it.
     OutOfOrder,
     /// A receiver on release 0.2.17 has recorded that it will try the send. Deliver it again.
     Announced,
@@ -157,6 +168,20 @@ impl SendRequest {
     /// The serialized request, after this first byte.
     pub fn tagged(&self, tag: u8) -> Blob {
         tagged(tag, self)
+    }
+}
+
+impl ReceiptOutcome {
+    /// Whether the handler has refused or failed.
+    pub fn is_refused(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused(_)
+                | Self::Returned {
+                    is_refused: true,
+                    ..
+                }
+        )
     }
 }
 

@@ -25,6 +25,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `outbox.rs` | what an actor stores: its outbox and its high-water marks |
+//! | `screening.rs` | what a receiver does with a delivery |
 //! | `courier.rs` | the three steps |
 //! | `backlog.rs` | the courier's batches and receipts for one actor |
 //! | `needless_marks.rs` | the high-water marks that wait to be forgotten |
@@ -42,6 +43,7 @@ mod needless_marks;
 mod outbox;
 pub mod pause;
 mod report;
+mod screening;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -52,7 +54,8 @@ pub use messages::{
     SendRequest,
 };
 pub use outbox::{
-    Committed, HighWaterMark, NUMBERS_PER_MS, QueuedSend, RECEIVER_BYTES_MAX, Screening,
-    SendChange, SendOutcome, SendState, Settlement,
+    ByteRange, Committed, HighWaterMark, NUMBERS_PER_MS, QueuedSend, RECEIVER_BYTES_MAX,
+    RESULT_BYTES_MAX, SendChange, SendOutcome, SendState, Settlement,
 };
 pub use report::{CourierReport, SendCounts, WaitingPair};
+pub use screening::Screening;

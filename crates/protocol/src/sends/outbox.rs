@@ -12,6 +12,10 @@
 //!   is rare. A wrong clock costs only that round trip.
 //! - *Refusals.* The version that settles a refused send also queues its `or_else` call, as a send
 //!   of the actor to itself.
+//! - *Results.* A send may want its result, whatever the outcome. The receiver stores that in its
+//!   mark, so that a duplicate gets the same one. A batch ends with such a send, so no later mark
+//!   replaces this one before the settlement is stable. The settlement puts the result into the
+//!   `or_else` call, and queues that. The outbox has reserved the space since the send was made.
 //! - *Poison messages.* A send may have crashed the sender's previous node, if the receiver ran
 //!   there too. Its delivery then says that it is on probation: see `attempts.rs`. A page of a
 //!   history runs no code of the application, so its sends are exempt.
@@ -22,12 +26,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use super::messages::{
     Collect, Collected, Delivery, HighWaterMarkId, Receipt, ReceiptOutcome, SendBatch, SendReply,
 };
 use crate::blob::Blob;
-use crate::codec::UnknownFields;
+use crate::codec::{UnknownFields, is_default};
 use crate::conditions::ClusterConditions;
 use crate::defect::{Defect, Planted};
 use crate::types::{Epoch, Key, is_page};
@@ -47,17 +52,17 @@ const RECEIVER_SENDS_MAX: usize = 1_000;
 /// The most bytes of calls in an outbox for one receiver.
 pub const RECEIVER_BYTES_MAX: usize = 512 * 1024;
 
-/// The most high-water marks of a receiver. Further senders wait.
-const HIGH_WATER_MARKS_MAX: usize = 10_000;
+/// The most bytes of the result of a send.
+pub const RESULT_BYTES_MAX: usize = 4 * 1024;
+
+/// The most discards that a receiver remembers. A further one replaces the oldest.
+const DISCARDS_MAX: usize = 8;
 
 /// The most sends in a batch.
 const BATCH_MAX: usize = 64;
 
 /// From this size in bytes, an outbox is settled at once, since each version copies it.
 const URGENT_BYTES: usize = 2 * 1024;
-
-/// From this many marks, a receiver asks its senders to settle at once, for the same reason.
-const CROWDED_MARKS: usize = 256;
 
 /// The most bytes that a serialized send or mark takes, without its key and its calls.
 const ENTRY_BYTES: usize = 56;
@@ -79,10 +84,17 @@ pub struct SendState {
     /// Whether an import has paused the whole actor: see `shard/import_pause.rs`. This must be the
     /// sixth field, for [`is_paused`](crate::snapshot::is_paused).
     pub is_paused: bool,
+    /// The name of each call that an operator has discarded, and the time of that. The receiver
+    /// refuses such a send if it is not newer, and cannot be read.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub discards: Vec<(SmolStr, u64)>,
     /// Unknown fields of later releases.
     #[serde(default)]
     pub later: UnknownFields,
 }
+
+/// The start and the end of some bytes in a serialized call.
+pub type ByteRange = (u32, u32);
 
 /// A send in an outbox.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -99,6 +111,10 @@ pub struct QueuedSend {
     pub call: Blob,
     /// The call that the sender gets if the receiver refuses.
     pub or_else: Option<Blob>,
+    /// The bytes in `or_else` that the result replaces. With them, the sender also gets that call
+    /// if the receiver accepts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub result_at: Option<ByteRange>,
 }
 
 /// The latest send that a receiver has got from one stream.
@@ -114,6 +130,9 @@ pub struct HighWaterMark {
     pub epoch: Epoch,
     /// What became of the send.
     pub outcome: SendOutcome,
+    /// Its result, as the layer above serializes it. Empty unless the send wants one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub result: Blob,
 }
 
 /// The outcome that a high-water mark records for its send.
@@ -127,17 +146,6 @@ pub enum SendOutcome {
     Announced,
     /// Like `Announced`.
     Postponed,
-}
-
-/// What a receiver does with a delivery.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Screening {
-    /// The receiver runs the handler, and commits a mark with the outcome.
-    Handle,
-    /// The receiver gives this reply, and changes nothing.
-    Reply(SendReply),
-    /// The receiver cannot take the send now.
-    Later,
 }
 
 /// The change that a request makes to its actor's send state.
@@ -154,6 +162,8 @@ pub enum SendChange {
     Import(Box<SendState>),
     /// The import has ended.
     Resume,
+    /// An operator adds this to the [discards](SendState::discards).
+    Discard(Box<(SmolStr, u64)>),
 }
 
 /// See [`SendChange::Commit`].
@@ -191,12 +201,34 @@ impl Committed {
             ..Self::default()
         }
     }
+
+    /// Stores the result of the delivery in its mark. Returns the reply that carries it.
+    pub fn set_result(&mut self, result: Blob) -> Option<SendReply> {
+        let mark = self.mark.as_mut()?;
+        mark.result = result;
+        Some(SendReply::Decided(mark.returned()))
+    }
 }
 
 impl QueuedSend {
-    /// The size of its calls.
+    /// The size of its calls, with the space for its result.
     pub fn call_bytes(&self) -> usize {
-        self.call.len() + self.or_else.as_ref().map_or(0, |call| call.len())
+        let of_result = self.result_at.map_or(0, |_| RESULT_BYTES_MAX);
+        self.call.len() + self.or_else.as_ref().map_or(0, |call| call.len()) + of_result
+    }
+
+    /// The call that the sender gets for this outcome. If an import has lost the result, the call
+    /// keeps its placeholder.
+    fn call_after(&self, outcome: &ReceiptOutcome) -> Option<Blob> {
+        let call = self.or_else.as_ref()?;
+        match (self.result_at, outcome) {
+            (Some((start, end)), ReceiptOutcome::Returned { result, .. }) => {
+                let (head, tail) = (call.get(..start as usize)?, call.get(end as usize..)?);
+                Some([head, result, tail].concat().into())
+            }
+            (None, _) if !outcome.is_refused() => None,
+            _ => Some(call.clone()),
+        }
     }
 }
 
@@ -216,10 +248,19 @@ impl HighWaterMark {
             number: delivery.number,
             epoch,
             outcome,
+            result: Blob::EMPTY,
         }
     }
 
-    fn is_of(&self, from: &Key, stream: u64) -> bool {
+    /// The outcome of a send that has a result.
+    pub(super) fn returned(&self) -> ReceiptOutcome {
+        ReceiptOutcome::Returned {
+            is_refused: self.outcome == SendOutcome::Refused,
+            result: self.result.clone(),
+        }
+    }
+
+    pub(super) fn is_of(&self, from: &Key, stream: u64) -> bool {
         self.stream == stream && self.from == *from
     }
 }
@@ -247,14 +288,15 @@ impl SendChange {
     pub fn mark_bytes(&self) -> usize {
         match self {
             Self::Commit(it) => weight(&[], it.mark.as_slice()),
-            Self::None | Self::Settle(_) | Self::Import(_) | Self::Resume => 0,
+            Self::None | Self::Settle(_) | Self::Import(_) | Self::Resume | Self::Discard(_) => 0,
         }
     }
 
     /// By how many bytes the send state grows, at most.
     pub fn growth(&self) -> usize {
         match self {
-            Self::None | Self::Settle(_) | Self::Resume => 0,
+            // A discard must work while memory is short.
+            Self::None | Self::Settle(_) | Self::Resume | Self::Discard(_) => 0,
             Self::Commit(it) => weight(&it.sends, it.mark.as_slice()),
             Self::Import(send_state) => send_state.weight(),
         }
@@ -269,12 +311,25 @@ impl SendState {
 
     /// How many bytes the send state takes in a backup, at most.
     pub fn weight(&self) -> usize {
-        ENTRY_BYTES + weight(&self.outbox, &self.marks) + self.later.len()
+        let discards = self.discards.iter().map(|it| it.0.len() + ENTRY_BYTES);
+        ENTRY_BYTES + weight(&self.outbox, &self.marks) + discards.sum::<usize>() + self.later.len()
     }
 
     /// Whether the outbox has capacity for these sends. The handler of a send may use twice the
     /// limits, so that two actors with full outboxes can still answer each other.
     pub fn has_capacity(&self, sends: &[QueuedSend], handles_send: bool) -> bool {
+        self.has_capacity_beside(sends, handles_send, None)
+    }
+
+    /// Like [`has_capacity`](Self::has_capacity). `me` is the actor, if it handles a send from
+    /// itself. Its sends to itself may then take all bytes but the share of one receiver, since
+    /// results are such sends, and their handlers must succeed.
+    pub fn has_capacity_beside(
+        &self,
+        sends: &[QueuedSend],
+        handles_send: bool,
+        me: Option<&Key>,
+    ) -> bool {
         let scale = 1 + usize::from(handles_send);
         let all = || self.outbox.iter().chain(sends);
         let (count, bytes) = (
@@ -290,57 +345,16 @@ impl SendState {
                 *load = (load.0 + 1, load.1 + send.call_bytes());
             }
         }
-        let fits = |(count, bytes): (usize, usize)| {
-            count <= scale * RECEIVER_SENDS_MAX && bytes <= scale * RECEIVER_BYTES_MAX
+        let fits = |(to, (count, bytes)): (&Key, (usize, usize))| {
+            let bytes_max = match Some(to) == me {
+                true => OUTBOX_BYTES_MAX - RECEIVER_BYTES_MAX,
+                false => RECEIVER_BYTES_MAX,
+            };
+            count <= scale * RECEIVER_SENDS_MAX && bytes <= scale * bytes_max
         };
         count <= scale * OUTBOX_SENDS_MAX
             && bytes <= scale * OUTBOX_BYTES_MAX
-            && loads.into_values().all(fits)
-    }
-
-    /// Decides what the receiver does with a delivery.
-    pub fn screen(&self, delivery: &Delivery, planted: Planted) -> Screening {
-        let decided = |outcome| Screening::Reply(SendReply::Decided(outcome));
-        let Delivery { number, after, .. } = delivery;
-        let mark = self.mark_of(delivery);
-        match mark {
-            Some(mark) if *number < mark.number => return decided(ReceiptOutcome::Accepted),
-            Some(mark) if *number == mark.number => match mark.outcome {
-                SendOutcome::Accepted => return decided(ReceiptOutcome::Accepted),
-                SendOutcome::Refused => {
-                    return decided(ReceiptOutcome::Refused("an earlier try failed".to_owned()));
-                }
-                SendOutcome::Announced | SendOutcome::Postponed => {}
-            },
-            Some(_) | None => {
-                let accepted = mark.filter(|it| it.outcome == SendOutcome::Accepted);
-                let is_next = after.is_none() || *after == accepted.map(|it| it.number);
-                if !is_next && !planted.has(Defect::SendOvertakes) {
-                    return Screening::Reply(SendReply::OutOfOrder);
-                }
-            }
-        }
-        if mark.is_none() && *number <= self.floor && !planted.has(Defect::NoFloor) {
-            decided(ReceiptOutcome::BelowFloor(self.floor))
-        } else if mark.is_none() && self.marks.len() >= HIGH_WATER_MARKS_MAX {
-            Screening::Later
-        } else {
-            Screening::Handle
-        }
-    }
-
-    /// The mark of a delivery's stream.
-    fn mark_of(&self, delivery: &Delivery) -> Option<&HighWaterMark> {
-        let mut marks = self.marks.iter();
-        marks.find(|it| it.is_of(&delivery.from, delivery.stream))
-    }
-
-    /// The reply to a delivery whose handler has succeeded.
-    pub fn acceptance(&self) -> SendReply {
-        match self.marks.len() >= CROWDED_MARKS {
-            true => SendReply::AcceptedUrgently,
-            false => SendReply::Decided(ReceiptOutcome::Accepted),
-        }
+            && loads.into_iter().all(fits)
     }
 
     /// The marks whose numbers are not `recent`. The courier of their sends may be lost.
@@ -368,6 +382,7 @@ impl SendState {
         asked: &Collect,
         recent: Range<u64>,
         conditions: &ClusterConditions,
+        planted: Planted,
     ) -> Collected {
         let mut batches = BTreeMap::new();
         let mut is_urgent = weight(&self.outbox, &[]) >= URGENT_BYTES;
@@ -384,23 +399,28 @@ impl SendState {
                 in_doubt: 0,
             });
             batch.count += 1;
-            if self.is_paused || batch.deliveries.len() == BATCH_MAX {
+            let previous = batch
+                .deliveries
+                .last()
+                .map(|it| (it.number, it.wants_result));
+            let has_ended = previous.is_some_and(|it| it.1) && !planted.has(Defect::ResultReplaced);
+            if self.is_paused || has_ended || batch.deliveries.len() == BATCH_MAX {
                 continue;
             }
             if conditions.may_have_lost(send.epoch, [me.kind(), send.to.kind()]) {
                 batch.in_doubt = send.number;
             }
-            let after = batch.deliveries.last().map(|it: &Delivery| it.number);
             batch.deliveries.push(Delivery {
                 from: me.clone(),
                 stream: self.stream,
                 number: send.number,
-                after,
+                after: previous.map(|it| it.0),
                 made_ms: send.made_ms,
                 call: send.call.clone(),
                 has_or_else: send.or_else.is_some(),
                 is_on_probation: send.epoch < gen_ && !is_page(send.to.kind()),
                 forgotten: Vec::new(),
+                wants_result: send.result_at.is_some(),
             });
         }
         let id = |mark: &HighWaterMark| HighWaterMarkId {
@@ -431,6 +451,10 @@ impl SendState {
             }
             SendChange::Import(imported) => self.import(*imported),
             SendChange::Resume => self.is_paused = false,
+            SendChange::Discard(discard) => {
+                self.discards.insert(0, *discard);
+                self.discards.truncate(DISCARDS_MAX);
+            }
         }
     }
 
@@ -465,25 +489,23 @@ impl SendState {
         if receipt.stream != self.stream {
             return;
         }
-        let or_else = match receipt.outcome {
-            ReceiptOutcome::Accepted => None,
-            ReceiptOutcome::Refused(_) => send.or_else.clone().map(|call| QueuedSend {
-                to: settlement.actor.clone(),
-                number: send.number,
-                made_ms: settlement.now_ms,
-                epoch: settlement.epoch,
-                call,
-                or_else: None,
-            }),
-            ReceiptOutcome::BelowFloor(floor) => {
-                self.last = self.last.max(floor);
-                for send in self.outbox.iter_mut().filter(|it| it.to == *to) {
-                    self.last = self.last.saturating_add(1);
-                    send.number = self.last;
-                }
-                return;
+        if let ReceiptOutcome::BelowFloor(floor) = receipt.outcome {
+            self.last = self.last.max(floor);
+            for send in self.outbox.iter_mut().filter(|it| it.to == *to) {
+                self.last = self.last.saturating_add(1);
+                send.number = self.last;
             }
-        };
+            return;
+        }
+        let or_else = send.call_after(&receipt.outcome).map(|call| QueuedSend {
+            to: settlement.actor.clone(),
+            number: send.number,
+            made_ms: settlement.now_ms,
+            epoch: settlement.epoch,
+            call,
+            or_else: None,
+            result_at: None,
+        });
         self.outbox.retain(|it| it.number > *number || it.to != *to);
         or_else.into_iter().for_each(|it| self.queue(it));
         if self.outbox.is_empty() {
@@ -522,6 +544,8 @@ impl SendState {
 
 fn weight(sends: &[QueuedSend], marks: &[HighWaterMark]) -> usize {
     let of_sends = sends.iter().map(|it| it.to.name().len() + it.call_bytes());
-    let of_marks = marks.iter().map(|it| it.from.name().len());
+    let of_marks = marks
+        .iter()
+        .map(|it| it.from.name().len() + it.result.len());
     of_sends.chain(of_marks).map(|it| it + ENTRY_BYTES).sum()
 }

@@ -20,6 +20,7 @@ fn send(to: &str, bytes: usize) -> QueuedSend {
         epoch: Epoch(1),
         call: Blob::from(vec![0; bytes]),
         or_else: None,
+        result_at: None,
     }
 }
 
@@ -46,6 +47,7 @@ fn batch(sender: &SendState, gen_: u64, conditions: &ClusterConditions) -> SendB
         &Collect::default(),
         0..0,
         conditions,
+        Planted::NONE,
     );
     collected.batches.remove(0)
 }
@@ -61,6 +63,46 @@ fn view() -> View {
         members: ["a@h", "b@h", "c@h"].map(member).into(),
         ..View::alone(ClusterId(1), member("a@h"))
     }
+}
+
+#[test]
+fn a_discard_is_stored_and_covers_only_earlier_sends_with_its_name() {
+    let (mut receiver, mut bytes) = (SendState::default(), Vec::new());
+    receiver.apply(SendChange::Discard(Box::new(("Remind".into(), 5))));
+    crate::codec::write(&receiver, &mut bytes).expect("it is serialized");
+    let restored: SendState = crate::codec::read(&bytes).expect("it is deserialized");
+    let sends = [("Remind", 5), ("Remind", 6), ("Pay", 5)];
+    let discarded = sends.map(|(name, made_ms)| restored.is_discarded(name, made_ms));
+    assert_eq!(discarded, [true, false, false]);
+}
+
+#[test]
+fn results_are_bounded_at_the_sender_and_at_the_receiver() {
+    let asking = QueuedSend {
+        or_else: Some(Blob::from(b"?")),
+        result_at: Some((0, 1)),
+        ..send("b", 1)
+    };
+    let fits = |count| SendState::default().has_capacity(&vec![asking.clone(); count], false);
+    assert!(fits(127) && !fits(128));
+
+    let calm = ClusterConditions::default();
+    let mut asked = batch(&outbox(vec![asking; 2]), 1, &calm).deliveries;
+    assert_eq!(
+        asked.len(),
+        1,
+        "a batch ends with a send that wants its result"
+    );
+    let (mut delivery, mut receiver) = (asked.remove(0), SendState::default());
+    while receiver.screen(&delivery, Planted::NONE) == Screening::Handle {
+        let mut committed = Committed::of(&delivery, SendOutcome::Accepted, Epoch(1));
+        committed.set_result(Blob::from(vec![0; RESULT_BYTES_MAX]));
+        receiver.apply(SendChange::Commit(committed.into()));
+        delivery.stream += 1;
+    }
+    assert_eq!(receiver.marks.len(), 256);
+    delivery.wants_result = false;
+    assert_eq!(receiver.screen(&delivery, Planted::NONE), Screening::Handle);
 }
 
 #[test]
@@ -181,7 +223,9 @@ impl TwoActors {
                     now_ms: 5,
                 })));
                 let calm = ClusterConditions::default();
-                let collected = self.sender.collect((&actor, epoch), &asked, 0..0, &calm);
+                let collected =
+                    self.sender
+                        .collect((&actor, epoch), &asked, 0..0, &calm, Planted::NONE);
                 ("collect", SendReply::Collected(collected))
             }
             SendRequest::Deliver(delivery) => {
@@ -325,6 +369,7 @@ fn a_backlog_and_a_crowded_receiver_are_settled_without_a_tick() {
         number: 1,
         epoch: Epoch(1),
         outcome: SendOutcome::Accepted,
+        result: Blob::EMPTY,
     });
     pair.receiver.marks.extend(marks);
     assert_eq!(pair.send(1), ["collect", "deliver", "collect"]);
@@ -340,7 +385,7 @@ fn a_send_behind_a_batch_makes_its_receipt_urgent() {
         };
         let calm = ClusterConditions::default();
         sender
-            .collect((&key("a"), Epoch(1)), &asked, 0..0, &calm)
+            .collect((&key("a"), Epoch(1)), &asked, 0..0, &calm, Planted::NONE)
             .is_urgent
     };
     assert_eq!([is_urgent(1), is_urgent(2)], [true, false]);

@@ -87,14 +87,14 @@ mod tests {
         pair.call(requests::plain(Blob::EMPTY), Some(data));
         pair.settle();
         assert_eq!(pair.step(Input::Tick { now_ms: 900 }), []);
-        assert_eq!(pair.owner.engine().paused_actors(), 1);
+        assert_eq!(pair.owner.engine().paused_actors().len(), 1);
 
         pair.call(requests::plain(Blob::EMPTY), Some(resume(&mut backup, 900)));
         pair.settle();
         let (key, request) = (pair.key.clone(), requests::timer(900, 900));
         let effects = pair.step(Input::Tick { now_ms: 900 });
         assert_eq!(effects, [Effect::Cast(Cast { key, request })]);
-        assert_eq!(pair.owner.engine().paused_actors(), 0);
+        assert_eq!(pair.owner.engine().paused_actors().len(), 0);
     }
 
     #[test]

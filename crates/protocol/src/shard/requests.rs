@@ -3,7 +3,7 @@
 
 use super::super::blob::Blob;
 use super::super::codec;
-use super::super::engine::Request;
+use super::super::engine::{Request, SENDS};
 use super::super::sends::SendRequest;
 use super::super::types::NodeName;
 
@@ -13,9 +13,6 @@ const TIMER: u8 = 3;
 /// Tag: reply with the version of the state, and notify a node of the next change. The node's name
 /// follows.
 pub const WATCH: u8 = 4;
-
-/// Tag: a [`SendRequest`] follows.
-pub const SENDS: u8 = 9;
 
 /// A request that has no id, and was never sent.
 pub fn plain(payload: Blob) -> Request {

@@ -117,6 +117,7 @@ mod tests {
                 made_ms,
                 call: Blob::EMPTY,
                 has_or_else: false,
+                wants_result: false,
                 is_on_probation: false,
                 forgotten: Vec::new(),
             };

@@ -68,8 +68,8 @@ impl PendingWrite<'_> {
     fn beside_state(&self) -> usize {
         let change = self.change;
         let of_history = change.history.as_ref().map_or(0, |it| it.growth);
-        // A high-water mark needs no credit. It is about as small as an empty outbox entry, and is
-        // forgotten soon after that is freed.
+        // A high-water mark needs no credit. It is no larger than the credit of its outbox entry,
+        // and is forgotten soon after that is freed.
         let of_sends = change.send_change.growth() - change.send_change.mark_bytes();
         of_history + of_sends + self.backup.jobs().growth(&change.jobs)
     }

@@ -10,6 +10,7 @@ use super::super::codec::{self, UnknownFields};
 use super::super::site::Site;
 use super::key::ActorKind;
 use super::node::{NodeId, StoreId, TEXT_BYTES_MAX};
+use super::schema::Schemas;
 use super::time::Millis;
 
 /// The protocol level of this release. Release 0.2.17 has level 0. The rules and formats of a level
@@ -116,6 +117,9 @@ pub struct Member {
     /// hang. Those evictions are no evidence against a possible poison message.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub responsive_since: Option<u64>,
+    /// The schemas of the actor types that it hosts.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub schemas: Schemas,
     /// Fields that later releases add.
     #[serde(default, deserialize_with = "codec::short")]
     pub later: UnknownFields,
@@ -142,6 +146,7 @@ impl Member {
             joins_in_groups: true,
             level: 0,
             responsive_since: None,
+            schemas: Schemas::default(),
             later: UnknownFields::default(),
         }
     }
@@ -155,6 +160,13 @@ impl Member {
             && self.knows_jobs
             && self.knows_delegation
             && self.joins_in_groups
+    }
+
+    /// Whether it hosts this actor type, and can read a state of this schema version. Release
+    /// 0.2.17 announces no versions, and so counts as a reader of all.
+    pub fn reads(&self, kind: ActorKind, version: u32) -> bool {
+        let latest = self.schemas.get(kind).map_or(0, |it| it.version);
+        self.hosts.has(kind) && (version <= latest || !self.is_upgraded())
     }
 
     /// Whether its release has the rules and formats of this one.

@@ -5,6 +5,7 @@ mod member;
 mod node;
 mod page_types;
 mod request_id;
+mod schema;
 mod time;
 
 pub(crate) use key::Unhashed;
@@ -14,4 +15,5 @@ pub use member::{ClusterConfig, Hosts, Member, OLDEST_RELEASE, OnPossibleLoss, P
 pub use node::{ClusterId, NodeId, NodeName, StoreId};
 pub use page_types::{PAGE_TYPES, is_page};
 pub use request_id::RequestId;
+pub use schema::{Schema, Schemas};
 pub use time::{DurableSince, Epoch, Millis, ViewId};

@@ -122,6 +122,7 @@ impl Attempts {
             made_ms: 0,
             call: Blob::EMPTY,
             has_or_else: false,
+            wants_result: false,
             is_on_probation: true,
             forgotten: Vec::new(),
         };

@@ -1,5 +1,6 @@
 //! Jobs, model-checked: a job's end counts once, no call of a cancelled or superseded attempt is
-//! handled, a job that crashes its nodes costs three, and no job vanishes without a call.
+//! handled, a job that crashes its nodes costs only those that its type allows, and no job vanishes
+//! without a call.
 //!
 //! The [`JobTable`] is the shipped code. One actor has one job name. Each request takes effect
 //! when it is backed up, and an attempt runs when its beginning is durable. An attempt outlives its
@@ -20,22 +21,18 @@ const ONCE: &str = "the end of a job counts once";
 const FENCED: &str = "only the latest attempt of the current job is handled";
 const UNIQUE: &str = "no two attempts that ran share a number";
 const TOLD: &str = "a job ends only with a call, a cancellation or a failed report";
-const POISON: &str = "no job runs after it has lost three nodes, or four with a power loss";
+const POISON: &str = "no job runs at its limit of lost nodes, or above it with a power loss";
 const ENDS: &str = "without further faults, the job ends";
 const REPORTS: &str = "the actor is told that a job has lost its nodes";
 
 /// A time long after the last view.
 const NOW_MS: u64 = 10_000;
 
-const POLICY: RetryPolicy = RetryPolicy {
-    failures_max: 2,
-    backoff_ms: 0,
-};
-
 #[derive(Clone, Copy)]
 struct Jobs {
     starts: u8,
     faults: u8,
+    policy: RetryPolicy,
     planted: Planted,
 }
 
@@ -140,7 +137,7 @@ impl State {
 impl Jobs {
     fn begin(&self, s: &mut State) -> Option<()> {
         let (owner, before) = ((s.epoch, &s.conditions()), s.actor.table.0.first()?.clone());
-        let (reply, change) = before.begin(POLICY, owner, (NOW_MS, true), self.planted);
+        let (reply, change) = before.begin(self.policy, owner, (NOW_MS, true), self.planted);
         s.apply(change);
         let (job, is_report) = match reply {
             JobReply::Run(job) => (job, false),
@@ -152,7 +149,7 @@ impl Jobs {
             }
             JobReply::Wait(..) | JobReply::Gone | JobReply::Isolate => return None,
         };
-        let deaths_max = 3 + u8::from(s.restored_at > Epoch(0));
+        let deaths_max = self.policy.nodes_max as u8 + u8::from(s.restored_at > Epoch(0));
         s.require(is_report || s.actor.deaths[0] < deaths_max, POISON);
         let (id, node) = (job.attempt_id(), s.members[0]);
         s.actor.latest = Some(id.clone());
@@ -188,7 +185,7 @@ impl Jobs {
                 s.apply(job.end(self.planted));
             }
             Action::Fail(_) => {
-                let (reply, change) = job.fail(POLICY, "", 0);
+                let (reply, change) = job.fail(self.policy, "", 0);
                 s.apply(change);
                 if let JobReply::Dropped(_) = reply {
                     s.require(attempt.is_report, TOLD);
@@ -325,7 +322,7 @@ impl Model for Jobs {
             Property::always(POISON, |_, s: &State| s.violated != Some(POISON)),
             Property::always(ENDS, Self::ends),
             Property::sometimes(REPORTS, |model: &Self, s: &State| {
-                s.is_told_of_loss || model.faults < 3
+                s.is_told_of_loss || usize::from(model.faults) < model.policy.nodes_max
             }),
         ]
     }
@@ -335,6 +332,11 @@ fn model(starts: u8, faults: u8, planted: Planted) -> Jobs {
     Jobs {
         starts,
         faults,
+        policy: RetryPolicy {
+            failures_max: 2,
+            backoff_ms: 0,
+            nodes_max: 3,
+        },
         planted,
     }
 }
@@ -351,6 +353,13 @@ fn a_job_ends_once_through_crashes_moves_and_power_losses() {
         check(1, 3, 339_540);
         check(2, 2, 463_285);
     }
+}
+
+#[test]
+fn a_job_type_that_tolerates_no_lost_node_fails_with_the_first() {
+    let mut jobs = model(1, 2, Planted::NONE);
+    jobs.policy.nodes_max = 1;
+    check_within(jobs, 23_363, usize::MAX);
 }
 
 #[cfg(debug_assertions)]

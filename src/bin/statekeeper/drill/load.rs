@@ -115,7 +115,7 @@ impl DrillLoad {
 
 /// Gives a player one point, exactly once, and returns its total.
 async fn reward(node: &Node, name: &str) -> Result<i64, String> {
-    let player = node.server::<Player>(name).retry_for(RETRIES);
+    let player = node.actor::<Player>(name).retry_for(RETRIES);
     let answer = player.call(|to| Call::Reward("1".to_owned(), to)).await;
     answer
         .map_err(|why| why.to_string())?

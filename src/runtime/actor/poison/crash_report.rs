@@ -35,6 +35,7 @@ fn crash(kind: &str, key: &str, nodes: &str, asked: &[u8]) -> Crash {
             | Operation::Timers
             | Operation::State
             | Operation::Import { .. }
+            | Operation::Maintenance(_)
             | Operation::DeadlockProbe
             | Operation::History(_)
             | Operation::Version,

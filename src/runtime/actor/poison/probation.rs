@@ -103,19 +103,18 @@ impl<S: Serialize + Send + 'static> Live<S> {
         Err(NotRun::Later)
     }
 
-    /// Imports an actor in a request that may be on probation. Deserializing its state runs user
-    /// code.
-    pub(crate) async fn try_import<G: GenServer<State = S>>(
+    /// Runs `work` for a request that may be on probation. It deserializes stored values, which
+    /// runs user code.
+    pub(crate) async fn try_without_handler<G: GenServer<State = S>>(
         &mut self,
         at: (&Instance, &ThisNode),
         (request, cx): (&Request, &mut AttemptContext<'_>),
-        (replaces, content): (bool, &[u8]),
+        work: impl FnOnce(&mut Self) -> Result<Done, CallFailure>,
     ) -> Result<Done, CallFailure> {
         if let Some(message) = Candidate::request(request) {
             self.begin_attempt::<G>(at, (request, cx), &message).await?;
         }
-        let import = pin!(async { self.import::<G>(at, replaces, content) });
-        at.1.attempts.watch(import).await
+        at.1.attempts.watch(pin!(async { work(self) })).await
     }
 
     /// Backs up an attempt of a message. Returns false if the message is not on probation.

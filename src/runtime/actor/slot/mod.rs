@@ -172,7 +172,7 @@ impl<G: GenServer> ActorSlot<G> {
     #[inline]
     fn with_casts<T>(&self, ver: u64, casts: Vec<Cast>, report: impl FnOnce() -> T) -> T {
         let transport = &self.shard.this_node.transport;
-        if G::SURE && !casts.is_empty() && transport.conditions().has_stores {
+        if G::DURABLE && !casts.is_empty() && transport.conditions().has_stores {
             let (_queued, reported) = (self.shard.load.queue(REQUEST_BYTES), report());
             let (key, version) = (self.instance.key.clone(), self.instance.version(ver));
             casts::spawn_durable(Arc::clone(&self.shard), key, version, casts);

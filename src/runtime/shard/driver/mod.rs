@@ -8,10 +8,14 @@
 //!                               └─▶ frames ───▶ links to other nodes
 //! ```
 //!
-//! `residency.rs` passivates actors.
+//! `residency.rs` passivates actors, and `readers.rs` moves those that this release cannot read.
+//! `paused.rs` counts those that an import has paused.
 
+mod paused;
+mod readers;
 mod residency;
 
+use std::collections::VecDeque;
 use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -29,6 +33,7 @@ use crate::protocol::engine::{BarrierProgress, CallAnswer, PREFETCHED, Ran, Requ
 use crate::protocol::shard::{
     Cast, Deadline, Effect, Input, Leased, Settings, Shard, ShardFrame, TICK_MS,
 };
+use crate::protocol::snapshot;
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 use crate::protocol::view::View;
 use crate::supervisor::RestartDecision;
@@ -74,6 +79,9 @@ pub(super) struct Driver {
     /// The stateless actors that the shard wants to passivate in this tick.
     stateless: Vec<(Key, Epoch)>,
     mover: Mover,
+    paused: paused::PausedCount,
+    /// The active actors whose state this node cannot read.
+    misplaced: VecDeque<Arc<Instance>>,
     /// See [`ToShard::Evacuate`].
     is_evacuating: bool,
     sizes: Sizes,
@@ -114,6 +122,8 @@ impl Driver {
             checkpoint: None,
             stateless: Vec::new(),
             mover: Mover::default(),
+            paused: paused::PausedCount::default(),
+            misplaced: VecDeque::new(),
             is_evacuating: false,
             sizes: Sizes::default(),
             round: Round::default(),
@@ -309,6 +319,7 @@ impl Driver {
                     self.try_passivate(&key, gen_);
                 }
             }
+            ToShard::MoveForJobs(key, to) => self.move_for_jobs(&key, to),
             ToShard::DropSurplus(reply_tx) => {
                 self.step(Input::DropSurplus);
                 let _ = reply_tx.send(());
@@ -407,6 +418,7 @@ impl Driver {
 
     fn install(&mut self, view: View, left: Vec<NodeId>) {
         self.lease = self.lease_in(&view);
+        self.end_reports(&view);
         if view.leaving.contains(&self.shared.me()) && self.is_drained() {
             self.actors.retire();
         }
@@ -425,9 +437,7 @@ impl Driver {
         let now_ms = clock::now_ms();
         self.step(Input::Tick { now_ms });
         self.tick_actors();
-        let types = &self.shared.types;
-        self.sizes
-            .tick(self.shard.engine(), |kind| types.contains_key(&kind));
+        self.tick_readers(now_ms);
         *lock(&self.handle.holdings) = self.shard.engine().holdings();
         *lock(&self.handle.actors) = ActorCounts {
             busy: self.actors.busy().collect(),
@@ -435,7 +445,7 @@ impl Driver {
             largest_record: self.sizes.largest_record(),
             moves: self.mover.moves,
             scans: self.mover.scans,
-            paused: self.shard.engine().paused_actors(),
+            paused: self.paused.tick(self.shard.engine()),
         };
     }
 
@@ -522,7 +532,13 @@ impl Driver {
                 gen_,
                 ver,
                 data,
-            } => self.actors.start(key, gen_, data, ver),
+            } => {
+                let own = shared.hosted(key.kind()).schema();
+                let reads = own.reads(key.kind(), snapshot::schema_version(&data));
+                let misplaced = (!reads).then(|| key.clone());
+                self.actors.start(key, gen_, data, ver);
+                misplaced.inspect(|key| self.add_misplaced(key));
+            }
             Effect::Run { key, gen_, request } => {
                 let engine = self.shard.engine();
                 let lacks_copy = !engine.done_sent() && engine.lacks_copy(&key);

@@ -9,8 +9,9 @@ use std::mem::take;
 use std::sync::Arc;
 
 use crate::call;
-use crate::protocol::shard::{Cast, Input};
-use crate::protocol::types::{Epoch, Key};
+use crate::protocol::sends::SendRequest;
+use crate::protocol::shard::{Cast, Input, requests};
+use crate::protocol::types::{Epoch, Key, NodeId};
 
 use super::Driver;
 use crate::runtime::actor::activation::Instance;
@@ -43,13 +44,34 @@ impl Driver {
             .mover
             .tick(&self.shared, self.handle.index, &mut self.actors)
         {
-            let (key, gen_) = instance.name();
-            if self.shard.engine().may_move(&key, gen_, &to) && !self.shard.engine().is_moving(&key)
-            {
-                instance.set_open(false);
-                self.step(Input::Move { key, gen_, to });
-                self.mover.draining.push(instance);
-            }
+            self.begin_move(instance, to);
+        }
+    }
+
+    /// Begins to move an actor to the member `to`, if it can move now.
+    pub(super) fn begin_move(&mut self, instance: Arc<Instance>, to: NodeId) {
+        let (key, gen_) = instance.name();
+        if self.shard.engine().may_move(&key, gen_, &to) && !self.shard.engine().is_moving(&key) {
+            instance.set_open(false);
+            self.step(Input::Move { key, gen_, to });
+            self.mover.draining.push(instance);
+        }
+    }
+
+    /// Begins to move an actor whose jobs wait, unless it is busy or one of them has begun.
+    pub(super) fn move_for_jobs(&mut self, key: &Key, to: NodeId) {
+        let (engine, jobs) = (self.shard.engine(), self.shared.jobs());
+        if let Some(actor) = self.handle.residents.get(key.borrowed())
+            && engine.may_move(key, actor.instance().gen_, &to)
+            && !engine.is_quiescing()
+            && !jobs.runs(key)
+            && !actor.has_work()
+            && self.mover.has_tokens()
+        {
+            self.mover.charge(actor.instance());
+            // No attempt may begin during the move.
+            jobs.stop(key);
+            self.begin_move(Arc::clone(actor.instance()), to);
         }
     }
 
@@ -118,6 +140,11 @@ impl Driver {
         let key = &instance.key;
         if !self.shard.engine().is_moving(key) {
             instance.set_open(true);
+            if !instance.has_ended() {
+                // The actor stays, so the tasks of its jobs must start again.
+                let (key, request) = (key.clone(), requests::send_request(&SendRequest::Wake));
+                self.round.casts.push(Cast { key, request });
+            }
             return true;
         }
         // After a crash, a later activation may hold the key.

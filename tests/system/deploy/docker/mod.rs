@@ -29,7 +29,11 @@ fn the_compose_file_loses_and_repeats_nothing() {
         })
     };
     let without_failure = |what: &str, step: &dyn Fn()| {
-        assert_eq!(through(what, step), 0, "requests have failed in {what}");
+        let failed = through(what, step);
+        assert!(
+            failed.is_empty(),
+            "requests have failed in {what}: {failed:#?}"
+        );
     };
     let compose = |code: &str| through(code, &|| drop(project.sh(code)));
 
@@ -69,7 +73,7 @@ fn the_compose_file_loses_and_repeats_nothing() {
         assert!(exported.contains(total), "{total} is not in {exported:?}");
     }
     ledger.roll_back(restored);
-    assert_eq!(ledger.through(|| ()), 0);
+    assert_eq!(ledger.through(|| ()), [""; 0]);
     let volumes = format!("docker volume ls --quiet --filter name={}", project.name);
     assert_eq!(project.sh(&volumes).lines().count(), 2, "the old one stays");
 }

@@ -3,12 +3,19 @@
 //! Each account counts what it has sent to each peer, received from it, and got back. The sends
 //! have settled when, for each pair, what was sent equals what was received or refunded. A lost
 //! send, a duplicate, or a credit without its debit keeps a pair unequal for ever.
+//!
+//! Every other send wants its result, which names its payment. Some transfers start a job that
+//! files a receipt outside the cluster. Each lost node fails that job, and its account retries it.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
+use statekeeper::{
+    Answer, BoxError, Context, GenServer, Job, JobContext, JobFailure, JobType, ReplyTo, SendResult,
+};
 
 pub(super) const ACCOUNTS: usize = 30;
 const OPENING_BALANCE: i64 = 1_000;
@@ -16,18 +23,45 @@ const OPENING_BALANCE: i64 = 1_000;
 /// How often this process has run the handler of a send.
 pub(super) static DELIVERIES: AtomicU64 = AtomicU64::new(0);
 
-/// Its key is its number. It may be overdrawn.
-pub(super) struct Account;
+/// Its key is its number. It may be overdrawn. The path is the directory of the receipts.
+pub(super) struct Account(pub(super) PathBuf);
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Call {
     Open(ReplyTo<()>),
     Transfer(usize, i64, ReplyTo<()>),
-    Receive(Payment, ReplyTo<Result<(), String>>),
+    Receive(Payment, ReplyTo<Result<i64, i64>>),
     Refund(usize, i64),
+    /// The reply and the refusal are the number of the payment.
+    Decided(usize, Payment, SendResult<Result<i64, i64>>),
+    /// Whether the receipt had been filed under another id.
+    Filed(bool),
+    Refile(JobFailure),
 }
 
+/// The job that files a receipt, with the name of the job.
 #[derive(Serialize, Deserialize)]
+struct Receipt;
+
+impl Job for Receipt {
+    const NAME: &'static str = "receipt";
+    const LOST_NODES: u32 = 0;
+    const CONCURRENCY: u32 = 4;
+    type Actor = Account;
+
+    async fn run(self, account: &Account, cx: &JobContext<Account>) -> Result<Call, BoxError> {
+        let dir = account.0.join(cx.name());
+        std::fs::create_dir_all(dir.join(cx.id()))?;
+        cx.sleep(Duration::from_millis(200)).await;
+        Ok(Call::Filed(std::fs::read_dir(dir)?.count() > 1))
+    }
+
+    fn failed(self, failure: JobFailure) -> Call {
+        Call::Refile(failure)
+    }
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Payment {
     from: usize,
     /// Counts the payments of this pair, from 1.
@@ -42,6 +76,11 @@ pub(super) struct Book {
     orders: u64,
     /// The payments that arrived twice, or after a later one.
     out_of_order: u64,
+    /// The results of other payments, and the receipts with two ids.
+    mismatches: u64,
+    /// The jobs that have not ended, and how often jobs were retried.
+    unfiled: i64,
+    retries: u64,
     peers: BTreeMap<String, Peer>,
 }
 
@@ -49,6 +88,8 @@ pub(super) struct Book {
 struct Peer {
     sent: Tally,
     refunded: Tally,
+    /// How many results are missing.
+    undecided: i64,
     received: Tally,
     latest_received: i64,
 }
@@ -63,10 +104,12 @@ pub(super) struct Totals {
     pub(super) orders: u64,
     pub(super) sends: i64,
     pub(super) refunds: i64,
+    pub(super) retries: u64,
 }
 
 impl GenServer for Account {
     const NAME: &'static str = "account";
+    const JOBS: &'static [JobType<Self>] = &[JobType::of::<Receipt>()];
     type State = Book;
     type Call = Call;
 
@@ -85,6 +128,10 @@ impl GenServer for Account {
             Call::Transfer(receiver, amount, to) => {
                 book.orders += 1;
                 pay(cx, book, receiver, amount)?;
+                if rand::random_ratio(1, 10) {
+                    cx.job(rand::random::<u64>().to_string()).start(Receipt)?;
+                    book.unfiled += 1;
+                }
                 to.reply(&())
             }
             Call::Receive(payment, to) => {
@@ -96,14 +143,32 @@ impl GenServer for Account {
                 }
                 // A refusal is random, so a payment that is handled twice may get both outcomes.
                 match rand::random_ratio(1, 8) {
-                    true => to.refuse("not today".to_owned()),
-                    false => to.reply(&Ok(())),
+                    true => to.refuse(payment.number),
+                    false => to.reply(&Ok(payment.number)),
                 }
             }
             Call::Refund(receiver, amount) => {
                 DELIVERIES.fetch_add(1, Relaxed);
-                book.balance += amount;
-                book.peer(receiver).refunded.add(amount);
+                book.refund(receiver, amount);
+                Ok(Answer::NONE)
+            }
+            Call::Decided(receiver, payment, result) => {
+                let reply = result.into_result()?;
+                book.mismatches += u64::from(reply.unwrap_or_else(|it| it) != payment.number);
+                book.peer(receiver).undecided -= 1;
+                if reply.is_err() {
+                    book.refund(receiver, payment.amount);
+                }
+                Ok(Answer::NONE)
+            }
+            Call::Filed(is_twice) => {
+                book.mismatches += u64::from(is_twice);
+                book.unfiled -= 1;
+                Ok(Answer::NONE)
+            }
+            Call::Refile(failure) => {
+                cx.job(&failure.name).retry(&failure.id, Receipt)?;
+                book.retries += 1;
                 Ok(Answer::NONE)
             }
         }
@@ -125,7 +190,12 @@ pub(super) fn audit(books: &[Book]) -> Result<Totals, String> {
         if sender.out_of_order > 0 {
             return Err(format!("{from} got payments twice or out of order"));
         }
+        let has_all_results = sender.peers.values().all(|it| it.undecided == 0);
+        if sender.mismatches > 0 || sender.unfiled != 0 || !has_all_results {
+            return Err(format!("{from} has wrong results or jobs: {sender:?}"));
+        }
         totals.orders += sender.orders;
+        totals.retries += sender.retries;
         for (to, receiver) in books.iter().enumerate() {
             let Peer { sent, refunded, .. } = sender.about(to);
             let received = receiver.about(from).received;
@@ -147,8 +217,14 @@ pub(super) fn audit(books: &[Book]) -> Result<Totals, String> {
 
 fn pay(cx: &Context<Account>, book: &mut Book, to: usize, amount: i64) -> Result<(), BoxError> {
     let payment = book.debit(cx.key().parse()?, to, amount);
-    cx.send::<Account>(&to.to_string(), Call::Receive(payment, ReplyTo::NOBODY))?
-        .or_else(Call::Refund(to, amount))?;
+    let (key, receive) = (to.to_string(), |reply| Call::Receive(payment, reply));
+    if rand::random() {
+        cx.send_with_result::<Account, _>(&key, receive, |it| Call::Decided(to, payment, it))?;
+        book.peer(to).undecided += 1;
+    } else {
+        cx.send::<Account>(&key, receive(ReplyTo::NOBODY))?
+            .or_else(Call::Refund(to, amount))?;
+    }
     Ok(())
 }
 
@@ -158,6 +234,9 @@ impl Book {
             balance: OPENING_BALANCE,
             orders: 0,
             out_of_order: 0,
+            mismatches: 0,
+            unfiled: 0,
+            retries: 0,
             peers: BTreeMap::new(),
         }
     }
@@ -179,6 +258,11 @@ impl Book {
         let peer = self.peer(payment.from);
         peer.received.add(payment.amount);
         peer.latest_received = payment.number;
+    }
+
+    fn refund(&mut self, receiver: usize, amount: i64) {
+        self.balance += amount;
+        self.peer(receiver).refunded.add(amount);
     }
 
     fn peer(&mut self, number: usize) -> &mut Peer {

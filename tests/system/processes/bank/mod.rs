@@ -65,6 +65,22 @@ fn kills_do_not_change_the_sum() {
 }
 
 #[test]
+fn jobs_that_a_kill_interrupts_are_retried_under_their_ids() {
+    let mut bank = Bank::new();
+    for round in 0..40 {
+        bank.work(60);
+        bank.kill(round % NODES);
+        bank.start(round % NODES);
+        bank.wait_safe();
+        bank.check();
+        if bank.checked.retries > 0 {
+            return;
+        }
+    }
+    panic!("no job was retried");
+}
+
+#[test]
 #[ignore = "slow"]
 fn rolling_restarts_do_not_change_the_sum() {
     let rounds = at_depth(1, 1, 20);

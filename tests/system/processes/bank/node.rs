@@ -72,6 +72,7 @@ async fn serve(name: &str) -> Res<()> {
 }
 
 async fn start(name: &str, settings: Settings) -> Res<Node> {
+    let receipts = settings.data.with_file_name("receipts");
     let mut config = Config {
         listen: Some(settings.listen),
         connect: settings.seeds,
@@ -90,7 +91,7 @@ async fn start(name: &str, settings: Settings) -> Res<Node> {
         .disk()
         .simulate_power_losses()
         .wait_for_stores(WAIT_TIMEOUT)
-        .register(Account);
+        .register(Account(receipts));
     Ok(builder.start().await?)
 }
 
@@ -164,5 +165,5 @@ async fn books(node: &Node) -> Result<Vec<Book>, String> {
 }
 
 fn account(node: &Node, number: usize) -> Server<Account> {
-    node.server(&number.to_string())
+    node.actor::<Account>(&number.to_string())
 }

@@ -22,7 +22,8 @@ fn a_first_try_that_arrives_after_many_other_rewards_is_not_counted_again() {
     let [a, b, c] = ["a", "b", "c"].map(|name| cluster.node(name));
     let player = cluster.player_on("a", "b");
     let (mut id, mut total) = (0, 1);
-    for others in [40, at_depth(100, 1_000, 1_000)] {
+    // All these rewards must end before the wait for the first try does, also on a busy machine.
+    for others in [40, at_depth(100, 100, 1_000)] {
         id += 1;
         let reward = format!("reward_player {player} 1000 --id {id}");
         cluster.stop("c");

@@ -204,7 +204,7 @@ fn drive(deaths: usize) {
         let reports = [
             "crashed: each of these processes ended while it had the call",
             "crashed: each of these processes ended while it had this request",
-            "three nodes were lost while they ran it",
+            "too many nodes were lost while they ran it",
         ];
         crashes.any(|line| {
             (line.contains("sum ") || line.contains("fragile "))
@@ -223,7 +223,7 @@ fn drive(deaths: usize) {
 }
 
 async fn add(node: &Node, key: &str, number: u64) -> Result<u64, CallError> {
-    let actor = node.server::<Sum>(key);
+    let actor = node.actor::<Sum>(key);
     actor.call(|to| Call::Add(number, to)).await
 }
 
@@ -234,8 +234,13 @@ async fn meanwhile(node: &Node, key: &str, deadly: impl Future<Output = ()>) {
     let call = async |number: u64| {
         let (key, mut sum) = (format!("other{number}"), 0);
         while !is_over.load(SeqCst) {
+            let answer = add(node, &key, number).await;
+            // A call on probation is turned away if its attempt must wait for too long.
+            if answer == Err(CallError::Overloaded) {
+                continue;
+            }
             sum += number;
-            assert_eq!(add(node, &key, number).await, Ok(sum), "{key}");
+            assert_eq!(answer, Ok(sum), "{key}");
             answered.fetch_add(1, SeqCst);
         }
         (key, sum)
@@ -277,7 +282,7 @@ fn check(outcome: Result<u64, CallError>, call: &str) {
 fn endless_recursion_ends_three_nodes_and_no_fourth() {
     run_scenario(DEATHS, async |node| {
         let deadly = async {
-            let actor = node.server::<Sum>("deadly");
+            let actor = node.actor::<Sum>("deadly");
             check(actor.call(Call::Recurse).await, "'Recurse'");
         };
         meanwhile(node, "deadly", deadly).await;
@@ -288,7 +293,7 @@ fn endless_recursion_ends_three_nodes_and_no_fourth() {
 fn a_handler_that_aborts_ends_three_nodes_and_no_fourth() {
     run_scenario(DEATHS, async |node| {
         let deadly = async {
-            let actor = node.server::<Sum>("deadly");
+            let actor = node.actor::<Sum>("deadly");
             check(actor.call(Call::Abort).await, "'Abort'");
         };
         meanwhile(node, "deadly", deadly).await;
@@ -301,7 +306,7 @@ fn a_timer_whose_call_ends_its_node_ends_three_nodes_and_no_fourth() {
     run_scenario(DEATHS, async |node| {
         let key = with_its_home(node).await;
         let deadly = async {
-            let actor = node.server::<Sum>(&key);
+            let actor = node.actor::<Sum>(&key);
             assert_eq!(actor.call(Call::SetTimer).await, Ok(5));
             let left = ALL.len() - DEATHS;
             node.wait_for(|view| view.members.len() <= left).await;
@@ -317,7 +322,7 @@ fn a_send_that_ends_its_node_ends_three_nodes_and_is_refused() {
     run_scenario(DEATHS, async |node| {
         assert_eq!(add(node, "deadly", 5).await, Ok(5));
         // The node may end before its answer has left.
-        let _ = node.server::<Sum>("deadly").call(Call::SendAbort).await;
+        let _ = node.actor::<Sum>("deadly").call(Call::SendAbort).await;
         let left = ALL.len() - DEATHS;
         node.wait_for(|view| view.members.len() <= left).await;
         let mut sum = Ok(5);
@@ -333,7 +338,7 @@ fn a_poison_send_without_or_else_is_saved_and_raises_an_alarm() {
     run_scenario(DEATHS, async |node| {
         assert_eq!(add(node, "deadly", 5).await, Ok(5));
         // The node may end before its answer has left.
-        let _ = node.server::<Sum>("deadly").call(Call::SendAbortOnly).await;
+        let _ = node.actor::<Sum>("deadly").call(Call::SendAbortOnly).await;
         is_saved_with_an_alarm(node).await;
         assert_eq!(add(node, "deadly", 0).await, Ok(5));
     });
@@ -370,7 +375,7 @@ fn a_poison_timer_crashes_a_solo_node_four_times() {
         reexec::run(async {
             let builder = Node::builder(Config::new("solo")).register(Sum).disk();
             let node = builder.solo().start().await.expect("the node starts");
-            let actor = node.server::<Sum>("deadly").sure();
+            let actor = node.actor::<Sum>("deadly").durable();
             if actor.state().await == Ok(None) {
                 assert_eq!(actor.call(Call::SetLateTimer).await, Ok(0));
             }
@@ -394,7 +399,7 @@ fn a_poison_timer_crashes_a_solo_node_four_times() {
 fn calls_at_a_killed_node_are_answered_elsewhere_though_some_take_for_ever() {
     run_scenario(1, async |node| {
         let pid = async |number: u64| {
-            let actor = node.server::<Sum>(&format!("server{number}"));
+            let actor = node.actor::<Sum>(&format!("server{number}"));
             let pid = actor.call(Call::Pid).await.expect("it answers");
             (pid, actor)
         };
@@ -443,7 +448,7 @@ async fn with_its_home(node: &Node) -> String {
 #[test]
 fn a_job_that_aborts_ends_three_nodes_and_its_actor_is_told() {
     run_scenario(DEATHS, async |node| {
-        let actor = node.server::<Sum>("deadly").retry_for(WAIT_TIMEOUT);
+        let actor = node.actor::<Sum>("deadly").retry_for(WAIT_TIMEOUT);
         // The job may end the node before the reply has left it.
         let _ = actor.call(Call::StartAbort).await;
         node.wait_for(|view| view.members.len() == ALL.len() - DEATHS)

@@ -41,7 +41,7 @@ const CLIENTS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Nginx,
     Haproxy,
 }
@@ -250,13 +250,13 @@ fn follow_without_nodes(kind: Kind) {
 }
 
 /// A running load balancer. It logs to the sandbox.
-pub(super) struct Balancer {
+pub(crate) struct Balancer {
     pub(super) addr: SocketAddr,
     _process: KillOnDrop,
 }
 
 impl Balancer {
-    pub(super) fn start(kind: Kind, sandbox: &Sandbox, upstreams: [impl ToString; 3]) -> Self {
+    pub(crate) fn start(kind: Kind, sandbox: &Sandbox, upstreams: [impl ToString; 3]) -> Self {
         Self::with_timeout(kind, sandbox, upstreams, "20s")
     }
 
@@ -305,7 +305,7 @@ impl Balancer {
         }
     }
 
-    pub(super) fn send(&self, request: &Request) -> Response {
+    pub(crate) fn send(&self, request: &Request) -> Response {
         request.send(self.addr).expect("the balancer answers")
     }
 
@@ -332,7 +332,7 @@ impl Kind {
     }
 
     /// Whether it and the tests' tools are installed. If not, the test is reported as skipped.
-    pub(super) fn is_installed(self) -> bool {
+    pub(crate) fn is_installed(self) -> bool {
         let is_missing = |program: &&str| Command::new(program).arg("-h").output().is_err();
         let missing = [self.program(), "openssl", "curl"]
             .into_iter()

@@ -1,6 +1,6 @@
 //! The HTTP API, the dashboard and the Erlang listener of the binary.
 
-mod balancers;
+pub(super) mod balancers;
 mod dashboard;
 mod erlang;
 mod own_routes;

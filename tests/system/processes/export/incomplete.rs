@@ -82,7 +82,7 @@ async fn with_missing_nodes(node: Node, question: Question) -> statekeeper::door
         Question::Complete { .. } => None,
     };
     let order = order.map(|word| transfer::decode(word.trim()));
-    let answer = node.answer(question).await?;
+    let answer = node.reply(question).await?;
     let Some(Ok(TransferRequest::Export {
         from: None,
         allows_incomplete: true,

@@ -340,7 +340,7 @@ async fn what_json_has_no_form_for_comes_back_as_it_was_and_so_do_timers() -> Re
         limit: f64::INFINITY,
         most: u64::MAX,
     };
-    let safe = nodes[1].server::<Safe>("ann's \"safe\" ü");
+    let safe = nodes[1].actor::<Safe>("ann's \"safe\" ü");
     assert_eq!(import(&sandbox, "a", RECORDED, "")?, "imported 1 server");
     assert_eq!(safe.call(Call::Show).await?, contents);
     assert_eq!(actors(&eval(&sandbox, "b", "export -")?), actors(RECORDED));
@@ -369,6 +369,8 @@ async fn what_json_has_no_form_for_comes_back_as_it_was_and_so_do_timers() -> Re
     ] {
         let mut line = overdue.clone();
         line[field] = value;
+        // Without its version, the line counts as written by hand.
+        line.as_object_mut().and_then(|it| it.remove("version"));
         let error =
             import(&sandbox, "a", &line.to_string(), "--replace").expect_err("it does not fit");
         assert!(error.contains(why), "{error}");
@@ -394,7 +396,7 @@ async fn the_largest_states_come_along_also_when_nobody_hosts_their_type() -> Re
     };
     // More actors than shards.
     for n in 0..5 {
-        let safe = nodes[0].server::<Safe>(&n.to_string());
+        let safe = nodes[0].actor::<Safe>(&n.to_string());
         safe.call(|to| Call::Put(large(n), to)).await?;
     }
     nodes[0].leave().await?;
@@ -409,7 +411,7 @@ async fn the_largest_states_come_along_also_when_nobody_hosts_their_type() -> Re
     let nodes = program(&new, ["a", "b"], on_a).await?;
     assert_eq!(import(&new, "b", &lines, "")?, "imported 5 servers");
     for n in 0..5 {
-        let safe = nodes[0].server::<Safe>(&n.to_string());
+        let safe = nodes[0].actor::<Safe>(&n.to_string());
         assert!(safe.call(Call::Show).await? == large(n), "{n}");
     }
     Ok(())
@@ -420,7 +422,7 @@ async fn a_program_keeps_its_own_command_of_that_name() -> Res {
     let sandbox = Sandbox::new();
     let commands = async |node: Node, question: Question| match &question {
         Question::Run { line, .. } if line.starts_with("export") => Ok(vec!["my own".to_owned()]),
-        _ => node.answer(question).await,
+        _ => node.reply(question).await,
     };
     let _nodes = program(&sandbox, ["a", "b"], |_, node| node.commands(commands)).await?;
     assert_eq!(eval(&sandbox, "a", "export all.jsonl")?, "my own");

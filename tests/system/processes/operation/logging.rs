@@ -106,7 +106,7 @@ async fn serve(name: String) -> Result<(), BoxError> {
     for line in stdin().lock().lines() {
         let line = line?;
         let (key, later) = line.split_once(' ').unwrap_or((&line, ""));
-        let actor = node.server::<Sum>(key);
+        let actor = node.actor::<Sum>(key);
         if key == "tls" {
             writeln!(answers, "{}", own_tls::hello())?;
             continue;

@@ -149,13 +149,13 @@ async fn commands(node: Node, question: Question) -> Answer {
         && let Some(("add", n)) = line.split_once(' ')
     {
         let n = n.parse().map_err(|_| "error: add a number".to_owned())?;
-        let visits = node.server::<Counter>("visits");
+        let visits = node.actor::<Counter>("visits");
         let total = visits.call(|to| Add(n, to)).await;
         return total
             .map(|total| vec![total.to_string()])
             .map_err(|e| format!("error: {e}"));
     }
-    node.answer(question).await
+    node.reply(question).await
 }
 
 /// Runs an application on the library, until its node has left.
@@ -186,7 +186,11 @@ fn a_program_built_on_the_library_answers_with_its_own_commands_and_those_of_eve
     let total = sandbox.eval("own", "add 5");
     total.assert_stdout(0, "5\n");
     assert_eq!(sandbox.eval("own", "add x").code, Some(1));
-    let servers = sandbox.eval("own", "servers counter");
+    let servers = sandbox.eval("own", "actors counter");
+    assert_eq!(
+        sandbox.eval("own", "servers counter").stdout,
+        servers.stdout
+    );
     assert!(
         servers.stdout.starts_with("visits node own@"),
         "{servers:?}"

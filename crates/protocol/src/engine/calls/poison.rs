@@ -42,6 +42,7 @@ use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::epoch::layout::Layout;
+use crate::engine::epoch::readers::has_older_host;
 use crate::engine::queues::pending::{Origin, PendingRequest};
 use crate::engine::request::{CallAnswer, Request};
 use crate::engine::slots::Slots;
@@ -240,9 +241,10 @@ impl TrialRunner<'_> {
     pub(crate) fn take_back(&mut self, returned: Returned, out: &mut dyn Effects) {
         for (token, request) in returned {
             let key = self.router.slots.touch(self.router.cx, &request.key, out);
-            // A member that is short of memory yields to the first host, and would redirect to this
-            // node for ever.
-            let gives_way = !self.router.cx.headroom.short.is_empty();
+            // A member that is short of memory or cannot read the state would redirect to this node
+            // for ever.
+            let cx = self.router.cx;
+            let gives_way = !cx.headroom.short.is_empty() || has_older_host(cx, &key);
             if request.dead.is_empty() || gives_way || self.router.slots.is_owned(key) {
                 self.router.retry(&key, request.pending, None, out);
                 self.end_trial(token, out);

@@ -19,7 +19,8 @@ use crate::blob::Blob;
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
-use crate::engine::home::directory::{ClaimDecision, Directory, owner_for};
+use crate::engine::epoch::readers::{needs_host, owner_for};
+use crate::engine::home::directory::{ClaimDecision, Directory};
 use crate::engine::home::key_recovery::{KeyRecoveries, KeyRecoveryResult};
 use crate::engine::messages::{Msg, Report};
 use crate::engine::queues::moves::Moves;
@@ -261,6 +262,12 @@ impl Router<'_> {
         // with a later generation than that of the owner's copies.
         if !layout.serves() || self.slots.is_owned(key) {
             return;
+        }
+        let placement = layout.placement();
+        if !placement.hosts(layout.me(), key.kind()) && placement.first_host(&key).is_none() {
+            let refuse = |it| self.pending_requests.finish(it, CallAnswer::NotHosted, out);
+            self.unrouted
+                .take_if(&key, |it| needs_host(it.request()), refuse);
         }
         let Some(passivations) = self.unrouted.record_claim(&key, cx.tick) else {
             return;

@@ -22,9 +22,9 @@ impl TimerIndex {
         self.by_key.is_empty() && self.paused.is_empty()
     }
 
-    /// How many of the actors are paused.
-    pub(crate) fn paused(&self) -> usize {
-        self.paused.len()
+    /// The actors that are paused.
+    pub(crate) fn paused(&self) -> &BTreeSet<Key> {
+        &self.paused
     }
 
     /// Removes the actor of `key`.

@@ -5,4 +5,5 @@ pub(super) mod context;
 pub(super) mod headroom;
 pub(super) mod layout;
 pub(super) mod proof;
+pub(super) mod readers;
 pub(super) mod validate;

@@ -13,6 +13,7 @@ use crate::blob::Blob;
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
+use crate::engine::epoch::readers::{owner_for, reader_instead_of};
 use crate::engine::messages::Msg;
 use crate::engine::queues::moves::Moves;
 use crate::engine::replication::keeper::Keeper;
@@ -91,7 +92,7 @@ impl Directory<'_> {
         // the owner to all others.
         let next = match live_owner(cx, slot) {
             Some(_) => Some(from.clone()),
-            None => owner_for(cx, &key, from).map(|host| self.next_owner(&key, host)),
+            None => owner_for(cx, &key, from).map(|host| self.next_owner(key, host)),
         };
         match next {
             Some(host) if host == *from => self.grant(from, key, passivations, out),
@@ -115,7 +116,7 @@ impl Directory<'_> {
             self.key_recoveries.ask(&self.cx.layout, &key, None, out);
             return ClaimDecision::Wait;
         }
-        let next = self.next_owner(&key, host);
+        let next = self.next_owner(key, host);
         match live_owner(self.cx, slot) {
             Some(owner) if owner != me => ClaimDecision::OwnerIs(owner.clone()),
             _ if self.slots.is_unavailable(self.cx, &key) => ClaimDecision::Unavailable,
@@ -153,18 +154,16 @@ impl Directory<'_> {
 
     /// The member that should own an ownerless key that `host` claims. The target of a move takes
     /// precedence. A member that is short of memory yields to the first host, which usually has the
-    /// record already. If the chosen member claims the key, the result is the same.
-    fn next_owner(&self, key: &Key, host: &NodeId) -> NodeId {
-        let wanted = self.moves.reserved_for(key).unwrap_or(host);
-        let first = || self.cx.layout.placement().first_host(key);
-        let instead = self
-            .cx
-            .headroom
-            .short
-            .contains(wanted)
-            .then(first)
-            .flatten();
-        instead.unwrap_or(wanted).clone()
+    /// record already, and a member that cannot read the state to the first reader. If the chosen
+    /// member claims the key, the result is the same.
+    fn next_owner(&self, key: Swept<'_>, host: &NodeId) -> NodeId {
+        let wanted = self.moves.reserved_for(&key).unwrap_or(host);
+        let first = || self.cx.layout.placement().first_host(&key);
+        let is_short = self.cx.headroom.short.contains(wanted);
+        let wanted = is_short.then(first).flatten().unwrap_or(wanted);
+        let record = self.slots.get(key).map(Slot::data);
+        let reader = record.and_then(|it| reader_instead_of(self.cx, wanted, &key, it));
+        reader.unwrap_or(wanted).clone()
     }
 
     /// Records `to` as the unconfirmed owner, and sends it the grant.
@@ -208,20 +207,6 @@ pub(crate) fn has_authority(
         && (cx.layout.was_home_before(key)
             || key_recoveries.has_heard_all(cx, key, slot)
             || presumes)
-}
-
-/// The node that may own `key` when `wants` claims it: `wants` itself if it hosts the actor type,
-/// otherwise the first host. None if no member hosts the type.
-pub(crate) fn owner_for<'a>(
-    cx: &'a StepContext,
-    key: &Key,
-    wants: &'a NodeId,
-) -> Option<&'a NodeId> {
-    let placement = cx.layout.placement();
-    if placement.hosts(wants, key.kind()) || cx.planted.has(Defect::AnybodyHosts) {
-        return Some(wants);
-    }
-    placement.first_host(key)
 }
 
 /// The active owner that a record names. An unconfirmed owner counts too: it may have received our

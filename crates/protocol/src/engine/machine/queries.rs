@@ -1,10 +1,13 @@
 //! Read-only queries for the driver, between two steps. A query changes nothing, so it sees a slot
 //! as it is, even before the sweep has reached it.
 
+use std::collections::BTreeSet;
+
 use super::Engine;
 use crate::blob::Blob;
 use crate::engine::calls::timers;
 use crate::engine::containers::bases::Bases;
+use crate::engine::epoch::readers;
 use crate::engine::home::directory;
 use crate::engine::messages::{Copied, Msg, Patch, Record};
 use crate::engine::replication::patch::LARGE_BYTES;
@@ -145,7 +148,25 @@ impl Engine {
     pub fn may_move(&self, key: &Key, gen_: Epoch, to: &NodeId) -> bool {
         let layout = &self.cx.layout;
         let is_target = to != layout.me() && layout.placement().hosts(to, key.kind());
-        is_target && self.allows_moves() && self.owns(key) == Some(gen_)
+        let fits = |own: &Own| {
+            own.gen_ == gen_ && readers::reader_instead_of(&self.cx, to, key, &own.data).is_none()
+        };
+        is_target && self.allows_moves() && self.own(key).is_some_and(fits)
+    }
+
+    /// The member to which an actor of this node must move, since only others can read its state.
+    pub fn reader_to_move_to(&self, key: &Key) -> Option<&NodeId> {
+        readers::reader_instead_of(&self.cx, self.cx.layout.me(), key, &self.own(key)?.data)
+    }
+
+    /// Whether this node is the home of `key` in the installed view.
+    pub fn is_home(&self, key: &Key) -> bool {
+        self.cx.layout.is_home(key)
+    }
+
+    /// The key in this bucket of the table.
+    pub fn key_at(&self, bucket: usize) -> Option<Key> {
+        self.slots.unswept().key_at(bucket)
     }
 
     /// Whether this node is about to leave, and starts no request of a peer.
@@ -165,7 +186,7 @@ impl Engine {
     /// The member to which a quiescing node should move the actor of `key`. None if no peer waits
     /// for the actor, or no member can take it.
     pub fn successor(&self, key: &Key) -> Option<NodeId> {
-        leave::successor(&self.cx, &self.unrouted, key)
+        leave::successor(&self.cx, &self.unrouted, key, &self.own(key)?.data)
     }
 
     /// Whether the requests for `key` are deferred, since its actor is about to move.
@@ -185,8 +206,9 @@ impl Engine {
             .is_some_and(|own| own.may_lack_copies && own.acked().is_none())
     }
 
-    /// How many of the actors that this shard owns or keeps are paused by an import.
-    pub fn paused_actors(&self) -> usize {
+    /// The actors that an import has paused, by the copies of this shard. Only the home's copy is
+    /// always current.
+    pub fn paused_actors(&self) -> &BTreeSet<Key> {
         self.slots.paused_actors()
     }
 

@@ -14,6 +14,7 @@
 
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::context::StepContext;
+use crate::engine::epoch::readers::reader_instead_of;
 use crate::engine::queues::pending::{Origin, PendingRequest, PendingRequests};
 use crate::engine::queues::unrouted::Unrouted;
 use crate::engine::request::CallAnswer;
@@ -51,7 +52,12 @@ pub(crate) fn is_quiet(pending_requests: &PendingRequests, unrouted: &Unrouted) 
 
 /// The member to which a quiescing node moves an actor that peers wait for: the first of them that
 /// can take it, or else the first such member in the ranking. None if no peer waits.
-pub(crate) fn successor(cx: &StepContext, unrouted: &Unrouted, key: &Key) -> Option<NodeId> {
+pub(crate) fn successor(
+    cx: &StepContext,
+    unrouted: &Unrouted,
+    key: &Key,
+    snapshot: &[u8],
+) -> Option<NodeId> {
     let (me, placement) = (cx.layout.me(), cx.layout.placement());
     let peers = unrouted.of(key).filter_map(|it| match it.origin() {
         Origin::Peer(peer, _) => Some(peer),
@@ -61,7 +67,8 @@ pub(crate) fn successor(cx: &StepContext, unrouted: &Unrouted, key: &Key) -> Opt
     peers.peek()?;
     // A member that is short of memory would yield to the first host, which may be this node.
     let can_take = |id: &&NodeId| {
-        *id != me && placement.hosts(id, key.kind()) && !cx.headroom.short.contains(*id)
+        let reads = reader_instead_of(cx, id, key, snapshot).is_none();
+        *id != me && placement.hosts(id, key.kind()) && reads && !cx.headroom.short.contains(*id)
     };
     peers.chain(placement.ranked(key)).find(can_take).cloned()
 }

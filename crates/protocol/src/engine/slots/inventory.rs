@@ -4,6 +4,7 @@
 //! A stored slot changes only through a method of [`Inventory`], [`OwnedSlot`] or [`KeptRecord`],
 //! and each of these methods updates the derived data. So no rule has to count.
 
+use std::collections::BTreeSet;
 use std::ops::Deref;
 
 use super::dirty::DirtyRecords;
@@ -146,7 +147,7 @@ impl Inventory {
         &mut self.derived.wake_ups
     }
 
-    pub(super) fn paused_actors(&self) -> usize {
+    pub(super) fn paused_actors(&self) -> &BTreeSet<Key> {
         self.derived.timers.paused()
     }
 

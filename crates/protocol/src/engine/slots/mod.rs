@@ -25,6 +25,7 @@ mod slot;
 mod sweep;
 mod tombstones;
 
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -430,8 +431,8 @@ impl Slots {
         self.inventory.wake_ups().limit(due, bytes_max)
     }
 
-    /// How many slots are of actors that an import has paused.
-    pub(super) fn paused_actors(&self) -> usize {
+    /// The keys of the slots whose actors an import has paused.
+    pub(super) fn paused_actors(&self) -> &BTreeSet<Key> {
         self.inventory.paused_actors()
     }
 

@@ -11,8 +11,14 @@ impl Config {
             sends,
             faults,
             restart,
+            wants_result: false,
             planted: Planted::NONE,
         }
+    }
+
+    const fn with_result(mut self) -> Self {
+        self.wants_result = true;
+        self
     }
 
     fn explore(self, states_max: usize, until: HasDiscoveries) -> impl Checker<Sends> {
@@ -31,7 +37,7 @@ impl Config {
 fn check(config: Config, states: usize) {
     let states_max = at_depth(3_000, usize::MAX, usize::MAX);
     let checker = config.explore(states_max, HasDiscoveries::AnyFailures);
-    for property in [ONCE, ORDER, CAUSE, KEPT, ENDS] {
+    for property in [ONCE, ORDER, CAUSE, KEPT, RESULT, ENDS] {
         if let Some(path) = checker.discovery(property) {
             panic!("not true: {property}, after {:?}", path.into_actions());
         }
@@ -68,6 +74,32 @@ fn an_export_has_the_cause_of_each_effect_and_the_sends_under_way() {
     if at_depth(false, false, true) {
         check(Config::new(2, 0, Some(Restart::Export)), 279_358);
     }
+}
+
+#[test]
+fn a_result_arrives_once_through_faults() {
+    check(Config::new(1, 1, None).with_result(), 22_590);
+}
+
+#[test]
+fn a_result_is_not_replaced_by_the_next_send() {
+    check(Config::new(2, 0, None).with_result(), 26_024);
+}
+
+#[test]
+fn a_result_arrives_once_through_a_power_loss() {
+    check(
+        Config::new(1, 0, Some(Restart::PowerLoss)).with_result(),
+        3_549,
+    );
+}
+
+#[test]
+fn a_result_arrives_once_through_an_export() {
+    check(
+        Config::new(1, 0, Some(Restart::Export)).with_result(),
+        6_343,
+    );
 }
 
 #[cfg(debug_assertions)]
@@ -112,6 +144,12 @@ mod defects {
     #[test]
     fn a_receiver_that_ignores_the_previous_send_breaks_the_order() {
         is_caught(Defect::SendOvertakes, Config::new(2, 0, None), ORDER);
+    }
+
+    #[test]
+    fn a_batch_that_continues_after_a_result_loses_it() {
+        let config = Config::new(2, 0, None).with_result();
+        is_caught(Defect::ResultReplaced, config, KEPT);
     }
 
     #[test]

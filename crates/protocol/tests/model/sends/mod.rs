@@ -1,5 +1,6 @@
 //! Reliable sends, model-checked: a send that survives takes effect exactly once and in order, or
-//! its sender gets the `or_else` call exactly once. No effect survives without its cause.
+//! its sender gets the `or_else` call exactly once. No effect survives without its cause. A send
+//! that wants its result gets the outcome that its receiver has decided, exactly once.
 //!
 //! The [`SendState`]s and the [`Courier`]s are the shipped code. A sender and a receiver begin on
 //! different nodes. Requests arrive in any order, and the receiver may refuse any send. A reply
@@ -29,6 +30,7 @@ const ONCE: &str = "no send is handled twice";
 const ORDER: &str = "sends are handled in order";
 const CAUSE: &str = "no effect lacks its cause";
 const KEPT: &str = "a send is in the outbox until it has ended";
+const RESULT: &str = "a result is what the receiver has decided";
 const ENDS: &str = "without further faults, both send states become empty";
 const RETURNS: &str = "the sender gets the `or_else` call of its last send";
 
@@ -46,6 +48,8 @@ struct Config {
     /// The total number of faults, without the restart.
     faults: u8,
     restart: Option<Restart>,
+    /// Whether the first send wants its result.
+    wants_result: bool,
     planted: Planted,
 }
 
@@ -71,6 +75,9 @@ struct Actor {
     sent: Vec<u8>,
     /// The calls that it has got, each with whether it was accepted.
     handled: Vec<(u8, bool)>,
+    /// The second byte of the call that takes the result: 1 if accepted, 0 if refused, and 2 for
+    /// the placeholder.
+    result: Option<u8>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -190,16 +197,24 @@ impl State {
     fn has_cause_of_each_effect(&self) -> bool {
         let [sender, receiver] = &self.actors;
         let was_sent = |(id, _): &(u8, bool)| sender.sent.contains(id);
-        let was_refused = |(id, _): &(u8, bool)| receiver.handled.contains(&(*id, false));
+        let was_refused = |(id, _): &(u8, bool)| {
+            receiver.handled.contains(&(*id, false)) || (*id, sender.result.is_some()) == (1, true)
+        };
         receiver.handled.iter().all(was_sent) && sender.handled.iter().all(was_refused)
     }
 
+    fn has_true_result(&self) -> bool {
+        let [sender, receiver] = &self.actors;
+        let first = receiver.handled.iter().find(|it| it.0 == 1);
+        sender.result.is_none() || sender.result == first.map(|it| it.1.into())
+    }
+
     /// The sender refuses its other call only as a poison message.
-    fn has_each_send(&self) -> bool {
+    fn has_each_send(&self, wants_result: bool) -> bool {
         let [sender, receiver] = &self.actors;
         sender.sent.iter().all(|id| {
             sender.send_state.outbox.iter().any(|it| it.call[0] == *id)
-                || receiver.handled.contains(&(*id, true))
+                || receiver.handled.contains(&(*id, true)) && !(wants_result && *id == 1)
                 || sender.handled.iter().any(|(other, _)| other == id)
         })
     }
@@ -314,12 +329,18 @@ impl Sends {
     fn send(&self, s: &mut State) {
         s.sends += 1;
         let call = Blob::from(vec![s.sends]);
+        let wants_result = self.config.wants_result && s.sends == 1;
         let send = QueuedSend {
             to: self.keys[RECEIVER].clone(),
             number: 0,
             made_ms: 0,
             epoch: s.epoch,
-            or_else: Some(call.clone()),
+            or_else: Some(if wants_result {
+                vec![1, 2].into()
+            } else {
+                call.clone()
+            }),
+            result_at: wants_result.then_some((1, 2)),
             call,
         };
         let committed = Committed {
@@ -347,7 +368,8 @@ impl Sends {
                     epoch: s.epoch,
                     now_ms: 0,
                 })));
-                let collected = send_state.collect((me, s.owners[to].1), &asked, 0..0, &conditions);
+                let (owner, planted) = ((me, s.owners[to].1), self.config.planted);
+                let collected = send_state.collect(owner, &asked, 0..0, &conditions, planted);
                 Some(SendReply::Collected(collected))
             }
             SendRequest::Forget(forgotten) => {
@@ -368,9 +390,10 @@ impl Sends {
         let Actor {
             send_state,
             handled,
+            result,
             ..
         } = &mut s.actors[to];
-        let (outcome, reply) = match send_state.screen(it, self.config.planted) {
+        let (outcome, mut reply) = match send_state.screen(it, self.config.planted) {
             Screening::Reply(reply) => return Some(reply),
             Screening::Later => return None,
             Screening::Handle if accepts => {
@@ -383,7 +406,11 @@ impl Sends {
             }
         };
         handled.push((it.call[0], outcome == SendOutcome::Accepted));
-        let committed = Committed::of(it, outcome, s.epoch);
+        *result = result.or(it.call.get(1).copied());
+        let mut committed = Committed::of(it, outcome, s.epoch);
+        if it.wants_result {
+            reply = committed.set_result(vec![u8::from(accepts)].into())?;
+        }
         send_state.apply(SendChange::Commit(committed.into()));
         Some(reply)
     }
@@ -571,7 +598,12 @@ impl Model for Sends {
             Property::always(CAUSE, |_, s: &State| {
                 s.is_incomplete() || s.has_cause_of_each_effect()
             }),
-            Property::always(KEPT, |_, s: &State| s.is_incomplete() || s.has_each_send()),
+            Property::always(KEPT, |model: &Self, s: &State| {
+                s.is_incomplete() || s.has_each_send(model.config.wants_result)
+            }),
+            Property::always(RESULT, |_, s: &State| {
+                s.is_incomplete() || s.has_true_result()
+            }),
             Property::always(ENDS, Self::ends),
             Property::sometimes(RETURNS, |model: &Self, s: &State| {
                 let is_last = model.config.restart.is_none() || s.phase == Phase::After;

@@ -10,7 +10,7 @@ use statekeeper_protocol::engine::{Ran, Request};
 use statekeeper_protocol::shard::{
     Backup, Cast, FailureKind, FinalSnapshot, Input, Retry, StateChange, TimerChange, requests,
 };
-use statekeeper_protocol::snapshot::StoredTimer;
+use statekeeper_protocol::snapshot::{StoredTimer, VERSIONED};
 use statekeeper_protocol::types::{ActorKind, Epoch, Key};
 
 use crate::model::data::harness::net::{KEY, Val};
@@ -25,6 +25,9 @@ pub const FIRED: u8 = 7;
 /// cancels the timer.
 pub const ROUND: u8 = 6;
 
+/// The prefix of a state of schema version 1.
+const MIGRATED: [u8; 5] = [VERSIONED, 1, 0, 0, 0];
+
 /// What the handler does with a call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Call {
@@ -36,6 +39,9 @@ pub enum Call {
     AddAndSetTimer,
     /// Changes the state, and sets two named timers for the same time. One of them repeats.
     AddAndSetTimers,
+    /// Changes the state, and stores it in schema version 1 from now on. Like an import, it does so
+    /// on any node.
+    Migrate,
     /// Calls another actor with the state that the handler started with.
     Tell,
 }
@@ -51,9 +57,8 @@ pub fn state_in(data: &[u8]) -> Val {
 }
 
 fn state_of(backup: &Backup) -> Val {
-    backup
-        .state()
-        .map_or(Val::default(), |state| Val::decode(state))
+    let decode = |state: &Blob| Val::decode(state.strip_prefix(&MIGRATED).unwrap_or(state));
+    backup.state().map_or(Val::default(), decode)
 }
 
 /// A running actor.
@@ -64,6 +69,7 @@ pub struct Actor {
     backup: Backup,
     /// The token and the request of the handler that waits for the backup.
     waiting: Option<(u64, Request)>,
+    is_migrated: bool,
 }
 
 impl Actor {
@@ -72,6 +78,7 @@ impl Actor {
         Self {
             gen_,
             queue: VecDeque::new(),
+            is_migrated: backup.state().is_some_and(|it| it.starts_with(&MIGRATED)),
             backup: backup.for_checks(DEDUP_WINDOW_LEN as u8, planted),
             waiting: None,
         }
@@ -79,6 +86,10 @@ impl Actor {
 
     pub fn state(&self) -> Val {
         state_of(&self.backup)
+    }
+
+    pub fn is_migrated(&self) -> bool {
+        self.is_migrated
     }
 
     pub fn final_snapshot(&self) -> Option<FinalSnapshot> {
@@ -117,6 +128,10 @@ impl Actor {
         let (op, key, gen_) = (request.call()[1], KEY.clone(), self.gen_);
         match calls[usize::from(op)] {
             Call::Add => vec![self.reply(&request, Some(op), Vec::new())],
+            Call::Migrate => {
+                self.is_migrated = true;
+                vec![self.reply(&request, Some(op), Vec::new())]
+            }
             Call::AddAndCast => {
                 let ran = self.reply(&request, Some(op), Vec::new());
                 let other = Key::new(ActorKind::of("model"), "other");
@@ -190,7 +205,8 @@ impl Actor {
         let mut state = self.state();
         let change = op.map_or(StateChange::None, |op| {
             state.add(op);
-            StateChange::State(state.encode())
+            let version: &[u8] = if self.is_migrated { &MIGRATED } else { &[] };
+            StateChange::State([version, &state.encode()].concat().into())
         });
         let reply = state.encode();
         let written = self.backup.write(request, &reply, change, timer, || 0);

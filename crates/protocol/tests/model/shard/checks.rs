@@ -24,7 +24,10 @@ pub const ONCE: &str = "no call and no timer changes the state twice";
 pub const FIRES: &str = "after quiet time, a timer in the state has fired";
 pub const NOTIFIED: &str = "after quiet time, a watcher knows the last change";
 pub const ANSWERED: &str = "after quiet time, no client and no handler waits";
+pub const PLACED: &str = "U1: an actor starts on a member that can read it, if the view has one";
+pub const FOLLOWS: &str = "U1: after quiet time, the actor is on such a member";
 
+pub const MISPLACED: &str = "an actor runs on a member that cannot read it, and another can";
 pub const CAST_OUTLIVES: &str = "a cast has left, and the node of its actor is gone";
 pub const CAST_DROPPED: &str = "a change survives its node, and its cast does not";
 pub const HANDLER_WAITS: &str = "a handler waits for the backup";
@@ -106,6 +109,10 @@ pub fn invariants() -> Vec<Property<Cfg>> {
                 watchers.all(|watcher| watcher.knows == w.state())
             })
         }),
+        always(PLACED, |_, w| !w.ledger.is_misplaced),
+        always(FOLLOWS, |_, w| {
+            in_time(w, |w| !any_active(w, Node::is_misplaced))
+        }),
         always(ANSWERED, |_, w| {
             in_time(w, |w| {
                 !w.waits(Waiter::Client, w.view.active())
@@ -122,6 +129,7 @@ fn cases() -> Vec<Property<Cfg>> {
         sometimes(CAST_OUTLIVES, |cfg, w| {
             !w.ledger.casts.is_empty() && owners(w) == 0 && w.left.passivations == cfg.passivations
         }),
+        sometimes(MISPLACED, |_, w| any_active(w, Node::is_misplaced)),
         sometimes(CAST_DROPPED, |_, w| lacks_casts(w)),
         sometimes(HANDLER_WAITS, |_, w| {
             w.waits(Waiter::Handler, w.view.members)

@@ -1,5 +1,6 @@
 //! Model-checks the rules that a shard has around its engine: casts, timers, watchers and hints. It
-//! also checks those that need whole frames or disks: the window, offers and durable replies.
+//! also checks those that need whole frames or disks: the window, offers, durable replies and
+//! schema versions.
 //!
 //! ```text
 //!   views ──────────Install──▶ ┌───────────┐ ──next_frame─────▶ links: whole frames, in order,
@@ -28,7 +29,7 @@ use statekeeper_protocol::defect::Planted;
 use stateright::{Checker, HasDiscoveries, Model};
 
 use crate::support::depth::at_depth;
-use actor::Call::{Add, AddAndCast, AddAndSetTimer, AddAndSetTimers, Tell};
+use actor::Call::{Add, AddAndCast, AddAndSetTimer, AddAndSetTimers, Migrate, Tell};
 use checks::*;
 use world::Cfg;
 use world::Fate::{Crash, Evict, Join, Leave};
@@ -45,6 +46,7 @@ const NO_FAULTS: Cfg = Cfg {
     ticks: 0,
     is_upgraded: false,
     is_durable: false,
+    readers: 0,
     planted: Planted::NONE,
 };
 
@@ -105,6 +107,15 @@ const OFFERS: Cfg = Cfg {
     calls: &[Add],
     passivations: 1,
     fates: &[Leave],
+    ..UPGRADED
+};
+
+/// Only the last member in the ranking can read the state after the first call.
+const MIGRATED: Cfg = Cfg {
+    calls: &[Migrate, Add],
+    overlap: false,
+    passivations: 1,
+    readers: 0b100,
     ..UPGRADED
 };
 
@@ -328,6 +339,19 @@ fn a_durable_reply_needs_a_sync_round_after_a_new_view() {
     holds(alive, &[], 36_153);
 }
 
+#[test]
+fn an_actor_starts_on_a_member_that_can_read_it_and_moves_to_one() {
+    let with = |fates, passivations, readers| Cfg {
+        fates,
+        passivations,
+        readers,
+        ..MIGRATED
+    };
+    holds(MIGRATED, &[MISPLACED], 620);
+    holds(with(&[Crash, Leave], 0, 0b100), &[MISPLACED], 18_915);
+    holds(with(&[Join], 0, 0b001), &[MISPLACED], 2_634);
+}
+
 /// Each planted defect of these rules violates a check.
 #[cfg(debug_assertions)]
 mod defects {
@@ -344,6 +368,12 @@ mod defects {
     #[test]
     fn an_offer_that_is_acknowledged_without_its_copy_leaves_one_copy() {
         violates(REPAIRED, Defect::OfferAckedEarly, OFFERS);
+    }
+
+    #[test]
+    fn a_home_that_ignores_schema_versions_leaves_an_actor_where_it_cannot_be_read() {
+        violates(PLACED, Defect::VersionIgnored, MIGRATED);
+        violates(FOLLOWS, Defect::VersionIgnored, MIGRATED);
     }
 
     #[test]

@@ -61,6 +61,8 @@ pub enum Output {
     Cast(Val),
     /// Another actor gets this state through a handler's call.
     Call(Val),
+    /// The actor starts here with a state that only other members can read.
+    Misplaced,
     /// The shard reports a broken invariant, or answers a token that is not waiting.
     Broken,
 }
@@ -148,6 +150,26 @@ impl Node {
         }
     }
 
+    /// Moves the actor if only other members can read its state, as a driver does at a tick.
+    pub fn move_to_reader(&mut self) {
+        let to = self.shard.engine().reader_to_move_to(&KEY).cloned();
+        if let Some((to, gen_)) = to.zip(self.shard.engine().owns(&KEY)) {
+            let key = KEY.clone();
+            self.handle(Input::Move { key, gen_, to });
+            self.passivate();
+        }
+    }
+
+    /// Whether this node runs an actor with a state that only other active members can read.
+    pub fn is_misplaced(&self) -> bool {
+        let view = self.shard.engine().view();
+        let readers = view.members.iter().filter(|it| view.is_active(&it.id));
+        let mut readers = readers.filter(|it| it.schemas.iter().any(|it| it.version > 0));
+        self.actor.as_ref().is_some_and(Actor::is_migrated)
+            && readers.clone().next().is_some()
+            && readers.all(|it| it.id != id(self.me))
+    }
+
     /// Kills the actor. The next request restarts it.
     pub fn kill(&mut self) {
         let Some(actor) = self.actor.take() else {
@@ -217,7 +239,10 @@ impl Node {
         match effect {
             Effect::Start {
                 gen_, ver, data, ..
-            } => self.actor = Some(Actor::start(gen_, ver, &data, self.planted)),
+            } => {
+                self.actor = Some(Actor::start(gen_, ver, &data, self.planted));
+                outputs.extend(self.is_misplaced().then_some(Output::Misplaced));
+            }
             Effect::Run { request, .. } => self.actor.as_mut()?.queue.push_back(request),
             Effect::Stop { .. } => self.actor = None,
             Effect::Answer { token, answer } => outputs.extend(self.answer(token, &answer)),

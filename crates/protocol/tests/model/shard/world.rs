@@ -7,7 +7,7 @@ use std::sync::Arc;
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::engine::Msg;
 use statekeeper_protocol::shard::{Input, Settings};
-use statekeeper_protocol::types::{ClusterId, Epoch, PROTOCOL_LEVEL, StoreId};
+use statekeeper_protocol::types::{ClusterId, Epoch, PROTOCOL_LEVEL, Schema, Schemas, StoreId};
 use statekeeper_protocol::view::View;
 
 use super::actor::{Call, DUE_MS, state_in};
@@ -54,6 +54,8 @@ pub struct Cfg {
     pub is_upgraded: bool,
     /// Whether the members have disks, and the calls of the first view are durable by copies.
     pub is_durable: bool,
+    /// The members whose release can read the schema version of [`Call::Migrate`].
+    pub readers: Set,
     pub planted: Planted,
 }
 
@@ -62,6 +64,12 @@ impl Cfg {
         let mut view = members.view(epoch, 0, 0, 1);
         for member in view.members.iter_mut().filter(|_| self.is_upgraded) {
             member.level = PROTOCOL_LEVEL;
+            let schema = Schema {
+                kind: KEY.kind(),
+                version: has(self.readers, index(&member.id)).into(),
+                calls: 0,
+            };
+            member.schemas = Schemas::of(vec![schema]);
             member.store = self.is_durable.then_some(StoreId(index(&member.id).into()));
         }
         view
@@ -131,6 +139,8 @@ pub struct Ledger {
     pub casts: Vec<Val>,
     /// Whether a node without a lease has sent something to the other actor.
     pub is_unleased: bool,
+    /// Whether an actor has started on a member that cannot read it, although another can.
+    pub is_misplaced: bool,
     pub is_broken: bool,
 }
 
@@ -347,7 +357,10 @@ impl World {
         self.now_ms += DUE_MS;
         let now_ms = self.now_ms;
         for n in iter(nodes) {
-            self.step(n, |node| node.handle(Input::Tick { now_ms }));
+            self.step(n, |node| {
+                node.handle(Input::Tick { now_ms });
+                node.move_to_reader();
+            });
         }
     }
 
@@ -399,6 +412,7 @@ impl Ledger {
                 self.heard |= state.operations();
                 self.is_unleased |= !is_leased;
             }
+            Output::Misplaced => self.is_misplaced = true,
             Output::Broken => self.is_broken = true,
         }
     }

@@ -29,6 +29,7 @@ use crate::support::rng::Rng;
 const POLICY: RetryPolicy = RetryPolicy {
     failures_max: 3,
     backoff_ms: 200,
+    nodes_max: 3,
 };
 
 /// For how long a high-water mark is left to the courier that has delivered its send.
@@ -345,7 +346,7 @@ impl Actor {
         } else {
             let owner = (&self.key, self.gen_);
             self.send_state()
-                .collect(owner, &asked, recent(cx), cx.conditions)
+                .collect(owner, &asked, recent(cx), cx.conditions, cx.plan.planted)
         };
         let reply = SendReply::Collected(collected).outcome();
         Ran::Done { reply, data }

@@ -110,7 +110,9 @@ impl Cluster {
             Err(CallError::Unknown | CallError::Failed(Failure::Forgotten)) => {
                 self.count("unknown outcomes");
                 let outcomes = &self.checker.outcomes;
-                let verdict = outcomes.is_unknown(message, began, call.is_answered);
+                // The owner holds the reply to such a call until the disks of its copies have it.
+                let is_by_copies = call.durable_since.is_some_and(|it| it.is_by_copies);
+                let verdict = outcomes.is_unknown(message, began, call.is_answered || is_by_copies);
                 return self.checker.judge(verdict.or_else(|it| match is_stopping {
                     true => Ok(()),
                     false => Err(it),

@@ -103,6 +103,7 @@ impl Actor {
                     epoch: Epoch(0),
                     call: encode(&call),
                     or_else: has_or_else.then(|| encode(&Call::plain(Message(Kind::OrElse, id)))),
+                    result_at: None,
                 }),
             }
         }

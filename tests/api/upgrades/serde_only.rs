@@ -1,4 +1,4 @@
-//! The state migration that `docs/upgrades.md` shows.
+//! A state migration that only uses serde, without the hook of `docs/upgrades.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -91,7 +91,7 @@ async fn deposit<G: GenServer<Call = Deposit>>(
     key: &str,
     amount: u64,
 ) -> Result<u64, CallError> {
-    let account = cluster.node(0).server::<G>(key).sure();
+    let account = cluster.node(0).actor::<G>(key).durable();
     account.call(|to| Deposit(amount, to)).await
 }
 
@@ -122,9 +122,6 @@ async fn a_state_is_converted_when_read_and_stored_anew_when_changed() -> Result
     cluster.power_on().await?;
     assert_eq!(deposit::<OldAccount>(&cluster, "read", 0).await?, 7);
     let refused = deposit::<OldAccount>(&cluster, "changed", 0).await;
-    assert!(
-        matches!(&refused, Err(CallError::Codec(why)) if why.contains("a later release wrote it")),
-        "{refused:?}"
-    );
+    assert_eq!(refused, Err(CallError::NotHosted));
     Ok(())
 }

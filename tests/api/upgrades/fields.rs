@@ -1,9 +1,9 @@
-//! Schema evolution: a rolling upgrade of an application and a rollback, under load. The next
-//! release has a new field in the state, and a new call.
+//! Schema evolution without a new version: a rolling upgrade of an application and a rollback,
+//! under load. The next release adds, renames and removes fields, and has new calls.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -26,6 +26,9 @@ struct First;
 #[derive(Serialize, Deserialize, Default)]
 struct FirstState {
     sum: u64,
+    /// The next release removes this.
+    #[serde(default)]
+    retired: bool,
     /// Preserves the fields that later releases add.
     #[serde(flatten)]
     unknown: BTreeMap<String, Value>,
@@ -33,7 +36,8 @@ struct FirstState {
 
 #[derive(Serialize, Deserialize)]
 enum FirstCall {
-    Add(u64, ReplyTo<u64>),
+    Add { n: u64, to: ReplyTo<u64> },
+    Sum(bool, ReplyTo<u64>),
 }
 
 impl GenServer for First {
@@ -48,9 +52,13 @@ impl GenServer for First {
     async fn handle_call(
         &self,
         _: &Context<Self>,
-        FirstCall::Add(n, to): FirstCall,
+        call: FirstCall,
         state: &mut FirstState,
     ) -> Res<Answer> {
+        let (n, to) = match call {
+            FirstCall::Add { n, to } => (n, to),
+            FirstCall::Sum(_, to) => (0, to),
+        };
         state.sum += n;
         to.reply(&state.sum)
     }
@@ -63,13 +71,22 @@ struct Second;
 struct SecondState {
     #[serde(default)]
     notes: Vec<String>,
-    sum: u64,
+    #[serde(rename = "sum")]
+    total: u64,
 }
 
 #[derive(Serialize, Deserialize)]
 enum SecondCall {
     Note(String, ReplyTo<usize>),
-    Add(u64, ReplyTo<u64>),
+    #[serde(rename = "Add")]
+    Increase {
+        n: u64,
+        #[serde(default)]
+        reason: String,
+        to: ReplyTo<u64>,
+    },
+    /// A tuple variant cannot gain a value.
+    Sum(bool, ReplyTo<u64>, #[serde(default)] bool),
     /// Adds 100, a moment later.
     Later(ReplyTo<usize>),
 }
@@ -90,16 +107,17 @@ impl GenServer for Second {
         state: &mut SecondState,
     ) -> Res<Answer> {
         match call {
-            SecondCall::Add(n, to) => {
-                state.sum += n;
-                to.reply(&state.sum)
+            SecondCall::Increase { n, to, .. } => {
+                state.total += n;
+                to.reply(&state.total)
             }
+            SecondCall::Sum(_, to, _) => to.reply(&state.total),
             SecondCall::Note(note, to) => {
                 state.notes.push(note);
                 to.reply(&state.notes.len())
             }
             SecondCall::Later(to) => {
-                let add = SecondCall::Add(100, ReplyTo::NOBODY);
+                let add = Self::add(100, ReplyTo::NOBODY);
                 cx.send_after(Duration::from_millis(300), add)?;
                 to.reply(&0)
             }
@@ -114,48 +132,38 @@ trait Release: GenServer {
 
 impl Release for First {
     fn add(n: u64, to: ReplyTo<u64>) -> FirstCall {
-        FirstCall::Add(n, to)
+        FirstCall::Add { n, to }
     }
 }
 
 impl Release for Second {
     fn add(n: u64, to: ReplyTo<u64>) -> SecondCall {
-        SecondCall::Add(n, to)
+        let reason = "a test".to_owned();
+        SecondCall::Increase { n, reason, to }
     }
 }
 
 /// Three nodes with clients.
 struct Upgrade {
     cluster: Cluster,
-    /// The release that newly started nodes run.
-    release: Arc<AtomicU8>,
     clients: [Clients; 3],
 }
 
 impl Upgrade {
     async fn begin() -> Res<Self> {
-        let release = Arc::new(AtomicU8::new(1));
-        let of_next = Arc::clone(&release);
-        let cluster = Cluster::start(3, move |config| match of_next.load(Ordering::SeqCst) {
-            1 => steady(config).register(First),
-            _ => steady(config).register(Second),
-        });
-        let cluster = cluster.await?;
+        let cluster = Cluster::start(3, |config| steady(config).register(First)).await?;
         let clients = [0, 1, 2].map(|node| Clients::of::<First>(&cluster.node(node)));
-        Ok(Self {
-            cluster,
-            release,
-            clients,
-        })
+        Ok(Self { cluster, clients })
     }
 
     /// Replaces a node by one of that release, with clients of its own.
     async fn replace(&mut self, node: usize, release: u8) -> Res {
         self.clients[node].stop().await?;
-        self.cluster.node(node).leave().await?;
-        self.release.store(release, Ordering::SeqCst);
-        self.cluster.restart(node).await?;
-        self.cluster.ready().await?;
+        let builder = move |config| match release {
+            1 => steady(config).register(First),
+            _ => steady(config).register(Second),
+        };
+        self.cluster.upgrade(node, builder).await?;
         let started = self.cluster.node(node);
         self.clients[node] = match release {
             1 => Clients::of::<First>(&started),
@@ -165,12 +173,12 @@ impl Upgrade {
     }
 
     async fn add<R: Release>(&self, node: usize) -> Result<u64, CallError> {
-        let noted = self.cluster.node(node).server::<R>("noted");
+        let noted = self.cluster.node(node).actor::<R>("noted");
         noted.call(|to| R::add(1, to)).await
     }
 
     async fn note(&self, node: usize) -> Result<usize, CallError> {
-        let noted = self.cluster.node(node).server::<Second>("noted");
+        let noted = self.cluster.node(node).actor::<Second>("noted");
         noted
             .call(|to| SecondCall::Note("hello".to_owned(), to))
             .await
@@ -190,9 +198,10 @@ async fn there_and_back() -> Res {
     nodes.replace(0, 1).await?;
     assert_eq!(nodes.add::<First>(1).await?, 1);
     nodes.replace(0, 2).await?;
-    let unknown = nodes.note(0).await.expect_err("a note").to_string();
-    assert!(unknown.contains("not carried out"), "{unknown}");
-    assert!(unknown.contains("unknown variant `Note`"), "{unknown}");
+    assert_eq!(nodes.note(0).await, Err(CallError::NotHosted));
+    let noted = nodes.cluster.node(0).actor::<Second>("noted");
+    let longer = noted.call(|to| SecondCall::Sum(true, to, true)).await;
+    assert!(matches!(longer, Err(CallError::Codec(_))), "{longer:?}");
     nodes.replace(1, 2).await?;
     nodes.replace(2, 2).await?;
     assert_eq!(nodes.note(2).await?, 2);
@@ -200,12 +209,12 @@ async fn there_and_back() -> Res {
 
     // A client follows the actor, whose timer survives the loss of its node.
     let (sum, mut seen) = watch::channel(0);
-    let followed = nodes.cluster.node(1).server::<Second>("noted");
+    let followed = nodes.cluster.node(1).actor::<Second>("noted");
     tokio::spawn(follow(followed, sum));
     assert_eq!(nodes.add::<Second>(0).await?, 3);
     seen.wait_for(|seen| *seen == 3).await?;
     nodes.clients[0].stop().await?;
-    let noted = nodes.cluster.node(0).server::<Second>("noted");
+    let noted = nodes.cluster.node(0).actor::<Second>("noted");
     assert_eq!(noted.call(SecondCall::Later).await?, 0);
     nodes.cluster.kill(0).await;
     seen.wait_for(|seen| *seen == 103).await?;
@@ -222,7 +231,7 @@ struct Clients {
 impl Clients {
     fn of<R: Release>(node: &Node) -> Self {
         let (run_id, is_over) = (rand::random::<u64>(), Arc::default());
-        let actor = |n| node.server::<R>(&format!("{run_id} {n}"));
+        let actor = |n| node.actor::<R>(&format!("{run_id} {n}"));
         let client = |n| tokio::spawn(add_all(actor(n), Arc::clone(&is_over)));
         let tasks = (0..CLIENTS).map(client).collect();
         Self { is_over, tasks }

@@ -1,6 +1,6 @@
 //! A lenient deserializer for values from outside: calls from clients in other languages, and
-//! imported states. It converts by the rule in `exact.rs`. A client omits the
-//! [`ReplyTo`](crate::ReplyTo).
+//! imported values. It converts by the rule in `exact.rs`, and `mismatch.rs` says why a value does
+//! not fit. A client omits the [`ReplyTo`](crate::ReplyTo).
 //!
 //! ```text
 //!   Reward(i64, ReplyTo<_>)         {"Reward": [5]}, or {"Reward": 5}
@@ -14,6 +14,9 @@
 //! method consumes no item. A missing struct field is detected by the type and not by the
 //! deserializer, so [`read`] retries with a null under that name.
 
+mod exact;
+mod mismatch;
+
 use std::slice;
 use std::str::FromStr;
 
@@ -25,8 +28,7 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 
-use super::exact;
-use super::mismatch::Mismatch;
+use self::mismatch::Mismatch;
 
 /// How many maps of a call are tried as the location of a missing field, outermost first.
 const MAPS_MAX: usize = 8;
@@ -249,6 +251,10 @@ struct SeqReader<'a> {
     taken: usize,
     /// How many more fields the type has than there are items left.
     gaps: usize,
+    /// Whether the last fields may be left out, as those of a struct variant may in a map.
+    has_defaults: bool,
+    /// Whether such a field was left out.
+    lacks_field: bool,
     floats: Floats,
 }
 
@@ -259,24 +265,37 @@ impl<'a> SeqReader<'a> {
         floats: Floats,
         visitor: V,
     ) -> Result<V::Value, Mismatch> {
-        let mut reader = Self {
+        Self::new(items, len, floats).visit(visitor)
+    }
+
+    fn new(items: &'a [Value], len: usize, floats: Floats) -> Self {
+        Self {
             left: items.iter(),
             taken: 0,
             floats,
             gaps: len.saturating_sub(items.len()),
-        };
-        let value = visitor.visit_seq(&mut reader)?;
-        match reader.left.len() {
+            has_defaults: false,
+            lacks_field: false,
+        }
+    }
+
+    fn visit<V: Visitor<'a>>(mut self, visitor: V) -> Result<V::Value, Mismatch> {
+        let value = visitor.visit_seq(&mut self);
+        let value = value.map_err(|error| if self.lacks_field { too_few() } else { error })?;
+        match self.left.len() {
             0 => Ok(value),
             _ => Err(too_many()),
         }
     }
 
     fn take(&mut self) -> Result<Loose<'a>, Mismatch> {
-        let too_few = || Mismatch::custom("an array has too few values");
         self.taken += 1;
         Ok(Loose(self.left.next().ok_or_else(too_few)?, self.floats))
     }
+}
+
+fn too_few() -> Mismatch {
+    Mismatch::custom("an array has too few values")
 }
 
 fn too_many() -> Mismatch {
@@ -290,6 +309,12 @@ impl<'de> SeqAccess<'de> for SeqReader<'de> {
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, Mismatch> {
+        if self.has_defaults && self.left.len() == 0 {
+            // Only a `ReplyTo` needs no item. For any other field, serde looks for a default.
+            let value = seed.deserialize(&mut *self).ok();
+            self.lacks_field |= value.is_none();
+            return Ok(value);
+        }
         let has_place = self.left.len() + self.gaps > 0;
         has_place.then(|| seed.deserialize(self)).transpose()
     }
@@ -442,7 +467,9 @@ impl<'de> VariantAccess<'de> for LooseVariant<'de> {
                 Loose(content, self.2).deserialize_any(visitor)
             }
             VariantContent::SeqReader(items) => {
-                SeqReader::read(items, fields.len(), self.2, visitor)
+                let mut reader = SeqReader::new(items, fields.len(), self.2);
+                reader.has_defaults = true;
+                reader.visit(visitor)
             }
         }
     }

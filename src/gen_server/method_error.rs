@@ -1,0 +1,80 @@
+//! The error type with which a method both refuses and fails.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::error::CallError;
+
+use super::BoxError;
+use super::history::event::HistoryError;
+use super::timeout::TimedOut;
+
+/// The return type of a method that may both refuse and fail. Its caller gets a `Result<T, E>`.
+///
+/// `?` makes a refusal of an `E`, and a failure of the error of a call, a send, an event, a timer,
+/// a job or a timeout. Both roll the method's changes back. See [errors](crate::guide::errors).
+pub type Reply<T, E> = Result<T, MethodError<E>>;
+
+/// Marks an error of your domain, so that `?` and `into` make it the refusal of a [`Reply`].
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a refusal",
+    note = "add `impl statekeeper::Refusal for {Self} {{}}`"
+)]
+pub trait Refusal: Serialize + DeserializeOwned {}
+
+impl Refusal for String {}
+
+/// The error of a [`Reply`].
+#[derive(Debug)]
+pub enum MethodError<E> {
+    /// The caller gets `Ok(Err(refusal))`.
+    Refused(E),
+    /// The caller gets a [`CallError`], as for the error of any handler.
+    Failed(BoxError),
+}
+
+impl<E> MethodError<E> {
+    /// Makes a failure of any other error, as in `text.parse().map_err(MethodError::failed)?`.
+    pub fn failed(error: impl Into<BoxError>) -> Self {
+        Self::Failed(error.into())
+    }
+
+    /// Separates the result that the caller gets from a failure.
+    ///
+    /// # Errors
+    /// The method has failed.
+    pub fn split<T>(reply: Reply<T, E>) -> Result<Result<T, E>, BoxError>
+    where
+        E: Refusal,
+    {
+        match reply {
+            Ok(value) => Ok(Ok(value)),
+            Err(Self::Refused(refusal)) => Ok(Err(refusal)),
+            Err(Self::Failed(error)) => Err(error),
+        }
+    }
+}
+
+impl<E: Refusal> From<E> for MethodError<E> {
+    fn from(refusal: E) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<&str> for MethodError<String> {
+    fn from(refusal: &str) -> Self {
+        Self::Refused(refusal.to_owned())
+    }
+}
+
+macro_rules! failures {
+    ($($error:ty),*) => { $(
+        impl<E> From<$error> for MethodError<E> {
+            fn from(error: $error) -> Self {
+                Self::failed(error)
+            }
+        }
+    )* };
+}
+
+failures!(BoxError, CallError, HistoryError, TimedOut);

@@ -1,0 +1,92 @@
+//! The list of what this release cannot read, its log lines, and the cause of its alarm.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::SystemTime;
+
+use crate::call::unreadable::UnreadableKind;
+use crate::log::{one_line, warn};
+use crate::runtime::report::cluster_log::TARGET;
+use crate::runtime::shared::Shared;
+use crate::transfer::name_of;
+use crate::util::clock::{self, Utc};
+
+/// Something stored that the running release cannot read: see
+/// [`Node::unreadable`](crate::Node::unreadable).
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Unreadable {
+    /// The type of its actor. If no member hosts it and the store does not know its name, this is
+    /// `#` and the hash of that name.
+    pub actor_type: String,
+    /// The key of its actor. For a send, this is the receiver.
+    pub key: String,
+    /// The kind of the item, such as a state or a timer.
+    pub kind: UnreadableKind,
+    /// The name of the timer or the job, or the variant of the send's call. Empty if it has none.
+    pub name: String,
+    /// When the timer became due, or the send or the event was made. Otherwise when this node first
+    /// failed to read it.
+    pub since: SystemTime,
+    /// Why it cannot be read. The text is for people, and may change.
+    pub error: String,
+}
+
+/// One line, as shells show it.
+impl fmt::Display for Unreadable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (actor_type, key) = (one_line(&self.actor_type), one_line(&self.key));
+        write!(f, "{actor_type} '{key}', {}", self.kind.name())?;
+        if !self.name.is_empty() {
+            write!(f, " '{}'", one_line(&self.name))?;
+        }
+        let since = Utc(clock::to_ms(self.since));
+        write!(f, ": since {since}: {}", one_line(&self.error))
+    }
+}
+
+pub(super) fn list(shared: &Shared) -> Vec<Unreadable> {
+    let items = shared.this_node.unreadable.list(clock::now_ms());
+    if items.is_empty() {
+        return Vec::new();
+    }
+    let (names, mut list) = (shared.stored_type_names(), Vec::new());
+    for (item, seen) in items {
+        list.push(Unreadable {
+            actor_type: name_of(item.key.kind(), &names),
+            key: item.key.name().to_owned(),
+            kind: item.kind,
+            name: item.name.into(),
+            since: clock::from_ms(seen.since_ms),
+            error: seen.error,
+        });
+    }
+    list
+}
+
+/// The description and the advice for the alarm, if something is unreadable.
+pub(super) fn cause(shared: &Shared) -> Option<String> {
+    let list = list(shared);
+    let (oldest, count) = (list.first()?, list.len());
+    Some(format!(
+        "this release cannot read what is stored, {count} in all; the oldest: {oldest}; it is kept until a release can read it; 'unreadable' lists all, and 'discard' discards one"
+    ))
+}
+
+/// Logs each kind of unreadable item of each actor type once, while the alarm lasts. The alarm
+/// itself has logged the oldest item.
+#[derive(Default)]
+pub(super) struct UnreadableLog(BTreeSet<(String, UnreadableKind)>);
+
+impl UnreadableLog {
+    pub(super) fn poll(&mut self, shared: &Shared, is_raised: bool) {
+        if !is_raised {
+            return self.0.clear();
+        }
+        for item in list(shared) {
+            if self.0.insert((item.actor_type.clone(), item.kind)) && self.0.len() > 1 {
+                warn!(target: TARGET, node = %shared.name, "this release cannot read {item}; 'unreadable' lists all such items");
+            }
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The operator's commands for an upgrade of the application: `unreadable`, `discard`, `versions`
+//! and `migrate`.
+
+use std::collections::BTreeMap;
+
+use futures_util::TryStreamExt;
+
+use crate::call::Maintenance;
+use crate::call::unreadable::{UnreadableItem, UnreadableKind};
+use crate::error::CallError;
+use crate::log::{one_line, warn};
+use crate::protocol::engine::{ListedBackup, Selection};
+use crate::protocol::snapshot;
+use crate::protocol::types::{ActorKind, Key, is_page};
+use crate::runtime::report::cluster_log::TARGET;
+use crate::transfer::{kind_of, name_of};
+use crate::util::clock;
+
+use super::Node;
+use super::names::scan;
+use super::unreadable::{Unreadable, list};
+
+impl Node {
+    /// The stored items that this node has failed to read, the oldest first: at most 1,000
+    /// of each kind. Each is kept, and continues under a release that can read it. See
+    /// [upgrades](crate::guide::upgrades#what-a-release-cannot-read).
+    #[doc(alias = "dead letter")]
+    pub fn unreadable(&self) -> Vec<Unreadable> {
+        list(&self.shared)
+    }
+
+    /// Discards an item of an actor. Returns false if it has no such item.
+    pub(super) async fn discard(&self, item: UnreadableItem) -> Result<bool, CallError> {
+        let (items, key) = (&self.shared.this_node.unreadable, item.key.borrowed());
+        let is_done = match item.kind {
+            UnreadableKind::Send | UnreadableKind::Event => {
+                let Some(until_ms) = items.discard_time(item.clone(), clock::now_ms()) else {
+                    return Ok(false);
+                };
+                // The receiver stores the discard, since its next delivery may find it on another
+                // node. An event is never rewritten.
+                if item.kind == UnreadableKind::Send {
+                    let request = Maintenance::DiscardSends(item.name.to_string(), until_ms);
+                    self.ask::<bool>(key, request.request()).await?;
+                    items.remove(item.clone());
+                } else {
+                    items.discard(item.clone(), until_ms);
+                }
+                true
+            }
+            kind => {
+                let request = Maintenance::Discard(kind, item.name.to_string()).request();
+                let is_done = self.ask(key, request).await?;
+                items.remove(item.clone());
+                is_done
+            }
+        };
+        if is_done {
+            let actor_type = name_of(key.kind(), &self.shared.stored_type_names());
+            let (kind, name, key) = (item.kind.name(), one_line(&item.name), one_line(key.name()));
+            warn!(target: TARGET, node = %self.name(), %name, "an operator has discarded the {kind} of {actor_type} '{key}'");
+        }
+        Ok(is_done)
+    }
+
+    /// Counts the states of the cluster by type and schema version, one line for each.
+    pub(super) async fn versions(&self) -> Result<Vec<String>, CallError> {
+        let (mut counts, names) = (BTreeMap::new(), self.shared.stored_type_names());
+        let mut pages = scan(&self.shared, ActorKind(0), Selection::backups());
+        while let Some(page) = pages.try_next().await? {
+            for ListedBackup { key, data, .. } in page.backups.iter().flatten() {
+                if !snapshot::is_stateless(data) && !is_page(key.kind()) {
+                    let group = (name_of(key.kind(), &names), snapshot::schema_version(data));
+                    *counts.entry(group).or_insert(0_u64) += 1;
+                }
+            }
+        }
+        let line = |((name, version), count)| format!("{name} version {version}: {count}");
+        Ok(counts.into_iter().map(line).collect())
+    }
+
+    /// Stores all states of a type in the schema version of this node. Returns how many it has
+    /// rewritten.
+    pub(super) async fn migrate(&self, actor_type: &str) -> Result<usize, String> {
+        let kind = kind_of(actor_type);
+        let hosted = self.shared.types.get(&kind).ok_or_else(|| {
+            format!("this node does not host '{actor_type}'; run the command on one that does")
+        })?;
+        let conditions = self.shared.members.conditions();
+        if conditions.mixed.contains(&kind) || !conditions.not_upgraded.is_empty() {
+            let reason = "the members have different releases; finish the upgrade first";
+            return Err(format!("nothing was migrated, since {reason}"));
+        }
+        let version = hosted.schema().version;
+        let request = |it: &ListedBackup| {
+            let is_earlier = snapshot::schema_version(&it.data) < version;
+            (it.key.kind() == kind && is_earlier && !snapshot::is_stateless(&it.data))
+                .then(|| Maintenance::Migrate(version).request())
+        };
+        let (count, failed) = self.ask_each(request).await.map_err(|error| {
+            format!("some states are not migrated: {error}; fix that, and repeat this command")
+        })?;
+        let (key, why) = match (failed.first_error, failed.first_refused) {
+            (Some((key, error)), _) => (key, error.to_string()),
+            (None, Some(key)) => (key, "'unreadable' on its node says why".to_owned()),
+            (None, None) => return Ok(count),
+        };
+        Err(format!(
+            "migrated: {count}, failed: {}; one is '{}': {why}",
+            failed.count,
+            one_line(key.name())
+        ))
+    }
+}
+
+/// The item that the arguments of `discard` name.
+pub(super) fn item_of(
+    actor_type: &str,
+    key: &str,
+    kind: &str,
+    name: &str,
+) -> Result<UnreadableItem, String> {
+    Key::check(key)?;
+    let found = UnreadableKind::ALL.into_iter().find(|it| it.name() == kind);
+    let kinds = || UnreadableKind::ALL.map(UnreadableKind::name).join(", ");
+    let kind = found.ok_or_else(|| format!("'{kind}' is none of the kinds: {}", kinds()))?;
+    if !name.is_empty() && matches!(kind, UnreadableKind::Type | UnreadableKind::State) {
+        return Err("nothing was discarded: a state or a type has no name".to_owned());
+    }
+    let key = Key::new(kind_of(actor_type), key);
+    Ok(UnreadableItem::new(kind, &key, name))
+}

@@ -1,0 +1,110 @@
+//! Carries out an operator's requests after an upgrade: discards what this release cannot read, and
+//! stores a migrated state. Each is one version of the actor, like the change of a handler.
+
+use serde::Serialize;
+
+use crate::call::unreadable::{UnreadableItem, UnreadableKind};
+use crate::call::{self, CallFailure, Maintenance, Transient};
+use crate::encoding;
+use crate::gen_server::GenServer;
+use crate::protocol::codec;
+use crate::protocol::history::EXPIRY_TIMER;
+use crate::protocol::jobs::JobChange;
+use crate::protocol::sends::SendChange;
+use crate::protocol::shard::{StateChange, TimerChange};
+
+use super::activation::Instance;
+use super::contain;
+use super::done::Done;
+use super::hosting::Hosting;
+use super::live::{Live, state_error};
+use super::unreadable;
+use crate::runtime::jobs::list::runnable;
+use crate::runtime::this_node::ThisNode;
+
+/// Why a discarded send or job has failed.
+pub(super) const DISCARDED: &str = "an operator has discarded it";
+
+impl<S: Serialize + Send + 'static> Live<S> {
+    /// Carries out a serialized [`Maintenance`].
+    pub(super) fn maintain<G: GenServer<State = S>>(
+        &mut self,
+        hosting: &Hosting<G>,
+        at: (&Instance, &ThisNode),
+        asked: &[u8],
+    ) -> Result<Done, CallFailure> {
+        match codec::read(asked).map_err(|_| call::of_another_release())? {
+            Maintenance::Discard(kind, name) => self.discard_item::<G>(at, kind, &name),
+            Maintenance::Migrate(version) => self.migrate(hosting, at, version),
+            Maintenance::DiscardSends(name, until_ms) => {
+                let discard = SendChange::Discard(Box::new((name.into(), until_ms)));
+                Ok(Done::answering(&true)?.with_send_change(discard))
+            }
+            Maintenance::Lookup => Err(CallFailure::Transient(Transient::NotHosted)),
+        }
+    }
+
+    /// A state or a timer is discarded only if it is unreadable. A job that can be read fails, so
+    /// that its actor gets the `failed` call.
+    fn discard_item<G: GenServer>(
+        &mut self,
+        at @ (instance, this_node): (&Instance, &ThisNode),
+        kind: UnreadableKind,
+        name: &str,
+    ) -> Result<Done, CallFailure> {
+        let timer = self.backup.timers().iter().find(|it| it.name == name);
+        let timer = timer.filter(|it| it.name != EXPIRY_TIMER);
+        let job = self.backup.jobs().0.iter().find(|it| it.name == name);
+        let mut done = Done::answering(&true)?;
+        match (kind, timer, job) {
+            (UnreadableKind::Type | UnreadableKind::State, ..)
+                if self.why_state_unreadable::<G>(at).is_some() =>
+            {
+                return self.delete::<G>(instance, this_node);
+            }
+            (UnreadableKind::Timer, Some(timer), _)
+                if self.why_unreadable::<G>(at, &timer.call).is_some() =>
+            {
+                done.change.timers.push(TimerChange::Cancel(name.into()));
+            }
+            (UnreadableKind::Job, _, Some(job)) => {
+                this_node.jobs.stop_job(&instance.key, job.id);
+                done.change.jobs.push(match runnable::<G>(job) {
+                    Ok(_) => job.fail_permanently(DISCARDED),
+                    Err(_) => JobChange::Remove(name.into()),
+                });
+                self.backup.set_tasks_outdated();
+            }
+            _ => return Done::answering(&false),
+        }
+        let item = UnreadableItem::new(kind, &instance.key, name);
+        this_node.unreadable.remove(item);
+        Ok(done)
+    }
+
+    /// Stores the state in the schema version of this release, if that is at least `version`.
+    fn migrate<G: GenServer<State = S>>(
+        &mut self,
+        hosting: &Hosting<G>,
+        at: (&Instance, &ThisNode),
+        version: u32,
+    ) -> Result<Done, CallFailure> {
+        let is_earlier = |state: &_| encoding::split_state(state).is_ok_and(|it| it.0 < version);
+        let state = self.backup.state().filter(|it| is_earlier(it));
+        let Some(state) = state.filter(|_| G::VERSION >= version) else {
+            return Done::answering(&state.is_none());
+        };
+        let decoded = Hosting::<G>::read(state);
+        let Ok(decoded) = decoded.map_err(|reason| unreadable::of_state::<G>(at, state, &reason))
+        else {
+            return Done::answering(&false);
+        };
+        let migrated = decoded.written.map_or_else(|| state.clone(), |it| *it);
+        let checked = hosting.check(&decoded.value, &migrated, true);
+        // The next call reloads the state from the backup.
+        contain::discard((decoded.value, self.state.take()));
+        checked.map_err(|reason| CallFailure::Codec(state_error(at.0.key.name(), &reason)))?;
+        let reply = Done::answering(&true)?.reply;
+        Ok(Done::plain(reply, StateChange::State(migrated)))
+    }
+}

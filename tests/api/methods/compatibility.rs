@@ -1,0 +1,165 @@
+//! The comparison of an actor type's calls with a file.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::IpAddr;
+use std::panic::catch_unwind;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use statekeeper::ActorType;
+use statekeeper::testing::assert_compatible;
+
+/// Defines a release whose type `Offer` has these fields, and whose actor has these methods.
+macro_rules! release {
+    ($name:ident, { $($fields:tt)* }, $($methods:tt)*) => {
+        mod $name {
+            use super::*;
+
+            #[derive(Serialize, Deserialize)]
+            #[allow(dead_code)]
+            pub(super) struct Offer { $($fields)* }
+
+            #[derive(Default, Serialize, Deserialize)]
+            pub(super) struct Auction;
+
+            #[statekeeper::actor(name = "auction")]
+            impl Auction { $($methods)* }
+        }
+    };
+}
+
+/// A type of each kind, some of which accept only certain texts, and a recursive one.
+#[derive(Serialize, Deserialize)]
+enum Nested {
+    List(Vec<Self>),
+    Pair(jiff::civil::Date, IpAddr),
+    Map { of: BTreeMap<String, Option<u8>> },
+    End,
+}
+
+release!(first, { day: jiff::civil::Date, price: u64 },
+    fn bid(&mut self, _offer: Offer, _count: u32) {}
+    fn close(&mut self, _why: Nested) {}
+);
+release!(compatible, { day: jiff::civil::Date, price: u64, note: Option<String> },
+    #[serde(rename = "bid")]
+    fn offer(&mut self, _offer: Offer, #[serde(rename = "count")] _pieces: u32, #[serde(default)] _tip: u8) {}
+    fn close(&mut self, _why: Nested) {}
+    fn open(&mut self, _required: u8) {}
+);
+release!(incompatible, { day: jiff::civil::Date, cost: u64 },
+    fn bid(&mut self, _offer: Offer, _count: String, _tip: u8) {}
+    fn end(&mut self, _why: Nested) {}
+);
+
+/// A type of which no value can be invented.
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "kind")]
+enum Tagged {
+    Only,
+}
+
+release!(tagged, {}, fn bid(&mut self, _how: Tagged) {});
+release!(
+    tipped,
+    {},
+    fn bid(&mut self, _how: Tagged, #[serde(default)] _tip: u8) {}
+);
+
+/// The message with which the check fails.
+fn failure<A: ActorType>(file: &Path) -> Option<String> {
+    let panic = catch_unwind(|| assert_compatible::<A>(file)).err()?;
+    Some(*panic.downcast().expect("a text"))
+}
+
+/// The file of the first release, in a new directory.
+fn recorded() -> (tempfile::TempDir, std::path::PathBuf) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("calls/auction.txt");
+    assert!(failure::<first::Auction>(&file).is_some_and(|it| it.contains("check it in")));
+    (dir, file)
+}
+
+#[test]
+fn the_first_run_records_each_call_down_to_its_fields() {
+    let (_dir, file) = recorded();
+    assert_eq!(failure::<first::Auction>(&file), None);
+    let text = fs::read_to_string(file).expect("the file");
+    let lines = Vec::from_iter(
+        text.lines()
+            .skip(1)
+            .map(|it| it.trim_start_matches("auction")),
+    );
+    let expected = [
+        ": enum",
+        ".bid: struct",
+        ".bid.count: u32, required",
+        ".bid.offer: struct, required",
+        ".bid.offer.day: string, required",
+        ".bid.offer.price: u64, required",
+        ".close: struct",
+        ".close.why: enum, required",
+        ".close.why.End: unit",
+        ".close.why.List: list",
+        ".close.why.List.item: enum",
+        ".close.why.Map: struct",
+        ".close.why.Map.of: map, required",
+        ".close.why.Map.of.key: string",
+        ".close.why.Map.of.value: option",
+        ".close.why.Map.of.value.some: u8",
+        ".close.why.Pair: tuple2",
+        ".close.why.Pair.0: string",
+        ".close.why.Pair.1: string",
+    ];
+    assert_eq!(lines, expected);
+}
+
+#[test]
+fn a_compatible_change_is_recorded_and_cannot_be_taken_back_unnoticed() {
+    let (_dir, file) = recorded();
+    let added = failure::<compatible::Auction>(&file).expect("the file is outdated");
+    assert!(added.contains("check it in"), "{added}");
+    assert_eq!(failure::<compatible::Auction>(&file), None);
+    let removed = failure::<first::Auction>(&file).expect("a method is gone");
+    assert!(removed.contains("auction.open is gone"), "{removed}");
+}
+
+#[test]
+fn each_incompatible_change_is_named_and_the_file_stays() {
+    let (_dir, file) = recorded();
+    let before = fs::read(&file).expect("the file");
+    let text = failure::<incompatible::Auction>(&file).expect("it is incompatible");
+    let named = text
+        .lines()
+        .filter_map(|it| it.strip_prefix("  auction.")?.split(';').next());
+    let expected = [
+        "bid.count was u32, and is string",
+        "bid.offer.price is gone",
+        "close is gone",
+        "bid.offer.cost is required now",
+        "bid.tip is required now",
+    ];
+    assert_eq!(Vec::from_iter(named), expected, "{text}");
+    assert_eq!(fs::read(&file).expect("the file"), before);
+}
+
+#[test]
+fn a_foreign_file_is_not_overwritten() {
+    let (_dir, file) = recorded();
+    fs::write(&file, "my notes\n").expect("the file");
+    assert!(failure::<first::Auction>(&file).is_some_and(|it| it.contains("malformed line")));
+    assert_eq!(fs::read_to_string(file).expect("the file"), "my notes\n");
+}
+
+#[test]
+fn a_default_that_cannot_be_seen_is_confirmed_with_the_line_that_the_message_gives() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("auction.txt");
+    assert!(failure::<tagged::Auction>(&file).is_some());
+    let text = failure::<tipped::Auction>(&file).expect("it cannot tell");
+    let line = text.lines().find_map(|it| it.split_once("into the file: "));
+    let recorded = fs::read_to_string(&file).expect("the file");
+    fs::write(&file, recorded + line.expect("the advice").1).expect("the file");
+    assert_eq!(failure::<tipped::Auction>(&file), None);
+}

@@ -1,0 +1,14 @@
+//! Actors that are structs with methods. `crates/macros/tests/` has the mistakes that must not
+//! compile.
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `signatures.rs` | parameters, return types, creation, and who may call |
+//! | `deliveries.rs` | one request for each way to deliver it |
+//! | `upgrades.rs` | stored names, migrations, and the move from a `GenServer` |
+//! | `compatibility.rs` | the comparison of the calls with a file |
+
+mod compatibility;
+mod deliveries;
+mod signatures;
+mod upgrades;
