@@ -3,8 +3,9 @@
 //! number of its rewards.
 
 use std::net::SocketAddr;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::support::clients::ClientLoop;
 use crate::support::http::Request;
@@ -20,8 +21,8 @@ pub(super) struct HttpLedger {
     bearer: String,
     /// The acknowledged rewards of each client.
     rewards: [AtomicU64; CLIENTS],
-    /// How many requests have had another response than 200, or none.
-    failures: AtomicU64,
+    /// The requests that have had another response than 200, or none.
+    failures: Mutex<Vec<String>>,
 }
 
 impl HttpLedger {
@@ -30,13 +31,13 @@ impl HttpLedger {
             balancer,
             bearer: format!("Bearer {token}"),
             rewards: Default::default(),
-            failures: AtomicU64::new(0),
+            failures: Mutex::default(),
         }
     }
 
-    /// Runs the clients before, during and after `step`, and checks all totals. Returns how many
-    /// requests have failed.
-    pub(super) fn through(&self, step: impl FnOnce()) -> u64 {
+    /// Runs the clients before, during and after `step`, and checks all totals. Returns the
+    /// requests that have failed.
+    pub(super) fn through(&self, step: impl FnOnce()) -> Vec<String> {
         let calling = &ClientLoop::default();
         let await_progress = || {
             let before = self.acknowledged();
@@ -48,12 +49,12 @@ impl HttpLedger {
         let clients = (0..CLIENTS).map(|client| move || calling.repeat(|| self.reward(client)));
         calling.run(clients, || {
             await_progress();
-            self.failures.store(0, Relaxed);
+            self.failures.lock().expect("no panic").clear();
             step();
             await_progress();
         });
         assert_eq!(self.totals(), self.acknowledged());
-        self.failures.load(Relaxed)
+        self.failures.lock().expect("no panic").clone()
     }
 
     pub(super) fn acknowledged(&self) -> [u64; CLIENTS] {
@@ -93,12 +94,16 @@ impl HttpLedger {
     /// The body of the response. None if the client should retry.
     fn ask(&self, request: &Request) -> Option<serde_json::Value> {
         let request = request.clone().header("authorization", &self.bearer);
+        let began = Instant::now();
         let response = request.send(self.balancer);
-        match response.and_then(|mut it| Ok((it.status, it.json()?))) {
-            Ok((200, body)) => return Some(body),
-            Ok((502..=504, _)) | Err(_) => self.failures.fetch_add(1, Relaxed),
+        let failure = match response.and_then(|mut it| Ok((it.status, it.text()?))) {
+            Ok((200, body)) => return Some(serde_json::from_str(&body).expect("JSON")),
+            failure @ (Ok((502..=504, _)) | Err(_)) => failure,
             Ok(other) => panic!("{} has got {other:?}", request.target),
         };
+        let (now, took) = (jiff::Timestamp::now(), began.elapsed());
+        let failure = format!("{now} {}, after {took:?}: {failure:?}", request.target);
+        self.failures.lock().expect("no panic").push(failure);
         None
     }
 }
