@@ -21,6 +21,7 @@ mod scale;
 mod sends;
 mod start;
 mod traces;
+mod typed;
 mod web;
 mod zones;
 
@@ -48,6 +49,7 @@ const BENCHMARKS: &[Benchmark] = &[
     ("disk", disk::run, "the overhead of disks, and a cold start"),
     ("large", large::run, "calls to an actor with a large state"),
     ("http", http::run, "the overhead of metrics and the dashboard"),
+    ("typed", typed::run, "a typed route, beside the same call through the HTTP API"),
     ("traces", traces::run, "the overhead of tracing spans"),
     ("sends", sends::run, "transfers between actors with reliable sends, beside plain writes"),
     ("jobs", jobs::run, "calls beside 10,000 jobs, through a kill and a rolling restart"),

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Path, Query, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use axum::response::sse::{Event, KeepAlive, Sse};
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Response, Result};
 use axum::routing::{get, post};
 use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 use statekeeper::app::{self, App};
-use statekeeper::{CallError, Context, Node, Reply};
+use statekeeper::http::IdempotencyKey;
+use statekeeper::{Context, Node, Reply};
 
 /// A poll ends a day after its last vote.
 const DAY: Duration = Duration::from_secs(24 * 3_600);
@@ -59,46 +60,27 @@ impl Poll {
     }
 }
 
-/// A status, and the reason.
-struct Problem(u16, String);
-
-impl From<CallError> for Problem {
-    fn from(error: CallError) -> Self {
-        Self(error.http_status(), error.to_string())
-    }
-}
-
-impl From<PollError> for Problem {
-    fn from(refusal: PollError) -> Self {
-        match refusal {
-            PollError::NoSuchPoll => Self(404, "nobody has voted here".to_owned()),
-            PollError::NoSuchChoice => Self(422, "vote yes or no".to_owned()),
-        }
-    }
-}
-
-impl IntoResponse for Problem {
+impl IntoResponse for PollError {
     fn into_response(self) -> Response {
-        let status = StatusCode::from_u16(self.0).expect("it is a status");
-        let again = (self.0 == 503).then_some([("retry-after", "1")]);
-        (status, again, self.1 + "\n").into_response()
+        let reason = match self {
+            Self::NoSuchPoll => (StatusCode::NOT_FOUND, "nobody has voted here\n"),
+            Self::NoSuchChoice => (StatusCode::UNPROCESSABLE_ENTITY, "vote yes or no\n"),
+        };
+        reason.into_response()
     }
 }
 
 async fn vote(
     State(node): State<Node>,
     Path((name, choice)): Path<(String, String)>,
-    headers: HeaderMap,
-) -> Result<String, Problem> {
-    let mut poll = node.actor::<Poll>(&name).retry_for(TIMEOUT);
-    if let Some(id) = headers.get("idempotency-key") {
-        poll = poll.with_id(id.as_bytes());
-    }
-    let count = poll.vote(choice).await??;
+    key: IdempotencyKey,
+) -> Result<String> {
+    let poll = node.actor::<Poll>(&name).retry_for(TIMEOUT);
+    let count = poll.vote(choice).with_id(key.id("vote")).await??;
     Ok(format!("{count}\n"))
 }
 
-async fn show(State(node): State<Node>, Path(name): Path<String>) -> Result<String, Problem> {
+async fn show(State(node): State<Node>, Path(name): Path<String>) -> Result<String> {
     let votes = node.actor::<Poll>(&name).votes().await??;
     Ok(format!("{votes:?}\n"))
 }
@@ -118,7 +100,7 @@ struct Wanted {
     after: String,
 }
 
-async fn list(State(node): State<Node>, Query(wanted): Query<Wanted>) -> Result<String, Problem> {
+async fn list(State(node): State<Node>, Query(wanted): Query<Wanted>) -> Result<String> {
     let names = node.keys_with_prefix::<Poll>(&wanted.prefix);
     let page = names.page(&wanted.after, 100).await?;
     Ok(page.into_iter().map(|name| name + "\n").collect())
@@ -182,7 +164,7 @@ mod tests {
                 "GET /polls/%0A",
                 0,
                 "400",
-                "bad name: it has control characters; leave them out",
+                r#"{"title":"Bad Request","status":400,"code":"bad_request","detail":"bad name: it has control characters; leave them out","outcome":"not_done"}"#,
             ),
             ("GET /?prefix=t", 0, "200", "tea"),
         ] {

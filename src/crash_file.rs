@@ -32,6 +32,9 @@ pub(crate) struct CrashFile {
     /// The state before the call. None if the actor was new.
     pub(crate) state: Option<Blob>,
     pub(crate) call: Blob,
+    /// The name of the caller, if the call had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) caller: Option<String>,
     /// The Unix time that the handler saw. Files of 0.2.2 and before have none.
     pub(crate) now_ms: Option<u64>,
     /// The timers that were due by then.
@@ -102,6 +105,7 @@ mod tests {
             reason: "because".to_owned(),
             state: None,
             call: Blob::from(b"call"),
+            caller: Some("ann".to_owned()),
             now_ms: Some(7),
             due: vec!["end".into()],
         }

@@ -1,13 +1,14 @@
 //! A node's HTTP statistics: responses, closed connections, and the certificate's validity. The
-//! HTTP API and the HTTP server use only the public API, so they share these through the node.
+//! HTTP API and the HTTP server use only the public API, so they share these through the node, and
+//! log through this module.
 
 use std::array;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 
 use crate::log::throttle::Throttle;
-use crate::log::{info, warn};
+use crate::log::{info, one_line, warn};
 use crate::util::sync::lock;
 
 /// The log target of these lines, for filters.
@@ -24,6 +25,16 @@ const ALWAYS_LISTED: [usize; 5] = [200, 429, 500, 503, 504];
 /// How long before its expiry a certificate raises the alarm, at most.
 const EXPIRY_NOTICE_S: u64 = 14 * DAY_S;
 const DAY_S: u64 = 24 * 60 * 60;
+
+/// Logs why a request to `route` has failed, if its response does not say so. Clients can cause
+/// failures, so further ones in the same second are only counted.
+pub fn log_failure(route: &str, reason: &str) {
+    static THROTTLE: LazyLock<Throttle> = LazyLock::new(Throttle::default);
+    if let Some(suppressed) = THROTTLE.pass() {
+        let (route, reason) = (one_line(route), one_line(reason));
+        warn!(target: TARGET, suppressed, "a request to {route} has failed: {reason}");
+    }
+}
 
 /// The HTTP statistics of one node.
 #[derive(Debug)]

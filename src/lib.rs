@@ -73,6 +73,9 @@ pub mod guide;
 mod host;
 #[cfg(feature = "http")]
 pub mod http;
+#[cfg(feature = "http")]
+#[path = "http/call_error.rs"]
+mod http_call_error;
 #[doc(hidden)]
 pub mod http_stats;
 mod info;
@@ -149,6 +152,22 @@ pub use trace::CallLayer;
 #[doc(hidden)]
 pub use util::advice::{set_program, shell_word};
 pub use vitals::{Alarm, AlarmKind, CallCounts, LargestState, Vitals};
+
+/// Keeps the items for the module `http` that the attribute `actor` has generated, if that module
+/// exists. The attribute cannot see the features of this crate.
+#[cfg(feature = "http")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! if_http {
+    ($($items:tt)*) => { $($items)* };
+}
+
+#[cfg(not(feature = "http"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! if_http {
+    ($($items:tt)*) => {};
+}
 
 /// The examples of the README, compiled.
 #[cfg(doctest)]

@@ -18,7 +18,7 @@ use crate::app::language::vocabulary::Vocabulary;
 use crate::app::options::Options;
 use crate::app::shell::execute::{Interpreter, OwnCommand};
 use crate::app::web::HttpAccess;
-use crate::http::Http;
+use crate::http::{Http, Service, TypedApi};
 
 /// A step that configures a builder.
 pub(crate) type Configure<T> = Box<dyn FnOnce(T) -> T>;
@@ -36,6 +36,8 @@ pub struct App {
     pub(crate) http: Vec<Configure<Http>>,
     pub(crate) erlang: Vec<Configure<Erlang>>,
     pub(crate) routes: Option<FromNode<RequestHandler>>,
+    /// The document of the typed API, for `--print-openapi`.
+    pub(crate) openapi: Option<String>,
     pub(crate) tasks: Vec<FromNode<BoxFuture<'static, ()>>>,
     pub(crate) demo: Option<Demo>,
 }
@@ -65,6 +67,7 @@ impl App {
             http: Vec::new(),
             erlang: Vec::new(),
             routes: None,
+            openapi: None,
             tasks: Vec::new(),
             demo: None,
         }
@@ -119,6 +122,25 @@ impl App {
     pub fn routes<S: HttpService>(mut self, routes: impl FnOnce(Node) -> S + 'static) -> Self {
         self.routes = Some(Box::new(|node| handler::erased(routes(node))));
         self
+    }
+
+    /// Like [`routes`](Self::routes), for routes that nest a [typed
+    /// API](statekeeper::guide::typed_api). `routes` gets its service. The flags `--durable`,
+    /// `--http-rate` and `--http-refuse-reused-keys` apply to it, and `--print-openapi` prints its
+    /// document.
+    #[cfg_attr(not(feature = "openapi"), allow(unused_mut))]
+    pub fn routes_with_api<S: HttpService>(
+        mut self,
+        api: TypedApi,
+        routes: impl FnOnce(Node, Service) -> S + 'static,
+    ) -> Self {
+        let (is_durable, http) = (self.options.is_durable(), &self.options.http);
+        let api = api.with_flags(is_durable, http.rate_max, http.refuses_reused_keys);
+        #[cfg(feature = "openapi")]
+        if self.options.print_openapi {
+            self.openapi = Some(format!("{:#}", api.openapi()));
+        }
+        self.routes(|node| routes(node.clone(), api.service(&node)))
     }
 
     /// Spawns a task on each node when that has started, which may be before it serves. The task

@@ -59,8 +59,8 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 /// ```
 ///
 /// `setup` runs in the runtime, after the log has started and before the node starts, so it can
-/// connect to a database. It also runs for `replay` and `help COMMAND`. It does not run for
-/// `status`, `--remsh` and the other tools, and they work without your required flags.
+/// connect to a database. It also runs for `replay`, `help COMMAND` and `--print-openapi`. It does
+/// not run for `status`, `--remsh` and the other tools, and they work without your required flags.
 ///
 /// The process re-executes itself once, to [configure its allocator](statekeeper::guide::memory).
 /// The process also starts copies of itself: the guardian, the other nodes of `--cluster`, and the
@@ -173,6 +173,7 @@ async fn dispatch(
             return Ok(subcommands::status(node.as_deref(), data).await);
         }
         (Some(Task::Replay { file }), _) => return Ok(subcommands::replay(file, app.await?).await),
+        (None, None) if options.print_openapi => return Ok(subcommands::openapi(app.await?)),
         (None, Some(name)) => subcommands::attach(name, options, log).await?,
         (None, None) => lifecycle::run(app.await?, line, log, has_shell).await?,
     };

@@ -1,5 +1,5 @@
 //! What the binary does besides running a node: `help`, `status`, `completions`, `replay`,
-//! `--export-stores` and `--remsh`.
+//! `--print-openapi`, `--export-stores` and `--remsh`.
 
 use std::io::{self, Write};
 use std::panic::AssertUnwindSafe;
@@ -96,6 +96,19 @@ pub(crate) fn completions(shell: Shell, line: &CommandLine) -> ExitCode {
     // This fails if the reader closes the pipe early.
     let _ = io::stdout().write_all(&script);
     ExitCode::SUCCESS
+}
+
+/// Prints the OpenAPI document of the typed API.
+pub(crate) fn openapi(app: App) -> ExitCode {
+    let Some(document) = app.openapi else {
+        return failed(
+            &"this program has no OpenAPI document; enable the feature `openapi`, and pass a `TypedApi` to `App::routes_with_api`",
+        );
+    };
+    match writeln!(io::stdout(), "{document}") {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => failed(&format!("cannot write the document: {error}")),
+    }
 }
 
 /// Reproduces a crash with the actor type that the file names.

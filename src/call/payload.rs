@@ -41,6 +41,8 @@ const STATE: u8 = 8;
 const _: () = assert!(COMMITTED_READ[0] == STATE);
 /// A [`JobRequest`] follows.
 const JOB: u8 = 16;
+/// Like [`CALL`], after the length and the name of its caller. Release 0.2.17 does not know it.
+const CALL_OF_CALLER: u8 = 19;
 
 /// See [`arrival`]. The second byte distinguishes it from a request for the timers.
 const ARRIVAL: [u8; 2] = [TIMERS, 1];
@@ -85,6 +87,8 @@ pub(crate) enum Operation<'a> {
     Call {
         /// The chain of actors that wait for the answer.
         waiting: CallChain,
+        /// The name of the caller: see [`Context::caller`](crate::Context::caller).
+        caller: Option<&'a str>,
         /// The call.
         call: &'a [u8],
     },
@@ -125,9 +129,19 @@ impl<'a> Operation<'a> {
         let (_, waiting, asked) = read_call_chain(asked)?;
         let (&what, tail) = asked.split_first()?;
         Some(match what {
-            CALL => {
-                let call = tail;
-                Self::Call { waiting, call }
+            CALL => Self::Call {
+                waiting,
+                caller: None,
+                call: tail,
+            },
+            CALL_OF_CALLER => {
+                let (len, tail) = tail.split_first_chunk()?;
+                let (name, call) = tail.split_at_checked(u32::from_le_bytes(*len) as usize)?;
+                Self::Call {
+                    waiting,
+                    caller: Some(str::from_utf8(name).ok()?),
+                    call,
+                }
             }
             DELETE => Self::Delete,
             requests::WATCH => Self::Version,
@@ -249,14 +263,30 @@ fn begin(once: Option<RequestId>, waiting: &[u64], to: &mut Vec<u8>) {
 pub(crate) fn request(
     once: Option<RequestId>,
     waiting: &[u64],
+    caller: Option<&str>,
     call: &impl Serialize,
 ) -> Result<Request, String> {
     let payload = encoding::collect(|to| {
         begin(once, waiting, to);
-        to.push(CALL);
+        match caller {
+            None => to.push(CALL),
+            Some(name) => {
+                to.push(CALL_OF_CALLER);
+                to.extend((name.len() as u32).to_le_bytes());
+                to.extend(name.as_bytes());
+            }
+        }
         encoding::append(call, to)
     })?;
     Ok(request_of(payload, once.is_some()))
+}
+
+/// Whether the request is a call with the name of a caller.
+pub(crate) fn has_caller(request: &Request) -> bool {
+    matches!(
+        read_call_chain(request.call()),
+        Some((.., [CALL_OF_CALLER, ..]))
+    )
 }
 
 /// Checks that the actor will deserialize the same call.
@@ -402,21 +432,23 @@ mod tests {
     #[test]
     fn a_request_says_what_is_asked_and_who_waits() {
         let id = RequestId(7);
-        for (once, waiting) in [(None, &[][..]), (Some(id), &[3, 4]), (None, &[5])] {
-            let request = request(once, waiting, &"hello").expect("it is written");
+        for (once, waiting, caller) in [
+            (None, &[][..], None),
+            (Some(id), &[3, 4], Some("zoë")),
+            (None, &[5], Some("")),
+        ] {
+            let request = request(once, waiting, caller, &"hi").expect("it is written");
             assert_eq!(request.ids().once, once);
-            let Some(Operation::Call {
-                waiting: read,
+            let (waiting, call) = (waiting.into(), &b"\xa2hi"[..]);
+            let expected = Operation::Call {
+                waiting,
+                caller,
                 call,
-            }) = Operation::read(request.call())
-            else {
-                unreachable!("it is a call");
             };
-            assert_eq!(
-                (&read[..], encoding::read(call)),
-                (waiting, Ok("hello".to_owned()))
-            );
+            assert_eq!(Operation::read(request.call()), Some(expected));
         }
+        assert_eq!(Operation::read(&[CALL_OF_CALLER, 2, 0, 0, 0, b'a']), None);
+        assert_eq!(Operation::read(&[CALL_OF_CALLER, 1, 0, 0, 0, 255]), None);
         assert_eq!(Operation::read(delete().call()), Some(Operation::Delete));
         assert_eq!(Operation::read(timer(7, 9).call()), Some(Operation::Timer));
         let node = NodeName::new("a@h");
@@ -429,7 +461,7 @@ mod tests {
     #[test]
     fn of_a_long_chain_the_latest_are_recognised() {
         let waiting: Vec<u64> = (0..1_000).collect();
-        let request = request(None, &waiting, &()).expect("it is written");
+        let request = request(None, &waiting, None, &()).expect("it is written");
         let Some(Operation::Call { waiting: read, .. }) = Operation::read(request.call()) else {
             unreachable!("it is a call");
         };

@@ -42,6 +42,8 @@ pub struct Server<G> {
     pub(super) call_timeout: Option<Duration>,
     /// Whether calls are durable: an answer waits for the disks.
     pub(super) is_durable: bool,
+    /// The name that handlers see as their caller.
+    caller: Option<Arc<str>>,
     /// The handler that created this handle.
     pub(super) handler: Option<Arc<Handler>>,
     /// The attempt of the actor's job that created this handle. It fences the calls.
@@ -58,6 +60,7 @@ impl<G: GenServer> Server<G> {
             retries: None,
             call_timeout: None,
             is_durable: G::DURABLE,
+            caller: None,
             handler: None,
             attempt: None,
             of: PhantomData,
@@ -101,7 +104,7 @@ impl<G: GenServer> Server<G> {
         ask: impl FnOnce(ReplyTo<T>) -> G::Call,
     ) -> Result<T, CallError> {
         let request = self.prepare(|id, waiting| self.encode(id, waiting, &ask(ReplyTo::NOBODY)));
-        self.answer(request).await
+        decode_reply(&self.encoded_reply(request).await?)
     }
 
     /// Deletes the actor with its state and all its backups. Returns false if it does not exist.
@@ -143,6 +146,7 @@ impl<G: GenServer> Server<G> {
         let request = self
             .encode(self.id(), &[], &call)
             .map_err(CallError::Codec)?;
+        self.check_caller(&request)?;
         let cast = Cast {
             key: key.to_key(),
             request: self.stamped(request, None),
@@ -189,7 +193,9 @@ impl<G: GenServer> Server<G> {
     pub async fn committed_state(&self) -> Result<Option<G::State>, CallError> {
         // The read waits for no handler, so it needs no call chain to detect a deadlock.
         let request = self.key().map(|key| (key, call::committed_state()));
-        Self::decode_state(self.for_reads().answer(request).await?)
+        Self::decode_state(decode_reply(
+            &self.for_reads().encoded_reply(request).await?,
+        )?)
     }
 
     fn decode_state(written: Option<Blob>) -> Result<Option<G::State>, CallError> {
@@ -199,7 +205,7 @@ impl<G: GenServer> Server<G> {
     /// Sends a request that has no id yet, with the options of this handle.
     pub(crate) async fn ask<T: DeserializeOwned>(&self, asked: Request) -> Result<T, CallError> {
         let request = self.prepare(|id, waiting| Ok(call::asked_by(&asked, id, waiting)));
-        self.answer(request).await
+        decode_reply(&self.encoded_reply(request).await?)
     }
 
     /// Sends a read-only request that needs no handler.
@@ -209,7 +215,7 @@ impl<G: GenServer> Server<G> {
     ) -> Result<T, CallError> {
         let actor = self.for_reads();
         let request = actor.prepare(|_, waiting| Ok(call::asked_by(&asked, None, waiting)));
-        actor.answer(request).await
+        decode_reply(&actor.encoded_reply(request).await?)
     }
 
     /// Calls and deletions through the returned handle are retried until the actor answers, for
@@ -292,6 +298,27 @@ impl<G: GenServer> Server<G> {
         Self { once, ..self }
     }
 
+    /// Names the user for whom the calls and casts through the returned handle are made. Their
+    /// handlers read the name with [`Context::caller`](crate::Context::caller). The calls of a job
+    /// to its own actor have no caller.
+    ///
+    /// The name is not a part of a call's [id](Self::with_id), so put it there too. While a member
+    /// runs release 0.2.17, such calls fail with [`CallError::NotHosted`].
+    #[must_use]
+    pub fn with_caller(self, name: &str) -> Self {
+        let caller = Some(name.into());
+        Self { caller, ..self }
+    }
+
+    /// Checks that every member can read the request, if it has the name of a caller.
+    fn check_caller(&self, request: &Request) -> Result<(), CallError> {
+        let is_new = self.caller.is_some() && call::has_caller(request);
+        match is_new && !self.transport.conditions().not_upgraded.is_empty() {
+            true => Err(CallError::NotHosted),
+            false => Ok(()),
+        }
+    }
+
     /// Sets the timeout of calls through the returned handle, overriding
     /// [`Config::call_timeout`](crate::config::Config::call_timeout).
     #[must_use]
@@ -354,7 +381,8 @@ impl<G: GenServer> Server<G> {
         call: &G::Call,
     ) -> Result<Request, String> {
         let Some(attempt) = self.attempt.as_deref() else {
-            return call::checked(call::request(id, waiting, call)?, call);
+            let request = call::request(id, waiting, self.caller.as_deref(), call)?;
+            return call::checked(request, call);
         };
         let fenced = JobRequest::Call(attempt.clone(), encoding::write_checked(call)?);
         Ok(call::asked_by(&call::of_job(&fenced), id, waiting))
@@ -379,11 +407,11 @@ impl<G: GenServer> Server<G> {
         Ok((key, request))
     }
 
-    /// Sends a request, and waits for the outcome.
-    async fn answer<T: DeserializeOwned>(
+    /// Sends a request, and waits for its reply: see [`decode_reply`].
+    async fn encoded_reply(
         &self,
         request: Result<(KeyRef<'_>, Request), CallError>,
-    ) -> Result<T, CallError> {
+    ) -> Result<Blob, CallError> {
         let tries = self.once.as_deref();
         let meter = self.transport.meter(ActorKind::of(G::NAME), G::NAME);
         let reading = meter.map(Meter::begin);
@@ -404,15 +432,7 @@ impl<G: GenServer> Server<G> {
         if let (Err(error), Some(handler)) = (&answer, &self.handler) {
             handler.record_failure(error);
         }
-        let outcome = answer?;
-        encoding::read(call::read_outcome(&outcome)?).map_err(|reason| {
-            match call::is_refusal(&outcome) {
-                true => CallError::Codec(format!(
-                    "the actor has refused, and the refusal is not understood: {reason}"
-                )),
-                false => CallError::Answer(reason),
-            }
-        })
+        answer
     }
 
     /// Whether a retry can help. A deadlocked handler must end, so that the others in the cycle can
@@ -492,6 +512,7 @@ impl<G: GenServer> Server<G> {
     }
 
     async fn send(&self, key: KeyRef<'_>, request: Request) -> Result<Blob, CallError> {
+        self.check_caller(&request)?;
         if let Some(handler) = &self.handler {
             let backed_up = handler.backed_up(&*self.transport, self.call_timeout);
             Box::pin(backed_up).await?;
@@ -520,9 +541,25 @@ impl<G: GenServer> Server<G> {
     }
 }
 
+/// Deserializes the reply in an outcome.
+pub(crate) fn decode_reply<T: DeserializeOwned>(outcome: &[u8]) -> Result<T, CallError> {
+    encoding::read(call::read_outcome(outcome)?).map_err(|reason| match call::is_refusal(outcome) {
+        true => CallError::Codec(format!(
+            "the actor has refused, and the refusal is not understood: {reason}"
+        )),
+        false => CallError::Answer(reason),
+    })
+}
+
 /// The functions that `untyped` uses to retry a call, and to notice a reused id.
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
 impl<G: GenServer> Server<G> {
+    /// Like [`call`](Self::call), and returns the reply as it is serialized.
+    pub(crate) async fn call_encoded(&self, call: G::Call) -> Result<Blob, CallError> {
+        let request = self.prepare(move |id, waiting| self.encode(id, waiting, &call));
+        self.encoded_reply(request).await
+    }
+
     /// Whether the members have different releases of this actor type.
     pub(crate) fn is_mixed(&self) -> bool {
         let kind = ActorKind::of(G::NAME);
@@ -559,6 +596,7 @@ impl<G> Clone for Server<G> {
             retries: self.retries,
             call_timeout: self.call_timeout,
             is_durable: self.is_durable,
+            caller: self.caller.clone(),
             handler: self.handler.clone(),
             attempt: self.attempt.clone(),
             of: PhantomData,

@@ -20,7 +20,13 @@ pub type Reply<T, E> = Result<T, MethodError<E>>;
     message = "`{Self}` is not a refusal",
     note = "add `impl statekeeper::Refusal for {Self} {{}}`"
 )]
-pub trait Refusal: Serialize + DeserializeOwned {}
+pub trait Refusal: Serialize + DeserializeOwned {
+    /// The status with which the [typed API](crate::guide::typed_api#refusals) responds. Any number
+    /// outside of 400 to 499 counts as the default, 409.
+    fn http_status(&self) -> u16 {
+        409
+    }
+}
 
 impl Refusal for String {}
 

@@ -336,6 +336,7 @@ pub struct Context<G> {
     key: Key,
     version: Version,
     time: HandlerTime,
+    pub(crate) caller: Option<Box<str>>,
     /// None once the handler has ended.
     transport: Option<Arc<dyn CallTransport>>,
     /// The chain of actors that wait for this handler.
@@ -367,6 +368,7 @@ impl<G: GenServer> Context<G> {
             key: key.clone(),
             version,
             time,
+            caller: None,
             transport: Some(transport),
             waiting,
             handler: OnceLock::new(),
@@ -384,6 +386,17 @@ impl<G: GenServer> Context<G> {
     /// The key of this actor, unique within its type.
     pub fn key(&self) -> &str {
         self.key.name()
+    }
+
+    /// The name of the user for whom this call is made. Only your own code sets it: the
+    /// [authorization function](crate::guide::typed_api#authorization) of the typed API, or
+    /// [`with_caller`](crate::Server::with_caller).
+    ///
+    /// Other calls have none, and neither have timers, sends and the calls of a job to its actor.
+    /// It does not pass on to the calls that this handler makes.
+    #[doc(alias = "user", alias = "principal")]
+    pub fn caller(&self) -> Option<&str> {
+        self.caller.as_deref()
     }
 
     /// The version that the state will have after this call, if the call changes it. Use it as a

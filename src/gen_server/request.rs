@@ -30,9 +30,9 @@ use super::{Accepts, Context, GenServer};
 /// | [`request.into_call()`](Self::into_call) | end a [`Job`](crate::Job) with it |
 ///
 /// The options, such as [`with_id`](Self::with_id), apply to a request that is awaited. A cast
-/// takes only the id, `follow` only the timeout, and the other deliveries none. `IS_READ` is
-/// whether the method takes `&self`. Where a `Future` is needed, as for `tokio::spawn`, call
-/// [`into_future`](IntoFuture::into_future).
+/// takes only the id and the caller, `follow` only the timeout and the caller, and the other
+/// deliveries none. `IS_READ` is whether the method takes `&self`. Where a `Future` is needed, as
+/// for `tokio::spawn`, call [`into_future`](IntoFuture::into_future).
 #[must_use = "a request does nothing until it is awaited, cast or sent"]
 pub struct ActorRequest<G: GenServer, F, const IS_READ: bool> {
     actor: Server<G>,
@@ -73,6 +73,11 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
     /// Makes the call idempotent: see [`Server::with_id`].
     pub fn with_id(self, id: impl Into<CallId>) -> Self {
         self.through(|actor| actor.with_id(id))
+    }
+
+    /// Names the user for whom the call is made: see [`Server::with_caller`].
+    pub fn with_caller(self, name: &str) -> Self {
+        self.through(|actor| actor.with_caller(name))
     }
 
     /// Lets the reply wait for the disks: see [`Server::durable`].

@@ -37,6 +37,7 @@ pages! {
     design,
     testing,
     examples,
+    typed_api,
     routes,
     http,
     erlang,

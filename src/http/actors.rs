@@ -1,5 +1,5 @@
 //! The HTTP routes for actors: read, call, cast, delete, list, count, locate, follow as
-//! server-sent events, and read the history.
+//! server-sent events, and read the history. The typed API uses the same operations.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -16,27 +16,27 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use futures_util::future::try_join_all;
 use futures_util::stream;
-use serde::Deserialize;
+use rmpv::Value;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
-use statekeeper::{CallId, Node, NodeName, Version, untyped};
+use statekeeper::untyped::{self, Privilege};
+use statekeeper::{CallError, CallId, Node, NodeName, Version};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
 use super::body::BodyReader;
-use super::events;
+use super::events::{self, EventView};
 use super::exposed::{Address, ExposedTypes};
-use super::problem::{Problem, answer};
+use super::idempotency::{REUSED, id_of, key_reused};
+use super::json;
+use super::problem::{Problem, answer, json_response};
 
-/// The size limit of an `Idempotency-Key`, in bytes.
-const ID_MAX: usize = 255;
-/// The response header that marks the reply to another call with the same `Idempotency-Key`.
-const REUSED: &str = "idempotency-key-reused";
 /// With this in place of the key in a path, the query parameter `key` has the key. Clients and
 /// gateways rewrite paths that have `.`, `..` or `%2F`, but leave queries alone.
-const KEY_IN_QUERY: &str = "-";
+pub(super) const KEY_IN_QUERY: &str = "-";
 /// The default and the maximum page size of a listing.
 const PAGE: usize = 100;
-const PAGE_MAX: usize = 1_000;
+pub(super) const PAGE_MAX: usize = 1_000;
 /// The concurrency limit of listings. Each one is a key scan on all nodes.
 const LISTS_MAX: usize = 4;
 /// How long a further listing waits for a permit.
@@ -52,10 +52,10 @@ const EVENT_STREAMS_MAX: usize = 10_000;
 const EVENT_PAUSE: Duration = Duration::from_millis(20);
 
 pub(super) struct ActorsApi {
-    node: Node,
-    types: ExposedTypes,
+    pub(super) node: Node,
+    pub(super) types: ExposedTypes,
     refuses_reused_keys: bool,
-    bodies: BodyReader,
+    pub(super) bodies: BodyReader,
     lists: Semaphore,
     streams: Arc<Semaphore>,
     event_streams: Arc<Semaphore>,
@@ -87,14 +87,8 @@ impl<S: Send + Sync> FromRequestParts<S> for ActorPath {
     async fn from_request_parts(request: &mut Parts, state: &S) -> Result<Self, Problem> {
         let mut of: Self = parameters(Path::from_request_parts(request, state).await)?;
         if of.server_key == KEY_IN_QUERY
-            && let Query(KeyQuery { key: Some(key) }) =
-                Query::try_from_uri(&request.uri).map_err(Problem::bad)?
+            && let Some(key) = key_in_query(&request.uri)?
         {
-            // The query's parser replaces invalid UTF-8, which would merge different keys.
-            let query = request.uri.query().unwrap_or_default().to_uppercase();
-            if key.matches('\u{fffd}').count() > query.matches("%EF%BF%BD").count() {
-                return Err(not_utf8());
-            }
             of.server_key = key;
         }
         Ok(of)
@@ -102,21 +96,30 @@ impl<S: Send + Sync> FromRequestParts<S> for ActorPath {
 }
 
 #[derive(Deserialize)]
-struct ReadQuery {
+pub(super) struct ReadQuery {
     #[serde(default)]
-    committed: bool,
+    pub(super) committed: bool,
 }
 
 /// Unknown parameters are refused, because a misspelt `prefix` must not select all actors.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct ListQuery {
-    prefix: String,
+pub(super) struct ListQuery {
+    pub(super) prefix: String,
     after: String,
     limit: Option<usize>,
-    here: bool,
+    pub(super) here: bool,
     #[serde(rename = "token")]
     _token: String,
+}
+
+/// Keys in ascending order.
+#[derive(Serialize)]
+#[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
+pub(super) struct KeyPage<'a> {
+    keys: &'a [String],
+    /// The parameter `after` of the next page. Null on the last page.
+    next: Option<&'a String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -170,7 +173,7 @@ impl ActorsApi {
         Ok(response.into_response())
     }
 
-    async fn read(
+    pub(super) async fn read(
         &self,
         (kind, key): (&str, &str),
         is_committed: bool,
@@ -178,7 +181,7 @@ impl ActorsApi {
         let exposed = self.types.get(kind)?;
         let _memory = self.node.admit_state_read().await?;
         let state = exposed.state(self.at(key, None), is_committed).await?;
-        Ok(answer(&state.ok_or_else(|| no_actor(kind, key))?))
+        Ok(json_response(state.ok_or_else(|| no_actor(kind, key))?))
     }
 
     async fn call(
@@ -189,21 +192,109 @@ impl ActorsApi {
     ) -> Result<Response, Problem> {
         let (exposed, id) = (self.types.get(kind)?, id_of(headers)?);
         let (call, _memory) = self.bodies.read(headers, body).await?;
-        let (reply, is_reused) = exposed.call(self.at(key, id), call).await;
-        let mut response = match reply {
-            _ if is_reused && self.refuses_reused_keys => key_reused().into_response(),
-            reply => reply.map(|reply| answer(&reply)).into_response(),
+        let (reply, is_reused) = exposed
+            .call(self.at(key, id), call, Privilege::Client)
+            .await;
+        let response = reply.and_then(|reply| {
+            let reply = json::of_value(&reply.read::<Value>()?);
+            Ok(answer(&reply.map_err(CallError::Answer)?))
+        });
+        Ok(self.noting_reuse(response, is_reused))
+    }
+
+    /// The response to a call. With `is_reused`, it is that of another call with the same id.
+    pub(super) fn noting_reuse(
+        &self,
+        response: Result<Response, Problem>,
+        is_reused: bool,
+    ) -> Response {
+        let mut response = match is_reused && self.refuses_reused_keys {
+            true => key_reused().into_response(),
+            false => response.into_response(),
         };
         if is_reused {
             let headers = response.headers_mut();
             headers.insert(REUSED, HeaderValue::from_static("true"));
         }
-        Ok(response)
+        response
     }
 
-    fn at<'a>(&'a self, key: &'a str, id: Option<CallId>) -> Address<'a> {
-        let node = &self.node;
-        Address { node, key, id }
+    pub(super) async fn delete(
+        &self,
+        (kind, key): (&str, &str),
+        id: Option<CallId>,
+    ) -> Result<Response, Problem> {
+        // A client that has used this id for a call must not get the reply of that call.
+        let id = id.map(|id| CallId::from(("delete", id)));
+        match self.types.get(kind)?.delete(self.at(key, id)).await? {
+            true => Ok(StatusCode::NO_CONTENT.into_response()),
+            false => Err(no_actor(kind, key)),
+        }
+    }
+
+    pub(super) async fn list(&self, kind: &str, wanted: &ListQuery) -> Result<Response, Problem> {
+        let exposed = self.types.get(kind)?;
+        let limit = wanted.limit.unwrap_or(PAGE);
+        if !(1..=PAGE_MAX).contains(&limit) {
+            return Err(Problem::bad(format_args!(
+                "the limit must be 1 to {PAGE_MAX}"
+            )));
+        }
+        // Fetch one extra name to detect whether there is a next page.
+        let listed = self.with_list_permit(async {
+            if !wanted.here {
+                let names = exposed.names(&self.node, &wanted.prefix);
+                return Ok(names.page(&wanted.after, limit + 1).await?);
+            }
+            let local = exposed.local(&self.node).await?.into_iter();
+            let keys = local.filter(|key| key.starts_with(&wanted.prefix) && *key > wanted.after);
+            Ok(keys.take(limit + 1).collect())
+        });
+        let listed: Vec<String> = listed.await?;
+        let keys = &listed[..limit.min(listed.len())];
+        let next = keys.last().filter(|_| listed.len() > limit);
+        Ok(answer(&KeyPage { keys, next }))
+    }
+
+    /// Responds with a stream of the actor's states.
+    pub(super) async fn changes(
+        self: &Arc<Self>,
+        (kind, key): (&str, &str),
+    ) -> Result<Response, Problem> {
+        let permit = Arc::clone(&self.streams).try_acquire_owned();
+        let permit = permit.map_err(|_| Problem::busy("streams of changes"))?;
+        // Read once first, so that a bad name or a node that does not serve gets an error status. A
+        // stream cannot change its status later.
+        let exposed = self.types.get(kind)?;
+        let _memory = self.node.admit_state_read().await?;
+        exposed.state(self.at(key, None), false).await?;
+        let follower = Follower {
+            actors: Arc::clone(self),
+            of: ActorPath {
+                server_type: kind.to_owned(),
+                server_key: key.to_owned(),
+            },
+            seen: Version::default(),
+            last_sent: None,
+            hasher: RandomState::new(),
+            _permit: permit,
+        };
+        let frames = stream::unfold(follower, async |mut it| Some((it.next().await?, it)));
+        Ok(events::respond(frames))
+    }
+
+    pub(super) fn event_stream_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        let permit = Arc::clone(&self.event_streams).try_acquire_owned();
+        permit.map_err(|_| Problem::busy("streams of events"))
+    }
+
+    pub(super) fn at<'a>(&'a self, key: &'a str, id: Option<CallId>) -> Address<'a> {
+        Address {
+            node: &self.node,
+            key,
+            id,
+            caller: None,
+        }
     }
 
     /// Runs a listing within the concurrency limit.
@@ -253,14 +344,9 @@ async fn delete(
     State(s): ApiState,
     of: ActorPath,
     headers: HeaderMap,
-) -> Result<StatusCode, Problem> {
-    // A client that has used this key for a call must not get the deduplicated reply of that call.
-    let id = id_of(&headers)?.map(|id| CallId::from(("delete", id)));
-    let exposed = s.types.get(&of.server_type)?;
-    match exposed.delete(s.at(&of.server_key, id)).await? {
-        true => Ok(StatusCode::NO_CONTENT),
-        false => Err(no_actor(&of.server_type, &of.server_key)),
-    }
+) -> Result<Response, Problem> {
+    s.delete((&of.server_type, &of.server_key), id_of(&headers)?)
+        .await
 }
 
 async fn list(
@@ -268,29 +354,9 @@ async fn list(
     path: Result<Path<TypePath>, PathRejection>,
     query: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let exposed = s.types.get(&parameters(path)?.server_type)?;
-    let Query(wanted) = query.map_err(Problem::bad)?;
-    let limit = wanted.limit.unwrap_or(PAGE);
-    if !(1..=PAGE_MAX).contains(&limit) {
-        return Err(Problem::bad(format_args!(
-            "the limit must be 1 to {PAGE_MAX}"
-        )));
-    }
-    // Fetch one extra name to detect whether there is a next page.
-    let listed = s.with_list_permit(async {
-        if !wanted.here {
-            let names = exposed.names(&s.node, &wanted.prefix);
-            return Ok(names.page(&wanted.after, limit + 1).await?);
-        }
-        let local = exposed.local(&s.node).await?.into_iter();
-        let keys = local.filter(|key| key.starts_with(&wanted.prefix) && *key > wanted.after);
-        Ok(keys.take(limit + 1).collect())
-    });
-    let mut keys: Vec<String> = listed.await?;
-    let has_more = keys.len() > limit;
-    keys.truncate(limit);
-    let next = keys.last().filter(|_| has_more);
-    Ok(answer(&json!({ "keys": keys, "next": next })))
+    let kind = parameters(path)?.server_type;
+    s.types.get(&kind)?; // an unknown type is the first error
+    s.list(&kind, &query.map_err(Problem::bad)?.0).await
 }
 
 async fn count(
@@ -333,36 +399,20 @@ async fn places(
 }
 
 async fn changes(State(s): ApiState, of: ActorPath) -> Result<Response, Problem> {
-    let permit = Arc::clone(&s.streams).try_acquire_owned();
-    let permit = permit.map_err(|_| Problem::busy("streams of changes"))?;
-    // Read once first, so that a bad name or a node that does not serve gets an error status. A
-    // stream cannot change its status later.
-    let exposed = s.types.get(&of.server_type)?;
-    let _memory = s.node.admit_state_read().await?;
-    exposed.state(s.at(&of.server_key, None), false).await?;
-    let follower = Follower {
-        actors: Arc::clone(&s),
-        of,
-        seen: Version::default(),
-        last_sent: None,
-        hasher: RandomState::new(),
-        _permit: permit,
-    };
-    let frames = stream::unfold(follower, async |mut it| Some((it.next().await?, it)));
-    Ok(events::respond(frames))
+    s.changes((&of.server_type, &of.server_key)).await
 }
 
 async fn follow(State(s): ApiState, of: ActorPath, request: Parts) -> Result<Response, Problem> {
-    let permit = Arc::clone(&s.event_streams).try_acquire_owned();
-    let permit = permit.map_err(|_| Problem::busy("streams of events"))?;
+    let permit = s.event_stream_permit()?;
     let exposed = s.types.get(&of.server_type)?;
     let events = exposed.events(s.at(&of.server_key, None));
-    events::follow(&s.node, events, &request, permit).await
+    events::follow(&s.node, events, EventView::all(), &request, permit).await
 }
 
 async fn history(State(s): ApiState, of: ActorPath, uri: Uri) -> Result<Response, Problem> {
     let exposed = s.types.get(&of.server_type)?;
-    events::page(exposed.events(s.at(&of.server_key, None)), &uri).await
+    let events = exposed.events(s.at(&of.server_key, None));
+    events::page(events, EventView::all(), &uri).await
 }
 
 /// One stream of changes, with backpressure: it reads only after the client has consumed the
@@ -407,7 +457,7 @@ impl Follower {
             };
             self.seen = version;
             let name = if state.is_some() { "state" } else { "absent" };
-            let text = super::json::line(&state).ok()?;
+            let text = state.unwrap_or_else(|| "null".to_owned());
             let hash = self.hasher.hash_one((name, &text));
             if self.last_sent.replace(hash) != Some(hash) {
                 return Some(Event::default().event(name).data(text));
@@ -423,35 +473,29 @@ fn plain_target(uri: &Uri) -> Option<(&str, &str)> {
     (is_plain(kind) && is_plain(key) && uri.query().is_none()).then_some((kind, key))
 }
 
+/// The query parameter `key`.
+pub(super) fn key_in_query(uri: &Uri) -> Result<Option<String>, Problem> {
+    let Query(KeyQuery { key }) = Query::try_from_uri(uri).map_err(Problem::bad)?;
+    // The query's parser replaces invalid UTF-8, which would merge different keys.
+    let query = uri.query().unwrap_or_default().to_uppercase();
+    let replaced = key
+        .as_ref()
+        .map_or(0, |key| key.matches('\u{fffd}').count());
+    match replaced > query.matches("%EF%BF%BD").count() {
+        true => Err(not_utf8()),
+        false => Ok(key),
+    }
+}
+
 fn parameters<T>(path: Result<Path<T>, PathRejection>) -> Result<T, Problem> {
     Ok(path.map_err(|_| not_utf8())?.0)
 }
 
-fn not_utf8() -> Problem {
+pub(super) fn not_utf8() -> Problem {
     Problem::bad("type and key must be UTF-8, with %XX for special characters")
-}
-
-fn key_reused() -> Problem {
-    let detail = "this call was not executed, because another call to this actor had the same Idempotency-Key; \
-                  that first call may have counted; check its effect, and send this one with a new key";
-    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "key_reused", detail)
 }
 
 fn no_actor(kind: &str, key: &str) -> Problem {
     let detail = format!("there is no {kind} '{key}' yet");
     Problem::new(StatusCode::NOT_FOUND, "no_server", detail)
-}
-
-/// The request id from the `Idempotency-Key`. Some clients send the key in double quotes, as the
-/// header's draft standard requires.
-fn id_of(headers: &HeaderMap) -> Result<Option<CallId>, Problem> {
-    let Some(value) = headers.get("idempotency-key") else {
-        return Ok(None);
-    };
-    let key = value.to_str().unwrap_or_default().trim_matches('"');
-    if key.is_empty() || key.len() > ID_MAX {
-        let detail = format!("an Idempotency-Key has 1 to {ID_MAX} characters of ASCII");
-        return Err(Problem::bad(detail));
-    }
-    Ok(Some(key.into()))
 }

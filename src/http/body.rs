@@ -48,8 +48,19 @@ impl BodyReader {
         }
     }
 
-    /// Reads and parses a body. The caller must keep the reservation for as long as the value.
+    /// Reads and parses a body in the JSON of an export. The caller must keep the reservation for
+    /// as long as the value.
     pub(super) async fn read(
+        &self,
+        headers: &HeaderMap,
+        body: Body,
+    ) -> Result<(Value, Reservation<'_>), Problem> {
+        let (value, reservation) = self.read_plain(headers, body).await?;
+        Ok((json::original(value).map_err(Problem::bad)?, reservation))
+    }
+
+    /// Like [`read`](Self::read), for JSON in which `$bytes` and the like have no meaning.
+    pub(super) async fn read_plain(
         &self,
         headers: &HeaderMap,
         body: Body,
@@ -113,8 +124,7 @@ fn parse(headers: &HeaderMap, bytes: Vec<u8>) -> Result<Value, Problem> {
         ))
     })?;
     let value = serde_json::from_str(text);
-    let value = value.map_err(|why| Problem::bad(format_args!("the body is not JSON: {why}")))?;
-    json::original(value).map_err(Problem::bad)
+    value.map_err(|why| Problem::bad(format_args!("the body is not JSON: {why}")))
 }
 
 /// Accepts the content types of JSON, which a cross-site form cannot send.

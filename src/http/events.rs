@@ -1,6 +1,6 @@
 //! The history of an actor over HTTP: a page as JSON, and the live stream as server-sent events.
 
-use std::convert::Infallible;
+use std::convert::{Infallible, identity};
 use std::time::{Duration, UNIX_EPOCH};
 
 use axum::extract::Query;
@@ -10,9 +10,9 @@ use axum::response::sse::{self, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
-use rmpv::Value;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
 use statekeeper::{Event, Events, HistoryError, Node, Position};
 
 use super::boxed::Body;
@@ -21,7 +21,11 @@ use super::problem::{self, Problem, answer};
 
 /// The default and the maximum number of events in a page.
 const EVENTS: usize = 100;
-const EVENTS_MAX: usize = 1_000;
+pub(super) const EVENTS_MAX: usize = 1_000;
+
+/// After so many hidden events in a row, the client gets their position. Otherwise it would resume
+/// before all of them.
+const HIDDEN_MAX: usize = 100;
 
 /// After how long a browser reconnects.
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
@@ -49,19 +53,87 @@ struct StreamQuery {
     last_event_id: String,
 }
 
+/// An event, with its place in the history.
 #[derive(Serialize)]
-struct JsonEvent {
+#[cfg_attr(
+    feature = "openapi",
+    derive(schemars::JsonSchema),
+    schemars(rename = "{E}Entry")
+)]
+pub(super) struct JsonEvent<E> {
+    /// Its position, which no other event ever has.
+    #[cfg_attr(feature = "openapi", schemars(with = "String"))]
     id: Position,
+    /// Its number in the history of its actor, from 1.
     number: u64,
+    /// When it was emitted, in milliseconds since 1970.
     time_ms: u64,
-    event: Value,
+    event: E,
 }
 
+/// A page of a history.
 #[derive(Serialize)]
-struct JsonPage {
-    events: Vec<JsonEvent>,
+#[cfg_attr(
+    feature = "openapi",
+    derive(schemars::JsonSchema),
+    schemars(rename = "{E}Page")
+)]
+pub(super) struct JsonPage<E> {
+    /// The events, oldest first.
+    events: Vec<JsonEvent<E>>,
+    /// The id before the page: the parameter `until` of the previous one.
+    #[cfg_attr(feature = "openapi", schemars(with = "String"))]
     start: Position,
+    /// The last id of the page: the parameter `after` of the next one.
+    #[cfg_attr(feature = "openapi", schemars(with = "String"))]
     end: Position,
+}
+
+/// The JSON of an event's value. None if the reader may not see the event.
+type ShownValue = Option<Result<Box<RawValue>, String>>;
+
+/// What one reader sees of a history.
+pub(super) struct EventView<E> {
+    show: Box<dyn Fn(E) -> ShownValue + Send + Sync>,
+    /// Adapts the problem that ends a stream.
+    problem: fn(Problem) -> Problem,
+}
+
+impl<E: Serialize> EventView<E> {
+    /// Every event, in the JSON of an export.
+    pub(super) fn all() -> Self {
+        Self {
+            show: Box::new(|event| Some(json::of_value(&event).and_then(|it| raw(&it)))),
+            problem: identity,
+        }
+    }
+
+    /// The events that `map` returns, in the JSON of serde, for a user of the application.
+    pub(super) fn mapped<V: Serialize>(
+        map: impl Fn(E) -> Option<V> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            show: Box::new(move |event| map(event).map(|it| raw(&it))),
+            problem: Problem::concealed,
+        }
+    }
+
+    fn of(&self, event: Event<E>) -> Result<Option<JsonEvent<Box<RawValue>>>, HistoryError> {
+        let since_1970 = event.time.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let position = event.position;
+        let unreadable = |reason| HistoryError::Unreadable { position, reason };
+        let shown = (self.show)(event.value).transpose().map_err(unreadable)?;
+        Ok(shown.map(|event| JsonEvent {
+            id: position,
+            number: position.number(),
+            time_ms: since_1970.as_millis() as u64,
+            event,
+        }))
+    }
+}
+
+fn raw(value: &impl Serialize) -> Result<Box<RawValue>, String> {
+    to_raw_value(value).map_err(|error| error.to_string())
 }
 
 /// Answers a request to one of your own routes with an actor's events, as server-sent events. The
@@ -94,7 +166,34 @@ pub async fn event_stream<E>(
 where
     E: Serialize + DeserializeOwned + Send + 'static,
 {
-    let mut response = follow(node, events, request, ()).await.into_response();
+    stream_for_route(node, events, EventView::all(), request).await
+}
+
+/// Like [`event_stream`], for a reader who may not see everything. `map` returns what the stream
+/// has in the place of an event, or None to leave the event out. The values have the JSON of serde,
+/// and problems have no internal details, as in the [typed API](statekeeper::guide::typed_api).
+#[doc(alias = "filter")]
+pub async fn mapped_event_stream<E, V: Serialize>(
+    node: &Node,
+    events: Events<E>,
+    request: &Parts,
+    map: impl Fn(E) -> Option<V> + Send + Sync + 'static,
+) -> axum::http::Response<Body>
+where
+    E: Serialize + DeserializeOwned + Send + 'static,
+{
+    stream_for_route(node, events, EventView::mapped(map), request).await
+}
+
+async fn stream_for_route<E: Serialize + DeserializeOwned + Send + 'static>(
+    node: &Node,
+    events: Events<E>,
+    view: EventView<E>,
+    request: &Parts,
+) -> axum::http::Response<Body> {
+    let adapted = view.problem;
+    let response = follow(node, events, view, request, ()).await;
+    let mut response = response.map_err(adapted).into_response();
     if problem::accepts_events(&request.headers) {
         response = problem::for_event_source(response).await;
     }
@@ -102,7 +201,11 @@ where
 }
 
 /// Responds with a page.
-pub(super) async fn page(events: Events<Value>, uri: &Uri) -> Result<Response, Problem> {
+pub(super) async fn page<E: Serialize + DeserializeOwned + Send + 'static>(
+    events: Events<E>,
+    view: EventView<E>,
+    uri: &Uri,
+) -> Result<Response, Problem> {
     let Query::<PageQuery>(wanted) = Query::try_from_uri(uri).map_err(Problem::bad)?;
     let limit = checked("limit", wanted.limit.unwrap_or(EVENTS))?;
     let page = match (wanted.after, wanted.until) {
@@ -111,7 +214,10 @@ pub(super) async fn page(events: Events<Value>, uri: &Uri) -> Result<Response, P
         (None, Some(position)) => events.until(position, limit).await?,
         (None, None) => events.last(limit).await?,
     };
-    let events = page.events.iter().map(JsonEvent::of);
+    let events = page
+        .events
+        .into_iter()
+        .filter_map(|it| view.of(it).transpose());
     Ok(answer(&JsonPage {
         events: events.collect::<Result<_, _>>()?,
         start: page.start,
@@ -123,6 +229,7 @@ pub(super) async fn page(events: Events<Value>, uri: &Uri) -> Result<Response, P
 pub(super) async fn follow<E>(
     node: &Node,
     events: Events<E>,
+    view: EventView<E>,
     request: &Parts,
     permit: impl Send + 'static,
 ) -> Result<Response, Problem>
@@ -145,6 +252,7 @@ where
     let relay = EventRelay {
         live: events.stream(start),
         events,
+        view,
         last,
     };
     // A client that reconnects before its first event must resume here too. Firefox ignores the id
@@ -170,13 +278,26 @@ pub(super) fn respond(frames: impl Stream<Item = sse::Event> + Send + 'static) -
 struct EventRelay<E> {
     events: Events<E>,
     live: BoxStream<'static, Result<Event<E>, HistoryError>>,
+    view: EventView<E>,
     /// How many past events the client wants, if not all.
     last: Option<usize>,
 }
 
 impl<E: Serialize + DeserializeOwned + Send + 'static> EventRelay<E> {
     async fn next(&mut self) -> Option<sse::Event> {
-        let next = self.live.next().await?.and_then(|it| JsonEvent::of(&it));
+        let mut hidden = 0;
+        let next = loop {
+            let event = self.live.next().await?;
+            let position = event.as_ref().map(|it| it.position).ok();
+            hidden += 1;
+            match (event.and_then(|it| self.view.of(it)).transpose(), position) {
+                (Some(next), _) => break next,
+                (None, Some(at)) if hidden == HIDDEN_MAX => {
+                    return with_data(with_id(at).event("skipped"), &at);
+                }
+                (None, _) => {}
+            }
+        };
         let (name, resume) = match next {
             Ok(event) => return with_data(with_id(event.id), &event),
             Err(HistoryError::Dropped { resume }) => ("dropped", resume),
@@ -186,7 +307,7 @@ impl<E: Serialize + DeserializeOwned + Send + 'static> EventRelay<E> {
             }
             Err(error) => {
                 self.live = stream::empty().boxed();
-                return Some(Problem::from(error).to_event());
+                return Some((self.view.problem)(error.into()).to_event());
             }
         };
         self.live = self.events.stream(resume);
@@ -217,20 +338,6 @@ fn checked(name: &str, count: usize) -> Result<usize, Problem> {
         false => Err(Problem::bad(format_args!(
             "'{name}' must be 0 to {EVENTS_MAX}"
         ))),
-    }
-}
-
-impl JsonEvent {
-    fn of<E: Serialize>(event: &Event<E>) -> Result<Self, HistoryError> {
-        let since_1970 = event.time.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let position = event.position;
-        let unreadable = |reason| HistoryError::Unreadable { position, reason };
-        Ok(Self {
-            id: position,
-            number: position.number(),
-            time_ms: since_1970.as_millis() as u64,
-            event: json::of_value(&event.value).map_err(unreadable)?,
-        })
     }
 }
 

@@ -1,5 +1,5 @@
-//! The actor types that the HTTP API exposes, behind one type-erased interface. Calls, states and
-//! replies are untyped values.
+//! The actor types that the HTTP API exposes, behind one type-erased interface. Calls are untyped
+//! values.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -7,7 +7,7 @@ use std::marker::PhantomData;
 use axum::http::StatusCode;
 use futures_util::future::BoxFuture;
 use rmpv::Value;
-use statekeeper::untyped::{self, Privilege};
+use statekeeper::untyped::{self, EncodedReply, Privilege};
 use statekeeper::{CallError, CallId, Events, GenServer, Names, Node, Server, Version, Whereis};
 
 use super::json;
@@ -15,12 +15,13 @@ use super::problem::Problem;
 
 type ApiFuture<'a, T> = BoxFuture<'a, Result<T, Problem>>;
 
-/// The actor that a request addresses, and the request id.
+/// The actor that a request addresses, the request id, and the name of the caller.
 #[derive(Clone, Copy)]
 pub(super) struct Address<'a> {
     pub(super) node: &'a Node,
     pub(super) key: &'a str,
     pub(super) id: Option<CallId>,
+    pub(super) caller: Option<&'a str>,
 }
 
 /// What clients may do with an exposed type, besides reading.
@@ -29,22 +30,28 @@ pub(super) enum Exposure {
     ReadOnly,
     Calls,
     DurableCalls,
+    /// The typed API decides that. States have the JSON of serde, and not that of an export.
+    Typed {
+        is_durable: bool,
+    },
 }
 
 /// A type-erased actor type.
 pub(super) trait Exposed: Send + Sync {
-    /// With `is_committed`, the read does not wait for a running handler.
+    /// The state as one line of JSON. With `is_committed`, the read does not wait for a running
+    /// handler.
     fn state<'a>(
         &'a self,
         at: Address<'a>,
         is_committed: bool,
-    ) -> BoxFuture<'a, Result<Option<Value>, CallError>>;
+    ) -> BoxFuture<'a, Result<Option<String>, CallError>>;
     /// Also returns whether the result is that of another call with the same id.
     fn call<'a>(
         &'a self,
         at: Address<'a>,
         call: Value,
-    ) -> BoxFuture<'a, (Result<Value, Problem>, bool)>;
+        by: Privilege,
+    ) -> BoxFuture<'a, (Result<EncodedReply, Problem>, bool)>;
     fn cast(&self, at: Address<'_>, call: Value) -> Result<(), Problem>;
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool>;
     fn whereis<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, Option<Whereis>>;
@@ -96,9 +103,12 @@ impl<G: GenServer> ExposedType<G> {
         if let Some(id) = at.id {
             actor = actor.with_id(id);
         }
+        if let Some(name) = at.caller {
+            actor = actor.with_caller(name);
+        }
         match self.exposure {
-            Exposure::DurableCalls => actor.durable(),
-            Exposure::Calls | Exposure::ReadOnly => actor,
+            Exposure::DurableCalls | Exposure::Typed { is_durable: true } => actor.durable(),
+            Exposure::Calls | Exposure::ReadOnly | Exposure::Typed { .. } => actor,
         }
     }
 
@@ -118,17 +128,20 @@ impl<G: GenServer> Exposed for ExposedType<G> {
         &'a self,
         at: Address<'a>,
         is_committed: bool,
-    ) -> BoxFuture<'a, Result<Option<Value>, CallError>> {
+    ) -> BoxFuture<'a, Result<Option<String>, CallError>> {
         Box::pin(async move {
             let state = match is_committed {
                 true => self.actor(at).committed_state().await?,
                 false => self.actor(at).state().await?,
             };
-            state
-                .as_ref()
-                .map(json::of_value)
-                .transpose()
-                .map_err(CallError::Codec)
+            let as_json = |state| {
+                let line = match self.exposure {
+                    Exposure::Typed { .. } => json::line(&state),
+                    _ => json::line(&json::of_value(&state)?),
+                };
+                line.map_err(|error| error.to_string())
+            };
+            state.map(as_json).transpose().map_err(CallError::Codec)
         })
     }
 
@@ -136,16 +149,15 @@ impl<G: GenServer> Exposed for ExposedType<G> {
         &'a self,
         at: Address<'a>,
         call: Value,
-    ) -> BoxFuture<'a, (Result<Value, Problem>, bool)> {
+        by: Privilege,
+    ) -> BoxFuture<'a, (Result<EncodedReply, Problem>, bool)> {
         Box::pin(async move {
             let actor = match self.writable_actor(at) {
                 Ok(actor) => actor,
                 Err(problem) => return (Err(problem), false),
             };
-            let (reply, is_reused) =
-                untyped::call_detecting_reuse(actor, call, Privilege::Client).await;
-            let as_json = |reply| Ok(json::of_value(&reply).map_err(CallError::Answer)?);
-            (reply.map_err(Problem::from).and_then(as_json), is_reused)
+            let (reply, is_reused) = untyped::call_detecting_reuse(actor, call, by).await;
+            (reply.map_err(Problem::from), is_reused)
         })
     }
 
@@ -158,7 +170,7 @@ impl<G: GenServer> Exposed for ExposedType<G> {
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool> {
         Box::pin(async move {
             let actor = self.writable_actor(at)?;
-            if untyped::is_restricted::<G>() {
+            if untyped::is_restricted::<G>() && !matches!(self.exposure, Exposure::Typed { .. }) {
                 return Err(Problem::forbidden(format_args!(
                     "clients may not delete the actors of '{}'; use one of its calls, or the admin shell",
                     G::NAME

@@ -25,8 +25,11 @@ use super::metrics;
 use super::problem::Problem;
 use super::token::{ReloadingToken, Token};
 
+/// The default rate limit, in requests per second. `Http::rate_max` overrides it.
+pub const RATE_MAX: u32 = 50_000;
+
 /// The concurrency limit. Each request may hold a body in memory.
-const REQUESTS_MAX: usize = 512;
+pub(super) const REQUESTS_MAX: usize = 512;
 
 /// The concurrency limit of `/metrics`. It is outside the limits for clients, so that monitoring
 /// works under overload.
@@ -46,9 +49,14 @@ pub(super) struct Guard {
     token: ReloadingToken,
     metrics_token: Option<ReloadingToken>,
     takes_any_host: bool,
+    limits: RequestLimits,
+    scrapes: Semaphore,
+}
+
+/// The rate limit and the concurrency limit of one API.
+pub(super) struct RequestLimits {
     rate: RateLimiter,
     permits: Semaphore,
-    scrapes: Semaphore,
 }
 
 impl Guard {
@@ -62,8 +70,7 @@ impl Guard {
             token: ReloadingToken::new(token),
             metrics_token: metrics_token.map(ReloadingToken::new),
             takes_any_host,
-            rate: RateLimiter::new(rate_max, Instant::now()),
-            permits: Semaphore::new(REQUESTS_MAX),
+            limits: RequestLimits::new(rate_max),
             scrapes: Semaphore::new(SCRAPES_MAX),
         }
     }
@@ -104,6 +111,19 @@ impl Guard {
             let permit = self.scrapes.try_acquire();
             return permit.map_err(|_| Problem::busy("scrapes at a time"));
         }
+        self.limits.permit()
+    }
+}
+
+impl RequestLimits {
+    pub(super) fn new(rate_max: u32) -> Self {
+        Self {
+            rate: RateLimiter::new(rate_max, Instant::now()),
+            permits: Semaphore::new(REQUESTS_MAX),
+        }
+    }
+
+    pub(super) fn permit(&self) -> Result<SemaphorePermit<'_>, Problem> {
         if !self.rate.admits(Instant::now()) {
             let detail = "too many requests in a second; ask less, ask another node, or raise --http-rate (Http::rate_max)";
             return Err(Problem::new(
@@ -125,13 +145,19 @@ pub(super) async fn check<F: Future<Output = Response>>(
 ) -> Response {
     let (head, body) = request.into_parts();
     let authorized = guard.authorize(&head).await;
-    let mark = authorized.is_ok().then_some(Admitted);
-    let mut response = match authorized.and_then(|()| guard.permit(&head)) {
+    let is_admitted = authorized.is_ok();
+    let response = match authorized.and_then(|()| guard.permit(&head)) {
         Ok(_permit) => next(Request::from_parts(head, body)).await,
         Err(problem) => problem.into_response(),
     };
-    if let Some(mark) = mark {
-        response.extensions_mut().insert(mark);
+    protected(response, is_admitted)
+}
+
+/// Adds the headers that keep caches and browsers from misusing a response, and marks the response
+/// to an authenticated request as [`Admitted`].
+pub(super) fn protected(mut response: Response, is_admitted: bool) -> Response {
+    if is_admitted {
+        response.extensions_mut().insert(Admitted);
     }
     for (name, value) in [
         (CACHE_CONTROL, "no-store"),

@@ -5,6 +5,9 @@
 //! no socket, and installs nothing global. The guide describes [the
 //! requests](statekeeper::guide::http), and [what to monitor](statekeeper::guide::monitoring).
 //!
+//! [`TypedApi`] builds such a service for [the users of your
+//! application](statekeeper::guide::typed_api): a route for each method, and no token.
+//!
 //! The [entry point](statekeeper::guide::production) sets all this up. With a `main` of your own,
 //! use a web server that limits its connections, such as `HttpServer` of the feature `app`:
 //!
@@ -30,7 +33,9 @@
 // | `body.rs`, `text.rs` | reads a request's body, and decodes its text |
 // | `keep_alive.rs` | whether a connection stays open after a response |
 // | `exposed.rs`, `json.rs` | the exposed actor types, and their values as JSON |
-// | `problem.rs` | error responses |
+// | `idempotency.rs` | the header `Idempotency-Key` |
+// | `problem.rs`, `call_error.rs` | error responses |
+// | `typed/` | the typed API, with its authorization and its OpenAPI document |
 // | `health.rs` | the liveness and readiness probes |
 // | `metrics.rs`, `own_metrics.rs` | `/metrics`: the node's, and the application's |
 // | `dashboard.rs`, `cluster.rs` | the dashboard, and its backend |
@@ -48,6 +53,7 @@ mod events;
 mod exposed;
 mod guard;
 mod health;
+mod idempotency;
 #[doc(hidden)]
 pub mod json;
 #[doc(hidden)]
@@ -59,6 +65,7 @@ mod service;
 #[doc(hidden)]
 pub mod text;
 mod token;
+mod typed;
 
 use std::fmt;
 use std::sync::Arc;
@@ -75,18 +82,20 @@ use self::service::Routes;
 pub use boxed::Body;
 #[doc(hidden)]
 pub use cluster::Switches;
-pub use events::event_stream;
+pub use events::{event_stream, mapped_event_stream};
 #[doc(hidden)]
 pub use guard::Admitted;
+pub use guard::RATE_MAX;
+pub use idempotency::IdempotencyKey;
 #[doc(hidden)]
-pub use problem::starting;
+pub use problem::{problem_for_users, starting};
 #[doc(hidden)]
 pub use service::Counted;
 pub use service::Service;
 pub use token::{Token, TokenError};
-
-/// The default rate limit, in requests per second. [`Http::rate_max`] overrides it.
-pub const RATE_MAX: u32 = 50_000;
+pub use typed::TypedApi;
+pub use typed::access::{Access, Action, Denial, Grant};
+pub use typed::interface::{HasInterface, Interface, PublicMethod};
 
 /// A builder for the HTTP API: which actor types it exposes, and to which clients.
 pub struct Http {

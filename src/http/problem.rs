@@ -5,13 +5,14 @@ use std::fmt::Display;
 
 use axum::body::to_bytes;
 use axum::http::header::{
-    ACCEPT, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE,
+    ACCEPT, ALLOW, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE,
 };
 use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use axum::response::{IntoResponse, Response, sse};
 use serde::Serialize;
+use serde_json::value::RawValue;
 use statekeeper::untyped::{self, Unanswered};
-use statekeeper::{CallError, Outcome, Position};
+use statekeeper::{CallError, Outcome, Position, http_stats};
 
 use super::json;
 
@@ -30,6 +31,10 @@ pub(super) struct Problem {
     outcome: Outcome,
     /// The position after which a history has events again.
     resume: Option<Position>,
+    /// The `Err` of a method.
+    refusal: Option<Box<RawValue>>,
+    /// The HTTP methods of the path, unless a router adds them.
+    allowed: Option<Box<HeaderValue>>,
 }
 
 impl Problem {
@@ -41,7 +46,55 @@ impl Problem {
             detail: detail.to_string().chars().take(DETAIL_MAX).collect(),
             outcome: Outcome::NotDone,
             resume: None,
+            refusal: None,
+            allowed: None,
         }
+    }
+
+    /// A refusal. Its outcome is `done` if a `GenServer` has replied with the `Err`, and so has
+    /// kept its changes.
+    pub(super) fn refused(status: u16, refusal: Box<RawValue>, is_rolled_back: bool) -> Self {
+        let detail = "the method has refused; the field 'refusal' says why";
+        let mut problem = Self::new(StatusCode::CONFLICT, "refused", detail);
+        let chosen = StatusCode::from_u16(status).ok();
+        problem.status = chosen
+            .filter(StatusCode::is_client_error)
+            .unwrap_or(problem.status);
+        problem.refusal = Some(refusal);
+        if !is_rolled_back {
+            problem.outcome = Outcome::Done;
+        }
+        problem
+    }
+
+    /// The problem as the users of an application may see it: without the text of an error or a
+    /// panic, and without the names of nodes. The reason for the status 500 goes to the log.
+    pub(super) fn concealed(self) -> Self {
+        self.concealed_at("a route")
+    }
+
+    /// Like [`concealed`](Self::concealed), and the log names the path of the request.
+    pub(super) fn concealed_at(mut self, path: &str) -> Self {
+        if self.status == StatusCode::INTERNAL_SERVER_ERROR {
+            http_stats::log_failure(path, &self.detail);
+        }
+        let detail = match (self.status.as_u16(), self.outcome) {
+            _ if self.refusal.is_some() => return self,
+            (429, _) => "there are too many requests; try again in a second",
+            (500, Outcome::Done) => {
+                "the request was executed, but its reply is lost; do not repeat it"
+            }
+            (500, _) => {
+                "the request has failed, and has changed nothing; the log of the service has the reason; a new attempt needs a new Idempotency-Key"
+            }
+            (503, _) => "the request was not executed; try again",
+            (504, _) => {
+                "the request may have been executed; retry it only with the same Idempotency-Key"
+            }
+            _ => return self,
+        };
+        detail.clone_into(&mut self.detail);
+        self
     }
 
     /// Tells the reader of a history where to resume.
@@ -53,6 +106,18 @@ impl Problem {
     /// A request that the client must change.
     pub(super) fn bad(detail: impl Display) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", detail)
+    }
+
+    pub(super) fn wrong_method(method: &Method) -> Self {
+        let detail =
+            format!("this path does not take {method}; the header Allow lists what it takes");
+        Self::new(StatusCode::METHOD_NOT_ALLOWED, "no_route", detail)
+    }
+
+    /// Sets the header `Allow`.
+    pub(super) fn allowing(self, methods: &str) -> Self {
+        let allowed = HeaderValue::from_str(methods).ok().map(Box::new);
+        Self { allowed, ..self }
     }
 
     /// A request that this token, or this exposure of a type, does not permit.
@@ -100,16 +165,30 @@ impl From<Unanswered> for Problem {
     }
 }
 
-/// Without a `type`, the title is that of the status.
+/// Why a request has failed, as problem details (RFC 9457).
+// Without a `type`, the title is that of the status.
 #[derive(Serialize)]
-struct Details<'a> {
+#[cfg_attr(
+    feature = "openapi",
+    derive(schemars::JsonSchema),
+    schemars(rename = "Problem")
+)]
+pub(super) struct Details<'a> {
     title: &'static str,
     status: u16,
+    /// A machine-readable error code. Later releases may add codes.
     code: &'static str,
+    /// What happened, and what to do.
     detail: &'a str,
+    /// Whether the actor was changed: `not_done`, `unknown` or `done`.
     outcome: &'static str,
+    /// With the code `dropped`: the id after which events are stored again.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "Option<String>"))]
     resume: Option<Position>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(skip))]
+    refusal: Option<&'a RawValue>,
 }
 
 impl Problem {
@@ -127,6 +206,7 @@ impl Problem {
             detail: &self.detail,
             outcome: untyped::word(self.outcome),
             resume: self.resume,
+            refusal: self.refusal.as_deref(),
         };
         json::line(&details).expect("JSON has texts and numbers")
     }
@@ -136,6 +216,9 @@ impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let kind = [(CONTENT_TYPE, "application/problem+json")];
         let mut response = (self.status, kind, self.to_json() + "\n").into_response();
+        if let Some(methods) = self.allowed {
+            response.headers_mut().insert(ALLOW, *methods);
+        }
         let header = match self.status {
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => (RETRY_AFTER, "1"),
             StatusCode::UNAUTHORIZED => (WWW_AUTHENTICATE, "Bearer"),
@@ -145,6 +228,11 @@ impl IntoResponse for Problem {
         response.headers_mut().insert(header.0, value);
         response
     }
+}
+
+/// The response to a failed call in a route of the application.
+pub fn problem_for_users(error: CallError) -> Response {
+    Problem::from(error).concealed().into_response()
 }
 
 /// Whether a request asks for server-sent events, as a browser's `EventSource` does.
@@ -192,13 +280,16 @@ pub(super) async fn no_route() -> Problem {
 }
 
 pub(super) async fn no_method(method: Method) -> Problem {
-    let detail = format!("this path does not take {method}; the header Allow lists what it takes");
-    Problem::new(StatusCode::METHOD_NOT_ALLOWED, "no_route", detail)
+    Problem::wrong_method(&method)
 }
 
-/// A successful response in JSON. It ends with a line break, for use in a terminal.
+/// A successful response in JSON.
 pub(super) fn answer(value: &impl Serialize) -> Response {
-    let text = json::line(value).expect("our answers have only what JSON has");
+    json_response(json::line(value).expect("our answers have only what JSON has"))
+}
+
+/// A successful response with this JSON. It ends with a line break, for use in a terminal.
+pub(super) fn json_response(text: String) -> Response {
     let mut response = Response::new((text + "\n").into());
     // The spare capacity is for the headers that the guard and the server add.
     let headers = response.headers_mut();

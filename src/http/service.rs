@@ -10,19 +10,58 @@ use axum::Router;
 use axum::http::{Request, Response};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use statekeeper::{BoxError, Node};
+use statekeeper::{BoxError, Node, NodeName};
 
 use super::actors::ActorsApi;
 use super::boxed::{Body, boxed};
 use super::guard::{self, Guard};
 use super::{health, keep_alive, problem};
 
-/// The HTTP API as a `tower` service. Clones share its limits. Connection limits are up to the web
-/// server that mounts it.
+/// The HTTP API or a typed API as a `tower` service. Clones share its limits. Connection limits are
+/// up to the web server that mounts it.
 #[derive(Clone)]
-pub struct Service(Arc<Routes>);
+pub struct Service(Arc<dyn ErasedResponder>);
 
-/// All that answers the requests of one node.
+/// What answers the requests of a [`Service`].
+pub(super) trait ApiResponder: Send + Sync + 'static {
+    fn node(&self) -> &Node;
+
+    fn respond(
+        &self,
+        request: Request<axum::body::Body>,
+    ) -> impl Future<Output = Response<axum::body::Body>> + Send;
+}
+
+trait ErasedResponder: Send + Sync {
+    fn node_name(&self) -> &NodeName;
+
+    /// Responds, and does what all responses need.
+    fn serve(self: Arc<Self>, request: Request<axum::body::Body>) -> ResponseFuture;
+}
+
+type ResponseFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+impl<R: ApiResponder> ErasedResponder for R {
+    fn node_name(&self) -> &NodeName {
+        self.node().name()
+    }
+
+    fn serve(self: Arc<Self>, request: Request<axum::body::Body>) -> ResponseFuture {
+        Box::pin(async move {
+            let (node, wants_events) = (self.node(), problem::wants_events(&request));
+            let route = |request| self.respond(request);
+            let mut response = keep_alive::respond(Some(node), request, route).await;
+            node.http_stats().count_response(response.status().as_u16());
+            response.extensions_mut().insert(Counted);
+            if wants_events {
+                response = problem::for_event_source(response).await;
+            }
+            Ok(response.map(Body))
+        })
+    }
+}
+
+/// The routes of the HTTP API.
 pub(super) struct Routes {
     pub(super) node: Node,
     /// The routes that need no token.
@@ -33,7 +72,11 @@ pub(super) struct Routes {
     pub(super) actors: Arc<ActorsApi>,
 }
 
-impl Routes {
+impl ApiResponder for Routes {
+    fn node(&self) -> &Node {
+        &self.node
+    }
+
     async fn respond(&self, request: Request<axum::body::Body>) -> Response<axum::body::Body> {
         if health::PATHS.contains(&request.uri().path()) {
             return route(&self.health, request).await;
@@ -56,14 +99,14 @@ async fn route(router: &Router, request: Request<axum::body::Body>) -> Response<
 pub struct Counted;
 
 impl Service {
-    pub(super) fn of(routes: Routes) -> Self {
-        Self(Arc::new(routes))
+    pub(super) fn of(responder: impl ApiResponder) -> Self {
+        Self(Arc::new(responder))
     }
 }
 
 impl fmt::Debug for Service {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Service").field(self.0.node.name()).finish()
+        f.debug_tuple("Service").field(self.0.node_name()).finish()
     }
 }
 
@@ -80,17 +123,6 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let (routes, request) = (Arc::clone(&self.0), request.map(boxed));
-        Box::pin(async move {
-            let (node, wants_events) = (&routes.node, problem::wants_events(&request));
-            let route = |request| routes.respond(request);
-            let mut response = keep_alive::respond(Some(node), request, route).await;
-            node.http_stats().count_response(response.status().as_u16());
-            response.extensions_mut().insert(Counted);
-            if wants_events {
-                response = problem::for_event_source(response).await;
-            }
-            Ok(response.map(Body))
-        })
+        Arc::clone(&self.0).serve(request.map(boxed))
     }
 }

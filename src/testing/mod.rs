@@ -99,7 +99,8 @@ pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<
         now_ms,
         due: file.due,
     };
-    let cx = Context::new(&key, file.version, moment, calls, CallChain::new());
+    let mut cx = Context::new(&key, file.version, moment, calls, CallChain::new());
+    cx.caller = file.caller.map(Into::into);
     let mut state = match file.state {
         Some(state) => crate::gen_server::states::<G>().read(&state)?,
         None => server.init(&cx).await?,

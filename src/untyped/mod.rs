@@ -6,14 +6,14 @@ mod hash;
 
 use rmpv::Value;
 use serde::Serialize;
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
-use crate::call::Maintenance;
-use crate::call::NO_ANSWER;
+use crate::call::{self, Maintenance, NO_ANSWER};
 use crate::encoding;
 use crate::error::{CallError, Outcome};
 use crate::gen_server::GenServer;
-use crate::gen_server::handle::Server;
+use crate::gen_server::handle::{Server, decode_reply};
+use crate::protocol::blob::Blob;
 use crate::protocol::dedup::Fingerprint;
 
 pub use crate::lenient::convert;
@@ -31,12 +31,31 @@ pub enum Unanswered {
     Call(CallError),
 }
 
+/// A reply that is not deserialized yet.
+#[derive(Debug)]
+pub struct EncodedReply(Blob);
+
+impl EncodedReply {
+    /// Deserializes it.
+    pub fn read<T: DeserializeOwned>(&self) -> Result<T, CallError> {
+        decode_reply(&self.0)
+    }
+
+    /// Whether the handler has refused, so that its changes were rolled back.
+    pub fn is_refusal(&self) -> bool {
+        call::is_refusal(&self.0)
+    }
+}
+
 /// Who makes a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Privilege {
     /// A client outside the cluster, which may make only the [public](GenServer::PUBLIC_CALLS)
     /// calls.
     Client,
+    /// Like a `Client`, but others may have the same id. So the actor takes each use of that id for
+    /// another call.
+    Anonymous,
     /// An operator at the admin shell, who may make every call.
     Operator,
 }
@@ -61,7 +80,7 @@ fn call_of<G: GenServer>(
 ) -> Result<G::Call, Unanswered> {
     let filter = G::PUBLIC_CALLS
         .is_public
-        .filter(|_| by == Privilege::Client);
+        .filter(|_| by != Privilege::Operator);
     let is_secret =
         filter.is_some() && !name_of(call).is_some_and(|it| G::PUBLIC_CALLS.variants.contains(&it));
     let reason = match read(call) {
@@ -95,7 +114,10 @@ pub async fn call<G: GenServer>(
     by: Privilege,
 ) -> Result<Value, Unanswered> {
     match call_of(actor, &mut call, by) {
-        Ok(typed) => send(actor, (typed, call), by).await,
+        Ok(typed) => {
+            let reply = send(actor, (typed, call), by).await?;
+            reply.read().map_err(Unanswered::Call)
+        }
         Err(refusal) => Err(unless_executed(actor, refusal).await),
     }
 }
@@ -111,12 +133,12 @@ async fn unless_executed<G: GenServer>(actor: &Server<G>, refusal: Unanswered) -
     Unanswered::Call(error.unwrap_or(CallError::Lost))
 }
 
-/// Like [`call`], and also returns whether the outcome is that of another call with the same id.
+/// Calls an actor. Also returns whether the outcome is that of another call with the same id.
 pub async fn call_detecting_reuse<G: GenServer>(
     mut actor: Server<G>,
     mut call: Value,
     by: Privilege,
-) -> (Result<Value, Unanswered>, bool) {
+) -> (Result<EncodedReply, Unanswered>, bool) {
     match fingerprinted_call(&mut actor, &mut call, by) {
         Ok(typed) => (send(&actor, (typed, call), by).await, actor.is_id_reused()),
         Err(refusal) => (Err(unless_executed(&actor, refusal).await), false),
@@ -132,7 +154,9 @@ pub fn fingerprinted_call<G: GenServer>(
 ) -> Result<G::Call, Unanswered> {
     let typed = call_of(actor, call, by)?;
     // A call that cannot be serialized fails when it is sent.
-    if actor.has_id()
+    if by == Privilege::Anonymous {
+        actor.set_fingerprint(Fingerprint::new(rand::random(), rand::random()));
+    } else if actor.has_id()
         && let Ok(decoded) = packed(&typed).and_then(|bytes| encoding::read(&bytes))
     {
         let [as_sent, decoded] = [&*call, &decoded].map(|it| hash::of(it) as u32);
@@ -146,12 +170,12 @@ async fn send<G: GenServer>(
     actor: &Server<G>,
     (mut typed, mut call): (G::Call, Value),
     by: Privilege,
-) -> Result<Value, Unanswered> {
+) -> Result<EncodedReply, Unanswered> {
     let mut resends = if actor.has_id() { RESENDS_MAX } else { 0 };
     loop {
-        match actor.call(|_| typed).await {
+        match actor.call_encoded(typed).await {
             Err(CallError::Lost) if resends > 0 => resends -= 1,
-            answer => return answer.map_err(Unanswered::Call),
+            outcome => return outcome.map(EncodedReply).map_err(Unanswered::Call),
         }
         typed = call_of(actor, &mut call, by)?;
     }

@@ -41,6 +41,9 @@ pub(crate) struct Block {
     /// The refusal for an actor that was not created, and its type.
     pub(crate) missing: Option<(Expr, Type)>,
     pub(crate) event: Option<Type>,
+    /// Whether the types of the public methods, the state and the events have schemas.
+    pub(crate) openapi: bool,
+    pub(crate) attributes: Vec<syn::Attribute>,
     /// The job types that the user has written as `impl Job`.
     pub(crate) job_types: Vec<Type>,
     pub(crate) functions: Vec<Function>,
@@ -65,7 +68,7 @@ impl Block {
         if last_name(&item.self_ty).is_empty() {
             return fail(&item.self_ty, "name a struct or an enum here");
         }
-        let mut block = Self::with_options(options, &item.self_ty)?;
+        let mut block = Self::with_options(options, item)?;
         for item in &item.items {
             match item {
                 ImplItem::Fn(it) => {
@@ -146,7 +149,8 @@ impl Block {
         found.map(|(name, attributes)| (name, named(attributes, "cfg").collect()))
     }
 
-    fn with_options(options: TokenStream, state: &Type) -> Result<Self> {
+    fn with_options(options: TokenStream, item: &ItemImpl) -> Result<Self> {
+        let (state, mut openapi) = (&*item.self_ty, false);
         let (mut name, mut services, mut missing, mut event) = (None, None, None, None);
         let mut job_types = Vec::new();
         let parser = syn::meta::parser(|option| {
@@ -155,13 +159,14 @@ impl Block {
                 "services" => services = Some(option.value()?.parse()?),
                 "event" => event = Some(with_self(&option.value()?.parse::<Type>()?, state)?),
                 "missing" => missing = Some(variant_and_enum(option.value()?.parse()?)?),
+                "openapi" => openapi = true,
                 "jobs" => {
                     let list;
                     syn::parenthesized!(list in option.input);
                     job_types.extend(Punctuated::<Type, Token![,]>::parse_terminated(&list)?);
                 }
                 _ => return Err(option.error(
-                    "the options are `name`, `services`, `event`, `missing` and `jobs`; set others as constants of the block, such as `const DURABLE: bool = true;`",
+                    "the options are `name`, `services`, `event`, `missing`, `jobs` and `openapi`; set others as constants of the block, such as `const DURABLE: bool = true;`",
                 )),
             }
             Ok(())
@@ -175,6 +180,8 @@ impl Block {
             services,
             missing,
             event,
+            openapi,
+            attributes: item.attrs.clone(),
             job_types,
             functions: Vec::new(),
             others: Vec::new(),
@@ -308,7 +315,12 @@ pub(crate) fn strip(item: &mut ItemImpl) {
         function.attrs.retain(is_kept);
         for input in &mut function.sig.inputs {
             let FnArg::Typed(typed) = input else { continue };
-            typed.attrs.retain(is_kept);
+            let is_for_schema = |it: &syn::Attribute| {
+                ["doc", "schemars"]
+                    .iter()
+                    .any(|name| it.path().is_ident(name))
+            };
+            typed.attrs.retain(|it| is_kept(it) && !is_for_schema(it));
             if let Type::Reference(to) = &mut *typed.ty
                 && is_context(&to.elem)
                 && let [of] = &mut type_arguments(&mut to.elem)[..]

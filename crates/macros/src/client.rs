@@ -102,6 +102,9 @@ fn handle_methods(block: &Block) -> TokenStream {
             /// Makes the calls idempotent.
             #[must_use]
             pub fn with_id(self, id: #id) -> Self { Self(self.0.with_id(id)) }
+            /// Names the user for whom the calls are made.
+            #[must_use]
+            pub fn with_caller(self, name: &str) -> Self { Self(self.0.with_caller(name)) }
             /// Retries each call for at most this time.
             #[must_use]
             pub fn retry_for(self, time: #duration) -> Self { Self(self.0.retry_for(time)) }

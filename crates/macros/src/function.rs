@@ -6,8 +6,8 @@ use syn::ext::IdentExt;
 use syn::punctuated::Punctuated;
 use syn::spanned::Spanned;
 use syn::{
-    Attribute, Error, Expr, FnArg, Ident, ImplItemFn, Lit, Meta, MetaNameValue, Pat, PatType,
-    ReceiverKind, Result, ReturnType, Signature, Token, Type, Visibility, parse_quote,
+    Attribute, Error, Expr, ExprLit, FnArg, Ident, ImplItemFn, Lit, Meta, MetaNameValue, Pat,
+    PatType, ReceiverKind, Result, ReturnType, Signature, Token, Type, Visibility, parse_quote,
 };
 
 use crate::types::{
@@ -152,17 +152,30 @@ impl Function {
 
     /// The name that `#[serde(rename = "..")]` gives the call.
     pub(crate) fn renamed(&self) -> Option<String> {
-        serde_options(&self.attributes).find_map(|meta| match meta {
-            Meta::NameValue(MetaNameValue {
-                path,
-                value: Expr::Lit(value),
+        match &self
+            .serde_option("rename")?
+            .require_name_value()
+            .ok()?
+            .value
+        {
+            Expr::Lit(ExprLit {
+                lit: Lit::Str(name),
                 ..
-            }) if path.is_ident("rename") => match value.lit {
-                Lit::Str(name) => Some(name.value()),
-                _ => None,
-            },
+            }) => Some(name.value()),
             _ => None,
-        })
+        }
+    }
+
+    pub(crate) fn serde_option(&self, name: &str) -> Option<Meta> {
+        serde_options(&self.attributes).find(|it| it.path().is_ident(name))
+    }
+
+    /// The type of the value that a caller gets, without a `Result` around it.
+    pub(crate) fn owned_value(&self) -> Type {
+        match self.role {
+            FnRole::Create(_) => parse_quote!(()),
+            _ => owned(&self.value),
+        }
     }
 
     /// The expression that runs the function. Each argument is a variable of its name.
@@ -179,10 +192,7 @@ impl Function {
 
     /// The type that a caller gets. `missing` is the refusal type for an actor that does not exist.
     pub(crate) fn reply(&self, missing: Option<&Type>) -> Type {
-        let value = match (&self.role, &self.value) {
-            (FnRole::Create(_), _) => parse_quote!(()),
-            (_, value) => owned(value),
-        };
+        let value = self.owned_value();
         let mut output = self.output.clone();
         match (
             self.returns,
@@ -240,7 +250,7 @@ impl Parameter {
             ),
             (_, Pat::Ident(binding)) => {
                 let name = without_underscores(&binding.ident);
-                let attributes = named(&typed.attrs, "serde").cloned().collect();
+                let attributes = typed.attrs.clone();
                 Ok(Self::Argument(Box::new(StoredArgument {
                     name,
                     kind,
@@ -267,7 +277,16 @@ impl StoredArgument {
         let has_default = serde_options(attributes).any(|it| it.path().is_ident("default"));
         let default =
             (last_name(kind) == "Option" && !has_default).then(|| quote!(#[serde(default)]));
-        quote!(#(#attributes)* #default #name: #kind)
+        let serde = named(attributes, "serde");
+        quote!(#(#serde)* #default #name: #kind)
+    }
+
+    /// The field that describes the argument in a schema.
+    pub(crate) fn schema_field(&self) -> TokenStream {
+        let (name, kind) = (&self.name, &self.kind);
+        let kept = ["doc", "schemars", "serde"].map(|it| named(&self.attributes, it));
+        let kept = kept.into_iter().flatten();
+        quote!(#(#kept)* #name: #kind)
     }
 }
 

@@ -7,15 +7,17 @@
 //! | `block.rs` | parses the `impl` block and the options, and checks how its functions fit |
 //! | `handlers.rs` | generates the `GenServer` and its call enum |
 //! | `client.rs` | generates the client |
+//! | `interface.rs` | generates the description of the public methods, for the typed HTTP API |
 //! | `jobs.rs` | generates a `Job` for each function with `#[job]` |
 //!
-//! The generated code uses only the documented API of `statekeeper`. Where it can fail to compile,
-//! it has the span of the user's code that is at fault.
+//! The generated code uses only the documented API of `statekeeper`, and its macro `if_http`. Where
+//! it can fail to compile, it has the span of the user's code that is at fault.
 
 mod block;
 mod client;
 mod function;
 mod handlers;
+mod interface;
 mod jobs;
 mod types;
 
@@ -35,7 +37,12 @@ pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
     };
     let generated = match Block::parse(options.into(), &item) {
         Ok(block) => {
-            let parts = [handlers::generate, client::generate, jobs::generate];
+            let parts = [
+                handlers::generate,
+                client::generate,
+                interface::generate,
+                jobs::generate,
+            ];
             parts.iter().map(|generate| generate(&block)).collect()
         }
         Err(error) => error.into_compile_error(),

@@ -45,7 +45,7 @@ pub struct Options {
         id = "node-name",
         help_heading = None::<&str>,
         value_name = "NODE_NAME",
-        required_unless_present_any = ["cluster", "remsh", "eval", "export_stores"],
+        required_unless_present_any = ["cluster", "remsh", "eval", "export_stores", "print_openapi"],
         conflicts_with_all = ["cluster", "remsh"]
     )]
     pub(crate) name: Option<String>,
@@ -65,6 +65,10 @@ pub struct Options {
     /// is a data directory, a NAME.disk in it, or one directory of records. No file is changed
     #[arg(long, value_name = "DIR", num_args = 1.., conflicts_with_all = ["node-name", "cluster", "remsh", "eval"])]
     pub(crate) export_stores: Vec<PathBuf>,
+
+    /// Print the OpenAPI document of the application's typed API, instead of starting a node
+    #[arg(long, conflicts_with_all = ["node-name", "cluster", "remsh", "eval", "export_stores"])]
+    pub(crate) print_openapi: bool,
 
     /// Start N nodes, app_node1 to app_nodeN, on this machine, join them, and run app_node1's
     /// shell; leaving the shell stops them all

@@ -82,6 +82,7 @@ fn contradiction(options: &Options) -> Option<(ErrorKind, &'static str)> {
     let has_other_job = options.starts_node()
         || options.remsh.is_some()
         || options.eval.is_some()
+        || options.print_openapi
         || !options.export_stores.is_empty();
     let needs_disk = options.keep || options.sure;
     if options.task.is_some() && has_other_job {

@@ -163,10 +163,15 @@ impl<G: GenServer> ActiveActor<G> {
         }
         let now_ms = || this_node.transport.now_ms();
         let done = match Operation::read(request.call()) {
-            Some(Operation::Call { waiting, call }) => {
+            Some(Operation::Call {
+                waiting,
+                caller,
+                call,
+            }) => {
                 instance.record_call(Some(Caller::of(request.id)));
                 let call = HandlerInput {
                     waiting,
+                    caller,
                     ..HandlerInput::new(call, made_ms(request).unwrap_or_else(now_ms))
                 };
                 if request.is_on_probation || !live.backup.attempts().0.is_empty() {

@@ -79,7 +79,7 @@ impl<G: GenServer> ActiveActor<G> {
         reason: &str,
     ) {
         // The panic of a timer, a send or a job's call leaves no file.
-        let (Some(dir), Some(Operation::Call { call, .. })) =
+        let (Some(dir), Some(Operation::Call { call, caller, .. })) =
             (&this_node.crashes, Operation::read(request.call()))
         else {
             return;
@@ -87,7 +87,8 @@ impl<G: GenServer> ActiveActor<G> {
         let call = (call.into(), made_ms(request));
         let file = this_node.throttles.files.pass();
         let file = file.and_then(|_| self.crash_file(instance, this_node, call, reason));
-        if let Some(Ok(file)) = file.map(|it| redacted(&self.hosting, it)) {
+        if let Some(Ok(mut file)) = file.map(|it| redacted(&self.hosting, it)) {
+            file.caller = caller.map(str::to_owned);
             let dir = dir.clone();
             spawn_blocking(move || write(&file, dir));
         }
@@ -156,6 +157,7 @@ impl<G: GenServer> ActiveActor<G> {
             reason: reason.to_owned(),
             state: live.backup.state().cloned(),
             call,
+            caller: None,
             now_ms,
             due: live.backup.overdue(now_ms.unwrap_or_default()),
         })

@@ -29,6 +29,7 @@ pub(super) struct HandlerInput<'a> {
     pub(super) encoded: &'a [u8],
     /// The chain of actors that wait for the answer.
     pub(super) waiting: CallChain,
+    pub(super) caller: Option<&'a str>,
     pub(super) now_ms: u64,
     /// The send that brings the call, if one does.
     pub(super) delivery: Option<&'a Delivery>,
@@ -42,6 +43,7 @@ impl<'a> HandlerInput<'a> {
         Self {
             encoded,
             waiting: CallChain::new(),
+            caller: None,
             now_ms,
             delivery: None,
             job_end: None,
@@ -59,6 +61,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         HandlerInput {
             encoded,
             waiting,
+            caller,
             now_ms,
             delivery,
             job_end,
@@ -84,6 +87,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             call_transport,
             waiting,
         );
+        cx.caller = caller.map(Into::into);
         if !backup.jobs().0.is_empty() {
             cx.set_jobs(backup.jobs(), job_end.as_ref());
         }

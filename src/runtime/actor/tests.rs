@@ -83,7 +83,7 @@ async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_count
     let mut actor = ActiveActor::new(Arc::clone(&hosting), Blob::EMPTY, 0);
     let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
     let this_node = this_node(lossy());
-    let once = call::request(Some(RequestId(7)), &[], &()).expect("it is written");
+    let once = call::request(Some(RequestId(7)), &[], None, &()).expect("it is written");
     let of_node = |id| Request {
         id: Some(RequestId(id)),
         ..once.clone()
@@ -113,7 +113,7 @@ async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
     let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(5), 0);
     let transport = lossy();
     let this_node = this_node(Arc::clone(&transport));
-    let call = call::request(None, &[], &()).expect("it is written");
+    let call = call::request(None, &[], None, &()).expect("it is written");
     for number in 1..4 {
         actor.serve(&instance, &this_node, &call, &drop).await;
         assert_eq!(*lock(&transport.awaited), None, "it asked nobody");
@@ -217,4 +217,22 @@ fn results_and_retries_wait_until_all_members_are_upgraded() {
     assert_eq!(sent, Err(CallError::NotHosted));
     let retried = cx.job("job").retry(&"0".repeat(32), Nothing).unwrap_err();
     assert_eq!(retried.downcast_ref(), Some(&CallError::NotHosted));
+}
+
+#[test]
+fn a_call_with_a_caller_waits_until_all_members_are_upgraded() {
+    let mut transport = StubTransport::at(0);
+    transport.on_ask = Box::new(|_| Err(CallError::Overloaded));
+    let conditions = Arc::make_mut(&mut transport.conditions);
+    conditions.not_upgraded.push(NodeName::new("old@h"));
+    let actor = crate::Server::<Asking>::new(&(Arc::new(transport) as _), "ann");
+    let named = actor.clone().with_caller("ann");
+    for (actor, error) in [
+        (actor, CallError::Overloaded),
+        (named, CallError::NotHosted),
+    ] {
+        assert_eq!(actor.cast(()), Err(error.clone()));
+        let called = futures_util::FutureExt::now_or_never(actor.call::<()>(drop));
+        assert_eq!(called, Some(Err(error)));
+    }
 }

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use statekeeper::erlang::{self, Term};
 use statekeeper::testing::{self, Simulation};
+use statekeeper::untyped::{self, Privilege};
 use statekeeper::{ActorRegistry, CallError, Node};
 
 use self::wallet::{Refusal, Wallet};
@@ -251,4 +253,34 @@ fn one_function_registers_a_durable_type_for_a_simulation_too() {
         assert_eq!(ann.open("Ann".into()).await?, Ok(()));
         Ok(())
     });
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Dial;
+
+const fn seven() -> Option<u8> {
+    Some(7)
+}
+
+#[statekeeper::actor(name = "dial")]
+impl Dial {
+    #[public]
+    fn turn(&self, plain: Option<u8>, #[serde(default = "seven")] own: Option<u8>) -> String {
+        self.migrate(format!("{plain:?} and {own:?}"))
+    }
+
+    /// Has the name of a hook.
+    #[helper]
+    fn migrate(&self, text: String) -> String {
+        text
+    }
+}
+
+#[tokio::test]
+async fn an_option_that_a_list_leaves_out_gets_its_declared_default() -> Res {
+    let node = testing::solo().register(Dial::actor()).start().await?;
+    let turn = rmpv::Value::Array(vec!["turn".into()]);
+    let reply = untyped::call(node.actor::<Dial>("a").as_ref(), turn, Privilege::Client).await;
+    assert_eq!(reply.ok(), Some("None and Some(7)".into()));
+    Ok(())
 }

@@ -69,7 +69,7 @@ const LIMITS: &str = "
 | Length of a secret | net/auth/cookie.rs | SECRET_MIN |
 | Request body | http/body.rs | BODY_MAX |
 | Time to send the body | http/body.rs | BODY_TIME_MAX |
-| Requests a second | http/mod.rs | RATE_MAX |
+| Requests a second | http/guard.rs | RATE_MAX |
 | Concurrent requests | http/guard.rs | REQUESTS_MAX |
 | Concurrent scrapes | http/guard.rs | SCRAPES_MAX |
 | Concurrent streams of changes | http/actors.rs | STREAMS_MAX |
@@ -78,7 +78,9 @@ const LIMITS: &str = "
 | Concurrent lists | http/actors.rs | LISTS_MAX |
 | Keys in a page | http/actors.rs | PAGE_MAX |
 | Keys in a request | http/actors.rs | PLACES_MAX |
-| Length of an Idempotency-Key | http/actors.rs | ID_MAX |
+| Length of an Idempotency-Key | http/idempotency.rs | ID_MAX |
+| Time for an authorization | http/typed/respond.rs | AUTHORIZATION_MAX |
+| Duration of a stream | http/typed/access.rs | STREAM_TIME |
 | Length of a token | http/token.rs | CHARS_MIN |
 | Tokens in a file | http/token.rs | TOKENS_MAX |
 | Unread body | http/keep_alive.rs | DISCARD_MAX |

@@ -11,6 +11,7 @@ mod exposure;
 mod guard;
 mod sends;
 mod sessions;
+mod typed;
 mod watching;
 
 use std::collections::BTreeMap;

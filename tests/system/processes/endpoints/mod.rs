@@ -3,5 +3,6 @@
 pub(super) mod balancers;
 mod dashboard;
 mod erlang;
+mod notes;
 mod own_routes;
 mod web;

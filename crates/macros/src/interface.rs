@@ -1,0 +1,92 @@
+//! Generates the description of a block's public methods, for the typed HTTP API.
+
+use proc_macro2::TokenStream;
+use quote::{format_ident, quote, quote_spanned};
+use syn::Attribute;
+use syn::spanned::Spanned;
+
+use crate::block::Block;
+use crate::function::{FnRole, Function, local, named};
+use crate::types::{Returns, last_name};
+
+pub(crate) fn generate(block: &Block) -> TokenStream {
+    let (handlers, interface) = (block.generated("Actor"), local("interface"));
+    let about = doc_text(named(&block.attributes, "doc"));
+    let methods = block.calls().filter(|it| it.is_public()).map(|function| {
+        let (cfg, method) = (function.attributes("cfg"), method(block, function));
+        quote!(#(#cfg)* let #interface = #interface.method({ #method });)
+    });
+    let schemas = block.openapi.then(|| {
+        let (state, event) = (&block.state, block.event.iter());
+        quote_spanned!(state.span()=> .state_schema::<#state>() #(.event_schema::<#event>())*)
+    });
+    let generated = quote! {
+        #[allow(dead_code, clippy::all)]
+        impl ::statekeeper::http::HasInterface for #handlers {
+            fn interface() -> ::statekeeper::http::Interface {
+                // An alias may hide the type of a refusal.
+                trait GeneratedRefusingReply { type Refusal; }
+                impl<T, E> GeneratedRefusingReply for ::core::result::Result<T, E> { type Refusal = E; }
+
+                // The inherent constant takes precedence, if the type implements `Refusal`. The
+                // other one is the default of that trait.
+                struct GeneratedStatusProbe<E>(E);
+                trait GeneratedDefaultStatus<E> { const STATUS: fn(&E) -> u16 = |_| 409; }
+                impl<E> GeneratedDefaultStatus<E> for GeneratedStatusProbe<E> {}
+                impl<E: ::statekeeper::Refusal> GeneratedStatusProbe<E> {
+                    const STATUS: fn(&E) -> u16 = ::statekeeper::Refusal::http_status;
+                }
+
+                let #interface = ::statekeeper::http::Interface::new(#about) #schemas;
+                #(#methods)*
+                #interface
+            }
+        }
+    };
+    match block.openapi {
+        // Without the feature, the compiler then names what is missing.
+        true => generated,
+        false => quote!(::statekeeper::if_http! { #generated }),
+    }
+}
+
+/// The statements that end in the `PublicMethod` of a function.
+fn method(block: &Block, function: &Function) -> TokenStream {
+    let (span, name) = (function.output_span(), function.stored_name());
+    let (reply, value) = (block.reply(function), function.owned_value());
+    let kind = match function.role {
+        FnRole::Read => quote!(read),
+        _ => quote!(write),
+    };
+    let can_refuse = matches!(function.returns, Returns::ValueOrRefusal | Returns::Reply);
+    let refusal = (can_refuse || block.missing.is_some()).then(|| {
+        quote_spanned!(span=> .refusal(<GeneratedStatusProbe<<#reply as GeneratedRefusingReply>::Refusal>>::STATUS))
+    });
+    let about = doc_text(function.attributes("doc"));
+    let method = quote_spanned! {span=>
+        ::statekeeper::http::PublicMethod::<#value>::#kind(#name) #refusal .about(#about)
+    };
+    if !block.openapi {
+        return method;
+    }
+    // The struct must not shadow the type of an argument, so only its schema has the plain name.
+    let title = format!("{}{}Arguments", last_name(&block.state), function.variant());
+    let arguments = format_ident!("Generated{title}");
+    let fields = function.arguments().map(|it| it.schema_field());
+    let renaming = function.serde_option("rename_all").into_iter();
+    quote_spanned! {span=>
+        #[derive(::schemars::JsonSchema)]
+        #[schemars(rename = #title)]
+        #(#[serde(#renaming)])*
+        struct #arguments { #(#fields),* }
+
+        #method.schemas::<#arguments>()
+    }
+}
+
+/// An expression for the text of these doc comments.
+fn doc_text<'a>(comments: impl Iterator<Item = &'a Attribute>) -> TokenStream {
+    let lines = comments.filter_map(|it| it.meta.require_name_value().ok());
+    let lines = lines.map(|it| &it.value);
+    quote!(::core::concat!(#(#lines, "\n"),*))
+}

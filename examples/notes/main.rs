@@ -1,0 +1,64 @@
+//! A web application whose page calls its actors through the typed API. Users sign in, and each
+//! sees only their own notebook.
+//!
+//! `cargo run --example notes -- --cluster 3`, and open `http://localhost:21580`.
+
+mod login;
+mod notebook;
+
+use std::process::ExitCode;
+
+use axum::Router;
+use axum::middleware::map_response;
+use axum::response::Html;
+use axum::routing::{get, post};
+use statekeeper::Node;
+use statekeeper::app::{self, App};
+use statekeeper::http::{Access, Denial, Grant, Service, TypedApi};
+
+use crate::login::{Account, AuthSession, Session};
+use crate::notebook::Notebook;
+
+fn api() -> TypedApi {
+    TypedApi::new("/actors")
+        .expose::<Notebook>()
+        .expose_state::<Notebook>()
+        .expose_events::<Notebook>()
+        .expose_deletion::<Notebook>()
+        .authorize(authorize)
+        .amend_openapi(|document| document["info"]["title"] = "Notes".into())
+}
+
+fn routes(node: Node, actors: Service) -> Router {
+    let script = (
+        [("content-type", "text/javascript")],
+        include_str!("page.js"),
+    );
+    Router::new()
+        .route("/", get(Html(include_str!("page.html"))))
+        .route("/page.js", get(script))
+        .route("/me", get(login::me))
+        .route("/sign-in", post(login::sign_in))
+        .route("/sign-out", post(login::sign_out))
+        .nest_service("/actors", actors)
+        .layer(login::layer(node))
+        .layer(map_response(login::explain_failure))
+}
+
+async fn authorize(access: Access) -> Result<Grant, Denial> {
+    let session = access.request().extensions.get::<AuthSession>();
+    let user = session.ok_or(Denial::Unauthenticated)?.user().await;
+    let name = user.ok_or(Denial::Unauthenticated)?.name;
+    match access.actor_type() {
+        Notebook::NAME if access.key() == Some(&name) => Ok(Grant::to(name)),
+        _ => Err(Denial::Forbidden),
+    }
+}
+
+fn main() -> ExitCode {
+    app::main(async |options| {
+        let app = App::new(options).register(Notebook::actor());
+        let app = app.register(Account::actor()).register(Session::actor());
+        Ok(app.routes_with_api(api(), routes))
+    })
+}

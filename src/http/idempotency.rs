@@ -1,0 +1,68 @@
+//! The header `Idempotency-Key`, which gives a call its id.
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Response, StatusCode};
+use axum::response::IntoResponse;
+use statekeeper::CallId;
+
+use super::problem::Problem;
+
+/// The size limit of an `Idempotency-Key`, in bytes.
+pub(super) const ID_MAX: usize = 255;
+
+/// The response header that marks the reply to another call with the same `Idempotency-Key`.
+pub(super) const REUSED: &str = "idempotency-key-reused";
+
+/// An extractor of axum 0.8 for the header `Idempotency-Key`, in your own routes. A malformed
+/// header gets the status 400.
+///
+/// ```
+/// # use statekeeper::http::IdempotencyKey;
+/// # use statekeeper::{CallError, GenServer, Node};
+/// # async fn close<Cart: GenServer>(node: Node, user: &str, key: IdempotencyKey)
+/// # -> Result<bool, CallError> {
+/// node.actor::<Cart>("shared").with_id(key.id((user, "close"))).delete().await
+/// # }
+/// ```
+#[derive(Clone, Copy, Debug)]
+pub struct IdempotencyKey(CallId);
+
+impl IdempotencyKey {
+    /// The id of a call. A request without the header gets a new one.
+    ///
+    /// Put the user and the operation into `scope`, as in `key.id((user, "vote"))`. An actor
+    /// recognizes a retry by its id alone, so one user could otherwise get the reply to another.
+    pub fn id(self, scope: impl Into<CallId>) -> CallId {
+        CallId::from(("statekeeper: route", scope, self.0))
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for IdempotencyKey {
+    type Rejection = Response<axum::body::Body>;
+
+    async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
+        let id = id_of(&request.headers).map_err(IntoResponse::into_response)?;
+        Ok(Self(id.unwrap_or_else(|| rand::random::<u128>().into())))
+    }
+}
+
+/// The request id from the `Idempotency-Key`. Some clients send the key in double quotes, as the
+/// header's draft standard requires.
+pub(super) fn id_of(headers: &HeaderMap) -> Result<Option<CallId>, Problem> {
+    let Some(value) = headers.get("idempotency-key") else {
+        return Ok(None);
+    };
+    let key = value.to_str().unwrap_or_default().trim_matches('"');
+    if key.is_empty() || key.len() > ID_MAX {
+        let detail = format!("an Idempotency-Key has 1 to {ID_MAX} characters of ASCII");
+        return Err(Problem::bad(detail));
+    }
+    Ok(Some(key.into()))
+}
+
+pub(super) fn key_reused() -> Problem {
+    let detail = "this call was not executed, because another call to this actor had the same Idempotency-Key; \
+                  that first call may have counted; check its effect, and send this one with a new key";
+    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "key_reused", detail)
+}

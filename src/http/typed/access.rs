@@ -1,0 +1,202 @@
+//! What the authorization function of a typed API sees, and what it decides.
+
+use std::any::{Any, type_name};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use statekeeper::{CallError, Node, http_stats};
+
+use super::super::problem::Problem;
+
+/// How long a stream lasts, unless its grant says otherwise.
+const STREAM_TIME: Duration = Duration::from_secs(5 * 60);
+
+/// A request to a [typed API](statekeeper::http::TypedApi), as its authorization function sees it.
+/// The type, the key and the action are decoded, and are exactly those that a grant would reach. So
+/// decide by them, and not by the URI.
+pub struct Access {
+    pub(super) node: Node,
+    pub(super) request: Arc<Parts>,
+    pub(super) actor_type: &'static str,
+    pub(super) key: Option<String>,
+    pub(super) action: Action,
+}
+
+impl Access {
+    /// The node that was asked, for example to read a session from an actor.
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// The request without its body. Its extensions have what your layers have added, such as the
+    /// user who is signed in.
+    pub fn request(&self) -> &Parts {
+        &self.request
+    }
+
+    /// The name of the actor type.
+    pub fn actor_type(&self) -> &'static str {
+        self.actor_type
+    }
+
+    /// The key of the actor. A [listing](Action::List) has none.
+    pub fn key(&self) -> Option<&str> {
+        self.key.as_deref()
+    }
+
+    /// What the request asks for.
+    pub fn action(&self) -> &Action {
+        &self.action
+    }
+}
+
+impl fmt::Debug for Access {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The request has credentials.
+        f.debug_struct("Access")
+            .field("actor_type", &self.actor_type)
+            .field("key", &self.key)
+            .field("action", &self.action)
+            .finish_non_exhaustive()
+    }
+}
+
+/// What a request to a typed API asks for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Action {
+    /// Call the method of this name, which takes `&self`.
+    Read(&'static str),
+    /// Call the method of this name, which may change the actor.
+    Write(&'static str),
+    /// Read the whole state.
+    State,
+    /// Follow the whole state.
+    Changes,
+    /// Read or follow the events.
+    Events,
+    /// List the keys that begin with this prefix. The prefix `ann` also lists `anna`.
+    List(String),
+    /// Delete the actor.
+    Delete,
+}
+
+/// A function that hides or changes events.
+pub(super) type EventMap<E> = Box<dyn Fn(E) -> Option<E> + Send + Sync>;
+
+/// The decision to allow a request.
+#[must_use]
+pub struct Grant {
+    pub(super) caller: Option<String>,
+    pub(super) stream_time: Duration,
+    /// An [`EventMap`].
+    event_map: Option<Box<dyn Any + Send + Sync>>,
+}
+
+impl Grant {
+    /// Allows the request for the user of this name. The method reads the name with
+    /// [`Context::caller`](statekeeper::Context::caller). Each name has its own idempotency keys,
+    /// so no two users may share one.
+    pub fn to(caller: impl Into<String>) -> Self {
+        Self {
+            caller: Some(caller.into()),
+            ..Self::anonymous()
+        }
+    }
+
+    /// Allows the request without a name. Anonymous clients share their idempotency keys, so none
+    /// gets a stored reply: a call with a key that was used before gets the status 422, and is not
+    /// executed. A deletion ignores its key.
+    pub fn anonymous() -> Self {
+        Self {
+            caller: None,
+            stream_time: STREAM_TIME,
+            event_map: None,
+        }
+    }
+
+    /// Ends a stream of events or changes after this time, instead of five minutes. A browser's
+    /// `EventSource` then reconnects, is authorized again, and misses no event.
+    #[doc(alias = "expiry")]
+    pub fn expires_in(mut self, time: Duration) -> Self {
+        self.stream_time = time;
+        self
+    }
+
+    /// Shows this reader what `map` returns in the place of each event, in streams and in pages.
+    /// None leaves the event out. If the actor's events are not of the type `E`, a request for them
+    /// fails with the status 500. A second call replaces the first.
+    #[doc(alias = "filter")]
+    pub fn map_events<E: 'static>(
+        mut self,
+        map: impl Fn(E) -> Option<E> + Send + Sync + 'static,
+    ) -> Self {
+        let map: EventMap<E> = Box::new(map);
+        self.event_map = Some(Box::new(map));
+        self
+    }
+
+    pub(super) fn into_event_map<E: 'static>(self) -> Result<EventMap<E>, Problem> {
+        match self.event_map.map(|it| it.downcast()) {
+            None => Ok(Box::new(Some)),
+            Some(Ok(map)) => Ok(*map),
+            Some(Err(_)) => Err(CallError::Failed(format!(
+                "`Grant::map_events` has a function for another type; give it one for `{}`",
+                type_name::<E>()
+            ))
+            .into()),
+        }
+    }
+}
+
+impl fmt::Debug for Grant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Grant")
+            .field("caller", &self.caller)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The decision to deny a request. The actor is not contacted, so the response does not reveal
+/// whether it exists.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Denial {
+    /// Nobody is signed in: the status 401.
+    Unauthenticated,
+    /// This user may not do that: the status 403.
+    Forbidden,
+    /// No decision is possible now, and the client should try again: the status 503.
+    Unavailable,
+}
+
+/// `?` on a call in an authorization function gives [`Unavailable`](Denial::Unavailable). A call
+/// with an invalid key, which a client may have sent, gives [`Forbidden`](Denial::Forbidden).
+impl From<CallError> for Denial {
+    fn from(error: CallError) -> Self {
+        if let CallError::Key(_) = error {
+            return Self::Forbidden;
+        }
+        if !error.is_temporary() {
+            let reason = format!("a call of its authorization function: {error}");
+            http_stats::log_failure("a typed API", &reason);
+        }
+        Self::Unavailable
+    }
+}
+
+impl From<Denial> for Problem {
+    fn from(denial: Denial) -> Self {
+        match denial {
+            Denial::Unauthenticated => {
+                let detail = "this request needs a user; sign in, and send it again";
+                Self::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail)
+            }
+            Denial::Forbidden => Self::forbidden("you may not do this; nothing was changed"),
+            Denial::Unavailable => Self::busy("authorizations in progress"),
+        }
+    }
+}

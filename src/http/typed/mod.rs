@@ -1,0 +1,223 @@
+//! The typed API: a route for each public method, for the users of an application.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `access.rs` | what the authorization function sees and decides |
+//! | `interface.rs`, `schemas.rs` | the public methods of an actor type, and their schemas |
+//! | `types.rs` | what the application has exposed of a type |
+//! | `path.rs` | finds the actor and the operation of a request |
+//! | `respond.rs` | authorizes a request, and executes it |
+//! | `openapi.rs` | the OpenAPI document |
+
+pub(super) mod access;
+pub(super) mod interface;
+#[cfg(feature = "openapi")]
+mod openapi;
+mod path;
+mod respond;
+#[cfg(feature = "openapi")]
+mod schemas;
+mod types;
+
+use std::fmt;
+
+use statekeeper::{ActorType, GenServer, History, Node};
+use tokio::sync::Semaphore;
+
+use self::access::{Access, Denial, Grant};
+use self::interface::HasInterface;
+use self::path::TypeTable;
+use self::respond::{AccessPolicy, TypedResponder};
+use self::types::{TypeRoutes, read_events};
+use super::actors::ActorsApi;
+use super::exposed::{ExposedTypes, Exposure};
+use super::guard::{RATE_MAX, REQUESTS_MAX, RequestLimits};
+use super::service::Service;
+
+/// A builder for an API that you can give to your users: a route for each public method, such as
+/// `POST /actors/wallet/ann/deposit`. It has no token and none of the operator's routes, and allows
+/// nothing until you [authorize](Self::authorize) it. See [the
+/// guide](statekeeper::guide::typed_api).
+///
+/// ```
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Wallet;
+/// # #[statekeeper::actor(name = "wallet")]
+/// # impl Wallet { #[public] fn deposit(&mut self) {} }
+/// use statekeeper::http::{Access, Denial, Grant, TypedApi};
+///
+/// /// Your authentication layer adds this to the request.
+/// #[derive(Clone)]
+/// struct User(String);
+///
+/// async fn authorize(access: Access) -> Result<Grant, Denial> {
+///     match access.request().extensions.get() {
+///         Some(User(name)) if access.key() == Some(name) => Ok(Grant::to(name)),
+///         Some(_) => Err(Denial::Forbidden),
+///         None => Err(Denial::Unauthenticated),
+///     }
+/// }
+///
+/// fn routes(node: &statekeeper::Node) -> axum::Router {
+///     let api = TypedApi::new("/actors").expose::<Wallet>().authorize(authorize);
+///     axum::Router::new().nest_service("/actors", api.service(node))
+/// }
+/// # fn main() {}
+/// ```
+#[doc(alias = "OpenAPI", alias = "REST", alias = "authorization")]
+#[must_use]
+pub struct TypedApi {
+    path: String,
+    types: TypeTable,
+    policy: AccessPolicy,
+    rate_max: Option<u32>,
+    refuses_reused_keys: bool,
+    #[cfg(feature = "openapi")]
+    amendments: Vec<openapi::Amendment>,
+}
+
+impl TypedApi {
+    /// An API without routes. `path` is where your router nests it. The paths of the OpenAPI
+    /// document begin with it.
+    pub fn new(path: &str) -> Self {
+        Self {
+            path: path.trim_end_matches('/').to_owned(),
+            types: TypeTable::new(),
+            policy: AccessPolicy::Nothing,
+            rate_max: None,
+            refuses_reused_keys: false,
+            #[cfg(feature = "openapi")]
+            amendments: Vec::new(),
+        }
+    }
+
+    /// Adds `POST TYPE/KEY/METHOD` for each public method of that type, and a `GET` for each read.
+    pub fn expose<A: ActorType<Actor: HasInterface>>(self) -> Self {
+        self.with::<A>(|it| it.has_methods = true)
+    }
+
+    /// Like [`expose`](Self::expose), and makes the calls and deletions of that type
+    /// [durable](statekeeper::Server::durable).
+    pub fn expose_durable<A: ActorType<Actor: HasInterface>>(self) -> Self {
+        self.expose::<A>().with::<A>(|it| it.is_durable = true)
+    }
+
+    /// Adds `GET TYPE/KEY` for the whole state, and `GET TYPE/KEY/-/changes` to follow it.
+    pub fn expose_state<A: ActorType<Actor: HasInterface>>(self) -> Self {
+        self.with::<A>(|it| it.has_state = true)
+    }
+
+    /// Adds `GET TYPE/KEY/-/events` for a stream of events, and `GET TYPE/KEY/-/history` for pages.
+    pub fn expose_events<A: ActorType<Actor: HasInterface + History>>(self) -> Self {
+        self.with::<A>(|it| it.events = Some(read_events::<A::Actor>))
+    }
+
+    /// Adds `GET TYPE`, which lists keys. Each listing scans the keys of all nodes.
+    pub fn expose_keys<A: ActorType<Actor: HasInterface>>(self) -> Self {
+        self.with::<A>(|it| it.has_listing = true)
+    }
+
+    /// Adds `DELETE TYPE/KEY`.
+    pub fn expose_deletion<A: ActorType<Actor: HasInterface>>(self) -> Self {
+        self.with::<A>(|it| it.has_deletion = true)
+    }
+
+    /// Sets the function that allows or denies each request. It runs before the body is read, and
+    /// before any actor is contacted. After ten seconds the request gets the status 503.
+    pub fn authorize<F>(mut self, authorize: impl Fn(Access) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Grant, Denial>> + Send + 'static,
+    {
+        self.policy = AccessPolicy::Function(Box::new(move |it| Box::pin(authorize(it))));
+        self
+    }
+
+    /// Allows every request, instead of an authorization function. Use it only behind a layer that
+    /// admits nothing but your own services: all clients share their idempotency keys, and streams
+    /// do not expire.
+    pub fn allow_all(mut self) -> Self {
+        self.policy = AccessPolicy::Everything;
+        self
+    }
+
+    /// Sets the rate limit of all users together, in requests per second: see
+    /// [`Http::rate_max`](super::Http::rate_max). Denied requests do not count.
+    pub fn rate_max(mut self, requests: u32) -> Self {
+        self.rate_max = Some(requests.max(1));
+        self
+    }
+
+    /// Responds with the status 422 if an `Idempotency-Key` comes again with another call: see
+    /// [`Http::refuse_reused_keys`](super::Http::refuse_reused_keys).
+    pub fn refuse_reused_keys(mut self) -> Self {
+        self.refuses_reused_keys = true;
+        self
+    }
+
+    /// Applies the flags of `app::main`. A rate limit that the application has set stays.
+    #[doc(hidden)]
+    pub fn with_flags(mut self, is_durable: bool, rate_max: u32, refuses_reuse: bool) -> Self {
+        for routes in self.types.values_mut() {
+            routes.is_durable |= is_durable;
+        }
+        self.rate_max.get_or_insert(rate_max);
+        self.refuses_reused_keys |= refuses_reuse;
+        self
+    }
+
+    /// Changes the OpenAPI document after it is generated, for example to set its title, or to add
+    /// your security scheme and your own routes.
+    #[cfg(feature = "openapi")]
+    pub fn amend_openapi(
+        mut self,
+        amend: impl Fn(&mut serde_json::Value) + Send + Sync + 'static,
+    ) -> Self {
+        self.amendments.push(Box::new(amend));
+        self
+    }
+
+    /// The OpenAPI 3.1 document of these routes. It needs the feature `openapi`, and no node.
+    #[cfg(feature = "openapi")]
+    #[must_use]
+    pub fn openapi(&self) -> serde_json::Value {
+        let mut document = openapi::document(&self.path, &self.types);
+        self.amendments
+            .iter()
+            .for_each(|amend| amend(&mut document));
+        document
+    }
+
+    /// Builds the service, which your router must nest. Like any handle, it keeps the node running.
+    pub fn service(self, node: &Node) -> Service {
+        let mut exposed = ExposedTypes::default();
+        for routes in self.types.values() {
+            let is_durable = routes.is_durable;
+            (routes.add_to)(&mut exposed, Exposure::Typed { is_durable });
+        }
+        Service::of(TypedResponder {
+            actors: ActorsApi::new(node, exposed, self.refuses_reused_keys),
+            types: self.types,
+            policy: self.policy,
+            authorizations: Semaphore::new(REQUESTS_MAX),
+            limits: RequestLimits::new(self.rate_max.unwrap_or(RATE_MAX)),
+        })
+    }
+
+    fn with<A: ActorType<Actor: HasInterface>>(
+        mut self,
+        add: impl FnOnce(&mut TypeRoutes),
+    ) -> Self {
+        let routes = self.types.entry(A::Actor::NAME);
+        add(routes.or_insert_with(TypeRoutes::of::<A::Actor>));
+        self
+    }
+}
+
+impl fmt::Debug for TypedApi {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TypedApi")
+            .field("path", &self.path)
+            .field("types", &self.types.keys())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,300 @@
+//! Generates the OpenAPI 3.1 document of a typed API.
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use schemars::SchemaGenerator;
+use schemars::generate::SchemaSettings;
+use serde_json::{Map, Value, json};
+
+use super::super::actors::{KeyPage, PAGE_MAX};
+use super::super::events::EVENTS_MAX;
+use super::super::idempotency::ID_MAX;
+use super::super::problem::Details;
+use super::interface::ErasedMethod;
+use super::path::TypeTable;
+use super::schemas::SchemaFn;
+use super::types::{BUILT_IN, TypeRoutes};
+
+/// Where the named schemas are in the document.
+const SCHEMAS: &str = "/components/schemas";
+
+/// The characters that a path segment has as `%XX`.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+
+/// How many references and unions [`is_scalar`] follows. A schema may be recursive.
+const NESTING_MAX: usize = 8;
+
+const PROBLEM: SchemaFn = SchemaGenerator::subschema_for::<Details<'static>>;
+
+/// A change that the application makes to the document.
+pub(super) type Amendment = Box<dyn Fn(&mut Value) + Send + Sync>;
+
+/// The document of these types, which are nested at `mount`.
+pub(super) fn document(mount: &str, types: &TypeTable) -> Value {
+    let settings = SchemaSettings::draft2020_12().with(|it| it.definitions_path = SCHEMAS.into());
+    let (mut schemas, mut paths) = (settings.into_generator(), json!({}));
+    for (kind, routes) in types {
+        let mut writer = PathWriter {
+            schemas: &mut schemas,
+            paths: &mut paths,
+            kind,
+            base: format!("{mount}/{}", utf8_percent_encode(kind, ESCAPED)),
+        };
+        routes.methods().for_each(|method| writer.method(method));
+        writer.built_in(routes);
+    }
+    let tags = types.iter().map(
+        |(kind, routes)| json!({ "name": kind, "description": unindented(routes.interface.about) }),
+    );
+    json!({
+        "openapi": "3.1.0",
+        "info": { "title": "Actors", "version": "1" },
+        "tags": Value::from_iter(tags),
+        "paths": paths,
+        "components": { "schemas": with_named_variants(schemas.take_definitions(true)) },
+    })
+}
+
+/// Gives each variant with fields a schema of its own, such as `ChangeAdded`. Otherwise generators
+/// number their classes, and some fail.
+fn with_named_variants(mut named: Map<String, Value>) -> Map<String, Value> {
+    for (name, mut schema) in named.clone() {
+        let variants = schema.get_mut("oneOf").and_then(Value::as_array_mut);
+        for variant in variants.into_iter().flatten() {
+            // The name is the value of the tag, or else the only field.
+            let mut fields = variant["properties"].as_object().into_iter().flatten();
+            let tag = fields.find_map(|(_, field)| field["const"].as_str());
+            let Some(tag) = tag.or(variant["required"][0].as_str()) else {
+                continue;
+            };
+            let mut own = name.clone();
+            for word in tag.split(|c: char| !c.is_ascii_alphanumeric()) {
+                let (first, others) = word.split_at(word.len().min(1));
+                own.extend([&first.to_uppercase(), others]);
+            }
+            if !named.contains_key(&own) {
+                let reference = json!({ "$ref": format!("#{SCHEMAS}/{own}") });
+                named.insert(own, std::mem::replace(variant, reference));
+            }
+        }
+        named.insert(name, schema);
+    }
+    named
+}
+
+/// Writes the operations of one actor type.
+struct PathWriter<'a> {
+    schemas: &'a mut SchemaGenerator,
+    paths: &'a mut Value,
+    kind: &'a str,
+    /// The path of the type.
+    base: String,
+}
+
+impl PathWriter<'_> {
+    fn method(&mut self, method: &ErasedMethod) {
+        let (schemas, id) = (&method.schemas, format!("{}_{}", self.kind, method.name));
+        let path = format!("/{{key}}/{}", utf8_percent_encode(method.name, ESCAPED));
+        let mut responses = json!({ "200": self.json("The reply.", schemas.reply) });
+        if method.can_refuse {
+            let about = "The method has refused, or the request was rejected.";
+            responses["4XX"] = self.problem(about, schemas.refusal);
+        }
+        if method.is_read
+            && let Some(parameters) = self.query(schemas.arguments)
+        {
+            let (id, responses) = (format!("query_{id}"), responses.clone());
+            self.add(("get", &path), (&id, method.about), parameters, responses);
+        }
+        responses["200"]["headers"]["Idempotency-Key-Reused"] = json!({
+            "description": "Another call had this Idempotency-Key. This call was not executed, and the response is that of the other one.",
+            "schema": { "type": "boolean" },
+        });
+        let body = json!({ "application/json": { "schema": (schemas.body)(self.schemas) } });
+        let post = self.add(
+            ("post", &path),
+            (&id, method.about),
+            [idempotency_key()],
+            responses,
+        );
+        post["requestBody"] = json!({ "required": true, "content": body });
+    }
+
+    /// The operations that are no methods.
+    fn built_in(&mut self, routes: &TypeRoutes) {
+        let (kind, schemas) = (self.kind, &routes.interface.schemas);
+        let path = |name| format!("/{{key}}/{BUILT_IN}/{name}");
+        let text = |name, about| parameter("query", name, about, json!({ "type": "string" }));
+        let count = |name, about, min, max| {
+            let schema = json!({ "type": "integer", "minimum": min, "maximum": max });
+            parameter("query", name, about, schema)
+        };
+        let stream = |about: String| {
+            let content = json!({ "text/event-stream": { "schema": { "type": "string" } } });
+            json!({ "200": { "description": about, "content": content } })
+        };
+        if routes.has_state {
+            let state = json!({ "200": self.json("The state.", schemas.state) });
+            let about = "Whether to read at once, without waiting for running or queued calls.";
+            let committed = parameter("query", "committed", about, json!({ "type": "boolean" }));
+            let name = (&*format!("get_{kind}"), "Reads the state.");
+            self.add(("get", "/{key}"), name, [committed], state);
+            let changes = stream(format!(
+                "The server-sent event `state` with the response of `get_{kind}`, or `absent`: now, and after changes."
+            ));
+            let name = (&*format!("follow_{kind}"), "Follows the state.");
+            self.add(("get", &path("changes")), name, [], changes);
+        }
+        if routes.events.is_some() {
+            let after = text(
+                "after",
+                "The events after this id. The id `0` is before the first.",
+            );
+            let parameters = [
+                after.clone(),
+                text("until", "The latest events up to and including this id."),
+                count("limit", "The most events.", 0, EVENTS_MAX),
+            ];
+            let page = json!({ "200": self.json("The page.", schemas.event_page) });
+            let name = (&*format!("history_of_{kind}"), "Reads a page of events.");
+            self.add(("get", &path("history")), name, parameters, page);
+            let about = "The last id that the client has received.";
+            let parameters = [
+                after,
+                count("last", "How many past events come first.", 0, EVENTS_MAX),
+                parameter(
+                    "header",
+                    "Last-Event-ID",
+                    about,
+                    json!({ "type": "string" }),
+                ),
+            ];
+            let events = stream(format!(
+                "Server-sent events. Each one without a name has an entry, as in a page of `history_of_{kind}`."
+            ));
+            let name = (&*format!("events_of_{kind}"), "Follows the events.");
+            self.add(("get", &path("events")), name, parameters, events);
+        }
+        if routes.has_listing {
+            let parameters = [
+                text("prefix", "Only keys that begin with this."),
+                text("after", "Only keys after this one."),
+                count("limit", "The most keys.", 1, PAGE_MAX),
+            ];
+            let page = self.json(
+                "The page.",
+                SchemaGenerator::subschema_for::<KeyPage<'static>>,
+            );
+            let name = (&*format!("list_{kind}"), "Lists the keys.");
+            self.add(("get", ""), name, parameters, json!({ "200": page }));
+        }
+        if routes.has_deletion {
+            let deleted = json!({ "204": { "description": "The actor is deleted." } });
+            let name = (&*format!("delete_{kind}"), "Deletes the actor.");
+            self.add(("delete", "/{key}"), name, [idempotency_key()], deleted);
+        }
+    }
+
+    /// Adds an operation, with the parameter and the responses that all have.
+    fn add(
+        &mut self,
+        (verb, path): (&str, &str),
+        (id, about): (&str, &str),
+        parameters: impl IntoIterator<Item = Value>,
+        mut responses: Value,
+    ) -> &mut Value {
+        if responses.get("4XX").is_none() {
+            responses["4XX"] = self.problem("The request was rejected.", PROBLEM);
+        }
+        responses["5XX"] = self.problem(
+            "500: it has failed for good. 503: it was not executed, so try again. 504: the outcome is unknown, so retry with the same Idempotency-Key.",
+            PROBLEM,
+        );
+        let key = (!path.is_empty()).then(|| {
+            let about = "The key of the actor: at most 255 bytes, without control characters.";
+            parameter(
+                "path",
+                "key",
+                about,
+                json!({ "type": "string", "minLength": 1 }),
+            )
+        });
+        let about = unindented(about);
+        let (summary, description) = about.split_once("\n\n").unwrap_or((&about, ""));
+        let operation = &mut self.paths[format!("{}{path}", self.base)][verb];
+        *operation = json!({
+            "operationId": id,
+            "tags": [self.kind],
+            "summary": summary.replace('\n', " "),
+            "description": description,
+            "parameters": Value::from_iter(key.into_iter().chain(parameters)),
+            "responses": responses,
+        });
+        operation
+    }
+
+    /// The arguments as the parameters of a query. None if a required one cannot be written there.
+    fn query(&mut self, arguments: SchemaFn) -> Option<Vec<Value>> {
+        let arguments = arguments(self.schemas).to_value();
+        let mut parameters = Vec::new();
+        for (name, schema) in arguments["properties"].as_object().into_iter().flatten() {
+            let mut required = arguments["required"].as_array().into_iter().flatten();
+            let is_required = required.any(|it| it == name);
+            if is_scalar(schema, self.schemas.definitions(), NESTING_MAX) {
+                let about = schema["description"].as_str().unwrap_or_default();
+                let mut parameter = parameter("query", name, about, schema.clone());
+                parameter["required"] = is_required.into();
+                parameters.push(parameter);
+            } else if is_required {
+                return None;
+            }
+        }
+        Some(parameters)
+    }
+
+    fn json(&mut self, about: &str, schema: SchemaFn) -> Value {
+        let content = json!({ "application/json": { "schema": schema(self.schemas) } });
+        json!({ "description": about, "content": content })
+    }
+
+    fn problem(&mut self, about: &str, schema: SchemaFn) -> Value {
+        let content = json!({ "application/problem+json": { "schema": schema(self.schemas) } });
+        json!({ "description": about, "content": content })
+    }
+}
+
+fn parameter(place: &str, name: &str, about: &str, schema: Value) -> Value {
+    let required = place == "path";
+    json!({ "in": place, "name": name, "description": about, "required": required, "schema": schema })
+}
+
+fn idempotency_key() -> Value {
+    let about = "A user's requests to one actor with the same key are executed once.";
+    let schema = json!({ "type": "string", "minLength": 1, "maxLength": ID_MAX });
+    parameter("header", "Idempotency-Key", about, schema)
+}
+
+/// Whether no value of this schema is an array or an object.
+fn is_scalar(schema: &Value, named: &Map<String, Value>, depth: usize) -> bool {
+    let is_inner = |inner: &Value| depth > 0 && is_scalar(inner, named, depth - 1);
+    let is_plain = |kind: &Value| kind != "array" && kind != "object";
+    if let Some(reference) = schema["$ref"].as_str() {
+        let name = reference.rsplit('/').next().unwrap_or_default();
+        return named.get(name).is_some_and(is_inner);
+    }
+    match (
+        schema["oneOf"].as_array().or(schema["anyOf"].as_array()),
+        &schema["type"],
+    ) {
+        (Some(choices), _) => choices.iter().all(is_inner),
+        (None, Value::Array(kinds)) => kinds.iter().all(is_plain),
+        (None, kind) => kind.is_string() && is_plain(kind),
+    }
+}
+
+/// A doc comment without the space after each `///`.
+fn unindented(text: &str) -> String {
+    let lines = text
+        .lines()
+        .map(|line| line.strip_prefix(' ').unwrap_or(line));
+    Vec::from_iter(lines).join("\n").trim().to_owned()
+}

@@ -1,0 +1,132 @@
+//! Finds the actor and the operation that a request to a typed API addresses.
+//!
+//! Each segment is decoded once, and nothing is normalized. The authorization and the operation get
+//! the same result, so no spelling of a path can make them disagree.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use axum::extract::Query;
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use percent_encoding::percent_decode_str;
+
+use super::super::actors::{KEY_IN_QUERY, ListQuery, key_in_query, not_utf8};
+use super::super::problem::Problem;
+use super::access::Action;
+use super::interface::ErasedMethod;
+use super::types::{BUILT_IN, ReadEventsFn, TypeRoutes};
+
+/// The exposed types, by name.
+pub(super) type TypeTable = BTreeMap<&'static str, TypeRoutes>;
+
+/// What a request addresses.
+pub(super) struct Endpoint<'a> {
+    pub(super) kind: &'static str,
+    pub(super) is_durable: bool,
+    /// Empty for a listing.
+    pub(super) key: Cow<'a, str>,
+    /// Whether the query parameter `key` has the key.
+    pub(super) is_key_in_query: bool,
+    pub(super) operation: TypedOperation<'a>,
+}
+
+pub(super) enum TypedOperation<'a> {
+    Call(&'a ErasedMethod),
+    State,
+    Changes,
+    Events { read: ReadEventsFn, is_stream: bool },
+    List(ListQuery),
+    Delete,
+}
+
+impl<'a> Endpoint<'a> {
+    pub(super) fn of(types: &'a TypeTable, request: &'a Parts) -> Result<Self, Problem> {
+        let mut segments = request.uri.path().split('/').skip(1);
+        let mut next = || {
+            let decoded = segments
+                .next()
+                .map(|it| percent_decode_str(it).decode_utf8());
+            decoded.transpose().map_err(|_| not_utf8())
+        };
+        let (kind, key, tail) = (next()?, next()?, [next()?, next()?, next()?]);
+        let found = types.get_key_value(kind.as_deref().unwrap_or_default());
+        let (kind, routes) = found.ok_or_else(no_route)?;
+        // The operations at this path, by their HTTP methods.
+        let (mut get, mut post, mut delete) = (None, None, None);
+        match (key.as_deref(), tail.each_ref().map(Option::as_deref)) {
+            (None, _) if routes.has_listing => {
+                let wanted =
+                    Query::<ListQuery>::try_from_uri(&request.uri).map_err(Problem::bad)?;
+                if wanted.here {
+                    return Err(Problem::bad(
+                        "only the operator's API has the parameter 'here'",
+                    ));
+                }
+                get = Some(TypedOperation::List(wanted.0));
+            }
+            (None | Some(""), _) => {}
+            (_, [None, ..]) => {
+                get = routes.has_state.then_some(TypedOperation::State);
+                delete = routes.has_deletion.then_some(TypedOperation::Delete);
+            }
+            (_, [Some(name), None, _]) => {
+                let method = routes.methods().find(|it| it.name == name);
+                get = method.filter(|it| it.is_read).map(TypedOperation::Call);
+                post = method.map(TypedOperation::Call);
+            }
+            (_, [Some(BUILT_IN), Some("changes"), None]) => {
+                get = routes.has_state.then_some(TypedOperation::Changes);
+            }
+            (_, [Some(BUILT_IN), Some(name @ ("events" | "history")), None]) => {
+                let is_stream = name == "events";
+                get = (routes.events).map(|read| TypedOperation::Events { read, is_stream });
+            }
+            _ => {}
+        }
+        let operation = choose(&request.method, [get, post, delete])?;
+        let in_query = match key.as_deref() {
+            Some(KEY_IN_QUERY) => key_in_query(&request.uri)?,
+            _ => None,
+        };
+        Ok(Self {
+            kind,
+            is_durable: routes.is_durable,
+            is_key_in_query: in_query.is_some(),
+            key: in_query.map(Cow::Owned).or(key).unwrap_or_default(),
+            operation,
+        })
+    }
+
+    /// The key and the action, for the authorization function.
+    pub(super) fn key_and_action(&self) -> (Option<String>, Action) {
+        let action = match &self.operation {
+            TypedOperation::Call(method) if method.is_read => Action::Read(method.name),
+            TypedOperation::Call(method) => Action::Write(method.name),
+            TypedOperation::State => Action::State,
+            TypedOperation::Changes => Action::Changes,
+            TypedOperation::Events { .. } => Action::Events,
+            TypedOperation::List(wanted) => return (None, Action::List(wanted.prefix.clone())),
+            TypedOperation::Delete => Action::Delete,
+        };
+        (Some(self.key.to_string()), action)
+    }
+}
+
+/// Takes the operation for this HTTP method, from those for `GET`, `POST` and `DELETE`.
+fn choose<T>(method: &Method, mut operations: [Option<T>; 3]) -> Result<T, Problem> {
+    const METHODS: [&str; 3] = ["GET", "POST", "DELETE"];
+    let at = METHODS.iter().position(|it| *it == method.as_str());
+    at.and_then(|at| operations[at].take()).ok_or_else(|| {
+        let allowed = METHODS.iter().zip(&operations).filter(|it| it.1.is_some());
+        match Vec::from_iter(allowed.map(|it| *it.0)).join(", ") {
+            none if none.is_empty() => no_route(),
+            allowed => Problem::wrong_method(method).allowing(&allowed),
+        }
+    })
+}
+
+fn no_route() -> Problem {
+    let detail = "there is nothing at this path; a method has the path TYPE/KEY/METHOD; for a key with '/', use TYPE/-/METHOD?key=KEY";
+    Problem::new(StatusCode::NOT_FOUND, "no_route", detail)
+}

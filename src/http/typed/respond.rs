@@ -1,0 +1,235 @@
+//! Answers the requests to a typed API. It authorizes each one before it reads the body, counts the
+//! request against a limit, or contacts an actor.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{Query, Request};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use rmpv::Value;
+use statekeeper::untyped::Privilege;
+use statekeeper::{CallId, Node, http_stats};
+use tokio::sync::Semaphore;
+use tokio::time::{Sleep, sleep, timeout};
+
+use super::super::actors::{ActorsApi, ReadQuery};
+use super::super::exposed::Address;
+use super::super::guard::{self, RequestLimits};
+use super::super::idempotency::{id_of, key_reused};
+use super::super::problem::Problem;
+use super::super::service::ApiResponder;
+use super::access::{Access, Denial, Grant};
+use super::interface::ErasedMethod;
+use super::path::{Endpoint, TypeTable, TypedOperation};
+use super::types::EventRead;
+
+/// How long the authorization function may take.
+const AUTHORIZATION_MAX: Duration = Duration::from_secs(10);
+
+type Authorizer = Box<dyn Fn(Access) -> BoxFuture<'static, Result<Grant, Denial>> + Send + Sync>;
+
+/// Which requests are allowed.
+pub(super) enum AccessPolicy {
+    Nothing,
+    Everything,
+    Function(Authorizer),
+}
+
+pub(super) struct TypedResponder {
+    pub(super) actors: Arc<ActorsApi>,
+    pub(super) types: TypeTable,
+    pub(super) policy: AccessPolicy,
+    pub(super) limits: RequestLimits,
+    /// The limit on the authorization functions that run at once.
+    pub(super) authorizations: Semaphore,
+}
+
+impl ApiResponder for TypedResponder {
+    fn node(&self) -> &Node {
+        &self.actors.node
+    }
+
+    async fn respond(&self, request: Request) -> Response {
+        let (request, body) = request.into_parts();
+        let (request, mut is_known) = (Arc::new(request), false);
+        let response = async {
+            let endpoint = Endpoint::of(&self.types, &request)?;
+            let grant = self.authorize(&endpoint, &request).await?;
+            is_known = self.privilege(&grant) == Privilege::Client;
+            let _permit = self.limits.permit()?;
+            self.execute(endpoint, grant, &request, body).await
+        };
+        let response = response
+            .await
+            .map_err(|it| it.concealed_at(request.uri.path()));
+        guard::protected(response.into_response(), is_known)
+    }
+}
+
+impl TypedResponder {
+    async fn authorize(
+        &self,
+        endpoint: &Endpoint<'_>,
+        request: &Arc<Parts>,
+    ) -> Result<Grant, Problem> {
+        let authorize = match &self.policy {
+            AccessPolicy::Function(authorize) => authorize,
+            AccessPolicy::Everything => return Ok(Grant::anonymous().expires_in(Duration::MAX)),
+            AccessPolicy::Nothing => {
+                let detail =
+                    "this API allows nothing yet; give it a function with TypedApi::authorize";
+                return Err(Problem::forbidden(detail));
+            }
+        };
+        let turn = self.authorizations.try_acquire();
+        let _turn = turn.map_err(|_| Denial::Unavailable)?;
+        let (key, action) = endpoint.key_and_action();
+        let decision = authorize(Access {
+            node: self.node().clone(),
+            request: Arc::clone(request),
+            actor_type: endpoint.kind,
+            key,
+            action,
+        });
+        let decision = timeout(AUTHORIZATION_MAX, decision).await;
+        Ok(decision.unwrap_or_else(|_| {
+            let reason = format!("the authorization function took {AUTHORIZATION_MAX:?}");
+            http_stats::log_failure(request.uri.path(), &reason);
+            Err(Denial::Unavailable)
+        })?)
+    }
+
+    async fn execute(
+        &self,
+        endpoint: Endpoint<'_>,
+        grant: Grant,
+        request: &Arc<Parts>,
+        body: Body,
+    ) -> Result<Response, Problem> {
+        let (actors, of) = (&self.actors, (endpoint.kind, &*endpoint.key));
+        // The other futures are boxed, so that they do not enlarge that of a call.
+        match endpoint.operation {
+            TypedOperation::Call(method) => {
+                self.call(&endpoint, method, &grant, request, body).await
+            }
+            TypedOperation::State => {
+                let query = Query::<ReadQuery>::try_from_uri(&request.uri).map_err(Problem::bad)?;
+                Box::pin(actors.read(of, query.committed)).await
+            }
+            TypedOperation::Changes => {
+                let expiry = sleep(grant.stream_time);
+                Ok(until(expiry, Box::pin(actors.changes(of)).await?))
+            }
+            TypedOperation::Events { read, is_stream } => {
+                let expiry = is_stream.then(|| sleep(grant.stream_time));
+                let response = read(EventRead {
+                    actors: Arc::clone(actors),
+                    key: endpoint.key.into_owned(),
+                    request: Arc::clone(request),
+                    grant,
+                    is_durable: endpoint.is_durable,
+                    is_stream,
+                });
+                Ok(match expiry {
+                    Some(expiry) => until(expiry, response.await?),
+                    None => response.await?,
+                })
+            }
+            TypedOperation::List(ref wanted) => Box::pin(actors.list(of.0, wanted)).await,
+            TypedOperation::Delete => {
+                let id = scoped_id(&grant, request)?;
+                let id = id.filter(|_| self.privilege(&grant) == Privilege::Client);
+                Box::pin(actors.delete(of, id)).await
+            }
+        }
+    }
+
+    async fn call(
+        &self,
+        endpoint: &Endpoint<'_>,
+        method: &ErasedMethod,
+        grant: &Grant,
+        request: &Parts,
+        body: Body,
+    ) -> Result<Response, Problem> {
+        let (id, (arguments, _memory)) = match request.method == Method::GET {
+            true => (None, (arguments_in_query(endpoint, request)?, None)),
+            false => (
+                scoped_id(grant, request)?,
+                self.actors
+                    .bodies
+                    .read_plain(&request.headers, body)
+                    .await?,
+            ),
+        };
+        if !arguments.is_map() {
+            let detail = "the body must be an object with the arguments by name; send {} for none";
+            return Err(Problem::new(
+                StatusCode::UNPROCESSABLE_ENTITY,
+                "bad_call",
+                detail,
+            ));
+        }
+        let at = Address {
+            caller: grant.caller.as_deref(),
+            ..self.actors.at(&endpoint.key, id)
+        };
+        let call = Value::Map(vec![(method.name.into(), arguments)]);
+        let by = self.privilege(grant);
+        let (reply, is_reused) = self
+            .actors
+            .types
+            .get(endpoint.kind)?
+            .call(at, call, by)
+            .await;
+        if is_reused && by == Privilege::Anonymous {
+            return Err(key_reused());
+        }
+        let response = reply.and_then(|reply| match (method.respond)(&reply) {
+            Ok(response) => response,
+            // The first call with this id was one of another method.
+            Err(_) if is_reused => Err(key_reused()),
+            Err(error) => Err(error.into()),
+        });
+        // The problem becomes a response here, so it is concealed first.
+        let response = response.map_err(|it| it.concealed_at(request.uri.path()));
+        Ok(self.actors.noting_reuse(response, is_reused))
+    }
+
+    /// Whether the request may come from any of several users.
+    fn privilege(&self, grant: &Grant) -> Privilege {
+        match (&self.policy, &grant.caller) {
+            (AccessPolicy::Function(_), None) => Privilege::Anonymous,
+            _ => Privilege::Client,
+        }
+    }
+}
+
+/// The id of a call or a deletion. That of one caller differs from those of all others, and from
+/// those of the application.
+fn scoped_id(grant: &Grant, request: &Parts) -> Result<Option<CallId>, Problem> {
+    Ok(id_of(&request.headers)?.map(|id| match &grant.caller {
+        Some(caller) => ("statekeeper: caller", caller, id).into(),
+        None => ("statekeeper: no caller", id).into(),
+    }))
+}
+
+/// The arguments of a `GET`. They are strings, which the call converts to their types.
+fn arguments_in_query(endpoint: &Endpoint<'_>, request: &Parts) -> Result<Value, Problem> {
+    let Query::<Vec<(String, String)>>(pairs) =
+        Query::try_from_uri(&request.uri).map_err(Problem::bad)?;
+    let is_argument = |(name, _): &(String, String)| !endpoint.is_key_in_query || name != "key";
+    let arguments = pairs.into_iter().filter(is_argument);
+    let arguments = arguments.map(|(name, value)| (name.into(), value.into()));
+    Ok(Value::Map(arguments.collect()))
+}
+
+/// Ends a stream when its grant expires. Each frame is a whole event, so none is cut.
+fn until(expiry: Sleep, stream: Response) -> Response {
+    stream.map(|body| Body::from_stream(body.into_data_stream().take_until(expiry)))
+}

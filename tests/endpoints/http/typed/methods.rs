@@ -1,0 +1,356 @@
+//! The routes of methods: arguments, refusals, errors, idempotency and limits. Also the helpers for
+//! an application's own routes.
+
+use axum::extract::Path;
+use axum::routing::post;
+use serde_json::json;
+use statekeeper::config::Config;
+use statekeeper::http::IdempotencyKey;
+use statekeeper::testing::{self, Cluster};
+use statekeeper::{Answer, CallError, GenServer, ReplyTo};
+
+use super::*;
+use crate::actors::Res;
+
+fn start() -> Site {
+    Site::start(everything().authorize(any_user))
+}
+
+#[test]
+fn a_method_takes_named_arguments_and_values_have_the_json_of_serde() {
+    let site = start();
+    for (line, reply) in [
+        (
+            r#"POST /wallet/a/deposit {"cents":500,"in_year":2030}"#,
+            json!(500),
+        ),
+        (r#"POST /wallet/a/deposit {"cents":"20"}"#, json!(520)),
+        (r#"POST /wallet/a/balance {"years":[2030]}"#, json!(500)),
+        ("GET /wallet/a/balance", json!(520)),
+        ("GET /wallet/a/balance?unit=Euros", json!(5)),
+        ("GET /wallet/-/balance?unit=Euros&key=a", json!(5)),
+        ("GET /wallet/a/events", json!({ "0": 20, "2030": 500 })),
+        (
+            "GET /wallet/a",
+            json!({ "cents": 520, "by_year": { "0": 20, "2030": 500 } }),
+        ),
+        (
+            r#"POST /wallet/a/echo {"texts":{"$bytes":"?"}}"#,
+            json!({ "$bytes": "?" }),
+        ),
+        (
+            "GET /wallet?prefix=a",
+            json!({ "keys": ["a"], "next": null }),
+        ),
+        (r#"POST /door/d/build {"key":7}"#, json!(null)),
+        // After any other key than `-`, the parameter `key` is an argument.
+        ("GET /door/d/fits?key=7", json!(true)),
+    ] {
+        assert_eq!(site.ask(line), (200, reply), "{line}");
+    }
+    assert_eq!(site.ask("DELETE /wallet/a"), (204, json!(null)));
+    problem(site.ask("GET /wallet/a"), (404, "no_server", "not_done"));
+}
+
+#[test]
+fn a_bad_request_says_what_is_wrong_and_creates_nothing() {
+    let site = start();
+    for (line, status, code, text) in [
+        ("POST /wallet/a/deposit {}", 422, "bad_call", "cents"),
+        (
+            r#"POST /wallet/a/deposit {"cents":-1}"#,
+            422,
+            "bad_call",
+            "cents",
+        ),
+        ("POST /wallet/a/deposit [5]", 422, "bad_call", "by name"),
+        ("POST /wallet/a/deposit {", 400, "bad_request", "not JSON"),
+        ("POST /wallet/a/balance", 415, "not_json", "Content-Type"),
+        ("GET /wallet/a/balance?unit=Yen", 422, "bad_call", "Euros"),
+        ("GET /wallet/%0A/balance", 400, "bad_request", "control"),
+        ("GET /wallet/%FF/balance", 400, "bad_request", "UTF-8"),
+        ("GET /wallet/a/deposit?cents=1", 405, "no_route", "Allow"),
+        ("POST /wallet/a/mint {}", 404, "no_route", "nothing"),
+        ("POST /wallet/a/Deposit {}", 404, "no_route", "nothing"),
+        ("POST /account/a/add {}", 404, "no_route", "nothing"),
+        ("GET /door/a", 404, "no_route", "nothing"),
+        ("GET /door", 404, "no_route", "nothing"),
+        ("DELETE /door/a", 404, "no_route", "nothing"),
+        ("GET /door/a/-/changes", 404, "no_route", "nothing"),
+        ("GET /door/a/-/history", 404, "no_route", "nothing"),
+    ] {
+        let detail = problem(site.ask(line), (status, code, "not_done"));
+        assert!(detail.contains(text), "{line}: {detail}");
+    }
+    assert_eq!(site.wallets(), [""; 0]);
+    let allowed = |line| {
+        site.send(&request(None, line))
+            .header("allow")
+            .map(str::to_owned)
+    };
+    assert_eq!(
+        allowed("PUT /wallet/a/balance").as_deref(),
+        Some("GET, POST")
+    );
+    assert_eq!(allowed("POST /wallet/a").as_deref(), Some("GET, DELETE"));
+}
+
+#[test]
+fn a_refusal_is_a_typed_body_whose_type_chooses_the_status() {
+    let site = start();
+    site.ask(r#"POST /wallet/a/deposit {"cents":5}"#);
+    site.ask(r#"POST /door/d/build {"key":7}"#);
+    for (line, status, refusal) in [
+        (
+            r#"POST /wallet/a/withdraw {"cents":7}"#,
+            402,
+            json!({ "TooPoor": { "missing": 2 } }),
+        ),
+        (
+            r#"POST /wallet/a/withdraw {"cents":1,"withStatus":404}"#,
+            404,
+            json!({ "Status": 404 }),
+        ),
+        (
+            r#"POST /wallet/a/withdraw {"cents":1,"withStatus":200}"#,
+            409,
+            json!({ "Status": 200 }),
+        ),
+        (
+            r#"POST /wallet/a/withdraw {"cents":1,"withStatus":503}"#,
+            409,
+            json!({ "Status": 503 }),
+        ),
+        ("GET /door/none/fits?key=1", 409, json!("Missing")),
+        ("GET /door/d/fits?key=0", 409, json!("Jammed")),
+        (r#"POST /door/d/build {"key":8}"#, 409, json!("Exists")),
+        (
+            r#"POST /account/a/take {"amount":1}"#,
+            409,
+            json!("too little"),
+        ),
+    ] {
+        let answer = site.ask(line);
+        assert_eq!(answer.1["refusal"], refusal, "{line}");
+        problem(answer, (status, "refused", "not_done"));
+    }
+    assert_eq!(
+        site.ask(r#"POST /wallet/a/withdraw {"cents":1}"#),
+        (200, json!(4))
+    );
+}
+
+/// Counts wrong passwords, and so replies with an `Err` that it does not roll back.
+struct Lock;
+
+#[derive(Serialize, Deserialize)]
+enum LockCall {
+    TryOpen { to: ReplyTo<Result<(), u8>> },
+}
+
+impl GenServer for Lock {
+    const NAME: &'static str = "a lock";
+    type State = u8;
+    type Call = LockCall;
+
+    async fn init(&self, _: &Context<Self>) -> Res<u8> {
+        Ok(0)
+    }
+
+    async fn handle_call(&self, _: &Context<Self>, call: LockCall, tries: &mut u8) -> Res<Answer> {
+        let LockCall::TryOpen { to } = call;
+        *tries += 1;
+        to.reply(&Err(*tries))
+    }
+}
+
+impl HasInterface for Lock {
+    fn interface() -> Interface {
+        Interface::new("").method(PublicMethod::<()>::write("try_open").refusal::<u8>(|_| 403))
+    }
+}
+
+#[test]
+fn an_err_that_keeps_its_changes_has_the_outcome_done() {
+    let api = TypedApi::new("/actors").expose::<Lock>().allow_all();
+    assert!(api.openapi()["paths"]["/actors/a%20lock/{key}/try_open"].is_object());
+    let site = Site::with(Node::builder("solo").register(Lock), api, |_, it| it);
+    for tries in 1..=2 {
+        let answer = site.ask("POST /a%20lock/a/try_open {}");
+        assert_eq!(answer.1["refusal"], tries);
+        problem(answer, (403, "refused", "done"));
+    }
+}
+
+#[test]
+fn users_see_neither_errors_nor_panics_nor_the_names_of_nodes() {
+    let site = start();
+    for (panics, code) in [(false, "failed"), (true, "crashed")] {
+        let answer = site.ask(&format!(r#"POST /wallet/a/fail {{"panics":{panics}}}"#));
+        let detail = problem(answer, (500, code, "not_done"));
+        assert!(
+            !detail.contains("secret") && detail.contains("log"),
+            "{detail}"
+        );
+    }
+    site.runtime.block_on(site.node.leave()).expect("it leaves");
+    let mut response = site.send(&request(Some("ann"), "GET /wallet/a/balance"));
+    assert_eq!(response.header("retry-after"), Some("1"));
+    let answer = (response.status, response.json().expect("a body"));
+    let detail = problem(answer, (503, "not_serving", "not_done"));
+    assert_eq!(detail, "the request was not executed; try again");
+}
+
+fn with_key(user: &str, line: &str) -> Request {
+    request(Some(user), line).header("idempotency-key", "7")
+}
+
+#[test]
+fn a_retry_runs_once_through_any_node_and_never_gets_the_reply_of_another_user() -> Res {
+    let runtime = Runtime::new()?;
+    let builder = |config: Config| register(crate::actors::steady(config));
+    let cluster = runtime.block_on(Cluster::start(2, builder))?;
+    let addrs = [0, 1].map(|at| {
+        let service = everything().authorize(any_user).service(&cluster.node(at));
+        serve(&runtime, Router::new().nest_service("/actors", service))
+    });
+    let deposit = r#"POST /wallet/joint/deposit {"cents":5}"#;
+    for (at, user, line, status, reply) in [
+        (0, "ann", deposit, 200, json!(5)),
+        (1, "ann", deposit, 200, json!(5)),
+        (1, "bob", deposit, 200, json!(10)),
+        (0, "bob", deposit, 200, json!(10)),
+        (1, "cat", "POST /wallet/joint/caller {}", 200, json!("cat")),
+        (0, "dan", "POST /wallet/joint/caller {}", 200, json!("dan")),
+        // A read by `GET` has no id.
+        (0, "ann", "GET /wallet/joint/balance", 200, json!(10)),
+        (0, "ann", "DELETE /wallet/joint", 204, json!(null)),
+        (1, "ann", "DELETE /wallet/joint", 204, json!(null)),
+    ] {
+        let mut response = with_key(user, line).send(addrs[at])?;
+        assert_eq!(
+            (response.status, response.json()?),
+            (status, reply),
+            "{user}: {line}"
+        );
+        assert_eq!(response.header("idempotency-key-reused"), None);
+    }
+    assert_eq!(
+        with_key("bob", "DELETE /wallet/joint")
+            .send(addrs[0])?
+            .status,
+        404
+    );
+    Ok(())
+}
+
+#[test]
+fn a_user_cannot_guess_the_id_of_a_call_of_the_application() {
+    let site = start();
+    let own = site
+        .node
+        .actor::<Wallet>("a")
+        .deposit(5, 0)
+        .with_id(("order", "7"));
+    assert_eq!(site.runtime.block_on(own.into_future()), Ok(5));
+    let guess = with_key("order", r#"POST /wallet/a/deposit {"cents":1}"#);
+    assert_eq!(site.answer(&guess), (200, json!(6)));
+}
+
+#[test]
+fn a_reused_key_executes_nothing() {
+    let first = with_key("ann", r#"POST /wallet/a/deposit {"cents":5}"#);
+    let other = with_key("ann", r#"POST /wallet/a/deposit {"cents":6}"#);
+    let site = start();
+    site.send(&first);
+    assert_eq!(
+        site.send(&other).header("idempotency-key-reused"),
+        Some("true")
+    );
+    assert_eq!(site.answer(&other), (200, json!(5)));
+    // The reply of the first call would contradict the schema of this method.
+    let read = with_key("ann", "POST /wallet/a/events {}");
+    problem(site.answer(&read), (422, "key_reused", "not_done"));
+
+    let strict = Site::start(everything().allow_all().refuse_reused_keys());
+    strict.send(&first);
+    problem(strict.answer(&other), (422, "key_reused", "not_done"));
+    assert_eq!([site.cents("a"), strict.cents("a")], [Some(5); 2]);
+}
+
+#[test]
+fn a_late_retry_learns_that_its_call_was_executed() {
+    let (site, line) = (start(), r#"POST /wallet/a/deposit {"cents":1}"#);
+    for user in 0..40 {
+        site.send(&with_key(&user.to_string(), line));
+    }
+    let detail = problem(
+        site.answer(&with_key("0", line)),
+        (500, "answer_lost", "done"),
+    );
+    assert!(detail.contains("do not repeat"), "{detail}");
+    assert_eq!(site.cents("a"), Some(40));
+}
+
+#[test]
+fn a_durable_type_needs_a_disk() {
+    let api = || {
+        TypedApi::new("/actors")
+            .expose_durable::<Wallet>()
+            .allow_all()
+    };
+    let deposit = r#"POST /wallet/a/deposit {"cents":5}"#;
+    problem(Site::start(api()).ask(deposit), (500, "failed", "not_done"));
+    let site = Site::with(testing::solo(), api(), |_, it| it);
+    assert_eq!(site.ask(deposit), (200, json!(5)));
+}
+
+#[test]
+fn only_granted_requests_count_against_the_rate_limit() {
+    let site = Site::start(everything().authorize(any_user).rate_max(1));
+    for _ in 0..5 {
+        assert_eq!(site.answer(&request(None, "GET /wallet/a/balance")).0, 401);
+    }
+    let large = format!(
+        r#"POST /wallet/a/echo {{"texts":"{}"}}"#,
+        "x".repeat(1 << 20)
+    );
+    problem(site.ask(&large), (413, "too_large", "not_done"));
+    let answers = (0..1_000).map(|_| site.ask("GET /wallet/a/balance"));
+    let refused = answers.into_iter().find(|it| it.0 != 200);
+    problem(refused.expect("a limit"), (429, "too_fast", "not_done"));
+}
+
+#[test]
+fn an_own_route_returns_a_call_error_and_extracts_the_idempotency_key() {
+    async fn tip(node: &Node, user: &str, key: IdempotencyKey) -> Result<String, CallError> {
+        let wallet = node.actor::<Wallet>("jar").with_id(key.id(user));
+        match user {
+            "mallory" => wallet.fail(false).await.map(|()| String::new()),
+            _ => Ok(wallet.deposit(1, 0).await?.to_string()),
+        }
+    }
+    let site = Site::with(Node::builder("solo"), everything(), |node, router| {
+        let tip = async move |Path(user): Path<String>, key| tip(&node, &user, key).await;
+        router.route("/tip/{user}", post(tip))
+    });
+    let tip = |user: &str, key: Option<&str>| {
+        let request = Request::new(&format!("POST /tip/{user}"));
+        site.answer(
+            &key.into_iter()
+                .fold(request, |it, key| it.header("idempotency-key", key)),
+        )
+    };
+    for (user, key, cents) in [
+        ("ann", Some("7"), 1),
+        ("ann", Some("7"), 1),
+        ("bob", Some("7"), 2),
+        ("ann", None, 3),
+        ("ann", None, 4),
+    ] {
+        assert_eq!(tip(user, key), (200, json!(cents)));
+    }
+    problem(tip("ann", Some("")), (400, "bad_request", "not_done"));
+    let detail = problem(tip("mallory", None), (500, "failed", "not_done"));
+    assert!(!detail.contains("secret"), "{detail}");
+}

@@ -1,0 +1,252 @@
+//! The typed API of the example `notes` on three nodes: in a browser, through a generated client,
+//! and under a fuzzer.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use serde_json::json;
+use tokio::runtime::Runtime;
+
+use crate::support::browser::Browser;
+use crate::support::cluster::Cluster;
+use crate::support::has;
+use crate::support::http::{Request, http_addr, sample, with_http};
+use crate::support::process::Res;
+use crate::support::sandbox::{Sandbox, example, run};
+
+fn notes() -> &'static Path {
+    static NOTES: OnceLock<PathBuf> = OnceLock::new();
+    NOTES.get_or_init(|| example("notes", "examples/notes"))
+}
+
+fn start() -> Cluster {
+    let cluster = Cluster::empty(Sandbox::lenient());
+    let spec = |name| {
+        cluster
+            .spec(name)
+            .program(notes())
+            .option("--connect", "a,b,c")
+    };
+    cluster.add_all(["a", "b", "c"].map(|name| with_http(&cluster.sandbox, spec(name))));
+    cluster.wait_serving();
+    cluster
+}
+
+fn url(sandbox: &Sandbox, node: &str) -> String {
+    format!("http://{}", http_addr(sandbox, node))
+}
+
+/// Signs in at the node `a`. Returns the status, and the session's cookie.
+fn sign_in(sandbox: &Sandbox, form: &str) -> (u16, String) {
+    let request = Request::new("POST /sign-in").json(form);
+    let request = request.header("content-type", "application/x-www-form-urlencoded");
+    let response = request.send(http_addr(sandbox, "a")).expect("a response");
+    let cookie = response.header("set-cookie").unwrap_or_default();
+    (
+        response.status,
+        cookie.split(';').next().unwrap_or_default().to_owned(),
+    )
+}
+
+/// Runs a program in the sandbox, and returns its output. It must succeed.
+#[track_caller]
+fn succeed(sandbox: &Sandbox, program: impl AsRef<Path>, arguments: &[&str]) -> String {
+    let mut command = sandbox.command(program);
+    command.args(arguments).current_dir(sandbox.path(""));
+    let ended = run(command, "");
+    assert_eq!(ended.code, Some(0), "{}\n{}", ended.stdout, ended.stderr);
+    ended.stdout
+}
+
+/// Writes the document to `openapi.json`.
+fn write_document(sandbox: &Sandbox) {
+    let document = succeed(sandbox, notes(), &["--print-openapi"]);
+    fs::write(sandbox.path("openapi.json"), document).expect("a file");
+}
+
+#[test]
+fn a_program_prints_its_document_without_starting_a_node() {
+    let sandbox = Sandbox::new();
+    let document = succeed(&sandbox, notes(), &["--print-openapi"]);
+    let document: serde_json::Value = serde_json::from_str(&document).expect("JSON");
+    assert_eq!(document["info"]["title"], "Notes");
+    assert_eq!(
+        fs::read_dir(sandbox.path("run"))
+            .expect("a directory")
+            .count(),
+        0
+    );
+    let demo = sandbox.run(&["--print-openapi"], "");
+    demo.assert_stderr(1, "App::routes_with_api");
+}
+
+/// Opens the page of that node in a browser of its own, and signs in.
+async fn open(sandbox: &Sandbox, node: &str, user: &str) -> Res<Browser> {
+    let mut page = Browser::open(&sandbox.path(user), &url(sandbox, node)).await?;
+    let form = "document.querySelector('#sign-in')";
+    page.until(&format!("{form}.hidden === false")).await?;
+    page.run(&format!(
+        "{form}.elements.name.value = '{user}'; {form}.password.value = 'of {user}'; {form}.requestSubmit()"
+    ))
+    .await?;
+    page.until(&format!(
+        "document.querySelector('#me')?.innerText === '{user}'"
+    ))
+    .await?;
+    Ok(page)
+}
+
+async fn add(page: &mut Browser, text: &str) -> Res<()> {
+    let form = "document.querySelector('#add')";
+    let fill = format!("{form}.text.value = '{text}'");
+    page.run(&format!("{fill}; {form}.requestSubmit()")).await?;
+    page.until(&format!(
+        "{form}.text.value === '' || problem.innerText !== ''"
+    ))
+    .await
+}
+
+async fn wait_for_notes(page: &mut Browser, notes: &[&str]) -> Res<()> {
+    let shown = "[...document.querySelectorAll('li')].map(it => it.firstChild.data)";
+    page.until(&format!(
+        "JSON.stringify({shown}) === JSON.stringify({})",
+        json!(notes)
+    ))
+    .await
+}
+
+/// The status of a request that the page makes.
+async fn status(page: &mut Browser, verb: &str, path: &str) -> Res<serde_json::Value> {
+    page.run(&format!(
+        "{{ const it = new XMLHttpRequest(); it.open('{verb}', '/actors/notebook/{path}', false); \
+         it.setRequestHeader('content-type', 'application/json'); it.send('{{\"id\":1}}'); it.status }}"
+    ))
+    .await
+}
+
+#[test]
+#[ignore = "slow"]
+fn two_users_in_browsers_see_only_their_own_notes_and_stay_signed_in_through_a_kill() -> Res<()> {
+    if !Browser::is_there("the example notes") {
+        return Ok(());
+    }
+    let (cluster, runtime) = (start(), Runtime::new()?);
+    let sandbox = &cluster.sandbox;
+    // The node `c` is the first to be asked for Ann's notebook, so it gets the actor.
+    cluster.node("c").ask(r#"call notebook ann "notes""#);
+    let (ann, bob) = runtime.block_on(async {
+        let mut ann = open(sandbox, "a", "ann").await?;
+        let mut bob = open(sandbox, "b", "bob").await?;
+        add(&mut ann, "a secret").await?;
+        add(&mut bob, "<b>mine</b>").await?;
+        add(&mut ann, "tea").await?;
+        wait_for_notes(&mut ann, &["ann: a secret", "ann: tea"]).await?;
+        wait_for_notes(&mut bob, &["bob: <b>mine</b>"]).await?;
+        Res::Ok((ann, bob))
+    })?;
+    assert_eq!(
+        sign_in(sandbox, "name=ann&password=guess"),
+        (401, String::new())
+    );
+    cluster.kill9("c");
+    cluster.wait_members(&["a", "b"]);
+    runtime.block_on(async {
+        let (mut ann, mut bob) = (ann, bob);
+        for (verb, path) in [
+            ("GET", "ann"),
+            ("GET", "ann/notes"),
+            ("GET", "-/-/history?key=ann"),
+            ("GET", "ann/-/changes"),
+            ("POST", "bob/../ann/remove"),
+            ("POST", "ann/add"),
+            ("DELETE", "ann"),
+        ] {
+            assert_eq!(status(&mut bob, verb, path).await?, 403, "{verb} {path}");
+        }
+        ann.run("document.querySelector('li button').click()")
+            .await?;
+        wait_for_notes(&mut ann, &["ann: tea"]).await?;
+        add(&mut ann, &"x".repeat(501)).await?;
+        ann.until("problem.innerText === 'too long'").await?;
+
+        assert_eq!(status(&mut ann, "GET", "ann/notes").await?, 200);
+        ann.run("document.querySelector('#sign-out').requestSubmit()")
+            .await?;
+        ann.until("document.querySelector('#sign-in')?.hidden === false")
+            .await?;
+        assert_eq!(status(&mut ann, "GET", "ann/notes").await?, 401);
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_generated_client_passes_the_type_checker_and_calls_each_method() -> Res<()> {
+    if !has("openapi-python-client") || !has("mypy") {
+        return Ok(());
+    }
+    let cluster = start();
+    let sandbox = &cluster.sandbox;
+    write_document(sandbox);
+    // By default, the generator lets ruff rewrite its output.
+    fs::write(sandbox.path("config.json"), r#"{"post_hooks": []}"#)?;
+    let generate = "generate --path openapi.json --config config.json --meta none \
+                    --output-path notes_api --fail-on-warning";
+    succeed(
+        sandbox,
+        "openapi-python-client",
+        &Vec::from_iter(generate.split(' ')),
+    );
+    fs::write(sandbox.path("client.py"), include_str!("notes_client.py"))?;
+    succeed(sandbox, "mypy", &["--strict", "client.py", "notes_api"]);
+
+    // The generator's Python has the dependencies of the client.
+    let generator = succeed(
+        sandbox,
+        "sh",
+        &["-c", "realpath \"$(command -v openapi-python-client)\""],
+    );
+    let python = Path::new(generator.trim()).with_file_name("python3");
+    let (_, cookie) = sign_in(sandbox, "name=ann&password=secret");
+    let output = succeed(sandbox, python, &["client.py", &url(sandbox, "b"), &cookie]);
+    assert_eq!(output, "refused: no_such_note\ndenied: forbidden\n");
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_fuzzer_finds_no_response_that_contradicts_the_document() -> Res<()> {
+    if !has("schemathesis") {
+        return Ok(());
+    }
+    let cluster = start();
+    let sandbox = &cluster.sandbox;
+    write_document(sandbox);
+    let (_, cookie) = sign_in(sandbox, "name=ann&password=secret");
+    let (cookie, url) = (format!("Cookie: {cookie}"), url(sandbox, "b"));
+    // A stream does not end, so the fuzzer leaves those out.
+    let line = "run openapi.json --seed 1 --max-examples 30 --phases coverage,fuzzing --mode all \
+                --exclude-path-regex /-/(changes|events)$ --request-timeout 100 --checks \
+                not_a_server_error,status_code_conformance,content_type_conformance,\
+                response_headers_conformance,response_schema_conformance";
+    let mut arguments = Vec::from_iter(line.split(' '));
+    arguments.extend(["--url", &url, "--header", &cookie]);
+    // With random keys, nearly all requests are denied. With Ann's, they reach her notebook.
+    for config in ["", "[parameters]\n\"path.key\" = \"ann\"\n"] {
+        fs::write(sandbox.path("schemathesis.toml"), config)?;
+        let report = succeed(sandbox, "schemathesis", &arguments);
+        assert!(report.contains("Tested: 7"), "{report}");
+    }
+    let metrics = Request::new("GET /metrics")
+        .send(http_addr(sandbox, "b"))?
+        .text()?;
+    for status in [200, 204, 400, 403, 404, 405, 415, 422] {
+        let series = format!("statekeeper_http_responses_total{{status=\"{status}\"}}");
+        assert!(
+            sample(&metrics, &series) > Some(0.0),
+            "no response had {status}"
+        );
+    }
+    Ok(())
+}
