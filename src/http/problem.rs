@@ -75,7 +75,8 @@ impl Problem {
 
     /// Like [`concealed`](Self::concealed), and the log names the path of the request.
     pub(super) fn concealed_at(mut self, path: &str) -> Self {
-        if self.status == StatusCode::INTERNAL_SERVER_ERROR {
+        // A type that no node has registered would otherwise fail without a trace.
+        if self.status == StatusCode::INTERNAL_SERVER_ERROR || self.code == "not_hosted" {
             http_stats::log_failure(path, &self.detail);
         }
         let detail = match (self.status.as_u16(), self.outcome) {

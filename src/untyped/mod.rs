@@ -153,10 +153,10 @@ pub fn fingerprinted_call<G: GenServer>(
     by: Privilege,
 ) -> Result<G::Call, Unanswered> {
     let typed = call_of(actor, call, by)?;
-    // A call that cannot be serialized fails when it is sent.
     if by == Privilege::Anonymous {
         actor.set_fingerprint(Fingerprint::new(rand::random(), rand::random()));
     } else if actor.has_id()
+        // A call that cannot be serialized fails when it is sent.
         && let Ok(decoded) = packed(&typed).and_then(|bytes| encoding::read(&bytes))
     {
         let [as_sent, decoded] = [&*call, &decoded].map(|it| hash::of(it) as u32);

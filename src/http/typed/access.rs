@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
 use statekeeper::{CallError, Node, http_stats};
 
 use super::super::problem::Problem;
@@ -143,11 +144,15 @@ impl Grant {
         match self.event_map.map(|it| it.downcast()) {
             None => Ok(Box::new(Some)),
             Some(Ok(map)) => Ok(*map),
-            Some(Err(_)) => Err(CallError::Failed(format!(
-                "`Grant::map_events` has a function for another type; give it one for `{}`",
-                type_name::<E>()
-            ))
-            .into()),
+            Some(Err(_)) => {
+                let kind = type_name::<E>();
+                let detail = format!("give `Grant::map_events` a function for `{kind}`");
+                Err(Problem::new(
+                    StatusCode::INTERNAL_SERVER_ERROR,
+                    "failed",
+                    detail,
+                ))
+            }
         }
     }
 }
@@ -198,5 +203,12 @@ impl From<Denial> for Problem {
             Denial::Forbidden => Self::forbidden("you may not do this; nothing was changed"),
             Denial::Unavailable => Self::busy("authorizations in progress"),
         }
+    }
+}
+
+/// Lets a route of your own deny a request with the same response.
+impl IntoResponse for Denial {
+    fn into_response(self) -> Response {
+        Problem::from(self).concealed().into_response()
     }
 }

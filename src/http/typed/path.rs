@@ -127,6 +127,6 @@ fn choose<T>(method: &Method, mut operations: [Option<T>; 3]) -> Result<T, Probl
 }
 
 fn no_route() -> Problem {
-    let detail = "there is nothing at this path; a method has the path TYPE/KEY/METHOD; for a key with '/', use TYPE/-/METHOD?key=KEY";
+    let detail = "there is nothing at this path; a method has the path TYPE/KEY/METHOD, and the events have TYPE/KEY/-/events, if they are exposed; for a key with '/', use TYPE/-/METHOD?key=KEY";
     Problem::new(StatusCode::NOT_FOUND, "no_route", detail)
 }

@@ -201,7 +201,7 @@ impl TypedResponder {
         Ok(self.actors.noting_reuse(response, is_reused))
     }
 
-    /// Whether the request may come from any of several users.
+    /// A request is anonymous if an authorization function has granted it without a name.
     fn privilege(&self, grant: &Grant) -> Privilege {
         match (&self.policy, &grant.caller) {
             (AccessPolicy::Function(_), None) => Privilege::Anonymous,

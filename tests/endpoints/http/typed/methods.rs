@@ -332,6 +332,7 @@ fn an_own_route_returns_a_call_error_and_extracts_the_idempotency_key() {
     }
     let site = Site::with(Node::builder("solo"), everything(), |node, router| {
         let tip = async move |Path(user): Path<String>, key| tip(&node, &user, key).await;
+        let router = router.route("/tip/nobody", post(async || Denial::Unauthenticated));
         router.route("/tip/{user}", post(tip))
     });
     let tip = |user: &str, key: Option<&str>| {
@@ -350,6 +351,7 @@ fn an_own_route_returns_a_call_error_and_extracts_the_idempotency_key() {
     ] {
         assert_eq!(tip(user, key), (200, json!(cents)));
     }
+    problem(tip("nobody", None), (401, "unauthenticated", "not_done"));
     problem(tip("ann", Some("")), (400, "bad_request", "not_done"));
     let detail = problem(tip("mallory", None), (500, "failed", "not_done"));
     assert!(!detail.contains("secret"), "{detail}");
