@@ -30,7 +30,7 @@ pub(super) enum Exposure {
     ReadOnly,
     Calls,
     DurableCalls,
-    /// The typed API decides that. States have the JSON of serde, and not that of an export.
+    /// The typed API checks each operation. States have the JSON of serde, not that of an export.
     Typed {
         is_durable: bool,
     },

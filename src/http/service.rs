@@ -22,7 +22,7 @@ use super::{health, keep_alive, problem};
 #[derive(Clone)]
 pub struct Service(Arc<dyn ErasedResponder>);
 
-/// What answers the requests of a [`Service`].
+/// An API that answers the requests of a [`Service`].
 pub(super) trait ApiResponder: Send + Sync + 'static {
     fn node(&self) -> &Node;
 

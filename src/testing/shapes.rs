@@ -33,7 +33,7 @@ const DEPTH_MAX: usize = 32;
 /// The names of the variants, fields and elements that lead to a value.
 pub(super) type ShapePath = Vec<String>;
 
-/// What a type has at one path.
+/// The shape of a type at one path.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Shape {
     /// A word such as `u64`, `struct` or `list`.
@@ -81,7 +81,7 @@ pub(super) fn of<T: DeserializeOwned>() -> BTreeMap<ShapePath, Shape> {
     kinds.into_iter().map(shape).collect()
 }
 
-/// What the runs for one type have found so far.
+/// The findings of the runs for one type so far.
 #[derive(Default)]
 struct ShapeSearch {
     /// The path of this run, and those that still need one.

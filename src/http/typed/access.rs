@@ -1,4 +1,4 @@
-//! What the authorization function of a typed API sees, and what it decides.
+//! The argument and the result of the authorization function of a typed API.
 
 use std::any::{Any, type_name};
 use std::fmt;
@@ -48,7 +48,7 @@ impl Access {
         self.key.as_deref()
     }
 
-    /// What the request asks for.
+    /// The operation that the request asks for.
     pub fn action(&self) -> &Action {
         &self.action
     }

@@ -33,7 +33,7 @@ const AUTHORIZATION_MAX: Duration = Duration::from_secs(10);
 
 type Authorizer = Box<dyn Fn(Access) -> BoxFuture<'static, Result<Grant, Denial>> + Send + Sync>;
 
-/// Which requests are allowed.
+/// The rule that decides which requests are allowed.
 pub(super) enum AccessPolicy {
     Nothing,
     Everything,

@@ -27,7 +27,7 @@ struct RefusalDetails<E> {
 pub(super) struct MethodSchemas {
     /// An object with the arguments, as a reference for a body.
     pub(super) body: SchemaFn,
-    /// That object itself, for the parameters of a query.
+    /// The object with the arguments, inline, for the parameters of a query.
     pub(super) arguments: SchemaFn,
     pub(super) reply: SchemaFn,
     pub(super) refusal: SchemaFn,

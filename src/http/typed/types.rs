@@ -17,7 +17,7 @@ use super::interface::{ErasedMethod, HasInterface, Interface};
 /// The path segment before the routes that are no methods. No method can have this name.
 pub(super) const BUILT_IN: &str = "-";
 
-/// What the application has exposed of one actor type.
+/// The routes that the application has exposed for one actor type.
 pub(super) struct TypeRoutes {
     pub(super) interface: Interface,
     pub(super) add_to: fn(&mut ExposedTypes, Exposure),

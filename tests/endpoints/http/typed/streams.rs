@@ -1,4 +1,4 @@
-//! What each reader sees of the events, and for how long.
+//! The filters of events for each reader, and the expiry of streams.
 
 use std::time::Duration;
 
