@@ -16,6 +16,7 @@ mod jobs;
 mod large;
 mod leave;
 mod memory;
+mod offload;
 mod rest;
 mod scale;
 mod sends;
@@ -46,6 +47,7 @@ const BENCHMARKS: &[Benchmark] = &[
     ("balance", balance::run, "rebalancing"),
     ("memory", memory::run, "bytes per actor"),
     ("capacity", capacity::run, "a cluster whose memory is full"),
+    ("offload", offload::run, "a cluster that holds ten times its memory"),
     ("disk", disk::run, "the overhead of disks, and a cold start"),
     ("large", large::run, "calls to an actor with a large state"),
     ("http", http::run, "the overhead of metrics and the dashboard"),
@@ -84,6 +86,7 @@ async fn run_role(role: &[&str]) -> Res<()> {
     match *role {
         ["node", name, ref settings @ ..] => harness::player_node::run(name, settings).await,
         ["balance", name, settings] => balance::node::run(name, settings).await,
+        ["offload", name, settings] => offload::node::run(name, settings).await,
         ["capacity", name, settings] => capacity::node::run(name, settings).await,
         ["cluster", name, backups] => cluster::node::run(name, backups.parse()?).await,
         ["naive", "keepers", port] => cluster::naive::keepers(port.parse()?).await,

@@ -306,8 +306,10 @@ pub enum CallError {
     OtherCookie(Vec<NodeName>),
     /// More nodes were lost at once than the backups cover, and no operator has accepted the loss
     /// yet. Not carried out. With disks, only the calls and lists that need the [missing
-    /// nodes](crate::ViewInfo::missing_nodes) fail, and only until those nodes are back.
-    #[error("refused, something may be lost{}: nodes with disks bring it back when they start, so try again later; 'accept_loss' goes on without it", with(.0))]
+    /// nodes](crate::ViewInfo::missing_nodes) fail, and only until those nodes are back. If it
+    /// names no node, the actor may be [offloaded](crate::guide::offloading) and damaged on all
+    /// disks.
+    #[error("refused, something may be lost{}: nodes with disks bring it back when they start, so try again later; 'accept_loss' goes on without it{}", with(.0), or_damaged(.0))]
     PossibleLoss(Vec<NodeName>),
     /// This node is leaving or has left. Not carried out; call another node.
     #[error("this node is leaving; ask another node")]
@@ -486,6 +488,16 @@ pub struct Crash {
     pub node: String,
     /// The panic message and its source location; or a statement that the processes ended.
     pub reason: String,
+}
+
+/// The other cause of a possible loss, which no node is missing for.
+fn or_damaged(missing: &[NodeName]) -> &'static str {
+    match missing {
+        [] => {
+            "; if no node is missing, all copies of this actor are damaged, and 'unreadable' on one of the nodes lists it with advice"
+        }
+        _ => "",
+    }
 }
 
 #[cfg(test)]

@@ -151,7 +151,7 @@ pub use supervisor::{Restart, RestartKind};
 pub use trace::CallLayer;
 #[doc(hidden)]
 pub use util::advice::{set_program, shell_word};
-pub use vitals::{Alarm, AlarmKind, CallCounts, LargestState, Vitals};
+pub use vitals::{Alarm, AlarmKind, CallCounts, LargestState, LoadCounts, Vitals};
 
 /// Keeps the items for the module `http` that the attribute `actor` has generated, if that module
 /// exists. The attribute cannot see the features of this crate.

@@ -123,6 +123,28 @@ pub struct Vitals {
     pub jobs_dropped: u64,
     /// How many items [`Node::unreadable`](crate::Node::unreadable) lists.
     pub unreadable: u64,
+    /// How many of its copies of passivated actors are [offloaded](crate::guide::offloading), and
+    /// so only on its disk.
+    pub offloaded: u64,
+    /// The bytes of these copies.
+    pub offloaded_bytes: u64,
+    /// How many of them it cannot read, and has not yet fetched from another node.
+    pub offloaded_damaged: u64,
+    /// Its reads of offloaded copies.
+    pub loads: LoadCounts,
+}
+
+/// The reads of offloaded copies on one node: for calls, repairs, exports and the scrub.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct LoadCounts {
+    /// A latency histogram of all reads, with the buckets of [`CallCounts::timed`].
+    pub timed: Vec<u64>,
+    /// Their total latency.
+    pub timed_us: u64,
+    /// How many have failed.
+    pub failed: u64,
 }
 
 /// The largest state of one actor type on one node. Growth on that node counts at once. Backups,

@@ -322,7 +322,7 @@ fn digest(bytes: &[u8]) -> (usize, u64) {
     (bytes.len(), xxh3_64(bytes))
 }
 
-async fn print_vitals(node: Node) {
+pub(crate) async fn print_vitals(node: Node) {
     loop {
         sleep(Duration::from_secs(1)).await;
         let it = node.vitals();
@@ -330,7 +330,7 @@ async fn print_vitals(node: Node) {
         // One write, so that the lines of several nodes do not mix.
         let line = format!(
             "  {} {:?}: MiB used {:.1} of {:.0}, resident {:.1}, stored {:.1}, active {:.1}, after failover {:.1}, waiting {:.1}; \
-             {} active, {} passivated, {} kept, {} missing; {} refused; {alarms:?}\n",
+             {} active, {} passivated, {} offloaded, {} kept, {} missing; {} refused; {alarms:?}\n",
             node.name().short(),
             node.view().status,
             mib(it.memory_used),
@@ -342,6 +342,7 @@ async fn print_vitals(node: Node) {
             mib(it.waiting_bytes),
             it.awake,
             it.at_rest,
+            it.offloaded,
             it.kept,
             it.copies_missing,
             it.writes_refused,

@@ -32,6 +32,8 @@ pub(crate) struct Role {
     pub(crate) threads: Option<usize>,
     /// The executable, if it is not this one.
     pub(crate) program: Option<PathBuf>,
+    /// The words of a command that runs the executable, if there is one.
+    pub(crate) launcher: Vec<String>,
 }
 
 impl Role {
@@ -94,7 +96,10 @@ impl Fleet {
     /// Starts a node, without connecting it. It finds the files of any earlier node of that name.
     pub(crate) fn add_named(&mut self, name: &str) -> Res<()> {
         let role = &self.role;
-        let mut command = Command::new(role.program.clone().unwrap_or(std::env::current_exe()?));
+        let program = role.program.clone().unwrap_or(std::env::current_exe()?);
+        let mut words = role.launcher.iter().map(PathBuf::from).chain([program]);
+        let mut command = Command::new(words.next().ok_or("no program")?);
+        command.args(words);
         command
             .env(ROLE, format!("{} {name} {}", role.kind, role.settings))
             .env("STATEKEEPER_DATA", self.dir().join("run"))

@@ -5,7 +5,8 @@
 //! waits until it is safe to stop the next. The other nodes have a few clients, and a failed call
 //! fails the benchmark. At the end, every state is checked.
 //!
-//! Each stop and each return must move the copies of one node, which makes four times all data.
+//! Each stop must move the copies of one node, which makes twice all data. A return moves none,
+//! since the node reuses its store.
 //!
 //! `cargo bench -- restart [--nodes N] [--megabytes PER_NODE] [--round-trip MS] [--gigabits N]`
 
@@ -23,7 +24,7 @@ use crate::harness::report::{median, print_table, quantile, verdict};
 const IDLE: Duration = Duration::from_secs(1);
 
 /// The most bytes that the nodes may exchange, as a multiple of all data.
-const TRAFFIC_MAX: f64 = 5.2;
+const TRAFFIC_MAX: f64 = 2.6;
 
 pub(crate) fn run() -> Res<()> {
     let options = Options::parse("--nodes --megabytes --round-trip --gigabits", "")?;

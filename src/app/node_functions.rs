@@ -62,12 +62,11 @@ impl Node {
                 "the export is not whole: {why}; fix that, and export again"
             ))
         })?;
-        match end.missing.is_empty() {
-            true => Ok(end.count),
-            false => Err(TransferError(format!(
-                "exported {}, but the export is incomplete: these nodes are missing: {}; start them, and export again",
-                render::actors(end.count),
-                end.names()
+        match end.gap("start them, and export again") {
+            None => Ok(end.count),
+            Some(gap) => Err(TransferError(format!(
+                "exported {}, but the export is incomplete: {gap}",
+                render::actors(end.count)
             ))),
         }
     }

@@ -30,7 +30,7 @@ const CALL: u8 = 0;
 /// operation.
 const OF_HANDLER: u8 = 1;
 /// Delete the state. The next call creates it anew.
-const DELETE: u8 = 2;
+const DELETE: u8 = crate::protocol::engine::DELETE;
 // The protocol defines the opcodes that it must recognise: 3, 4, 7, 9, 17 and 18.
 /// A deadlock probe: see [`DeadlockProbe`].
 const DEADLOCK_PROBE: u8 = 5;
@@ -223,6 +223,7 @@ impl ExistenceProbe {
 
 /// Parses the number of a handler's call and the call chain. Also returns the operation that
 /// follows.
+#[inline]
 fn read_call_chain(asked: &[u8]) -> Option<(u64, CallChain, &[u8])> {
     let mut waiting = CallChain::new();
     let [OF_HANDLER, tail @ ..] = asked else {
@@ -279,6 +280,12 @@ pub(crate) fn request(
         encoding::append(call, to)
     })?;
     Ok(request_of(payload, once.is_some()))
+}
+
+/// Whether the request is a plain call of a client, as most are.
+#[inline]
+pub(crate) fn is_plain(request: &Request) -> bool {
+    request.call().first() == Some(&CALL)
 }
 
 /// Whether the request is a call with the name of a caller.

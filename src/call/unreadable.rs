@@ -21,6 +21,9 @@ const ERROR_CHARS_MAX: usize = 300;
 const RETRIED_TTL_MS: u64 = 30_000;
 const NOT_RETRIED_TTL_MS: u64 = 3_600_000;
 
+/// Why a lost actor is unreadable.
+pub(crate) const LOST: &str = "no node can read its copy from the disk; start a stopped node that has one, put the value file back, import the actor with --replace, or discard it";
+
 /// The kind of an [unreadable](crate::Unreadable) item.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -124,9 +127,9 @@ impl UnreadableItems {
     pub(crate) fn record(&self, item: UnreadableItem, mut seen: ReadFailure) {
         let (mut all, name) = (lock(&self.0), (item.key, item.name));
         let entries = all.entry(item.kind).or_default();
-        let has_room = entries.len() < ENTRIES_MAX;
+        let has_capacity = entries.len() < ENTRIES_MAX;
         let Some(entry @ (_, discarded_ms)) = entries.get(&name) else {
-            return entries.extend(has_room.then_some((name, (seen, None))));
+            return entries.extend(has_capacity.then_some((name, (seen, None))));
         };
         let (discarded_ms, known) = (*discarded_ms, &entry.0);
         if is_listed(entry) {
@@ -158,7 +161,7 @@ impl UnreadableItems {
         }
     }
 
-    /// Whether an item is recorded, or may have found no room.
+    /// Whether an item is recorded, or may have found no capacity.
     pub(crate) fn may_have(&self, item: UnreadableItem) -> bool {
         let (all, name) = (lock(&self.0), (item.key, item.name));
         let entries = all.get(&item.kind);

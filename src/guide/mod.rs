@@ -47,6 +47,7 @@ pages! {
     custom_main,
     sizing,
     memory,
+    offloading,
     deploy,
     operation,
     disks,

@@ -12,7 +12,9 @@ use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, prometheus_text, text};
+use prometheus_client::encoding::{
+    DescriptorEncoder, MetricEncoder, NoLabelSet, prometheus_text, text,
+};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use statekeeper::http_stats::CloseReason;
@@ -83,6 +85,9 @@ impl Collector for NodeCollector {
         gauges(&vitals, &mut to)?;
         capacity(&vitals, &mut to)?;
         counters(&vitals, &mut to)?;
+        let help = "The latency of reads of offloaded copies.";
+        let loads = to.encode_descriptor("load_seconds", help, None, MetricType::Histogram)?;
+        histogram(loads, &vitals.loads.timed, vitals.loads.timed_us)?;
         http(&self.node, &mut to)?;
         calls(&vitals.calls, &mut to)
     }
@@ -131,7 +136,7 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         ),
         (
             "unreadable",
-            "Stored items that this release cannot read.",
+            "Stored items that this release or the disks cannot read.",
             count(it.unreadable),
         ),
         ("jobs_running", "Jobs that run.", count(it.jobs_running)),
@@ -239,6 +244,21 @@ fn capacity(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             it.disk_max,
         ),
         (
+            "offloaded_actors",
+            "Copies of passivated actors that are only on the disk.",
+            Some(it.offloaded),
+        ),
+        (
+            "offloaded_bytes",
+            "The size of the offloaded copies.",
+            Some(it.offloaded_bytes),
+        ),
+        (
+            "offloaded_damaged",
+            "Offloaded copies that cannot be read, and are not yet fetched from another node.",
+            Some(it.offloaded_damaged),
+        ),
+        (
             "state_max_bytes",
             "The limit of one serialized state.",
             Some(it.state_max),
@@ -276,6 +296,11 @@ fn counters(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             "writes_refused",
             "Writes that were refused at a limit of memory or of actors.",
             it.writes_refused,
+        ),
+        (
+            "load_failures",
+            "Reads of offloaded copies that have failed.",
+            it.loads.failed,
         ),
         (
             "moves",
@@ -388,16 +413,16 @@ fn calls(types: &[CallCounts], to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     let help = "Call latency, sampled from every eighth call.";
     let mut times = to.encode_descriptor("call_seconds", help, None, MetricType::Histogram)?;
     for it in types {
-        let bounds = CallCounts::TIMES
-            .iter()
-            .map(|time| time.as_secs_f64())
-            .chain([f64::INFINITY]);
-        let buckets = Vec::from_iter(bounds.zip(it.timed.iter().copied()));
-        let (sum, count) = (it.timed_us as f64 / 1e6, it.timed.iter().sum());
         let labels = [("type", &*it.server_type)];
-        times
-            .encode_family(&labels)?
-            .encode_histogram::<NoLabelSet>(sum, count, &buckets, None)?;
+        histogram(times.encode_family(&labels)?, &it.timed, it.timed_us)?;
     }
     Ok(())
+}
+
+/// Encodes a latency histogram with the buckets of [`CallCounts::TIMES`].
+fn histogram(mut to: MetricEncoder<'_>, counts: &[u64], sum_us: u64) -> fmt::Result {
+    let bounds = CallCounts::TIMES.iter().map(|time| time.as_secs_f64());
+    let counted = counts.iter().copied().chain(std::iter::repeat(0));
+    let buckets = Vec::from_iter(bounds.chain([f64::INFINITY]).zip(counted));
+    to.encode_histogram::<NoLabelSet>(sum_us as f64 / 1e6, counts.iter().sum(), &buckets, None)
 }

@@ -112,12 +112,13 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets how many bytes the records on the [disk](Self::disk) may take: 32 GiB by default, and
-    /// at least 1 MiB. Allow eight times the size of the node's actors and backups. At the limit
-    /// the node continues without its disk, and reports that.
+    /// Sets how many bytes the records on the [disk](Self::disk) may take, at least 1 MiB. The
+    /// default is 32 times the memory budget, and at least 32 GiB. Near the limit the node stops
+    /// [offloading](crate::guide::offloading). At the limit it continues without its disk. It
+    /// reports both.
     #[must_use]
     pub fn disk_max(mut self, bytes: u64) -> Self {
-        self.platform.disk.limit = Limit(bytes);
+        self.platform.disk.limit = Some(Limit(bytes));
         self
     }
 

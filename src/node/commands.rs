@@ -218,7 +218,7 @@ impl Node {
                 match Box::pin(self.discard(item)).await.map_err(failed)? {
                     true => Ok(vec!["discarded".to_owned()]),
                     false => Err(failed(
-                        "nothing was discarded; name an item as 'unreadable' lists it, on the node that lists it",
+                        "nothing was discarded; name an item as 'unreadable' lists it, on the node that lists it; one that is readable again stays listed for 30 s",
                     )),
                 }
             }

@@ -67,7 +67,7 @@ impl Node {
             config.cookie_file.clone(),
             config.data.clone(),
         );
-        let disk = platform.disk;
+        let (disk, budget) = (platform.disk, platform.budget.bytes);
         let purpose = if begins_anew {
             OpenMode::Fresh
         } else {
@@ -77,7 +77,7 @@ impl Node {
             let registry = Registry::open(data.as_deref())?;
             let claim = registry.claim(&named)?;
             let cookie = Cookie::load(cookie_file.as_deref())?;
-            let opened = disk.open(registry.dir(), &named, purpose)?;
+            let opened = disk.open(registry.dir(), &named, purpose, budget)?;
             Ok((registry, claim, cookie, opened))
         };
         let (registry, claim, cookie, opened) = blocking(files).await?;
@@ -179,7 +179,7 @@ impl Node {
         types: HashMap<ActorKind, Arc<dyn HostedType>>,
         planted: Planted,
     ) -> Result<Self, StartError> {
-        let disk = platform.disk;
+        let (disk, budget) = (platform.disk, platform.budget.bytes);
         let id = NodeId {
             name: name_of(&config)?,
             incarnation: incarnation::now(),
@@ -189,7 +189,7 @@ impl Node {
         let (name, data) = (id.name.clone(), config.data.clone());
         let open = move || {
             let dir = Registry::open(data.as_deref())?.dir().to_path_buf();
-            Ok((disk.open(&dir, &name, OpenMode::Solo)?, Some(dir)))
+            Ok((disk.open(&dir, &name, OpenMode::Solo, budget)?, Some(dir)))
         };
         let opened;
         (opened, config.data) = match disk.is_on {

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use crate::config;
 use crate::error::StartError;
 use crate::log::warn;
 use crate::protocol::durability::StoreInfo;
@@ -15,10 +16,11 @@ use crate::storage::{
 use crate::util::advice::{FREE_DISK_SPACE, for_io_error, move_aside, program, shell_word};
 
 /// The builder's disk options.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DiskOptions {
     pub(super) is_on: bool,
-    pub(super) limit: Limit,
+    /// None: the default for the memory budget.
+    pub(super) limit: Option<Limit>,
     /// For tests: whether the end of the node discards everything that was not fsynced.
     pub(super) simulates_power_losses: bool,
 }
@@ -34,29 +36,22 @@ pub(super) enum OpenMode {
     Solo,
 }
 
-impl Default for DiskOptions {
-    fn default() -> Self {
-        Self {
-            is_on: false,
-            limit: Limit::DEFAULT,
-            simulates_power_losses: false,
-        }
-    }
-}
-
 impl DiskOptions {
     /// Opens the store of `node` in the data directory, if the node has a disk. This blocks until
-    /// all files are verified.
+    /// its log is verified. `budget` is the memory budget, if one was set.
     pub(super) fn open(
         self,
         data: &Path,
         node: &NodeName,
         mode: OpenMode,
+        budget: Option<u64>,
     ) -> Result<Option<(Store, StoreInfo)>, StartError> {
         if !self.is_on {
             return Ok(None);
         }
-        if self.limit.0 < Limit::MIN.0 {
+        let default = || Limit::default_for(budget.or_else(config::memory::budget));
+        let limit = self.limit.unwrap_or_else(default);
+        if limit.0 < Limit::MIN.0 {
             return Err(StartError::Other(format!(
                 "the records on disk need at least {} bytes; give more (NodeBuilder::disk_max, --disk-max)",
                 Limit::MIN.0
@@ -71,7 +66,7 @@ impl DiskOptions {
             OpenMode::Solo => StoreDir::take_first(data, node),
             OpenMode::Member | OpenMode::Fresh => StoreDir::take(data, node),
         };
-        let mut store = Store::new(place.map_err(refused)?, self.limit);
+        let mut store = Store::new(place.map_err(refused)?, limit);
         if self.simulates_power_losses {
             store.simulate_power_losses();
         }

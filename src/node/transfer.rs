@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use crate::call;
+use crate::call::unreadable::LOST;
 use crate::encoding;
 use crate::error::{CallError, names};
 use crate::gen_server::history::pages::PageOwner;
@@ -19,6 +20,7 @@ use crate::protocol::engine::{ListedBackup, Request, Selection};
 use crate::protocol::history::{HistoryQuery, HistorySlice};
 use crate::protocol::sends::pause::PAUSE_TIMEOUT;
 use crate::protocol::shard::{Backup, import_pause};
+use crate::protocol::stub::DAMAGED;
 use crate::protocol::types::{
     ActorKind, Epoch, Key, KeyRef, Millis, NodeName, OLDEST_RELEASE, is_page,
 };
@@ -28,8 +30,8 @@ use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shard::handle::shard_of;
 use crate::transfer::{
-    self, BATCH_ACTORS_MAX, CONTENT_BYTES_MAX, ExportCursor, Imported, Saved, SavedContent,
-    TransferReply, TransferRequest, kind_of,
+    self, BATCH_ACTORS_MAX, CONTENT_BYTES_MAX, ExportCursor, Imported, LOST_ACTORS, Saved,
+    SavedContent, TransferReply, TransferRequest, kind_of,
 };
 
 use super::Node;
@@ -160,7 +162,7 @@ impl Node {
             ));
         }
         let missing = view.missing_nodes();
-        let missing = Vec::from_iter(
+        let mut missing = Vec::from_iter(
             missing
                 .iter()
                 .filter(|_| page.is_incomplete)
@@ -178,6 +180,10 @@ impl Node {
         let mut has_met_sends = cursor.is_some_and(|it| it.has_met_sends);
         let mut actors = Vec::with_capacity(backups.len());
         for backup in &backups {
+            if *backup.data == *DAMAGED {
+                missing.push(LOST_ACTORS.to_owned());
+                continue;
+            }
             let (actor, uses_sends) = saved(backup, &types)?;
             has_met_sends |= uses_sends;
             actors.push(actor);
@@ -365,6 +371,9 @@ impl Node {
                 ))
             }
             CallError::Full => Imported::Refused(error.to_string()),
+            CallError::PossibleLoss(nodes) if nodes.is_empty() && self.view().status.answers() => {
+                Imported::Refused(LOST.to_owned())
+            }
             _ if error.is_temporary() => Imported::Later(error.to_string()),
             _ => Imported::Refused(error.to_string()),
         })

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::SystemTime;
 
-use crate::call::unreadable::UnreadableKind;
+use crate::call::unreadable::{LOST, UnreadableKind};
 use crate::log::{one_line, warn};
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shared::Shared;
@@ -68,6 +68,11 @@ pub(super) fn list(shared: &Shared) -> Vec<Unreadable> {
 pub(super) fn cause(shared: &Shared) -> Option<String> {
     let list = list(shared);
     let (oldest, count) = (list.first()?, list.len());
+    if oldest.error == LOST {
+        return Some(format!(
+            "stored actors are damaged on all disks; {oldest}; 'unreadable' lists {count} items"
+        ));
+    }
     Some(format!(
         "this release cannot read what is stored, {count} in all; the oldest: {oldest}; it is kept until a release can read it; 'unreadable' lists all, and 'discard' discards one"
     ))
@@ -85,7 +90,12 @@ impl UnreadableLog {
         }
         for item in list(shared) {
             if self.0.insert((item.actor_type.clone(), item.kind)) && self.0.len() > 1 {
-                warn!(target: TARGET, node = %shared.name, "this release cannot read {item}; 'unreadable' lists all such items");
+                let reader = if item.error == LOST {
+                    "node"
+                } else {
+                    "release"
+                };
+                warn!(target: TARGET, node = %shared.name, "this {reader} cannot read {item}; 'unreadable' lists all such items");
             }
         }
     }

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 
 use futures_util::TryStreamExt;
 
+use crate::call;
 use crate::call::Maintenance;
 use crate::call::unreadable::{UnreadableItem, UnreadableKind};
 use crate::error::CallError;
 use crate::log::{one_line, warn};
 use crate::protocol::engine::{ListedBackup, Selection};
 use crate::protocol::snapshot;
+use crate::protocol::stub::DAMAGED;
 use crate::protocol::types::{ActorKind, Key, is_page};
 use crate::runtime::report::cluster_log::TARGET;
 use crate::transfer::{kind_of, name_of};
@@ -50,7 +52,15 @@ impl Node {
             }
             kind => {
                 let request = Maintenance::Discard(kind, item.name.to_string()).request();
-                let is_done = self.ask(key, request).await?;
+                let is_done = match self.ask(key, request).await {
+                    // No actor can start from a lost record, but its home lets it be deleted.
+                    Err(CallError::PossibleLoss(nodes))
+                        if kind == UnreadableKind::State && nodes.is_empty() =>
+                    {
+                        self.ask::<bool>(key, call::delete()).await.map(|_| true)?
+                    }
+                    answer => answer?,
+                };
                 items.remove(item.clone());
                 is_done
             }
@@ -66,17 +76,21 @@ impl Node {
     /// Counts the states of the cluster by type and schema version, one line for each.
     pub(super) async fn versions(&self) -> Result<Vec<String>, CallError> {
         let (mut counts, names) = (BTreeMap::new(), self.shared.stored_type_names());
-        let mut pages = scan(&self.shared, ActorKind(0), Selection::backups());
+        let (mut pages, mut lost) = (scan(&self.shared, ActorKind(0), Selection::backups()), 0);
         while let Some(page) = pages.try_next().await? {
             for ListedBackup { key, data, .. } in page.backups.iter().flatten() {
-                if !snapshot::is_stateless(data) && !is_page(key.kind()) {
+                if **data == *DAMAGED {
+                    lost += 1;
+                } else if !snapshot::is_stateless(data) && !is_page(key.kind()) {
                     let group = (name_of(key.kind(), &names), snapshot::schema_version(data));
                     *counts.entry(group).or_insert(0_u64) += 1;
                 }
             }
         }
         let line = |((name, version), count)| format!("{name} version {version}: {count}");
-        Ok(counts.into_iter().map(line).collect())
+        let lost =
+            (lost > 0).then(|| format!("unknown version, since no disk can read them: {lost}"));
+        Ok(counts.into_iter().map(line).chain(lost).collect())
     }
 
     /// Stores all states of a type in the schema version of this node. Returns how many it has

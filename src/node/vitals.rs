@@ -43,7 +43,7 @@ impl Node {
         let report = sends::report(shared, 1);
         let (jobs, job_counts) = (jobs::summary(shared), &shared.jobs().counts);
         let ledger = memory.ledger();
-        let usage = ledger.own();
+        let (usage, offload) = (ledger.own(), shared.offload_counts());
         Vitals {
             is_ready: self.is_ready(),
             epoch: view.epoch.0,
@@ -97,6 +97,14 @@ impl Node {
             jobs_failed: job_counts.failed.load(Relaxed),
             jobs_dropped: job_counts.dropped.load(Relaxed),
             unreadable: self.unreadable().len() as u64,
+            offloaded: offload.records,
+            offloaded_bytes: offload.bytes,
+            offloaded_damaged: offload.damaged,
+            loads: shared
+                .disk
+                .writer()
+                .map(DiskWriter::load_counts)
+                .unwrap_or_default(),
         }
     }
 

@@ -2,13 +2,15 @@
 //!
 //! ```text
 //!   record:   1 │ type: 4 │ name len: 1 │ name │ generation: 8 │ version: 8 │ len: 4 │ snapshot
+//!   window:   1 │ type: 4 │ 0 │ generation: 8 │ version: 8 │ len: 4 │ name and update
 //!   removal:  2 │ type: 4 │ name len: 1 │ name
 //!   manifest: 3 │ len: 4 │ manifest
 //!   check:    2 │ checksum of the entry before it: 4 │ 0
 //! ```
 //! A check follows each entry, so that a reader can salvage the intact entries of a damaged frame.
 //! A check is encoded as a removal with an empty name. That is not a valid key, so releases that
-//! write no checks skip it.
+//! write no checks skip it. A window update is a record with an empty name, for the same reason.
+//! Release 0.2.17 then finds the same state, with the version from before some reads.
 //!
 //! Snapshots and manifests use the extensible codec (`protocol/src/codec/mod.rs`), so that later
 //! releases can add fields to them.
@@ -18,8 +20,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::file::seed;
 use crate::protocol::codec;
 use crate::protocol::durability::Manifest;
-use crate::protocol::engine::RecordSink;
-use crate::protocol::types::{ActorKind, Epoch};
+use crate::protocol::engine::{RecordSink, WindowUpdate};
+use crate::protocol::stub::is_stub;
+use crate::protocol::types::{ActorKind, Epoch, KeyRef};
 
 /// The batch size limit in bytes. A batch is held in memory as a whole, and a shard does nothing
 /// else while it fills one.
@@ -46,6 +49,11 @@ pub(crate) enum StoreEntry<'a> {
         ver: u64,
         data: &'a [u8],
     },
+    Window {
+        kind: ActorKind,
+        name: &'a [u8],
+        update: WindowUpdate<'a>,
+    },
     Removal {
         kind: ActorKind,
         name: &'a [u8],
@@ -53,10 +61,24 @@ pub(crate) enum StoreEntry<'a> {
     Manifest(&'a [u8]),
 }
 
+impl<'a> StoreEntry<'a> {
+    /// The key of the entry. None for a manifest.
+    #[inline]
+    pub(crate) fn key(&self) -> Option<KeyRef<'a>> {
+        match *self {
+            Self::Record { kind, name, .. }
+            | Self::Window { kind, name, .. }
+            | Self::Removal { kind, name } => KeyRef::read(kind, name),
+            Self::Manifest(_) => None,
+        }
+    }
+}
+
 /// Entries that are written together.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct WriteBatch {
     bytes: Vec<u8>,
+    pub(super) has_stubs: bool,
 }
 
 impl WriteBatch {
@@ -66,6 +88,7 @@ impl WriteBatch {
         codec::write(manifest, &mut written).expect("the codec can serialize every manifest");
         let mut batch = Self {
             bytes: vec![MANIFEST],
+            has_stubs: false,
         };
         batch.add_with_length(&written);
         batch.bytes.extend_from_slice(&CHECK);
@@ -85,6 +108,7 @@ impl WriteBatch {
     /// it.
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
+        self.has_stubs = false;
         self.bytes.shrink_to(2 * FULL_BYTES);
     }
 
@@ -126,11 +150,18 @@ impl WriteBatch {
 impl RecordSink for WriteBatch {
     #[inline]
     fn put(&mut self, kind: ActorKind, name: &str, gen_: Epoch, ver: u64, data: &[u8]) {
+        self.has_stubs |= is_stub(data) && !name.is_empty();
         self.add_name(RECORD, kind, name);
         self.bytes.extend_from_slice(&gen_.0.to_le_bytes());
         self.bytes.extend_from_slice(&ver.to_le_bytes());
         self.add_with_length(data);
         self.bytes.extend_from_slice(&CHECK);
+    }
+
+    fn put_window(&mut self, kind: ActorKind, name: &str, update: WindowUpdate<'_>) {
+        let ((gen_, ver), mut bytes) = (update.version, Vec::new());
+        codec::write(&(name, update), &mut bytes).expect("the codec can serialize every update");
+        self.put(kind, "", gen_, ver, &bytes);
     }
 
     fn remove(&mut self, kind: ActorKind, name: &str) {
@@ -202,6 +233,12 @@ fn next<'a>(bytes: &mut &'a [u8]) -> Option<StoreEntry<'a>> {
     let name = bytes.split_off(..usize::from(len))?;
     match tag {
         REMOVAL => Some(StoreEntry::Removal { kind, name }),
+        RECORD if name.is_empty() => {
+            array::<16>(bytes)?;
+            let (name, update): (&str, _) = codec::read(with_length(bytes)?).ok()?;
+            let name = name.as_bytes();
+            Some(StoreEntry::Window { kind, name, update })
+        }
         RECORD => Some(StoreEntry::Record {
             kind,
             name,

@@ -4,8 +4,6 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::file::FORMAT;
-
 /// Why a store cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -24,7 +22,7 @@ pub(crate) enum Error {
     #[error("{} was replaced while this node ran", .0.display())]
     Replaced(PathBuf),
     /// A later release wrote the file. Nothing was changed.
-    #[error("a later release wrote {}: it has format {format}, and this release reads up to {FORMAT}", path.display())]
+    #[error("a later release wrote {}: it has format {format}, which this release cannot read", path.display())]
     NewerFormat { path: PathBuf, format: u32 },
     /// The `NAME.disk` has files that never existed together. Nothing was changed.
     #[error("the files in {} do not belong together, as if a backup was unpacked over a later store", .0.display())]

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   header: title │ log id │ first live file │ end of the previous file │ checksum
-//!   title:  "statekeeper records, format 1\n"
+//!   title:  "statekeeper records, format 1\n", or format 2 if the file may contain stubs
 //!   frame:  magic │ length │ time │ durable bytes before it │ checksum │ records
 //! ```
 //! A torn tail is normal after a power loss. A change in bytes that were fsynced is corruption.
@@ -14,8 +14,9 @@ use std::ops::Range;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The format that this release writes. It reads this one and all earlier ones.
-pub(super) const FORMAT: u32 = 1;
+/// The latest format that this release reads. A file has it only if it may contain stubs, which
+/// an earlier release would take for corrupt states.
+const FORMAT: u32 = 2;
 
 /// The length of a file header.
 pub(super) const HEADER_LEN: usize = 64;
@@ -32,6 +33,8 @@ const MAGIC: [u8; 4] = *b"\xf5sk\xf6";
 /// The header of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct FileHeader {
+    /// Whether the file may contain stubs.
+    pub(super) has_stubs: bool,
     /// The log id: a random number that all files of one store share. It is 0 in the files of
     /// release 0.2.7 and earlier.
     pub(super) store: u64,
@@ -53,7 +56,7 @@ pub(super) enum HeaderError {
 impl FileHeader {
     pub(super) fn to_bytes(self, number: u64) -> [u8; HEADER_LEN] {
         let mut bytes = [0; HEADER_LEN];
-        let title = format!("{TITLE}{FORMAT}\n");
+        let title = format!("{TITLE}{}\n", if self.has_stubs { FORMAT } else { 1 });
         bytes[..title.len()].copy_from_slice(title.as_bytes());
         bytes[32..40].copy_from_slice(&self.store.to_le_bytes());
         bytes[40..48].copy_from_slice(&self.first.to_le_bytes());
@@ -64,15 +67,19 @@ impl FileHeader {
     }
 
     pub(super) fn read(bytes: &[u8], number: u64) -> Result<Self, HeaderError> {
-        let whole = bytes.get(..HEADER_LEN).map(|bytes| Self {
-            store: number_at(bytes, 32),
-            first: number_at(bytes, 40),
-            before: number_at(bytes, 48),
-        });
+        let with = |has_stubs| {
+            bytes.get(..HEADER_LEN).map(|bytes| Self {
+                has_stubs,
+                store: number_at(bytes, 32),
+                first: number_at(bytes, 40),
+                before: number_at(bytes, 48),
+            })
+        };
         // The checksum still matches if only the title is damaged. One flipped bit there turns a 1
         // into a 3, which must not pass for a later format.
         let has_check = |head: &Self| head.to_bytes(number)[56..] == bytes[56..HEADER_LEN];
-        match (whole.filter(has_check), later_format(bytes, TITLE)) {
+        let whole = [false, true].into_iter().filter_map(with).find(has_check);
+        match (whole, format_after(bytes, TITLE).filter(|it| *it > FORMAT)) {
             (Some(head), _) if bytes.starts_with(&head.to_bytes(number)) => Ok(head),
             (None, Some(format)) => Err(HeaderError::Later(format)),
             _ => Err(HeaderError::Damaged),
@@ -242,13 +249,11 @@ impl<'a> Window<'a> {
     }
 }
 
-/// The format number that follows `title` in the first line of a file, if it is newer than this
-/// release.
-pub(super) fn later_format(bytes: &[u8], title: &str) -> Option<u32> {
+/// The format number that follows `title` in the first line of a file.
+pub(super) fn format_after(bytes: &[u8], title: &str) -> Option<u32> {
     let line = bytes.strip_prefix(title.as_bytes())?;
     let digits = line.split(|byte| *byte == b'\n').next()?;
-    let format: u32 = str::from_utf8(digits).ok()?.parse().ok()?;
-    (format > FORMAT).then_some(format)
+    str::from_utf8(digits).ok()?.parse().ok()
 }
 
 fn number_at(bytes: &[u8], at: usize) -> u64 {
@@ -294,6 +299,7 @@ mod tests {
     #[test]
     fn the_header_names_the_format_in_words() {
         let head = FileHeader {
+            has_stubs: false,
             store: 5,
             first: 3,
             before: 99,
@@ -304,6 +310,15 @@ mod tests {
         assert_eq!(FileHeader::read(&bytes, 8), Err(HeaderError::Damaged));
         assert_eq!(FileHeader::read(&bytes[..63], 7), Err(HeaderError::Damaged));
         assert_eq!(FileHeader::read(b"", 7), Err(HeaderError::Damaged));
+        let head = FileHeader {
+            has_stubs: true,
+            ..head
+        };
+        assert!(
+            head.to_bytes(7)
+                .starts_with(b"statekeeper records, format 2\n")
+        );
+        assert_eq!(FileHeader::read(&head.to_bytes(7), 7), Ok(head));
         let later = b"statekeeper records, format 12\nsomething else";
         assert_eq!(FileHeader::read(later, 7), Err(HeaderError::Later(12)));
     }

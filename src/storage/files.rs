@@ -77,8 +77,13 @@ pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:010}{SUFFIX}"))
 }
 
-/// The numbers of all files, in order.
+/// The numbers of all log files, in order.
 pub(super) fn numbers(dir: &Path) -> Result<Vec<u64>, Error> {
+    numbers_with(dir, SUFFIX)
+}
+
+/// The numbers of all files with this suffix, in order.
+pub(super) fn numbers_with(dir: &Path, suffix: &str) -> Result<Vec<u64>, Error> {
     let mut numbers = Vec::new();
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(numbers),
@@ -86,7 +91,7 @@ pub(super) fn numbers(dir: &Path) -> Result<Vec<u64>, Error> {
     };
     for entry in entries {
         let name = entry.map_err(at("read", dir))?.file_name();
-        let digits = name.to_str().and_then(|name| name.strip_suffix(SUFFIX));
+        let digits = name.to_str().and_then(|name| name.strip_suffix(suffix));
         let digits = digits.filter(|digits| digits.len() == 10);
         numbers.extend(digits.and_then(|digits| digits.parse::<u64>().ok()));
     }

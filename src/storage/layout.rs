@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   NAME.disk/folder       the label: "statekeeper folder, format 1", the store id, the last node
-//!   NAME.disk/records/     the current store
+//!   NAME.disk/records/     the current store: its log files and its value files
 //!   NAME.disk/previous-1/  the store before it, until all copies are durable again
 //!   NAME.disk/aside-1/     records that the cluster has continued without
 //! ```
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use super::dir::{remove, rename, write_atomically};
 use super::error::{Error, at};
-use super::file::later_format;
+use super::file::format_after;
 use crate::protocol::types::StoreId;
 use crate::util::file_lock::LockFile;
 
@@ -55,7 +55,7 @@ impl Label {
         let mut bytes = Vec::new();
         let read = File::open(&path).and_then(|file| file.take(4_096).read_to_end(&mut bytes));
         read.map_err(at("read", &path))?;
-        if let Some(format) = later_format(&bytes, TITLE) {
+        if let Some(format) = format_after(&bytes, TITLE).filter(|it| *it > 1) {
             return Err(Error::NewerFormat { path, format });
         }
         let text = String::from_utf8_lossy(&bytes);

@@ -12,6 +12,9 @@ const RESERVE_MAX: u64 = 1 << 30;
 /// much.
 const SLACK: u64 = 64 << 20;
 
+/// By default, a store may take at least this multiple of the memory budget.
+const DEFAULT_BUDGETS: u64 = 32;
+
 /// The size limit of a node's store in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Limit(pub(crate) u64);
@@ -19,6 +22,16 @@ pub(crate) struct Limit(pub(crate) u64);
 impl Limit {
     /// Enough for ten million small actors that change all the time.
     pub(crate) const DEFAULT: Self = Self(32 << 30);
+
+    /// The default for a node with this memory budget. It holds ten times the budget in value
+    /// files that are half empty, also after a failover.
+    pub(crate) fn default_for(budget: Option<u64>) -> Self {
+        Self(
+            Self::DEFAULT
+                .0
+                .max(budget.unwrap_or(0).saturating_mul(DEFAULT_BUDGETS)),
+        )
+    }
 
     /// Less would not hold a few manifests and their compaction.
     pub(crate) const MIN: Self = Self(1 << 20);
@@ -36,16 +49,26 @@ impl Limit {
         }
     }
 
-    /// Whether to compact a store in `dir`. Its size is `bytes`, and was `compacted_bytes` after
+    /// What remains of the limit beside `bytes` of value files.
+    pub(super) fn beside(self, bytes: u64) -> Self {
+        Self(self.0.saturating_sub(bytes))
+    }
+
+    /// The size that a log of `bytes` in `dir` can reach.
+    pub(super) fn capacity(self, dir: &Path, bytes: u64) -> u64 {
+        let spare = free(dir).map_or(u64::MAX, |(free, reserve)| free.saturating_sub(reserve));
+        self.0.min(bytes.saturating_add(spare))
+    }
+
+    /// Whether to compact a log in `dir`. Its size is `bytes`, and was `compacted_bytes` after
     /// the last compaction.
     ///
     /// Compaction needs space for a second copy of all records. So when space is short, it starts
     /// once half of the space is used.
     pub(super) fn wants_compaction(self, dir: &Path, bytes: u64, compacted_bytes: u64) -> bool {
-        let spare = || free(dir).map_or(u64::MAX, |(free, reserve)| free.saturating_sub(reserve));
-        let capacity = || self.0.min(bytes.saturating_add(spare()));
         bytes > 2 * compacted_bytes + SLACK
-            || bytes > compacted_bytes + compacted_bytes / 4 && bytes > capacity() / 2
+            || bytes > compacted_bytes + compacted_bytes / 4
+                && bytes > self.capacity(dir, bytes) / 2
     }
 }
 

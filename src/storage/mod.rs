@@ -6,9 +6,10 @@
 //!          ── all records, in a compaction ───────────────▶ │   (then files 7 and 8 are deleted)
 //! ```
 //!
-//! Memory is the index: a serving node never reads its disk. So the [`Store`] only appends.
-//! Embedded key-value stores spend most of their time on keeping keys sorted, which is not needed
-//! here: the best of them took twenty times the CPU time.
+//! Memory is the index: a serving node never reads its log. So the [`Store`] only appends. An
+//! offloaded snapshot is in a value file, and memory and the log have its stub. Embedded key-value
+//! stores spend most of their time on keeping keys sorted, which is not needed here: the best of
+//! them took twenty times the CPU time.
 //!
 //! - After a power loss, everything up to the last [`sync`](Store::sync) is there, and perhaps the
 //!   next batches.
@@ -24,6 +25,7 @@
 //! | `store/` | the log: appends to its files, fsyncs and replaces them |
 //! | `files.rs`, `read.rs` | lists the log files; scans them, and reports corruption |
 //! | `file.rs`, `batch.rs` | the format of a log file, and of its entries |
+//! | `values.rs` | the value files: appends, reads and links them |
 //! | `store_dir.rs`, `layout.rs` | finds and locks the directory `NAME.disk`, and what it contains |
 //! | `newest.rs`, `refusal.rs` | marker files that reveal a missing log file, or a missing checkpoint |
 //! | `restores.rs` | detects mistakes of a manual restore |
@@ -48,6 +50,7 @@ mod store;
 mod store_dir;
 #[cfg(test)]
 mod tests;
+mod values;
 
 pub(crate) use batch::{StoreEntry, WriteBatch};
 pub(crate) use error::Error;
@@ -59,6 +62,7 @@ pub(crate) use restores::{store_of_old_name, unused_stores};
 pub(crate) use stopped::{find_stores, id_of_store, read_store};
 pub(crate) use store::Store;
 pub(crate) use store_dir::StoreDir;
+pub(crate) use values::{ValueCapacity, read_value};
 
 /// The advice for getting records that were set aside back into their cluster. Only the stores of
 /// all nodes together show which actors were deleted.

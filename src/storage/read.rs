@@ -184,6 +184,9 @@ fn one(
             StoreEntry::Record { gen_, .. } => {
                 (found.generation, found.has_records) = (found.generation.max(gen_), true);
             }
+            StoreEntry::Window { update, .. } => {
+                found.generation = found.generation.max(update.version.0);
+            }
             StoreEntry::Manifest(manifest) => found.manifest = codec::read(manifest).ok()?,
             StoreEntry::Removal { .. } => {}
         }

@@ -52,6 +52,9 @@ pub const CONTENT_BYTES_MAX: usize = BACKUP_BYTES_MAX;
 /// The maximum number of actors in one [`TransferRequest::Import`].
 pub const BATCH_ACTORS_MAX: usize = 1_000;
 
+/// Stands among the missing nodes of an export for the actors whose copies are all damaged.
+pub const LOST_ACTORS: &str = "the actors that no disk can read";
+
 /// A request from a shell to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum TransferRequest {

@@ -7,7 +7,8 @@
 //! ```
 //! A removal says that a record has moved to another node, so it cancels entries of its own store
 //! only. A deletion is a tombstone, which wins like any version and is not exported, unless it
-//! has sends or high-water marks. Memory holds the keys, but no states.
+//! has sends or high-water marks. Memory holds the keys and the stubs, but no states. A stub is
+//! read from the first store that can.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -16,10 +17,12 @@ use crate::call::Version;
 use crate::protocol::durability::{Manifest, MemberEntry};
 use crate::protocol::outage::Absent;
 use crate::protocol::snapshot::is_tombstone;
-use crate::protocol::types::{ActorKind, Key, KeyRef, NodeId, StoreId};
-use crate::storage::{self, StoreEntry};
+use crate::protocol::stub::{self, Digest, OFFLOAD_BYTES_MIN, Stub};
+use crate::protocol::types::{ActorKind, Epoch, Key, NodeId, StoreId};
+use crate::storage::{self, StoreEntry, read_value};
 
 use super::saved::Saved;
+use super::type_names::name_of;
 
 /// The stores of one cluster after the first pass.
 #[derive(Debug)]
@@ -45,13 +48,15 @@ pub struct StoppedStore {
 }
 
 /// A copy of an actor, and where it is.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Debug)]
 struct ActorCopy {
     version: Version,
-    is_tombstone: bool,
-    store: usize,
-    /// The position among the entries of its store.
-    entry: u64,
+    /// The digest of a large value, which a later entry may give another version.
+    digest: Option<Digest>,
+    /// The store and the position among its entries, if a log has the snapshot.
+    entry: Option<(usize, u64)>,
+    /// The stores that have this version as a stub.
+    stubs: Vec<(usize, Stub)>,
 }
 
 impl Merge {
@@ -121,46 +126,83 @@ impl Merge {
         absent < members.len() && absent as u64 <= self.latest().backups
     }
 
-    /// Passes each actor to `take`, once.
+    /// Passes each actor to `take`, once. Returns those that no store can read, as texts.
     ///
     /// # Errors
     /// The first error of `take`, or a store cannot be read as in the first pass.
-    pub fn export(&self, mut take: impl FnMut(Saved) -> Result<(), String>) -> Result<(), String> {
+    pub fn export(
+        &self,
+        mut take: impl FnMut(Saved) -> Result<(), String>,
+    ) -> Result<Vec<String>, String> {
         let names = self.stores.iter().flat_map(|it| &it.manifest.types);
         let types = names
             .map(|name| (ActorKind::of(name), name.to_string()))
             .collect();
         let off_disk = &self.latest().off_disk;
-        let mut left = self.newest.len();
+        let mut export = |key: &Key, copy: &ActorCopy, data: &[u8]| {
+            if is_tombstone(data) || off_disk.contains(&key.kind()) {
+                return Ok(());
+            }
+            take(Saved::of_backup(key, copy.version, data, &types)?.0)
+        };
+        let mut left = self.newest.values().filter(|it| it.entry.is_some()).count();
         for (index, store) in self.stores.iter().enumerate() {
             let mut taken = Ok(());
-            let read = read_copies(&store.dir, index, |key, copy| {
-                let is_newest = |(copy, _): &_| self.newest.get(&key) == Some(copy);
-                let Some((copy, data)) = copy.filter(is_newest) else {
-                    return;
-                };
-                left -= 1;
-                if taken.is_ok() && !copy.is_tombstone && !off_disk.contains(&key.kind()) {
-                    taken = Saved::of_backup(&key, copy.version, data, &types)
-                        .and_then(|(saved, _)| take(saved));
+            let read = read_entries(&store.dir, |key, position, entry| {
+                let copy = self.newest.get(&key);
+                if let StoreEntry::Record {
+                    gen_, ver, data, ..
+                } = *entry
+                    && let Some(copy) = copy.filter(|it| it.entry == Some((index, position)))
+                    && version_of((gen_, ver)) <= copy.version
+                    && taken.is_ok()
+                {
+                    left -= 1;
+                    taken = export(&key, copy, data);
                 }
             });
             taken?;
             read.map_err(advice)?;
         }
-        match left {
-            0 => Ok(()),
-            _ => Err("a store changed while it was read, so its node may be running".to_owned()),
+        if left > 0 {
+            return Err("a store changed while it was read, so its node may be running".to_owned());
         }
+        let mut lost = Vec::new();
+        for (key, copy) in self.newest.iter().filter(|it| it.1.entry.is_none()) {
+            let read =
+                |(store, stub): &(usize, Stub)| read_value(&self.stores[*store].dir, stub).ok();
+            match copy.stubs.iter().find_map(read) {
+                Some(data) => export(key, copy, &data)?,
+                None => lost.push(format!("{} '{}'", name_of(key.kind(), &types), key.name())),
+            }
+        }
+        Ok(lost)
     }
 
     fn add(&mut self, dir: PathBuf) -> Result<(), storage::Error> {
-        let mut own = BTreeMap::new();
-        let contents = read_copies(&dir, self.stores.len(), |key, copy| {
-            match copy {
-                Some((copy, _)) => own.insert(key, copy),
-                None => own.remove(&key),
-            };
+        let (mut own, store) = (BTreeMap::<Key, ActorCopy>::new(), self.stores.len());
+        let contents = read_entries(&dir, |key, position, entry| match *entry {
+            StoreEntry::Record {
+                gen_, ver, data, ..
+            } => {
+                let is_large = data.len() >= OFFLOAD_BYTES_MIN || stub::is_stub(data);
+                let copy = ActorCopy {
+                    version: version_of((gen_, ver)),
+                    digest: is_large.then(|| stub::digest(data)).flatten(),
+                    entry: (!stub::is_stub(data)).then_some((store, position)),
+                    stubs: Vec::from_iter(Stub::read(data).map(|it| (store, it))),
+                };
+                own.insert(key, copy);
+            }
+            StoreEntry::Window { update, .. } => {
+                if let Some(copy) = own
+                    .get_mut(&key)
+                    .filter(|it| it.digest == Some(update.digest))
+                {
+                    copy.version = version_of(update.version);
+                }
+            }
+            StoreEntry::Removal { .. } | StoreEntry::Manifest(_) => drop(own.remove(&key)),
         })?;
         self.stores.push(StoppedStore {
             records: own.len(),
@@ -171,9 +213,17 @@ impl Merge {
             dir,
         });
         for (key, copy) in own {
-            let newest = self.newest.entry(key).or_insert(copy);
-            if copy.version > newest.version {
-                *newest = copy;
+            match self
+                .newest
+                .get_mut(&key)
+                .filter(|it| it.version >= copy.version)
+            {
+                Some(newest) if newest.version == copy.version => {
+                    newest.entry = newest.entry.or(copy.entry);
+                    newest.stubs.extend(copy.stubs);
+                }
+                Some(_) => {}
+                None => drop(self.newest.insert(key, copy)),
             }
         }
         Ok(())
@@ -227,42 +277,23 @@ impl Merge {
     }
 }
 
-/// Passes each record of a store to `take`, oldest first, and None for a removal.
-fn read_copies(
+/// Passes each entry of a store that has a key to `take`, oldest first, with its position.
+fn read_entries(
     dir: &Path,
-    store: usize,
-    mut take: impl FnMut(Key, Option<(ActorCopy, &[u8])>),
+    mut take: impl FnMut(Key, u64, &StoreEntry<'_>),
 ) -> Result<storage::Contents, storage::Error> {
     let mut position = 0;
     storage::read_store(dir, |entry| {
         position += 1;
-        let (kind, name, copy) = match *entry {
-            StoreEntry::Record {
-                kind,
-                name,
-                gen_,
-                ver,
-                data,
-            } => {
-                let copy = ActorCopy {
-                    version: Version {
-                        generation: gen_.0,
-                        number: ver,
-                    },
-                    is_tombstone: is_tombstone(data),
-                    store,
-                    entry: position,
-                };
-                (kind, name, Some((copy, data)))
-            }
-            StoreEntry::Removal { kind, name } => (kind, name, None),
-            StoreEntry::Manifest(_) => return,
-        };
-        // A removal without a valid key is a checksum.
-        if let Some(key) = KeyRef::read(kind, name) {
-            take(key.to_key(), copy);
+        if let Some(key) = entry.key() {
+            take(key.to_key(), position, entry);
         }
     })
+}
+
+fn version_of((gen_, number): (Epoch, u64)) -> Version {
+    let generation = gen_.0;
+    Version { generation, number }
 }
 
 fn advice(error: storage::Error) -> String {

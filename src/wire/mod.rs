@@ -104,19 +104,25 @@ struct Header {
     /// The acknowledgement: the number of the frame, and the exceptions among its copies. None
     /// instead of a list of exceptions: the copies are void.
     ack: Option<(u64, Option<Vec<u32>>)>,
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    is_backlogged: bool,
 }
 
 impl Header {
     fn new(cluster: ClusterId, head: FrameHead) -> Self {
-        let ack = head.ack.map(|FrameAck { number, copies }| match copies {
-            KeptCopies::Void => (number, None),
-            KeptCopies::Kept { except } => (number, Some(except)),
-        });
+        let is_backlogged = head.ack.as_ref().is_some_and(|it| it.is_backlogged);
+        let ack = head
+            .ack
+            .map(|FrameAck { number, copies, .. }| match copies {
+                KeptCopies::Void => (number, None),
+                KeptCopies::Kept { except } => (number, Some(except)),
+            });
         Self {
             cluster,
             epoch: head.epoch,
             number: head.number,
             ack,
+            is_backlogged,
         }
     }
 
@@ -124,6 +130,7 @@ impl Header {
         let ack = self.ack.map(|(number, except)| FrameAck {
             number,
             copies: except.map_or(KeptCopies::Void, |except| KeptCopies::Kept { except }),
+            is_backlogged: self.is_backlogged,
         });
         FrameHead {
             epoch: self.epoch,

@@ -41,6 +41,23 @@ pub(crate) fn previous_release() -> &'static Path {
     program
 }
 
+/// The first release of the wallet application, built with the previous release of the library.
+pub(crate) fn previous_wallets() -> PathBuf {
+    previous_release().with_file_name("wallets")
+}
+
+/// The source of that program.
+fn wallets_source() -> String {
+    let wallet = include_str!("../actors/wallet.rs")
+        .split("pub(crate) mod later")
+        .next();
+    let main = "fn main() -> std::process::ExitCode {
+        use statekeeper::app::{self, App};
+        app::main(async |options| Ok(App::new(options).register(first::Wallet).expose::<first::Wallet>()))
+    }";
+    wallet.unwrap_or_default().replace("StoredValue,", "") + main
+}
+
 /// The version that a binary reports.
 fn version_of(program: &Path) -> String {
     let said = run(Command::new(program).arg("--version")).expect("it tells its version");
@@ -48,7 +65,8 @@ fn version_of(program: &Path) -> String {
     version.expect("a name and a version").to_owned()
 }
 
-/// Builds the binary of a release. The build is cached for the next run.
+/// Builds the binary of a release, and the wallet application with it. The build is cached for the
+/// next run.
 fn build(version: &str, commit: &str) -> Result<PathBuf, String> {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("releases");
     let (sources, archive, target) = (
@@ -66,6 +84,10 @@ fn build(version: &str, commit: &str) -> Result<PathBuf, String> {
     let mut tar = Command::new("tar");
     run(tar.arg("-xf").arg(&archive).arg("-C").arg(&sources))?;
     make_workspace_root(&sources.join("Cargo.toml")).expect("a manifest to extend");
+    let (wallets, source) = (sources.join("src/bin/wallets.rs"), wallets_source());
+    if !fs::read_to_string(&wallets).is_ok_and(|it| it == source) {
+        fs::write(wallets, source).expect("a source file");
+    }
     // Other tests run meanwhile, and have priority.
     let mut cargo = Command::new("nice");
     cargo
@@ -73,8 +95,8 @@ fn build(version: &str, commit: &str) -> Result<PathBuf, String> {
         .current_dir(&sources)
         .env("CARGO_INCREMENTAL", "0")
         .env("CARGO_PROFILE_DEV_DEBUG", "0")
-        .args(["build", "--locked", "--bin", "statekeeper"])
-        .args(["--no-default-features", "--features", "cli"])
+        .args(["build", "--locked", "--bins"])
+        .args(["--no-default-features", "--features", "cli,app"])
         .arg("--target-dir")
         .arg(&target);
     run(&mut cargo).map_err(|said| format!("it does not build\n{said}"))?;

@@ -213,7 +213,7 @@ impl Visitor<'_> for BlobVisitor {
 }
 
 /// Borrowed bytes that are serialized like a [`Blob`].
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
 pub struct Raw<'a>(#[serde(borrow)] pub &'a [u8]);
 
 impl Serialize for Raw<'_> {

@@ -40,6 +40,22 @@ defects! {
     AnyFrame,
     /// A node acknowledges the offer of a copy that it lacks.
     OfferAckedEarly,
+    /// A stub replaces a record that has changed since it was written to the value file.
+    LateOffload,
+    /// Repair sends a stub in place of its snapshot.
+    StubSent,
+    /// A member reports nothing to a key recovery if its record is a stub.
+    StubUnreported,
+    /// A record that cannot be read is dropped.
+    DamagedIsAbsent,
+    /// A node acknowledges the offer of a version whose bytes it cannot read.
+    DamagedCopyAcked,
+    /// The previous store answers the offer of a later version than it has.
+    CachedAnyVersion,
+    /// A value file is deleted by a compaction that began while a stub named it.
+    ValueFileDeletedEarly,
+    /// An owner's disk does not get a deferred record in a new view either.
+    DeferredAcrossViews,
     /// Key recovery decides after the first member's answer, without waiting for all.
     PartialKeyRecovery,
     /// A view change passes on only the records whose owner left the view, not those whose grant
@@ -447,7 +463,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 144);
+        assert_eq!(Defect::ALL.len(), 152);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

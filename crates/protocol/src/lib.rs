@@ -331,6 +331,17 @@
 //! - **Proof** (`engine/epoch/proof.rs`). During an outage, a key is served only if the members can
 //!   prove that they have its latest version, or that it never existed.
 //!
+//! # Offloading
+//!
+//! - **Offloading** (`engine/slots/offload.rs`). Under memory pressure, a node moves the snapshots
+//!   of ownerless records to value files, and keeps their *stubs*. No stub leaves its node.
+//! - **Loads** (`engine/slots/loads.rs`). A rule that needs the snapshot of a stub parks its
+//!   message until the disk or a peer has delivered it. A damaged stub stays, with its version.
+//! - **Store cache** (`engine/slots/store_cache.rs`). A node that joins takes the versions that its
+//!   peers offer from its previous store.
+//! - **Value files** (`durability/value_files.rs`). A file is deleted only at the end of a
+//!   compaction that began after its last stub was gone.
+//!
 //! # Frames
 //!
 //! A *frame* is a batch of messages from a shard to the same shard on another node.
@@ -375,6 +386,7 @@ pub mod sends;
 pub mod shard;
 pub mod site;
 pub mod snapshot;
+pub mod stub;
 pub mod types;
 pub mod view;
 

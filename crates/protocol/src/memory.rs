@@ -10,6 +10,9 @@
 //! A member counts as having reached a watermark slightly early, since credits never use up all
 //! headroom.
 //!
+//! A member with a disk begins to offload records when it comes under pressure, and from then on
+//! keeps its memory at 40 %. What it could offload does not make it full.
+//!
 //! Rule: **Admission control** (memory).
 //!
 //! The owner refuses a write before committing it, so a refused write reaches no keeper. For that
@@ -29,10 +32,22 @@
 use serde::{Deserialize, Serialize};
 
 use super::SHARDS;
+use super::codec::is_default;
 use super::engine::Headroom;
 use super::placement::{Placement, mix};
 use super::types::{Key, NodeId};
 use super::view::View;
+
+/// Watermark: a node that has come under pressure offloads records down to this percentage. At
+/// the end of an outage it reads its store beside its memory, so twice as much must fit.
+pub const OFFLOAD: u64 = 40;
+
+/// Watermark: above this percentage, a node that has offloaded records has its peers pause their
+/// repair. So the copies displace no active actor. Before its first stub, [`PASSIVATE`] applies.
+const PAUSE_REPAIR: u64 = 55;
+
+/// Repair goes on all the same while the node could offload less than this percentage.
+const BACKLOG_MIN: u64 = 5;
 
 /// Watermark: above this percentage of its budget, a node passivates actors.
 pub const PASSIVATE: u64 = 70;
@@ -66,6 +81,10 @@ const RESUME: u64 = 3;
 /// For a node, that is a hundredth in a second.
 const WAKE_UP_SHARE: u64 = 4_000;
 
+/// The reads under way for clients take about this fraction of the budget, and the background
+/// loads half as much.
+const LOADS_SHARE: u64 = 32;
+
 /// How many keys of a member are sampled to estimate who would take over from it.
 const SAMPLES: u64 = 128;
 
@@ -96,6 +115,12 @@ pub struct Usage {
     pub refuses_copies: bool,
     /// Whether the member wants the cluster to keep headroom for a failover.
     pub reserves_for_failover: bool,
+    /// The portion of `stored` that the member could offload. None if it cannot offload now.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub offloadable: Option<u64>,
+    /// The bytes of the snapshots that it has offloaded.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub offloaded: u64,
 }
 
 impl Usage {
@@ -103,6 +128,23 @@ impl Usage {
     pub fn fixed(&self) -> u64 {
         let fixed = self.used.saturating_sub(self.active);
         fixed.saturating_add(self.margin)
+    }
+
+    /// The memory that neither passivation nor offloading can free.
+    pub fn pinned(&self) -> u64 {
+        self.fixed().saturating_sub(self.offloadable.unwrap_or(0))
+    }
+
+    /// How many bytes the member should offload now.
+    pub fn to_offload(&self) -> u64 {
+        let excess = self
+            .fixed()
+            .saturating_add(self.active)
+            .saturating_sub(self.watermark(OFFLOAD));
+        let is_short = self.offloaded > 0 || self.is_under_pressure();
+        self.offloadable
+            .filter(|_| is_short)
+            .map_or(0, |it| it.min(excess))
     }
 
     /// That percentage of the budget, in bytes.
@@ -124,7 +166,11 @@ impl Usage {
 
     /// Whether the member refuses the growth of states because of its own memory.
     pub fn is_full(&self) -> bool {
-        self.headroom(GROW) < self.watermark(HEADROOM_MIN)
+        let headroom = self.watermark(GROW).saturating_sub(self.pinned());
+        let hard = self
+            .hard_headroom()
+            .saturating_add(self.offloadable.unwrap_or(0));
+        headroom.min(hard) < self.watermark(HEADROOM_MIN)
     }
 
     /// How many more bytes the process may take for any purpose. An allocator may fail to reuse its
@@ -137,6 +183,22 @@ impl Usage {
     fn copy_headroom(&self) -> u64 {
         let margin = self.margin - self.for_growth;
         Self { margin, ..*self }.headroom(COPY)
+    }
+
+    /// How many more bytes repair may bring before it waits for offloading. None if the member
+    /// cannot offload.
+    fn repair_headroom(&self) -> Option<u64> {
+        let percent = if self.offloaded > 0 {
+            PAUSE_REPAIR
+        } else {
+            PASSIVATE
+        };
+        Some(
+            self.headroom(percent).max(
+                self.watermark(BACKLOG_MIN)
+                    .saturating_sub(self.offloadable?),
+            ),
+        )
     }
 
     /// How many more bytes fit below that percentage.
@@ -362,15 +424,26 @@ impl MemoryLedger {
         // Half, since a copy also occupies a buffer.
         let share = |headroom: u64| usize::try_from(headroom / 2).unwrap_or(usize::MAX) / SHARDS;
         let pressed = self.own.usage.filter(Usage::is_under_pressure);
+        let refetching = self
+            .own
+            .usage
+            .filter(|own| own.fixed() < own.watermark(PASSIVATE));
         Headroom {
             short: those(|_, usage| usage.is_under_pressure()),
             full: those(|account, _| account.is_full),
             refusing: those(|_, usage| usage.refuses_copies),
             for_copies: self.own.usage.map(|own| share(own.copy_headroom())),
             for_updates: self.own.usage.map(|own| share(own.hard_headroom())),
+            for_repair: self
+                .own
+                .usage
+                .and_then(|own| own.repair_headroom())
+                .map(share),
             // Each of the two caches gets half of that.
             for_caches: self.own.usage.map(|own| share(own.hard_headroom()) / 2),
             for_wake_ups: pressed.map(|own| (own.budget / WAKE_UP_SHARE) as usize),
+            for_loads: self.own.usage.map(|own| share(own.budget / LOADS_SHARE)),
+            for_refetches: refetching.map_or(0, |own| share(own.budget / LOADS_SHARE)),
             ..Headroom::default()
         }
     }
@@ -401,9 +474,14 @@ impl MemoryLedger {
     /// or zones decide. An allocator rounds each size up by at most an eighth.
     fn needs_after_failover(&self, at: usize, member: &Usage) -> u64 {
         let survivors = self.peers.len();
+        // The lost member's records stay in memory, unless this one can offload them.
+        let stored = |lost: Usage| match member.offloadable {
+            Some(_) => lost.stored.saturating_sub(lost.offloadable.unwrap_or(0)),
+            None => lost.stored.saturating_add(lost.offloaded),
+        };
         let share = |(lost, usage): (usize, Usage)| match self.heirs.get(lost) {
-            Some(heirs) => usage.stored / SAMPLES * heirs[at],
-            None if survivors > self.backups => usage.stored / survivors as u64,
+            Some(heirs) => stored(usage) / SAMPLES * heirs[at],
+            None if survivors > self.backups => stored(usage) / survivors as u64,
             None => 0,
         };
         let others = self.reports().filter(|(other, _)| *other != at);
@@ -411,7 +489,7 @@ impl MemoryLedger {
         let assumed = || share((usize::MAX, *member));
         let share = others.map(share).max().unwrap_or_else(assumed);
         member
-            .fixed()
+            .pinned()
             .saturating_add(share)
             .saturating_add(share / 8)
     }
@@ -682,6 +760,8 @@ mod tests {
     fn no_report_of_a_peer_overflows_a_sum() {
         let most = u64::MAX;
         let absurd = Usage {
+            offloadable: Some(1),
+            offloaded: most,
             sample: most,
             budget: most,
             resident: most,

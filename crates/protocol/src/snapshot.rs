@@ -195,14 +195,23 @@ pub fn read_history(snapshot: &[u8], query: HistoryQuery) -> Option<HistorySlice
 /// The serialized send state, and the fields after it. None if the snapshot ends before.
 #[inline]
 fn split_at_jobs(snapshot: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
+    let [.., mut remaining] = split_at_window(snapshot)?;
+    skip_list(&mut remaining)?;
+    Some((take_option(&mut remaining)?, remaining))
+}
+
+/// The bytes before the dedup window of a serialized [`Snapshot`], the window, and the bytes after
+/// it. None if they are no snapshot.
+#[inline]
+pub(crate) fn split_at_window(snapshot: &[u8]) -> Option<[&[u8]; 3]> {
     // The index of the variant is also the number of its fields.
-    let (fields, mut remaining) = snapshot.split_first()?;
+    let (fields, mut remaining) = snapshot.split_first().filter(|it| *it.0 <= 2)?;
     for _ in 0..*fields {
         codec::take_prefixed(&mut remaining)?;
     }
+    let (before, tail) = snapshot.split_at(snapshot.len() - remaining.len());
     dedup::skip(&mut remaining)?;
-    skip_list(&mut remaining)?;
-    Some((take_option(&mut remaining)?, remaining))
+    Some([before, &tail[..tail.len() - remaining.len()], remaining])
 }
 
 /// Skips a list of structs.

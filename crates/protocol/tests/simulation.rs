@@ -54,6 +54,21 @@ const DISK_CASES: [&str; 11] = [
 ];
 const DISK_SEEDS: u64 = 200;
 
+/// The same for the runs with offloading.
+const OFFLOAD_CASES: [&str; 10] = [
+    "records offloaded",
+    "slow loads",
+    "failed loads",
+    "records fetched",
+    "lost keys",
+    "stubs moved",
+    "value files deleted",
+    "stores reused",
+    "windows written alone",
+    "power losses",
+];
+const OFFLOAD_SEEDS: u64 = 150;
+
 /// The same for the runs with outages.
 const OUTAGE_CASES: [&str; 8] = [
     "reads in an outage",
@@ -87,7 +102,8 @@ const MEMORY_CASES: [&str; 4] = [
 const MEMORY_SEEDS: u64 = 100;
 
 /// The same for the runs with workflows: their features, then their operations and faults.
-const WORKFLOW_CASES: [&str; 38] = [
+const WORKFLOW_CASES: [&str; 39] = [
+    "slow loads",
     "sends handled",
     "or_else calls handled",
     "sends dropped",
@@ -166,6 +182,17 @@ const OF_OUTAGES: [Defect; 4] = [
     Defect::AbandonedByTimeout,
 ];
 
+/// The defects that runs with offloading must find.
+#[cfg(debug_assertions)]
+const OF_OFFLOADING: [Defect; 6] = [
+    Defect::LateOffload,
+    Defect::StubSent,
+    Defect::StubUnreported,
+    Defect::DamagedIsAbsent,
+    Defect::CachedAnyVersion,
+    Defect::ValueFileDeletedEarly,
+];
+
 /// The defects that runs with disks must find.
 #[cfg(debug_assertions)]
 const OF_DISKS: [Defect; 2] = [Defect::LossFromLatest, Defect::BaseWithoutSyncRound];
@@ -200,7 +227,9 @@ const RARE: [Defect; 7] = [
 /// Runs with workflows are slower still, and look only for [`OF_WORKFLOWS`]. The model checks or
 /// the rule's own tests find these.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 83] = [
+const UNSEEN: [Defect; 85] = [
+    Defect::DamagedCopyAcked,
+    Defect::DeferredAcrossViews,
     Defect::ResultReplaced,
     Defect::VersionIgnored,
     Defect::DurableOnOwner,
@@ -339,6 +368,17 @@ fn disks_bring_a_cluster_back_after_power_losses() {
 }
 
 #[test]
+fn offloading_loses_nothing_when_loads_are_slow_or_fail() {
+    let (seeds, cases) = (at_depth(4, OFFLOAD_SEEDS, 100_000), &OFFLOAD_CASES[..]);
+    simulate_all(
+        "offloading",
+        power::run_with_offloading,
+        seeds,
+        (cases, OFFLOAD_SEEDS),
+    );
+}
+
+#[test]
 fn outages_abandon_nothing_that_is_on_a_disk() {
     simulate_all(
         "outages",
@@ -402,7 +442,7 @@ fn assert_passes_unplanted(simulate: Simulate, seed: u64) {
 #[test]
 fn workflows_show_false_quarantines_forgotten_replies_and_hung_disks() {
     for (defect, first, violation) in OF_WORKFLOWS {
-        let seeds = (first..4 * WORKFLOW_SEEDS).step_by(workflows::SCENARIOS as usize);
+        let seeds = (first..32 * WORKFLOW_SEEDS).step_by(workflows::SCENARIOS as usize);
         let mut failures = seeds.filter_map(|seed| {
             let failure = workflows::run(seed, defect.into(), false).err()?;
             assert_passes_unplanted(workflows::run, seed);
@@ -437,6 +477,8 @@ fn each_defect_is_found() {
         let planted = Planted::from(*defect);
         let simulate: Simulate = if OF_DISKS.contains(defect) {
             power::run
+        } else if OF_OFFLOADING.contains(defect) {
+            power::run_with_offloading
         } else if OF_OUTAGES.contains(defect) {
             outages::run
         } else if OF_MOVES.contains(defect) {

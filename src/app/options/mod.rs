@@ -92,7 +92,7 @@ pub struct Options {
     #[arg(long, conflicts_with = "remsh")]
     pub(crate) keep: bool,
 
-    /// Make the changes that come through the shell, the JSON API and Erlang durable: reply only
+    /// Make the changes that come through the shell, the HTTP APIs and Erlang durable: reply only
     /// after an fsync on the owner and its keepers, so that no power loss undoes them
     #[arg(long = "durable", visible_alias = "sure", env = "STATEKEEPER_SURE", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) sure: bool,
@@ -242,7 +242,7 @@ pub enum RestartMethod {
 }
 
 impl Options {
-    /// Whether `--durable` was given. It applies to the shell, the JSON API and Erlang. Your own
+    /// Whether `--durable` was given. It applies to the shell, the HTTP APIs and Erlang. Your own
     /// routes decide for themselves, with [`Server::durable`](statekeeper::Server::durable).
     pub const fn is_durable(&self) -> bool {
         self.sure

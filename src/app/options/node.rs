@@ -137,7 +137,8 @@ pub(crate) struct NodeOptions {
     pub(crate) no_disk: bool,
 
     /// How many bytes the records on disk may take, such as 10GiB, at least 1 MiB; at this limit
-    /// the node continues without its disk, and reports that [default: 32 GiB]
+    /// the node continues without its disk, and reports that [default: 32 times the memory budget,
+    /// and at least 32 GiB]
     #[arg(long, value_name = "BYTES", env = "STATEKEEPER_DISK_MAX", hide_env_values = true,
         value_parser = |text: &str| bytes::<u64>(text, 1))]
     pub(crate) disk_max: Option<u64>,
@@ -189,8 +190,9 @@ pub(crate) struct NodeOptions {
     pub(crate) idle: u64,
 
     /// The memory budget of this node, such as 512MiB or 2G, at least 64 MiB. Near it, actors are
-    /// passivated, and then writes that create or grow a state are refused. With --cluster it is
-    /// the budget of each node [default: the limit of its container, or else the machine's memory]
+    /// passivated and offloaded to the disk, and then writes that create or grow a state are
+    /// refused. With --cluster it is the budget of each node [default: the limit of its container,
+    /// or else the machine's memory]
     #[arg(long, value_name = "SIZE", env = "STATEKEEPER_MEMORY_MAX", hide_env_values = true,
           value_parser = |text: &str| bytes::<u64>(text, 64))]
     pub(crate) memory_max: Option<u64>,

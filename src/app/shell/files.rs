@@ -47,11 +47,13 @@ pub(super) async fn export(place: &ShellTarget, file: &str) -> Answer {
     };
     let end = end.map_err(|reason| render::error(&reason))?;
     let done = format!("exported {} to {to}", render::actors(end.count));
-    if !end.missing.is_empty() {
+    let for_nodes = format!(
+        "start them and export to a new file, or export their stores with '{} --export-stores DIR...'",
+        usage::program()
+    );
+    if let Some(gap) = end.gap(&for_nodes) {
         return Err(render::error(&format!(
-            "{done}, but the export is incomplete: these nodes are missing: {}; start them and export to a new file, or export their stores with '{} --export-stores DIR...'",
-            end.names(),
-            usage::program()
+            "{done}, but the export is incomplete: {gap}"
         )));
     }
     Ok(Vec::from_iter((file != STANDARD).then_some(done)))

@@ -17,7 +17,10 @@ pub(crate) async fn write_all(
     place: &ShellTarget,
     to: &mut (dyn AsyncWrite + Send + Unpin),
 ) -> Result<Trailer, String> {
-    let (mut client, mut output) = (TransferClient::new(place), Output::new(Vec::new()));
+    let (mut client, mut output) = (
+        TransferClient::new(place),
+        Output::new(Vec::new(), Some(place)),
+    );
     let (mut from, mut all_missing) = (None, BTreeSet::new());
     loop {
         let request = TransferRequest::Export {

@@ -16,6 +16,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
 use super::client::{TransferClient, run_blocking, unexpected};
 use super::line;
+use super::progress::Progress;
 use super::split::{ActorText, Splitter};
 use super::trailer::CompletenessCheck;
 use crate::app::language::render;
@@ -88,7 +89,14 @@ pub(crate) async fn read_all(
             Err(reason) if reason == NOT_UNDERSTOOD => None,
             begun => Some(begun?),
         };
-        import_all(&mut client, &mut lines, replaces, &mut tally).await?;
+        import_all(
+            &mut client,
+            &mut lines,
+            replaces,
+            &mut tally,
+            Progress::new("read", Some(place)),
+        )
+        .await?;
         tally.check = std::mem::take(&mut lines.check);
         let is_whole =
             tally.refused.count == 0 && (allows_incomplete || tally.check.gap().is_none());
@@ -142,6 +150,7 @@ async fn import_all(
     lines: &mut LineReader<'_>,
     replaces: bool,
     tally: &mut ImportTally,
+    mut progress: Progress,
 ) -> Result<(), String> {
     loop {
         let batch = lines.next_batch().await?;
@@ -167,6 +176,7 @@ async fn import_all(
                     tally.has_paused |= content.is_paused;
                     // Only an export writes `version`. Elsewhere, an unreadable value is a mistake.
                     content.keeps_unreadable = saved.version != Version::default();
+                    progress.add(&saved);
                     open.push((number, saved));
                 }
                 Err(reason) => tally.refused.add(number, reason),

@@ -13,6 +13,7 @@
 //! | `split.rs` | finds the actors in a file that another tool may have reformatted |
 //! | `trailer.rs` | the header and the trailer, which reveal an incomplete export |
 //! | `output.rs` | writes the lines with the header and the trailer |
+//! | `progress.rs` | reports how far a long transfer has come |
 //! | `client.rs` | sends the requests to the node, with retries |
 
 mod client;
@@ -22,6 +23,7 @@ pub(crate) mod import;
 mod job;
 mod line;
 mod output;
+mod progress;
 mod sends;
 mod split;
 pub(crate) mod stores;

@@ -7,7 +7,9 @@ use std::io::{BufWriter, Write};
 use statekeeper::transfer::Saved;
 
 use super::line;
+use super::progress::Progress;
 use super::trailer::{Delimiters, Trailer};
+use crate::app::target::ShellTarget;
 
 /// An export that is being written. Without [`finish`](Self::finish) it has no trailer.
 pub(super) struct Output<W: Write> {
@@ -15,19 +17,22 @@ pub(super) struct Output<W: Write> {
     held: Option<Saved>,
     /// This includes the held actor.
     count: u64,
+    progress: Progress,
 }
 
 impl<W: Write> Output<W> {
-    pub(super) fn new(to: W) -> Self {
+    pub(super) fn new(to: W, place: Option<&ShellTarget>) -> Self {
         Self {
             to: BufWriter::with_capacity(1 << 16, to),
             held: None,
             count: 0,
+            progress: Progress::new("exported", place),
         }
     }
 
     pub(super) fn push(&mut self, actor: Saved) -> Result<(), String> {
         self.write_held(None)?;
+        self.progress.add(&actor);
         self.held = Some(actor);
         self.count += 1;
         Ok(())

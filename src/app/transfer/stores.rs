@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
+use statekeeper::transfer::LOST_ACTORS;
 use statekeeper::transfer::stores::{Merge, StoppedStore};
 
 use super::output::Output;
@@ -35,17 +36,27 @@ pub(crate) fn export_stores(paths: &[PathBuf]) -> Result<(), String> {
             absent.join(", ")
         ));
     }
-    let missing = BTreeSet::from_iter(absent.into_iter().filter(|_| !merge.is_covered()));
-    let mut output = Output::new(io::stdout().lock());
+    let mut missing = BTreeSet::from_iter(absent.into_iter().filter(|_| !merge.is_covered()));
+    let mut output = Output::new(io::stdout().lock(), None);
     let written = merge.export(|actor| output.push(actor));
     let end = written
-        .and_then(|()| output.finish(missing))
+        .and_then(|lost| {
+            for actor in &lost {
+                warn(&format!("no store can read {actor}, so it is left out, and 'import' needs {ALLOW_INCOMPLETE}"));
+                missing.insert(LOST_ACTORS.to_owned());
+            }
+            output.finish(missing)
+        })
         .map_err(|why| {
             format!(
                 "the export was interrupted: {why}; no store was changed, so fix that and export again"
             )
         })?;
-    report(&format!("exported {}", render::actors(end.count)));
+    let gap = match end.missing.contains(LOST_ACTORS) {
+        true => format!(", but the export is incomplete: it lacks {LOST_ACTORS}"),
+        false => String::new(),
+    };
+    report(&format!("exported {}{gap}", render::actors(end.count)));
     Ok(())
 }
 

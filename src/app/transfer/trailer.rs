@@ -11,6 +11,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use statekeeper::transfer::LOST_ACTORS;
 use statekeeper::untyped;
 
 /// The delimiters of one line. An export of a single line has both.
@@ -27,7 +28,7 @@ pub(super) struct Delimiters {
 pub(crate) struct Trailer {
     /// How many lines the export has.
     pub(crate) count: u64,
-    /// The nodes whose actors the export may lack.
+    /// The nodes whose actors the export may lack, or [`LOST_ACTORS`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) missing: BTreeSet<String>,
 }
@@ -81,8 +82,23 @@ impl CompletenessCheck {
 }
 
 impl Trailer {
+    /// Why the export is incomplete, and what to do. `for_nodes` is the advice for missing nodes.
+    pub(crate) fn gap(&self, for_nodes: &str) -> Option<String> {
+        let nodes = Vec::from_iter(self.missing.iter().filter(|it| *it != LOST_ACTORS).cloned());
+        match (nodes.is_empty(), self.missing.is_empty()) {
+            (_, true) => None,
+            (true, _) => Some(format!(
+                "it lacks {LOST_ACTORS}; 'unreadable' on each node lists them"
+            )),
+            _ => Some(format!(
+                "these nodes are missing: {}; {for_nodes}",
+                nodes.join(", ")
+            )),
+        }
+    }
+
     /// The missing nodes, for a message.
-    pub(crate) fn names(&self) -> String {
+    fn names(&self) -> String {
         Vec::from_iter(self.missing.iter().map(String::as_str)).join(", ")
     }
 }

@@ -19,8 +19,8 @@ const ADVICE: &str = "add a node, give the nodes more memory (--memory-max), or 
 
 pub(super) fn memory_high(shared: &Shared) -> Option<String> {
     let usage = shared.memory().usage();
-    (usage.budget > 0 && usage.fixed() >= usage.watermark(PASSIVATE)).then(|| {
-        let (fixed, budget) = (Mib(usage.fixed()), Mib(usage.budget));
+    (usage.budget > 0 && usage.pinned() >= usage.watermark(PASSIVATE)).then(|| {
+        let (fixed, budget) = (Mib(usage.pinned()), Mib(usage.budget));
         format!("this node needs {fixed} of its {budget}, with its margin and without its active actors, and at {GROW} % no state can grow; {ADVICE}")
     })
 }
@@ -72,6 +72,24 @@ pub(super) fn actors_near_limit(shared: &Shared) -> Option<String> {
 
 pub(super) fn disk_near_limit(shared: &Shared) -> Option<String> {
     let writer = shared.disk.writer()?;
+    let (status, usage) = (writer.values(), shared.memory().usage());
+    let no_capacity = || {
+        format!(
+            "its store takes {} of at most {}, and keeps a reserve of up to 2.5 times the memory budget",
+            Mib(writer.bytes()),
+            Mib(writer.bytes_max())
+        )
+    };
+    let cause = status
+        .error
+        .or_else(|| (status.has_capacity == Some(false)).then(no_capacity));
+    let has_candidates = shared.offload_counts().offloadable_bytes > 0;
+    let is_needed = usage.offloaded > 0 || usage.is_under_pressure() && has_candidates;
+    if let Some(cause) = cause.filter(|_| is_needed) {
+        return Some(format!(
+            "this node cannot move passivated actors to its disk, so its memory will fill: {cause}; free disk space, raise the limit (--disk-max), add a node, or delete actors"
+        ));
+    }
     is_near(writer.bytes(), writer.bytes_max()).then(|| {
         let (bytes, max) = (Mib(writer.bytes()), Mib(writer.bytes_max()));
         format!("the store of this node takes {bytes}, and at {max} the node goes on without it; raise the limit (--disk-max), or add a node")

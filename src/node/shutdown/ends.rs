@@ -13,7 +13,6 @@ use crate::protocol::types::{ClusterConfig, NodeName};
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::report::config_log::options;
 use crate::runtime::shared::Shared;
-use crate::storage::Limit;
 
 /// Logs the release, the address and the options. A second line reports if the node's previous
 /// process ended without leaving.
@@ -104,7 +103,7 @@ fn in_force(config: &Config, platform: &Platform) -> String {
 fn platform_options(platform: &Platform) -> impl Iterator<Item = (&'static str, String)> {
     let begin_with = Some(platform.begin_with).filter(|nodes| *nodes > 0);
     let zone = Some(&platform.zone).filter(|zone| !zone.is_empty());
-    let limit = Some(platform.disk.limit).filter(|limit| *limit != Limit::DEFAULT);
+    let limit = platform.disk.limit;
     let rebalancing = platform.rebalancing.map(|it| match it {
         Rebalancing::After(time) => time.as_secs().to_string(),
         Rebalancing::OnRequest => "never".to_owned(),

@@ -39,6 +39,7 @@ impl LargeCalls {
     }
 
     /// The wait for the memory of one call. None if the type's states are small.
+    #[inline]
     pub(crate) fn admit(&self, kind: ActorKind) -> Option<PendingPermit> {
         if !self.has_types.load(Relaxed) {
             return None;

@@ -196,7 +196,10 @@ impl Calls for NodeTransport {
         };
         let call_timeout = time_limit.unwrap_or(shared.config.call_timeout);
         let client = ClientInfo::new(call_timeout, is_handler);
-        let (of_handler, probe) = (call::of_handler(&request), ExistenceProbe::of(&request));
+        let (of_handler, probe) = match call::is_plain(&request) {
+            true => (None, None),
+            false => (call::of_handler(&request), ExistenceProbe::of(&request)),
+        };
         let is_durable_probe = request.is_durable && probe.is_some();
         let durable_since = is_durable_probe.then(|| shared.members.conditions().epoch);
         let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&shard.this_node)));

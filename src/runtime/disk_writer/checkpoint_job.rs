@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
 use crate::protocol::durability::Checkpoint;
-use crate::protocol::engine::{CheckpointEnd, CompactionShare, RecordSink};
+use crate::protocol::engine::{CheckpointEnd, CompactionShare, FileUses, RecordSink};
 use crate::protocol::shard::Shard;
 use crate::storage::WriteBatch;
 
@@ -16,6 +16,8 @@ pub(crate) struct CheckpointJob {
     pub(crate) shard: usize,
     pub(crate) batch: WriteBatch,
     pub(crate) outcome: JobOutcome,
+    /// How the shard used the value files at the end.
+    pub(crate) file_uses: Option<FileUses>,
     checkpoint: Arc<Checkpoint>,
     walk: Option<CompactionShare>,
     has_begun: bool,
@@ -43,6 +45,7 @@ impl CheckpointJob {
             shard,
             batch,
             outcome: JobOutcome::Unfinished,
+            file_uses: None,
             checkpoint,
             walk,
             has_begun: false,
@@ -60,6 +63,7 @@ impl CheckpointJob {
             self.outcome = JobOutcome::Void;
         } else if let Some(end) = shard.copy_next(&mut self.batch) {
             self.outcome = JobOutcome::Ended(end);
+            self.file_uses = shard.file_uses();
         } else if !self.batch.is_full() {
             return Some(self);
         }

@@ -1,24 +1,28 @@
 //! Loads the current and the previous stores into recovered records for each shard, for a cold
 //! start. If the records do not fit into memory, the node stops and reports how much it needs: a
-//! partly loaded store would lose records silently.
+//! partly loaded store would lose records silently. A node that joins loads its previous stores in
+//! the same way, as a cache.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use crate::config::memory::Mib;
 use crate::error::TOO_LITTLE_MEMORY;
 use crate::log::warn;
 use crate::protocol::SHARDS;
+use crate::protocol::durability::{Manifest, ValueGc};
 use crate::protocol::engine::{RecoveredRecords, SLOT_BYTES};
 use crate::protocol::memory::PASSIVATE;
-use crate::protocol::types::KeyRef;
+use crate::protocol::stub::is_stub;
 use crate::storage::{Contents, Error, StoreEntry, read_store};
 
 use super::{WriterThread, log_damage};
-use crate::runtime::inbox::messages::{Loaded, ToDisks};
+use crate::runtime::inbox::messages::{Loaded, ToDisks, ToShard};
 use crate::runtime::load::memory::NodeMemory;
 use crate::runtime::report::cluster_log::TARGET;
-use crate::runtime::shard::handle::shard_of;
+use crate::runtime::shard::handle::{ShardHandle, shard_of};
 
 impl WriterThread {
     /// Reads all records, grouped by shard.
@@ -27,6 +31,7 @@ impl WriterThread {
         // the disk.
         self.lacks_records |= !self.unwritten.is_empty();
         self.unwritten.clear();
+        self.value_gc = ValueGc::default();
         if self.clear().is_err() {
             self.store.set_refused(true);
         }
@@ -45,11 +50,34 @@ impl WriterThread {
         }
     }
 
+    /// Gives the shards their caches, if they wait for them. Another thread reads the previous
+    /// stores, since the checkpoints must go on. The caches are empty unless `is_replaced`.
+    pub(super) fn load_cache(&mut self, is_replaced: bool) {
+        if !std::mem::take(&mut self.owes_cache) {
+            return;
+        }
+        let dirs = self.store.previous(false).ok().filter(|_| is_replaced);
+        let (shards, gauges) = (self.shards.clone(), Arc::clone(&self.gauges));
+        let (replacements, manifest) = (gauges.replacements.load(Relaxed), self.manifest.clone());
+        let has_values = self.store.values().bytes() > 0;
+        let load = move || {
+            let footprint = Footprint::new(shards.first().map(|it| &it.this_node.memory));
+            let cached = dirs.and_then(|dirs| read_cache(&dirs, &manifest, has_values, footprint));
+            if gauges.replacements.load(Relaxed) == replacements {
+                give_cache(&shards, cached.unwrap_or_else(RecordsByShard::new));
+            }
+        };
+        let named = std::thread::Builder::new().name("statekeeper-cache".to_owned());
+        if named.spawn(load).is_err() {
+            give_cache(&self.shards, RecordsByShard::new());
+        }
+    }
+
     /// Reads the current and the previous stores. A replacement that failed on the disk is treated
     /// as done.
     fn read(&mut self, footprint: &mut Footprint<'_>) -> Result<Loaded, Error> {
         let (mut records, mut previous) = (RecordsByShard::new(), RecordsByShard::new());
-        let mut contents = Contents::default();
+        let (mut contents, has_values) = (Contents::default(), self.store.values().bytes() > 0);
         let dirs = match &self.to_clear {
             Some((manifest, sets_aside)) => {
                 contents.found.manifest.clone_from(manifest);
@@ -60,17 +88,18 @@ impl WriterThread {
                 }
             }
             None => {
-                contents = self
-                    .store
-                    .read(|entry| footprint.take(&mut records, entry))?;
+                let take = |entry: &StoreEntry<'_>| footprint.take(&mut records, entry);
+                contents = read_final(has_values, |take| self.store.read(take), take)?;
                 footprint.end_store(&records);
+                self.store.link_previous_values()?;
                 self.store.previous(false)?
             }
         };
         for dir in dirs {
             // A removal applies only to its own store.
             let mut own = RecordsByShard::new();
-            let old = read_store(&dir, |entry| footprint.take(&mut own, entry))?;
+            let take = |entry: &StoreEntry<'_>| footprint.take(&mut own, entry);
+            let old = read_final(has_values, |take| read_store(&dir, take), take)?;
             footprint.end_store(&own);
             if contents.add_previous(&old) {
                 previous.merge(own);
@@ -83,6 +112,74 @@ impl WriterThread {
         }
         self.logged.clone_from(&contents.damage);
         Ok(Loaded::new(contents, records.0, previous.0))
+    }
+}
+
+/// Passes the entries of a store to `take`. The log of a store that `has_values` may have far more
+/// snapshots than the memory had in the end. So it is read twice, and `take` gets none that a later
+/// entry replaces.
+fn read_final(
+    has_values: bool,
+    mut read: impl FnMut(&mut dyn FnMut(&StoreEntry<'_>)) -> Result<Contents, Error>,
+    mut take: impl FnMut(&StoreEntry<'_>),
+) -> Result<Contents, Error> {
+    if !has_values {
+        return read(&mut take);
+    }
+    let (mut last, mut position) = (HashMap::new(), 0_u64);
+    read(&mut |entry| {
+        position += 1;
+        let key = entry
+            .key()
+            .filter(|_| !matches!(entry, StoreEntry::Window { .. }));
+        last.extend(key.map(|it| (it.to_key(), position)));
+    })?;
+    position = 0;
+    read(&mut |entry| {
+        position += 1;
+        if entry.key().and_then(|it| last.get(&it.to_key())) <= Some(&position) {
+            take(entry);
+        }
+    })
+}
+
+/// The records of those previous stores that belong to the cluster of `manifest`. None if they
+/// cannot be read, or do not fit into memory.
+fn read_cache(
+    dirs: &[PathBuf],
+    manifest: &Manifest,
+    has_values: bool,
+    mut footprint: Footprint<'_>,
+) -> Option<RecordsByShard> {
+    let (mut cached, cluster) = (RecordsByShard::new(), manifest.view_id()?.cluster);
+    // An earlier store is mostly outdated, so only its stubs are worth their memory.
+    for (age, dir) in dirs.iter().rev().enumerate() {
+        let mut own = RecordsByShard::new();
+        let take = |entry: &StoreEntry<'_>| match entry {
+            StoreEntry::Record { data, .. } if age > 0 && !is_stub(data) => {}
+            _ => footprint.take(&mut own, entry),
+        };
+        let contents = read_final(has_values, |take| read_store(dir, take), take).ok()?;
+        footprint.end_store(&own);
+        if contents
+            .found
+            .manifest
+            .view_id()
+            .is_some_and(|it| it.cluster == cluster)
+        {
+            cached
+                .0
+                .iter_mut()
+                .zip(own.0)
+                .for_each(|(all, own)| all.add(own));
+        }
+    }
+    footprint.overhead.is_none().then_some(cached)
+}
+
+fn give_cache(shards: &[Arc<ShardHandle>], cached: RecordsByShard) {
+    for (shard, records) in shards.iter().zip(cached.0) {
+        shard.inbox.push(ToShard::Cache(Box::new(records)));
     }
 }
 
@@ -128,15 +225,15 @@ impl<'a> Footprint<'a> {
 
     /// Handles the next entry of a store. It goes into `records` while there is memory for it.
     fn take(&mut self, records: &mut RecordsByShard, entry: &StoreEntry<'_>) {
-        let (kind, name, bytes) = match *entry {
-            StoreEntry::Record {
-                kind, name, data, ..
-            } => (kind, name, SLOT_BYTES + data.len()),
-            StoreEntry::Removal { kind, name } => (kind, name, 0),
-            StoreEntry::Manifest(_) => return,
+        let bytes = match *entry {
+            StoreEntry::Record { data, .. } => SLOT_BYTES + data.len(),
+            StoreEntry::Removal { .. } => 0,
+            StoreEntry::Window { .. } if self.overhead.is_none() => return records.take(entry),
+            StoreEntry::Window { .. } | StoreEntry::Manifest(_) => return,
         };
         if self.overhead.is_some() {
-            return KeyRef::read(kind, name)
+            return entry
+                .key()
                 .into_iter()
                 .for_each(|key| self.count(key.hash(), bytes));
         }
@@ -197,24 +294,16 @@ impl RecordsByShard {
 
     /// Applies the next entry of one store.
     fn take(&mut self, entry: &StoreEntry<'_>) {
+        let Some(key) = entry.key() else {
+            return;
+        };
+        let (records, key) = (&mut self.0[shard_of(key)], key.to_key());
         match *entry {
             StoreEntry::Record {
-                kind,
-                name,
-                gen_,
-                ver,
-                data,
-            } => {
-                if let Some(key) = KeyRef::read(kind, name) {
-                    self.0[shard_of(key)].put(&key.to_key(), gen_, ver, data);
-                }
-            }
-            StoreEntry::Removal { kind, name } => {
-                if let Some(key) = KeyRef::read(kind, name) {
-                    self.0[shard_of(key)].remove(&key.to_key());
-                }
-            }
-            StoreEntry::Manifest(_) => {}
+                gen_, ver, data, ..
+            } => records.put(&key, gen_, ver, data),
+            StoreEntry::Window { update, .. } => records.put_window(&key, &update),
+            StoreEntry::Removal { .. } | StoreEntry::Manifest(_) => records.remove(&key),
         }
     }
 

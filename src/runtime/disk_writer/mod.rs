@@ -1,5 +1,5 @@
-//! The writer thread, which does all reads, writes and fsyncs of a node's store, so that no actor
-//! blocks on disk I/O.
+//! The writer thread, which does all writes and fsyncs of a node's store, so that no actor blocks
+//! on disk I/O.
 //!
 //! ```text
 //!   membership ── command ──▶ writer ── a job with an empty batch ──▶ each shard
@@ -8,15 +8,19 @@
 //! ```
 //! At most one checkpoint is requested at a time, so the command queue stays short and each shard
 //! has one batch. `checkpoint_job.rs` fills it, and `load.rs` reads the stores for a cold start.
-//! `state.rs` has what the other tasks know about disks.
+//! `offload.rs` writes value files, and `reader.rs` reads them. `state.rs` has what the other tasks
+//! know about disks, and `faults.rs` the faults of tests.
 
 pub(crate) mod checkpoint_job;
+mod faults;
 mod load;
+mod offload;
+mod reader;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -28,16 +32,23 @@ use tokio::sync::oneshot;
 
 use crate::log::{info, warn};
 use crate::protocol::SHARDS;
-use crate::protocol::durability::{Checkpoint, CheckpointResult, Compaction, Input, Manifest};
+use crate::protocol::blob::Blob;
+use crate::protocol::defect::Planted;
+use crate::protocol::durability::{
+    Checkpoint, CheckpointResult, Compaction, Input, Manifest, ValueGc,
+};
 use crate::protocol::engine::CheckpointEnd;
-use crate::protocol::types::NodeName;
+use crate::protocol::stub::Stub;
+use crate::protocol::types::{Key, NodeName};
 use crate::storage::{
     Damage, Error, RefusedMarker, Store, WriteBatch, listed, old_stores, rescue, unused_stores,
 };
 use crate::util::advice::{FREE_DISK_SPACE, for_io_error, move_aside};
 use crate::util::sync::lock;
+use crate::vitals::LoadCounts;
 
 use self::checkpoint_job::{CheckpointJob, JobOutcome};
+use self::reader::{ReaderPool, ValueReader};
 use super::inbox::Inbox;
 use super::inbox::messages::{ToDisks, ToMembers, ToShard};
 use super::report::cluster_log::TARGET;
@@ -56,7 +67,12 @@ pub(crate) enum WriterCommand {
         manifest: Box<Manifest>,
         sets_aside: bool,
     },
+    /// Reads the previous stores after the next `Clear`, and gives each shard its cache.
+    LoadCache,
     Checkpoint(Box<Checkpoint>),
+    /// Writes these records of the shard with this index to a value file. A shard has at most one
+    /// such command under way.
+    Offload(usize, Vec<(Key, Blob)>),
     /// The incarnation has ended, and its memory is gone. No final checkpoint is due until the next
     /// one is a member.
     Detach,
@@ -89,9 +105,22 @@ pub(crate) struct DiskWriter {
     commands: Sender<WriterCommand>,
     gauges: Arc<Gauges>,
     refused_marker: Arc<RefusedMarker>,
+    reader: Arc<ValueReader>,
+    readers: ReaderPool,
     /// The store directory, `NAME.disk`.
     disk: PathBuf,
     bytes_max: u64,
+}
+
+/// What the shards and the alarms know about the value files.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ValueStatus {
+    /// Whether the disk can take more records. None before the first checkpoint.
+    pub(crate) has_capacity: Option<bool>,
+    /// Why the last write has failed.
+    pub(crate) error: Option<String>,
+    /// The files whose stubs must move.
+    pub(crate) to_clean: Vec<u32>,
 }
 
 /// The state that the writer thread shares with other threads.
@@ -102,6 +131,9 @@ struct Gauges {
     trouble: Mutex<Option<DiskTrouble>>,
     /// See [`Manifest::types`].
     types: Mutex<Vec<SmolStr>>,
+    values: Mutex<ValueStatus>,
+    /// How often the store was replaced. A cache of an earlier store is void.
+    replacements: AtomicU64,
     /// Whether a test has simulated a power loss.
     is_off: AtomicBool,
 }
@@ -130,8 +162,13 @@ impl DiskWriter {
         });
         let (refused_marker, disk) = (store.refused_marker(), store.store_dir().dir().to_owned());
         let bytes_max = store.limit().0;
+        let reader = Arc::new(ValueReader::new(node.clone(), store.dir().to_owned()));
         let thread = WriterThread {
             node,
+            reader: Arc::clone(&reader),
+            value_gc: ValueGc::default(),
+            truncated: BTreeSet::new(),
+            owes_cache: false,
             logged: store.damage().to_vec(),
             store,
             manifest,
@@ -155,6 +192,8 @@ impl DiskWriter {
             commands,
             gauges,
             refused_marker,
+            reader,
+            readers: ReaderPool::default(),
             disk,
             bytes_max,
         })
@@ -166,6 +205,19 @@ impl DiskWriter {
             self.refused_marker.expect_checkpoint();
         }
         let _ = self.commands.send(send);
+    }
+
+    /// Reads the snapshot of a stub, and passes it to the shard. This never blocks.
+    pub(crate) fn load(&self, shard: &Arc<ShardHandle>, load: Box<(Key, Stub)>) {
+        self.readers.load(&self.reader, shard, load);
+    }
+
+    pub(crate) fn load_counts(&self) -> LoadCounts {
+        self.reader.counts()
+    }
+
+    pub(crate) fn values(&self) -> ValueStatus {
+        lock(&self.gauges.values).clone()
     }
 
     /// Marks the store as lacking changes, because its checkpoint has stalled. The next complete
@@ -241,6 +293,12 @@ struct WriterThread {
     lacks_records: bool,
     /// The damage that was already logged.
     logged: Vec<Damage>,
+    reader: Arc<ValueReader>,
+    value_gc: ValueGc,
+    /// The value files that were missing or too short at the last check.
+    truncated: BTreeSet<u32>,
+    /// Whether the shards wait for their caches.
+    owes_cache: bool,
 }
 
 impl WriterThread {
@@ -263,6 +321,14 @@ impl WriterThread {
                     let was_to_be = self.to_clear.as_ref().is_some_and(|(_, aside)| *aside);
                     self.to_clear = Some((manifest, sets_aside || was_to_be));
                     self.is_attached = true;
+                    continue;
+                }
+                WriterCommand::LoadCache => {
+                    self.owes_cache = true;
+                    continue;
+                }
+                WriterCommand::Offload(shard, records) => {
+                    self.offload(shard, records);
                     continue;
                 }
                 WriterCommand::Detach => {
@@ -300,6 +366,8 @@ impl WriterThread {
         write_checkpoint: &Checkpoint,
     ) -> Result<Option<CheckpointResult>, Error> {
         let written = self.try_checkpoint(write_checkpoint);
+        // If the store could not be replaced, the shards must not wait for it.
+        self.load_cache(false);
         let is_foreign = written.as_ref().is_err_and(Error::is_foreign_dir);
         if !is_foreign && !matches!(written, Ok(None)) {
             self.store.set_refused(written.is_err());
@@ -311,7 +379,7 @@ impl WriterThread {
         &mut self,
         checkpoint: &Checkpoint,
     ) -> Result<Option<CheckpointResult>, Error> {
-        self.inject_faults()?;
+        faults::before_write(self.store.store_dir().dir())?;
         if self.store.detect_external_change()? {
             let dir = self.store.store_dir().dir().display();
             warn!(target: TARGET, node = %self.node, "files in {dir} were removed or changed while this node ran: it sets the remaining files aside, and writes all its records again; keep other programs out of that directory");
@@ -324,8 +392,10 @@ impl WriterThread {
         self.write_unwritten()?;
         self.lacks_records |=
             self.store.has_lost() || checkpoint.manifest.off_disk != self.manifest.off_disk;
-        if self.lacks_records || self.compaction.is_none() && self.store.wants_compaction() {
+        let is_idle = self.compaction.is_none();
+        if self.lacks_records || is_idle && (self.store.wants_compaction() || self.has_garbage()) {
             self.store.begin_compaction()?;
+            self.value_gc.begin_compaction();
             let is_urgent = std::mem::take(&mut self.lacks_records);
             self.compaction = Some(Compaction::begin(checkpoint.number, is_urgent));
             self.manifest
@@ -350,7 +420,8 @@ impl WriterThread {
         if let Some(compaction) = &mut self.compaction
             && compaction.ends_with(checkpoint.number, &ends)
         {
-            self.store.end_compaction()?;
+            self.store
+                .end_compaction(&self.value_gc.end_compaction(Planted::NONE))?;
             self.compaction = None;
         }
         if written.manifest.supersedes_previous() && !self.gauges.is_off.load(Relaxed) {
@@ -386,6 +457,7 @@ impl WriterThread {
         }
         drop(back);
         let (mut ends, mut result) = ([None; SHARDS], Ok(()));
+        let mut uses = [const { None }; SHARDS];
         // The loop ends when no job is left, even if a shard drops its job.
         for mut job in jobs {
             self.unwritten.push_back(std::mem::take(&mut job.batch));
@@ -393,7 +465,7 @@ impl WriterThread {
             match job.outcome {
                 JobOutcome::Ended(end) => {
                     self.lacks_records |= end.has_lost_track;
-                    ends[job.shard] = Some(end);
+                    (ends[job.shard], uses[job.shard]) = (Some(end), job.file_uses);
                 }
                 JobOutcome::Unfinished if result.is_ok() => {
                     job.batch = self.spare.pop().unwrap_or_default();
@@ -402,6 +474,7 @@ impl WriterThread {
                 JobOutcome::Unfinished | JobOutcome::Void => {}
             }
         }
+        self.review_values(checkpoint.number, &uses);
         let ends: Option<Vec<CheckpointEnd>> = ends.into_iter().collect();
         result.map(|()| ends.filter(|_| !self.lacks_records))
     }
@@ -450,7 +523,7 @@ impl WriterThread {
         let Some((manifest, sets_aside)) = self.to_clear.clone() else {
             return Ok(());
         };
-        self.inject_faults()?;
+        faults::before_write(self.store.store_dir().dir())?;
         let aside = self.store.replace(&manifest, sets_aside)?;
         if !aside.is_empty() {
             let aside = listed(&aside);
@@ -459,7 +532,9 @@ impl WriterThread {
         self.unwritten.clear();
         (self.compaction, self.lacks_records) = (None, false);
         self.on_durable(&manifest);
-        self.to_clear = None;
+        (self.to_clear, self.value_gc) = (None, ValueGc::default());
+        self.gauges.replacements.fetch_add(1, Relaxed);
+        self.load_cache(true);
         Ok(())
     }
 
@@ -558,21 +633,5 @@ impl WriterThread {
             info!(target: TARGET, node = %self.node, "this node has left for good: its records are set aside in {aside}; keep that until 'wait_safe' has ended on a node that stays, and its view reports no loss; if actors are missing, {}", rescue());
         }
         Ok(())
-    }
-
-    /// Fault injection for tests of the binary: the file `fault` in the store directory makes the
-    /// disk `full` or `slow`.
-    fn inject_faults(&self) -> Result<(), Error> {
-        if !cfg!(debug_assertions) {
-            return Ok(());
-        }
-        let fault = || std::fs::read_to_string(self.store.store_dir().dir().join("fault"));
-        while fault().is_ok_and(|fault| fault == "slow") {
-            std::thread::sleep(std::time::Duration::from_millis(20));
-        }
-        match fault().is_ok_and(|fault| fault == "full") {
-            true => Err(Error::LowSpace(0)),
-            false => Ok(()),
-        }
     }
 }

@@ -9,8 +9,9 @@ use crate::error::Failure;
 use crate::net::Arrival;
 use crate::protocol::blob::Blob;
 use crate::protocol::durability;
-use crate::protocol::engine::{Ran, RecoveredRecords, Request, Selection};
+use crate::protocol::engine::{Offloaded, Ran, RecoveredRecords, Request, Selection};
 use crate::protocol::shard::Cast;
+use crate::protocol::stub::Stub;
 use crate::protocol::types::{ActorKind, Epoch, Key, Member, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::storage::Contents;
@@ -107,6 +108,14 @@ pub(crate) enum ToShard {
     /// The next view is restored from the disks. These are the records that our disk has for the
     /// shard.
     Restore(Box<RecoveredRecords>),
+    /// The node is joining, and reads its previous store.
+    AwaitCache,
+    /// The records that the previous store has for the shard.
+    Cache(Box<RecoveredRecords>),
+    /// The read of a stub has ended, with its snapshot unless it has failed.
+    Loaded(Box<(Key, Stub, Option<Blob>)>),
+    /// The writer thread has finished with the records that the shard chose to offload.
+    Offloaded(Vec<Offloaded>),
     /// No disk can bring back a copy from before this epoch.
     Purged(Epoch),
     /// The checkpoint with this number is durable.

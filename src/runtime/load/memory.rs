@@ -64,6 +64,11 @@ const LINKS_SHARE: u64 = 32;
 /// The store fsyncs when its dirty pages take this fraction of the budget.
 const DIRTY_PAGES_SHARE: u64 = 32;
 
+/// The records that the shards offload at once take at most this fraction of the budget. One write
+/// has at most so many bytes, since a checkpoint waits for it.
+const OFFLOAD_SHARE: u64 = 64;
+const OFFLOADED_AT_ONCE_MAX: usize = 4 << 20;
+
 /// Each kind of buffer for clients may always take this fraction of the budget.
 const CLIENTS_SHARE: u64 = 16;
 
@@ -75,6 +80,9 @@ pub(crate) struct MemoryCounts {
     pub(crate) waiting: u64,
     pub(crate) largest_state: u64,
     pub(crate) largest_record: u64,
+    /// See [`Usage::offloadable`] and [`Usage::offloaded`].
+    pub(crate) offloadable: Option<u64>,
+    pub(crate) offloaded: u64,
     /// A number of records, not bytes.
     pub(crate) records: u64,
 }
@@ -87,6 +95,9 @@ pub(crate) struct MemoryLimits {
     pub(crate) active: usize,
     /// The most bytes of waiting calls.
     pub(crate) waiting: usize,
+    /// The bytes to offload, and the most for one write.
+    pub(crate) to_offload: usize,
+    pub(crate) offloaded_at_once: usize,
 }
 
 /// The memory accounting of one node.
@@ -246,6 +257,8 @@ impl NodeMemory {
             stored: counts.stored,
             margin: counts.records * MARGIN_PER_RECORD + of_states + for_growth,
             for_growth,
+            offloadable: counts.offloadable,
+            offloaded: counts.offloaded,
             reserves_for_failover: state.budget.configured.reserves_for_failover,
             ..Usage::default()
         });
@@ -274,6 +287,8 @@ impl NodeMemory {
             headroom,
             active: share(own.active_max()),
             waiting: share(waiting).max(WAITING_MIN),
+            to_offload: share(own.to_offload()),
+            offloaded_at_once: share(budget / OFFLOAD_SHARE).min(OFFLOADED_AT_ONCE_MAX),
         });
     }
 

@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 
 use crate::error::DiskError;
 use crate::protocol::codec::is_default;
+use crate::protocol::engine::OffloadCounts;
 use crate::protocol::load::NodeLoad;
 use crate::protocol::membership::Status;
 use crate::protocol::types::{ActorKind, NodeId};
@@ -61,6 +62,9 @@ impl LoadSampler {
         }
         let memory = shared.memory();
         let disks = shared.disk.progress().1.clone();
+        let offload = shared.offload_counts();
+        counts.offloaded = offload.bytes;
+        counts.offloadable = shared.can_offload().then_some(offload.offloadable_bytes);
         memory.sample(&me, counts, status == Status::Syncing, &disks);
         self.heap.sample(&memory.usage());
         let feeds = &shared.subscriptions.feeds;
@@ -97,6 +101,32 @@ impl LoadSampler {
 }
 
 impl Shared {
+    /// What this node has offloaded, and what it could offload.
+    pub(crate) fn offload_counts(&self) -> OffloadCounts {
+        let of_shards = self.shards.iter().map(|it| lock(&it.actors).offload);
+        of_shards.fold(OffloadCounts::default(), |all, it| OffloadCounts {
+            records: all.records + it.records,
+            bytes: all.bytes + it.bytes,
+            damaged: all.damaged + it.damaged,
+            offloadable_bytes: all.offloadable_bytes + it.offloadable_bytes,
+        })
+    }
+
+    /// Whether this node has a working disk with capacity. Its first stub must wait for the upgrade
+    /// of all members, since release 0.2.17 cannot read such a store.
+    fn can_offload(&self) -> bool {
+        let has_capacity = self.disk.writer().is_some_and(|writer| {
+            let status = writer.values();
+            status.has_capacity != Some(false)
+                && status.error.is_none()
+                && writer.trouble().is_none()
+        });
+        let is_upgraded = || self.members.conditions().not_upgraded.is_empty();
+        has_capacity
+            && !self.disk.failed().contains(&self.name)
+            && (self.offload_counts().records > 0 || is_upgraded())
+    }
+
     /// The load that this node reports in a ping.
     pub(crate) fn load(&self) -> NodeLoad {
         NodeLoad {

@@ -95,10 +95,21 @@ impl StorageDriver {
             Effect::Clear {
                 manifest,
                 sets_aside,
-            } => WriterCommand::Clear {
-                manifest,
-                sets_aside,
-            },
+            } => {
+                // A recovery from the stores has read the previous ones already.
+                if let Some(writer) = shared.disk.writer()
+                    && !sets_aside
+                    && self.loaded.is_none()
+                    && view.is_upgraded()
+                {
+                    shared.for_all_shards(|| ToShard::AwaitCache);
+                    writer.send(WriterCommand::LoadCache);
+                }
+                WriterCommand::Clear {
+                    manifest,
+                    sets_aside,
+                }
+            }
             Effect::Checkpoint(checkpoint) => WriterCommand::Checkpoint(checkpoint),
             Effect::Restore {
                 has_disk,

@@ -17,7 +17,7 @@ use tokio::task;
 
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{
-    CallAnswer, Holdings, Located, Page, REQUEST_BYTES, Request, Selection,
+    CallAnswer, Holdings, Located, OffloadCounts, Page, REQUEST_BYTES, Request, Selection,
 };
 use crate::protocol::shard::requests;
 use crate::protocol::types::{ActorKind, Key, KeyRef};
@@ -54,6 +54,7 @@ pub(crate) struct ActorCounts {
     pub(crate) scans: u64,
     /// How many actors of the shard, whose home is this node, are paused by an import.
     pub(crate) paused: usize,
+    pub(crate) offload: OffloadCounts,
 }
 
 /// The state that the clients, actors and driver of one shard share.

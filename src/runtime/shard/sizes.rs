@@ -4,8 +4,8 @@
 
 use crate::protocol::engine::Engine;
 use crate::protocol::shard::TICK_MS;
-use crate::protocol::snapshot;
 use crate::protocol::types::{ActorKind, Key};
+use crate::protocol::{snapshot, stub};
 
 use crate::runtime::shared::Shared;
 
@@ -24,13 +24,13 @@ pub(super) struct Sizes {
 }
 
 impl Sizes {
-    /// Records the size of the state in a serialized snapshot.
+    /// Records the size of the state in a serialized snapshot or stub.
     #[inline]
     pub(super) fn record(&mut self, kind: ActorKind, snapshot: &[u8]) {
-        self.largest_record.0 = self.largest_record.0.max(snapshot.len());
-        let bytes = || snapshot::state(snapshot).map_or(0, <[u8]>::len);
+        let (len, bytes) = (stub::snapshot_len(snapshot), || stub::state_len(snapshot));
+        self.largest_record.0 = self.largest_record.0.max(len);
         match self.largest.iter_mut().find(|(it, ..)| *it == kind) {
-            Some((_, largest, _)) if snapshot.len() > *largest => *largest = bytes().max(*largest),
+            Some((_, largest, _)) if len > *largest => *largest = bytes().max(*largest),
             Some(_) => {}
             None => self.largest.push((kind, bytes(), 0)),
         }
@@ -55,7 +55,7 @@ impl Sizes {
             let Some((kind, data)) = engine.snapshot_at(bucket) else {
                 continue;
             };
-            let (hosted, version) = (shared.types.get(&kind), snapshot::schema_version(data));
+            let (hosted, version) = (shared.types.get(&kind), stub::schema_version(data));
             if hosted.is_some() {
                 self.record(kind, data);
             }

@@ -1,9 +1,12 @@
 //! The append-only log: appends batches to the newest file, fsyncs it, rotates files, and deletes
 //! old ones after a compaction. Each process starts a new file, so a torn tail is never in the
-//! middle of a file. `replace.rs` replaces a store atomically.
+//! middle of a file. `replace.rs` replaces a store atomically, and `offload.rs` keeps its value
+//! files.
 
+mod offload;
 mod replace;
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -19,6 +22,7 @@ use super::newest::Newest;
 use super::read::{self, Contents, Damage};
 use super::refusal::RefusedMarker;
 use super::store_dir::StoreDir;
+use super::values::ValueFiles;
 use crate::util::clock;
 
 /// Log rotation: a file of this size gets no more batches.
@@ -38,6 +42,9 @@ pub(crate) struct Store {
     files: Files,
     /// The last file, if it accepts more batches.
     open: Option<File>,
+    /// Whether that file has the format for stubs.
+    takes_stubs: bool,
+    values: ValueFiles,
     /// The first file of the compaction in progress.
     compaction: Option<u64>,
     /// The total size of the files after the last compaction.
@@ -70,6 +77,8 @@ impl Store {
             limit,
             files: Files::none(),
             open: None,
+            takes_stubs: false,
+            values: ValueFiles::default(),
             compaction: None,
             compacted_bytes: 0,
             has_lost: false,
@@ -101,10 +110,13 @@ impl Store {
     pub(crate) fn open(&mut self) -> Result<Contents, Error> {
         self.recover()?;
         self.store_dir.create_records()?;
-        let (files, mut contents) = read::all(&self.dir, |_| {})?;
+        let (files, mut contents) = read::all(&self.dir, |it| self.values.reserve_number_in(it))?;
         for previous in self.previous(false)? {
-            contents.add_previous(&read::all(&previous, |_| {})?.1);
+            let (_, old) = read::all(&previous, |it| self.values.reserve_number_in(it))?;
+            contents.add_previous(&old);
+            self.values.reserve_numbers_of(&previous)?;
         }
+        self.values.gather(&self.dir, &[])?;
         // An unwritable directory is a mistake to fix now. A full disk may get space later.
         let probe = self.dir.join("probe");
         match private_file()
@@ -131,7 +143,7 @@ impl Store {
         self.damage.clone_from(&contents.damage);
         self.has_records = contents.found.has_records || contents.found.is_damaged;
         // The share of old versions is unknown. Assume half.
-        self.compacted_bytes = self.bytes() / 2;
+        self.compacted_bytes = self.log_bytes() / 2;
         Ok(contents)
     }
 
@@ -156,9 +168,12 @@ impl Store {
         if self.has_its_files()? {
             return Ok(false);
         }
-        self.set_remainder_aside()?;
+        let aside = self.set_remainder_aside()?;
         self.refused_marker.renew();
         self.mark_lost();
+        // The memory has the stubs of the value files.
+        self.store_dir.create_records()?;
+        self.values.gather(&self.dir, aside.as_slice())?;
         Ok(true)
     }
 
@@ -231,8 +246,8 @@ impl Store {
 
     /// Whether enough old versions have piled up for a compaction.
     pub(crate) fn wants_compaction(&self) -> bool {
-        self.limit
-            .wants_compaction(self.store_dir.dir(), self.bytes(), self.compacted_bytes)
+        let limit = self.limit.beside(self.values.bytes());
+        limit.wants_compaction(self.store_dir.dir(), self.log_bytes(), self.compacted_bytes)
     }
 
     /// Whether the files may lack batches, and no compaction has begun since.
@@ -247,9 +262,9 @@ impl Store {
         Ok(())
     }
 
-    /// Deletes the files from before the compaction. Does nothing if an fsync has failed since the
-    /// compaction began.
-    pub(crate) fn end_compaction(&mut self) -> Result<(), Error> {
+    /// Deletes the log files from before the compaction, and then these value files. Does nothing
+    /// if an fsync has failed since the compaction began.
+    pub(crate) fn end_compaction(&mut self, values: &BTreeSet<u32>) -> Result<(), Error> {
         let Some(first) = self.compaction else {
             return Ok(());
         };
@@ -257,16 +272,24 @@ impl Store {
         // power loss.
         self.begin_file(first)?;
         let old = self.files.drop_before(first);
-        (self.compaction, self.compacted_bytes) = (None, self.bytes());
+        (self.compaction, self.compacted_bytes) = (None, self.log_bytes());
         if std::mem::take(&mut self.has_failed_sync) {
             delete(&self.dir.join(SYNC_FAILED))?;
         }
         old.into_iter()
-            .try_for_each(|number| delete(&files::path(&self.dir, number)))
+            .try_for_each(|number| delete(&files::path(&self.dir, number)))?;
+        values
+            .iter()
+            .try_for_each(|number| self.values.delete(&self.dir, *number))
     }
 
     /// The total size of the files in bytes.
     pub(crate) fn bytes(&self) -> u64 {
+        self.log_bytes() + self.values.bytes()
+    }
+
+    /// The size of the log files.
+    pub(crate) fn log_bytes(&self) -> u64 {
         self.files.lens.values().sum()
     }
 
@@ -300,8 +323,10 @@ impl Store {
     }
 
     fn append(&mut self, batch: &mut WriteBatch) -> Result<(), Error> {
-        if self.open.is_none() || self.files.last_len() >= ROTATE_AT_BYTES {
-            self.begin_file(self.files.first)?;
+        if batch.has_stubs && !self.takes_stubs {
+            self.begin_file_with(self.files.first, true)?;
+        } else if self.open.is_none() || self.files.last_len() >= ROTATE_AT_BYTES {
+            self.begin_file_with(self.files.first, self.takes_stubs)?;
         }
         if self.files.last_len() == HEADER_LEN as u64 {
             self.newest().write(&self.dir)?;
@@ -329,14 +354,22 @@ impl Store {
 
     /// Starts the next file. Files before `first` are obsolete from then on.
     fn begin_file(&mut self, first: u64) -> Result<(), Error> {
+        self.begin_file_with(first, false)
+    }
+
+    /// The same. The file has the format for stubs only with `has_stubs`, so that an earlier
+    /// release can read a store without any.
+    fn begin_file_with(&mut self, first: u64, has_stubs: bool) -> Result<(), Error> {
         self.sync()?;
         self.store_dir.create_records()?;
         let head = FileHeader {
+            has_stubs,
             store: self.files.store,
             first,
             before: self.files.on_disk,
         };
         self.open = Some(create_file(&self.dir, self.files.next, head)?);
+        self.takes_stubs = has_stubs;
         self.files.push(HEADER_LEN as u64);
         Ok(())
     }

@@ -26,6 +26,7 @@ use crate::storage::file::{self, FRAME_HEADER_LEN, FileHeader, HEADER_LEN};
 use crate::storage::files::{self, Files};
 use crate::storage::layout::{ASIDE, PREVIOUS, TRASH, delete_store, move_to_next, previous_stores};
 use crate::storage::newest::Newest;
+use crate::storage::values::link_all;
 
 const NEW: &str = "records.new";
 
@@ -56,6 +57,7 @@ impl Store {
         rename(&new, &self.dir)?;
         (self.files, self.open) = (files, Some(file));
         self.refused_marker.renew();
+        self.values.gather(&self.dir, &[])?;
         Ok(aside)
     }
 
@@ -69,6 +71,7 @@ impl Store {
             aside.push(move_to_next(self.store_dir.dir(), &previous, ASIDE)?);
         }
         aside.extend(self.retire(ASIDE)?);
+        self.values.gather(&self.dir, &[])?;
         Ok(aside)
     }
 
@@ -92,10 +95,12 @@ impl Store {
         Ok(())
     }
 
-    /// Sets aside the files that remain after an external change. The previous stores stay.
-    pub(super) fn set_remainder_aside(&mut self) -> Result<(), Error> {
-        self.has_records = !files::numbers(&self.dir).is_ok_and(|files| files.is_empty());
-        self.retire(ASIDE).map(drop)
+    /// Sets aside the files that remain after an external change, and returns their directory. The
+    /// previous stores stay.
+    pub(super) fn set_remainder_aside(&mut self) -> Result<Option<PathBuf>, Error> {
+        self.has_records = !files::numbers(&self.dir).is_ok_and(|files| files.is_empty())
+            || self.values.bytes() > 0 && self.dir.exists();
+        self.retire(ASIDE)
     }
 
     /// Finishes or rolls back a replacement or a deletion that a crash has interrupted.
@@ -116,7 +121,12 @@ impl Store {
         remove(dir)?;
         self.limit.check(self.store_dir.dir(), 0, len)?;
         create(dir)?;
+        // The cache of the next incarnation, or the memory of this one, may have stubs.
+        for old in self.previous(true)? {
+            link_all(&old, dir)?;
+        }
         let head = FileHeader {
+            has_stubs: false,
             store,
             first: number,
             before: 0,
@@ -151,7 +161,7 @@ impl Store {
         self.unsynced.iter_mut().for_each(Vec::clear);
         (self.files, self.open, self.has_records) = (Files::none(), None, false);
         (self.compaction, self.compacted_bytes, self.has_lost) = (None, 0, false);
-        self.has_failed_sync = false;
+        (self.has_failed_sync, self.takes_stubs) = (false, false);
         Ok(moved)
     }
 }

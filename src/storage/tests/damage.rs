@@ -101,7 +101,7 @@ impl History {
             }
             Step::EndCompaction => {
                 self.store().sync()?;
-                self.store().end_compaction()?;
+                self.store().end_compaction(&[].into())?;
             }
         }
         self.synced = self.states.len() - 1;
@@ -168,7 +168,8 @@ fn flipped(bytes: &[u8], bit: usize) -> Vec<u8> {
 
 /// A step that does not sync.
 fn write() -> impl Strategy<Value = Step> {
-    let data = proptest::option::weighted(0.8, vec(any::<u8>(), 0..60));
+    // No record is a stub, which would begin another file.
+    let data = proptest::option::weighted(0.8, vec(0..u8::MAX, 0..60));
     prop_oneof![
         2 => vec((0..8_u8, data), 1..4).prop_map(Step::Write),
         1 => Just(Step::Manifest),

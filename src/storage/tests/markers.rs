@@ -71,7 +71,7 @@ fn after_a_failed_fsync_each_process_compacts_until_a_compaction_has_ended() -> 
     assert!(store.has_lost() && !contents.found.is_damaged && all.len() == 1);
     store.begin_compaction()?;
     write(&mut store, &[("a", "1")]);
-    store.end_compaction()?;
+    store.end_compaction(&[].into())?;
     drop(store);
     assert!(!data.open().0.has_lost());
     Ok(())

@@ -9,6 +9,7 @@
 //! | `replacement.rs` | the replacement of a store |
 //! | `restores.rs` | mistakes of a manual restore |
 //! | `stopped.rs` | the reader of stopped stores |
+//! | `values.rs` | the value files |
 
 mod damage;
 mod directories;
@@ -17,6 +18,7 @@ mod replacement;
 mod restores;
 mod salvage;
 mod stopped;
+mod values;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -133,7 +135,7 @@ fn read(store: &mut Store) -> Result<(Contents, Records), Error> {
     let contents = store.read(|entry| match *entry {
         StoreEntry::Record { name, data, .. } => drop(records.insert(text(name), data.to_vec())),
         StoreEntry::Removal { name, .. } => drop(records.remove(&text(name))),
-        StoreEntry::Manifest(_) => {}
+        StoreEntry::Window { .. } | StoreEntry::Manifest(_) => {}
     })?;
     Ok((contents, records))
 }
@@ -276,10 +278,10 @@ fn a_simulated_power_loss_drops_all_that_was_not_synced() -> Result<(), Error> {
 fn the_files_of_a_later_release_are_left_alone() {
     let data = Data::new();
     run(&data, &[("a", "1")]);
-    replace(&data.file(2), "statekeeper records, format 2\n...");
+    replace(&data.file(2), "statekeeper records, format 3\n...");
     assert!(matches!(
         data.refused(),
-        Error::NewerFormat { format: 2, .. }
+        Error::NewerFormat { format: 3, .. }
     ));
 }
 
@@ -312,7 +314,7 @@ fn a_compaction_frees_the_disk_and_loses_no_change() -> Result<(), Error> {
             store.begin_compaction()?;
             write(&mut store, &busy);
             write(&mut store, &[("rare", "1")]);
-            store.end_compaction()?;
+            store.end_compaction(&[].into())?;
             assert!(!store.wants_compaction());
             compactions += 1;
         }
@@ -371,7 +373,7 @@ fn files_that_a_power_loss_brings_back_are_ignored() -> Result<(), Error> {
     let old = bytes_of(&data.file(1));
     store.begin_compaction()?;
     write(&mut store, &[("a", "1")]);
-    store.end_compaction()?;
+    store.end_compaction(&[].into())?;
     drop(store);
     replace(&data.file(1), old);
     assert_eq!(data.open().2, records(&[("a", "1")]));

@@ -20,6 +20,7 @@ fn run_earlier_release(data: &Data, node: &str, file: Option<u64>) {
     replace(&data.disk().join("folder"), label);
     if let Some(number) = file {
         let head = FileHeader {
+            has_stubs: false,
             store: 0,
             first: 1,
             before: 0,

@@ -109,7 +109,7 @@ fn a_missing_file_costs_only_its_records_and_is_damage_until_a_compaction_ends()
         assert!(read(&mut store)?.0.found.is_damaged);
         store.begin_compaction()?;
         write(&mut store, &[("5", "x")]);
-        store.end_compaction()?;
+        store.end_compaction(&[].into())?;
         drop(store);
         let (_, contents, all) = data.open();
         assert_eq!((contents.damage, all), (vec![], records(&[("5", "x")])));

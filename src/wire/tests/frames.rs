@@ -14,7 +14,11 @@ fn whole_frames_are_read_and_written_as_recorded() {
     let head = |number, copies: Option<KeptCopies>| FrameHead {
         epoch: Epoch(300),
         number,
-        ack: copies.map(|copies| FrameAck { number: 6, copies }),
+        ack: copies.map(|copies| FrameAck {
+            number: 6,
+            is_backlogged: false,
+            copies,
+        }),
     };
     let kept = KeptCopies::Kept {
         except: vec![3, 300],

@@ -33,6 +33,8 @@ fn load() -> NodeLoad {
             for_growth: 0,
             refuses_copies: true,
             reserves_for_failover: false,
+            offloadable: None,
+            offloaded: 0,
         },
         actors: Activity {
             busy: vec![(ActorKind::of("room"), 8)],

@@ -45,7 +45,11 @@ fn head() -> FrameHead {
     FrameHead {
         epoch: Epoch(3),
         number: 2,
-        ack: Some(FrameAck { number: 9, copies }),
+        ack: Some(FrameAck {
+            number: 9,
+            copies,
+            is_backlogged: false,
+        }),
     }
 }
 

@@ -135,6 +135,12 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
         key: key("a"),
         report,
     };
+    let version = || KeyVersion {
+        key: key("a"),
+        gen_,
+        ver,
+    };
+    let recover_key = |has| Msg::RecoverKey { key: key("a"), has };
     vec![
         (
             "Claim",
@@ -260,7 +266,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
                 }),
             },
         ),
-        ("Inquire", Msg::RecoverKey { key: key("a") }),
+        ("Inquire", recover_key(None)),
         ("Report: owner", report(Report::Owner)),
         ("Report: copy", report(Report::Copy { gen_, ver, data })),
         ("Report: nothing", report(Report::Nothing)),
@@ -425,21 +431,13 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
             },
         ),
         ("Want", Msg::Want { key: key("a") }),
+        ("Sync", Msg::Sync(version())),
+        ("Synced", Msg::Synced(version())),
+        ("RecoverKey: with a version", recover_key(Some((gen_, ver)))),
+        ("Fetch", Msg::Fetch(version())),
         (
-            "Sync",
-            Msg::Sync(KeyVersion {
-                key: key("a"),
-                gen_,
-                ver,
-            }),
-        ),
-        (
-            "Synced",
-            Msg::Synced(KeyVersion {
-                key: key("a"),
-                gen_,
-                ver,
-            }),
+            "Fetched",
+            Msg::Fetched(version(), Some(b"state"[..].into())),
         ),
     ]
 }

@@ -3,6 +3,7 @@
 mod durable;
 #[cfg(debug_assertions)]
 mod hung;
+mod offloading;
 mod outages;
 mod recorded;
 mod sizes;

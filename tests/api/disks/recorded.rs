@@ -5,6 +5,7 @@
 //!   tests/stores/1/cluster/node0.disk …     format 1: the stores of a cluster of three
 //!   tests/stores/1/solo/solo.disk           and that of a solo node
 //!   tests/stores/1-checksums                the same format, with a checksum for each entry
+//!   tests/stores/2/cluster                  format 2: with stubs, value files and window entries
 //! ```
 //! **These files never change**, and neither do [`Player`] and what [`check`] expects of them. If
 //! this test fails, the product is wrong. Each set has a deleted actor, timers, several files, and
@@ -15,12 +16,14 @@
 //! Without the variable, this test records only into a temporary directory:
 //!
 //! ```text
-//!   RECORD_STORES=1 cargo test --test all newly_recorded_stores_open -- --ignored
+//!   RECORD_STORES=1 cargo test --test all newly_recorded -- --ignored
 //! ```
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
@@ -40,6 +43,9 @@ const DELETED: u64 = 5;
 
 /// The due time of the timer that never fires, since 1970. This is in the year 2286.
 const FAR: Duration = Duration::from_secs(10_000_000_000);
+
+/// The size of the item of the player who is offloaded.
+const HOARDED_BYTES: usize = 2_000;
 
 /// The actor type of all recorded stores.
 struct Player;
@@ -104,7 +110,8 @@ fn fixtures_dir() -> PathBuf {
 /// The recorded sets of that kind, one for each format.
 fn recorded(kind: &str) -> Res<Vec<PathBuf>> {
     let formats = fs::read_dir(fixtures_dir())?.flatten();
-    let sets: Vec<PathBuf> = formats.map(|format| format.path().join(kind)).collect();
+    let sets = formats.map(|format| format.path().join(kind));
+    let sets = Vec::from_iter(sets.filter(|it| it.exists()));
     assert!(!sets.is_empty());
     Ok(sets)
 }
@@ -169,6 +176,8 @@ async fn check(node: &Node) -> Res {
 
 /// Opens a copy of the recorded stores of a cluster, and checks it.
 async fn open_cluster(set: PathBuf) -> Res {
+    let is_value_file = |it: &PathBuf| it.extension().is_some_and(|it| it == "values");
+    let has_stubs = files_in(&set).iter().any(is_value_file);
     let cluster = Cluster::start(3, move |config| {
         bring(&set, &config);
         builder(config)
@@ -176,6 +185,13 @@ async fn open_cluster(set: PathBuf) -> Res {
     let cluster = cluster.await?;
     assert_eq!(cluster.node(0).view().possible_loss, []);
     check(&cluster.node(0)).await?;
+    if has_stubs {
+        let hoarder = actor::<Player>(&cluster.node(0), "hoarder");
+        assert_eq!(
+            hoarder.call(Call::Show).await?.items,
+            ["x".repeat(HOARDED_BYTES)]
+        );
+    }
     // Now the stores have files of this release beside the old ones.
     stop_all(&cluster).await?;
     cluster.power_on().await?;
@@ -271,6 +287,59 @@ async fn newly_recorded_stores_open() -> Res {
         assert!(!set.exists(), "a recorded format never changes");
         copy(alone.path(), &set.join("solo"))?;
         copy(&data, &set.join("cluster"))?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn newly_recorded_stores_with_stubs_open() -> Res {
+    let disk_max = Arc::new(AtomicU64::new(1 << 30));
+    let limit = Arc::clone(&disk_max);
+    let limited = move |config| {
+        builder(config)
+            .memory_max(64 << 20)
+            .disk_max(limit.load(Relaxed))
+    };
+    let (cluster, data) = three_with_data(limited).await?;
+    let node = cluster.node(0);
+    let give = async |key: &str, bytes| {
+        let give = |to| Call::Give(1, "x".repeat(bytes), to);
+        actor::<Player>(&node, key).call(give).await
+    };
+    first_run(&node).await?;
+    give("hoarder", HOARDED_BYTES).await?;
+    let ballast = Vec::from_iter((0..300).map(|it| format!("ballast{it}")));
+    for key in &ballast {
+        give(key, 300_000).await?;
+    }
+    for key in &ballast {
+        actor::<Player>(&node, key).delete().await?;
+    }
+    stop_all(&cluster).await?;
+    // A store that is short of space frees all that it can.
+    disk_max.store(160 << 20, Relaxed);
+    cluster.power_on().await?;
+    let nodes = [0, 1, 2].map(|it| cluster.node(it));
+    until("the stores are small", async || {
+        nodes
+            .iter()
+            .all(|it| it.vitals().disk_bytes < Some(200_000))
+    })
+    .await;
+    let is_offloaded = nodes.iter().any(|it| it.vitals().offloaded > 0);
+    actor::<Player>(&nodes[0], "hoarder")
+        .durable()
+        .call(Call::Show)
+        .await?;
+    let due = second_run(&nodes[0]).await?;
+    stop_all(&cluster).await?;
+    let is_whole = is_offloaded && SystemTime::now() < due;
+    open_cluster(data.clone()).await?;
+    if std::env::var_os("RECORD_STORES").is_some() {
+        let set = fixtures_dir().join("2/cluster");
+        assert!(is_whole && !set.exists(), "record again, but only once");
+        copy(&data, &set)?;
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Events on real nodes and in the simulation. This file has the actor of these tests.
 
+mod disks;
 mod reading;
 mod simulated;
 mod survival;

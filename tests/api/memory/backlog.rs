@@ -153,8 +153,8 @@ impl<const IS_LIMITED: bool> GenServer for Room<IS_LIMITED> {
 async fn one_event_under_a_lowered_retention_frees_a_full_cluster() -> Res {
     let (release, released) = watch::channel(1);
     let builder = move |config| match *released.borrow() {
-        1 => limited(config).disk().register(Room::<false>),
-        _ => limited(config).disk().register(Room::<true>),
+        1 => with_small_disk(config).register(Room::<false>),
+        _ => with_small_disk(config).register(Room::<true>),
     };
     let cluster = Cluster::start(3, builder).await?;
     let room = || {

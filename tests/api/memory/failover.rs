@@ -95,7 +95,7 @@ async fn the_survivors_catch_up_when_a_node_with_another_name_is_added() -> Res 
 #[tokio::test]
 #[ignore = "slow"]
 async fn the_survivors_catch_up_with_disks_too() -> Res {
-    survive(|config| limited(config).disk(), 3).await
+    survive(with_small_disk, 3).await
 }
 
 #[tokio::test]

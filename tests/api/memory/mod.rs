@@ -27,6 +27,11 @@ fn limited(mut config: Config) -> NodeBuilder {
     Node::builder(config).register(Text).memory_max(BUDGET)
 }
 
+/// The same with a disk that is too small for offloading, so that the memory fills.
+fn with_small_disk(config: Config) -> NodeBuilder {
+    limited(config).disk().disk_max(5 * BUDGET / 2)
+}
+
 fn text(node: &Node, number: usize) -> Server<Text> {
     node.actor::<Text>(&number.to_string())
 }
@@ -258,7 +263,7 @@ async fn a_cold_start_without_the_memory_for_its_records_says_what_it_needs_and_
 -> Res {
     let budget = Arc::new(AtomicU64::new(4 * BUDGET));
     let of_nodes = Arc::clone(&budget);
-    let builder = move |config| limited(config).disk().memory_max(of_nodes.load(Relaxed));
+    let builder = move |config| with_small_disk(config).memory_max(of_nodes.load(Relaxed));
     let cluster = Cluster::start(2, builder).await?;
     let stored = Vec::from_iter(0..BUDGET as usize / BYTES + 20);
     for number in &stored {

@@ -54,6 +54,9 @@ const LIMITS: &str = "
 | Active actors | config/mod.rs | awake_max |
 | Actors and replicas | config/mod.rs | actors_max |
 | Memory in use | protocol/src/memory.rs | PASSIVATE |
+| Memory of a node that has begun | protocol/src/memory.rs | OFFLOAD |
+| Size of a record that can be | protocol/src/stub.rs | OFFLOAD_BYTES_MIN |
+| Queued loads | protocol/src/engine/slots/loads.rs | QUEUED_MAX |
 | Memory that passivation | protocol/src/memory.rs | GROW |
 | Size of the store (--disk-max) | storage/limit.rs | DEFAULT |
 | Free space | storage/limit.rs | RESERVE_MAX |

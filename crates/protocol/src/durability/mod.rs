@@ -7,7 +7,7 @@
 //!   these rules ── request it ──────┘◀── progress, in each ping ──▶ the rules of the other members
 //! ```
 //!
-//! No reply waits for a disk, unless the call is durable. No disk is read while the cluster serves.
+//! No reply of an active actor waits for a disk, unless the call is durable.
 //! When too few copies are left in memory, the members recover from their stores:
 //! `membership/recovery/cold_start.rs` decides when, from the recovery plan ([`RecoveryPlan`]).
 //!
@@ -21,6 +21,7 @@
 //! | How does a node learn that the other disks have caught up? | `sync_rounds.rs` |
 //! | When may a disk drop a record, and a shard a tombstone? | `gc.rs` |
 //! | When may a compaction delete the old files? | `compaction.rs` |
+//! | When is a value file cleaned or deleted? | `value_files.rs` |
 //! | When do the disks of an actor suffice for a durable call? | `since.rs` |
 //! | When is any other reply durable? | `durable_replies.rs` |
 //! | When does a stop become a full shutdown? | `full_shutdown.rs` |
@@ -43,6 +44,7 @@ mod since;
 mod sync_rounds;
 #[cfg(test)]
 mod tests;
+mod value_files;
 
 use super::defect::{Defect, Planted};
 use super::outage::ReportedLoss;
@@ -61,6 +63,7 @@ pub use interface::{Checkpoint, CheckpointResult, DiskStatus, Effect, Input, Shu
 pub use manifest::{Manifest, MemberEntry, StoreInfo, StoreSummary};
 pub use progress::DiskProgress;
 pub use recovery_plan::{Absence, RecoveryPlan};
+pub use value_files::ValueGc;
 
 /// The tick interval: the longest time between two calls of [`Durability::drive`] on a node with a
 /// store.

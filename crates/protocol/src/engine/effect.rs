@@ -1,6 +1,7 @@
 //! The effects of the engine, and the trait that receives them.
 
 use super::super::blob::Blob;
+use super::super::stub::Stub;
 use super::super::types::{Epoch, Key, NodeId};
 use super::messages::Msg;
 use super::request::{CallAnswer, Located, Request};
@@ -53,6 +54,10 @@ pub enum Effect {
     },
     /// Begin the next checkpoint as soon as possible.
     WantCheckpoint,
+    /// Read the snapshot of this stub, and respond with [`Input::Loaded`](super::Input::Loaded).
+    Load(Box<(Key, Stub)>),
+    /// No member can read the version of this key that this node has.
+    Lost(Key),
     /// Start an actor with this state. An empty state means a new actor.
     Start {
         /// The key.

@@ -1,6 +1,7 @@
 //! The inputs that the driver passes to the engine.
 
 use super::super::blob::Blob;
+use super::super::stub::Stub;
 use super::super::types::{ActorKind, Epoch, Key, NodeId};
 use super::super::view::View;
 use super::epoch::headroom::Headroom;
@@ -28,6 +29,17 @@ pub enum Ran {
     /// Not handled: an earlier attempt may have been executed, and the actor has forgotten whether
     /// it was.
     Unknown,
+}
+
+/// The result of writing a record to a value file.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Offloaded {
+    /// The key.
+    pub key: Key,
+    /// What the record was when it was chosen: a snapshot, or a stub in a file that is cleaned.
+    pub data: Blob,
+    /// The new stub, whose bytes are durable. None if the old stub cannot be read.
+    pub stub: Option<Stub>,
 }
 
 /// An input of the engine.
@@ -118,6 +130,10 @@ pub enum Input {
     /// This node needs the memory of its surplus records. All disks have what the members had at
     /// the previous `DropSurplus`.
     DropSurplus,
+    /// The read of this stub has ended, with its snapshot unless it has failed.
+    Loaded(Box<(Key, Stub, Option<Blob>)>),
+    /// These records are in a value file now.
+    Offloaded(Vec<Offloaded>),
     /// A message from a peer.
     Message {
         /// The sender.

@@ -129,6 +129,9 @@ pub enum Msg {
     RecoverKey {
         /// The key.
         key: Key,
+        /// The generation and the version that the home has. No member loads a stub up to these.
+        #[serde(default, skip_serializing_if = "is_default")]
+        has: Option<(Epoch, u64)>,
     },
     /// The answer to `RecoverKey`, in the same epoch.
     Report {
@@ -235,6 +238,10 @@ pub enum Msg {
     Sync(KeyVersion),
     /// The sender's disk has this version, or a later one.
     Synced(KeyVersion),
+    /// The sender's disk does not deliver this version: can the receiver read it?
+    Fetch(KeyVersion),
+    /// The answer to `Fetch`, with the snapshot if the sender can read that version.
+    Fetched(KeyVersion, Option<Blob>),
 }
 
 /// One version of a key.
@@ -322,7 +329,7 @@ impl Msg {
             | Self::HoldAck { key, .. }
             | Self::Forward { key, .. }
             | Self::Locate { key, .. }
-            | Self::RecoverKey { key }
+            | Self::RecoverKey { key, .. }
             | Self::Report { key, .. }
             | Self::Full { key }
             | Self::Unavailable { key }
@@ -334,6 +341,8 @@ impl Msg {
             | Self::Want { key }
             | Self::Sync(KeyVersion { key, .. })
             | Self::Synced(KeyVersion { key, .. })
+            | Self::Fetch(KeyVersion { key, .. })
+            | Self::Fetched(KeyVersion { key, .. }, _)
             | Self::Erase { key, .. } => Some(key),
             Self::Done { .. }
             | Self::Reply { .. }
@@ -436,6 +445,7 @@ impl Msg {
             | Self::NotKnown(_)
             | Self::Want { .. }
             | Self::Synced(_)
+            | Self::Fetched(..)
             | Self::Erase { .. } => true,
             Self::Claim { .. }
             | Self::Put { .. }
@@ -449,6 +459,7 @@ impl Msg {
             | Self::Reserve { .. }
             | Self::Offer { .. }
             | Self::Sync(_)
+            | Self::Fetch(_)
             | Self::RecoverKey { .. } => false,
         }
     }
@@ -464,6 +475,7 @@ impl Msg {
             Self::Grant { data, .. }
             | Self::Put { data, .. }
             | Self::Hold { data, .. }
+            | Self::Fetched(_, Some(data))
             | Self::Report {
                 report: Report::Copy { data, .. },
                 ..
@@ -502,6 +514,8 @@ impl Msg {
             | Self::Want { .. }
             | Self::Sync(_)
             | Self::Synced(_)
+            | Self::Fetch(_)
+            | Self::Fetched(_, None)
             | Self::Erase { .. } => 0,
         }
     }

@@ -53,13 +53,14 @@ mod tests;
 pub use calls::backpressure::key_max;
 pub use calls::timers::Due;
 pub(super) use containers::bases::Bases;
+pub use containers::offloaded::{FileUse, FileUses, OffloadCounts};
 pub use containers::queue::Queue;
 pub use effect::{BarrierProgress, Effect, Effects};
 pub use epoch::headroom::Headroom;
 pub use epoch::proof::Proof;
-pub use epoch::readers::{IMPORT, MAINTENANCE, SENDS};
+pub use epoch::readers::{DELETE, IMPORT, MAINTENANCE, SENDS};
 pub use home::key_scan::SCANS_MAX;
-pub use input::{Input, Ran};
+pub use input::{Input, Offloaded, Ran};
 pub use machine::Engine;
 pub use messages::{Copied, DelegatedReply, KeyVersion, Msg, Patch, Record, Report};
 pub use queues::pending::Origin;
@@ -69,4 +70,5 @@ pub use request::{CallAnswer, Located, REQUEST_BYTES, Request};
 pub use selection::{ListedBackup, Page, Selection};
 pub use slots::{
     CheckpointEnd, CompactionShare, Holdings, PREFETCHED, RecordSink, RecoveredRecords, SLOT_BYTES,
+    WindowUpdate,
 };

@@ -6,9 +6,6 @@ use crate::blob::Blob;
 use crate::codec::is_default;
 use crate::types::{Epoch, Key};
 
-/// The most bytes of backups in the page of one member, unless the page has a single backup.
-const BACKUPS_BYTES_MAX: usize = 1024 * 1024;
-
 /// Which keys of an actor type a client wants. The default selects all.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Selection {
@@ -51,44 +48,31 @@ pub struct ListedBackup {
     pub gen_: Epoch,
     /// Its version.
     pub ver: u64,
-    /// The serialized [`Snapshot`](crate::snapshot::Snapshot).
+    /// The serialized [`Snapshot`](crate::snapshot::Snapshot). It is
+    /// [`DAMAGED`](crate::stub::DAMAGED) if no member can read it.
     pub data: Blob,
 }
 
 impl Page {
-    /// The page with the backups of a range that ends before `to`. Large backups shorten the range.
-    /// `all` has each key with its generation, version and backup. `bytes_max` lowers the limit.
-    pub(super) fn of_backups(
-        mut to: u64,
-        mut all: Vec<(Key, Epoch, u64, &[u8])>,
-        bytes_max: Option<usize>,
-    ) -> Self {
-        let bytes_max = bytes_max.unwrap_or(usize::MAX).min(BACKUPS_BYTES_MAX);
-        all.sort_unstable_by_key(|(key, ..)| key.hash());
-        let (mut backups, mut bytes) = (Vec::<ListedBackup>::new(), 0);
-        for (key, gen_, ver, data) in all {
-            bytes += key.name().len() + data.len();
-            if bytes > bytes_max
-                && backups
-                    .last()
-                    .is_some_and(|last| last.key.hash() < key.hash())
-            {
-                to = key.hash();
-                break;
-            }
-            backups.push(ListedBackup {
-                key,
-                gen_,
-                ver,
-                data: data.into(),
-            });
-        }
+    /// The page with the backups of a range that ends before `to`.
+    pub(super) fn of_backups(to: u64, backups: Vec<ListedBackup>) -> Self {
         Self {
             to,
             keys: Vec::new(),
             count: Some(backups.len() as u64),
             backups: Some(backups),
             is_incomplete: false,
+        }
+    }
+
+    /// A page of backups without those from the hash `to` on. Any other page stays as it is.
+    pub(super) fn truncated(self, to: u64) -> Self {
+        match self.backups {
+            Some(mut backups) => {
+                backups.retain(|it| it.key.hash() < to);
+                Self::of_backups(to, backups)
+            }
+            None => Self { to, ..self },
         }
     }
 

@@ -37,13 +37,20 @@ pub(super) fn receive_frame<'a, E>(
         ..
     } = frame;
     let same_epoch = head.epoch == engine.epoch();
-    if let Some(FrameAck { number, copies }) = head.ack {
+    if let Some(FrameAck {
+        number,
+        copies,
+        is_backlogged,
+    }) = head.ack
+    {
+        out.exchange.peer_queue(from).is_backlogged = is_backlogged;
         let sent = out
             .exchange
             .peer_queue(from)
             .acked(number, engine.planted());
         if same_epoch && !matches!(&copies, KeptCopies::Kept { except } if except.is_empty()) {
-            sent.iter().for_each(|(key, _)| engine.not_kept(key, out));
+            sent.iter()
+                .for_each(|(key, _)| engine.not_kept(from, key, out));
         }
         let count = sent.len();
         let kept = without_exceptions(sent, copies).filter(|_| same_epoch);
@@ -72,9 +79,13 @@ pub(super) fn receive_frame<'a, E>(
             true => KeptCopies::Kept { except },
             false => KeptCopies::Void,
         };
-        let number = head.number;
+        let (number, is_backlogged) = (head.number, engine.is_backlogged());
         let queue = out.exchange.peer_queue(from);
-        queue.owe_ack(FrameAck { number, copies });
+        queue.owe_ack(FrameAck {
+            number,
+            copies,
+            is_backlogged,
+        });
     }
     read
 }

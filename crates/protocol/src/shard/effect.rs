@@ -2,6 +2,7 @@
 
 use super::super::blob::Blob;
 use super::super::engine::{BarrierProgress, CallAnswer, Located, Page, Request};
+use super::super::stub::Stub;
 use super::super::types::{Epoch, Key, NodeId};
 
 /// A fire-and-forget call.
@@ -70,6 +71,10 @@ pub enum Effect {
 
     /// Have the next checkpoint begin as soon as possible, since durable calls wait for it.
     WantCheckpoint,
+    /// Read the snapshot of this stub, and respond with [`Input::Loaded`](super::Input::Loaded).
+    Load(Box<(Key, Stub)>),
+    /// Report that this node is the home of a key whose latest version no member can read.
+    Lost(Key),
 
     /// Stop waiting for this peer to acknowledge our oldest frame, which has timed out.
     FrameTimedOut(NodeId),

@@ -134,6 +134,8 @@ pub struct FrameAck {
     /// Which of the frame's Puts and Holds the receiver keeps. So a few bytes acknowledge many
     /// copies.
     pub copies: KeptCopies,
+    /// Whether the receiver must offload records before it gets more repair copies.
+    pub is_backlogged: bool,
 }
 
 /// Which Puts and Holds of a frame the receiver keeps.

@@ -128,6 +128,8 @@ mod tests {
     fn the_end_of_a_pause_and_a_deletion_leave_nothing_of_it() {
         let (mut backup, data) = imported(&[]);
         assert!(snapshot::is_paused(&data));
+        let stub = crate::stub::Stub::new(&data, 1, 0).expect("it is whole");
+        assert!(crate::stub::is_paused(&stub.to_blob()));
         assert!(snapshot::has_only_state(&resume(&mut backup, 0)));
         assert!(resumption(&backup).is_none());
 

@@ -6,7 +6,8 @@
 //! shard answers only if it has installed that view.
 
 use super::super::blob::Blob;
-use super::super::engine::{Headroom, Ran, RecoveredRecords, Request, Selection};
+use super::super::engine::{Headroom, Offloaded, Ran, RecoveredRecords, Request, Selection};
+use super::super::stub::Stub;
 use super::super::types::{ActorKind, ClusterId, Epoch, Key, NodeId, NodeName};
 use super::super::view::View;
 use super::backup::FinalSnapshot;
@@ -118,6 +119,14 @@ pub enum Input {
     /// The node needs the memory of its surplus records. All disks have what the members held at
     /// the previous such input.
     DropSurplus,
+    /// The read of this stub has ended, with its snapshot unless it has failed.
+    Loaded(Box<(Key, Stub, Option<Blob>)>),
+    /// These records are durable in a value file.
+    Offloaded(Vec<Offloaded>),
+    /// The node is joining, and reads its previous store. `Cache` follows.
+    AwaitCache,
+    /// The shard's records from the previous store.
+    Cache(Box<RecoveredRecords>),
 
     /// A link to a peer has come up.
     LinkUp,

@@ -61,10 +61,11 @@ mod write_cost;
 
 use std::convert::Infallible;
 
+use super::blob::Blob;
 use super::defect::Defect;
 use super::durability::Checkpoint;
 use super::engine::{
-    self, CallAnswer, CheckpointEnd, CompactionShare, Engine, Msg, Ran, RecordSink,
+    self, CallAnswer, CheckpointEnd, CompactionShare, Engine, FileUses, Msg, Ran, RecordSink,
     RecoveredRecords, Request,
 };
 use super::types::{Epoch, Key, NodeId};
@@ -213,6 +214,10 @@ impl Shard {
             }
             Input::Headroom(headroom) => self.step(leased, engine::Input::Headroom(headroom)),
             Input::DropSurplus => self.step(leased, engine::Input::DropSurplus),
+            Input::Loaded(loaded) => self.step(leased, engine::Input::Loaded(loaded)),
+            Input::Offloaded(records) => self.step(leased, engine::Input::Offloaded(records)),
+            Input::AwaitCache => self.engine.await_cache(),
+            Input::Cache(records) => self.engine.set_cache(*records),
 
             Input::LinkUp => self.step(leased, engine::Input::Linked),
             Input::LinkDown(peer) => {
@@ -319,6 +324,22 @@ impl Shard {
     /// left.
     pub fn copy_next(&mut self, to: &mut impl RecordSink) -> Option<CheckpointEnd> {
         self.engine.copy_next(to)
+    }
+
+    /// Chooses records of about `bytes` to offload. The driver writes those that this returns to a
+    /// value file, and responds with [`Input::Offloaded`].
+    pub fn choose_to_offload(&mut self, bytes: usize) -> Vec<(Key, Blob)> {
+        self.engine.choose_to_offload(bytes)
+    }
+
+    /// The same for stubs that must leave these value files.
+    pub fn choose_to_clean(&mut self, files: &[u32], bytes: usize) -> Vec<(Key, Blob)> {
+        self.engine.choose_to_clean(files, bytes)
+    }
+
+    /// How the records use the value files. None while records from a disk may need any of them.
+    pub fn file_uses(&self) -> Option<FileUses> {
+        self.engine.file_uses().filter(|_| self.recovered.is_none())
     }
 
     /// Whether no client request and no cast is pending. A leaving node waits for this.
@@ -513,6 +534,9 @@ impl Shard {
             Of::Wanted { by, key } => return self.out.exchange.peer_queue(&by).want(&key),
             Of::Sync { to, key } => return self.out.exchange.peer_queue(&to).sync(&key),
             Of::WantCheckpoint => Effect::WantCheckpoint,
+            Of::Load(load) => Effect::Load(load),
+            Of::Lost(key) if self.engine.has_authority(&key) => Effect::Lost(key),
+            Of::Lost(_) => return,
             Of::Answer { token, .. } if self.timers.answered(token) => return,
             Of::Answer { token, answer } => Effect::Answer { token, answer },
             Of::Found { token, found } => Effect::Found { token, found },

@@ -30,7 +30,7 @@ impl RequestKey {
             // A first attempt is never a duplicate.
             Msg::Forward { token, request, .. } if request.again => Some(Self::Forward(*token)),
             Msg::Locate { token, .. } => Some(Self::Locate(*token)),
-            Msg::RecoverKey { key } => Some(Self::RecoverKey(key.clone())),
+            Msg::RecoverKey { key, .. } => Some(Self::RecoverKey(key.clone())),
             _ => None,
         }
     }
@@ -64,6 +64,8 @@ pub(super) struct PeerQueue {
     repairs: KeyQueue,
     /// The repair copies that were offered, and that the peer wants.
     wanted: KeyQueue,
+    /// Whether the last acknowledgement in this tick has asked for a pause of the repair.
+    pub(super) is_backlogged: bool,
     bases: Bases,
 }
 
@@ -166,6 +168,7 @@ impl PeerQueue {
                 ..Self::default()
             };
         }
+        self.is_backlogged = false;
         self.in_flight.tick()
     }
 
@@ -203,7 +206,7 @@ impl PeerQueue {
     /// Whether requests or copies are queued, and the window has space for them. A node of the
     /// previous release remembers too few frames for a window.
     pub(super) fn would_ask(&self, engine: &Engine) -> bool {
-        let has_work = self.is_awaited() || self.has_repairs() && self.may_repair();
+        let has_work = self.is_awaited() || self.may_repair(engine);
         let has_window = || engine.view().is_upgraded() && self.in_flight.has_capacity();
         has_work && (self.in_flight.is_empty() || has_window())
     }
@@ -218,8 +221,11 @@ impl PeerQueue {
         !self.repairs.is_empty() || !self.wanted.is_empty()
     }
 
-    fn may_repair(&self) -> bool {
-        self.in_flight.repair_bytes() < repair_pacing::IN_FLIGHT_BYTES
+    /// Whether a frame can take repair copies now. Offers wait while the wanted copies are loaded.
+    fn may_repair(&self, engine: &Engine) -> bool {
+        let has_copies = !self.wanted.is_empty() || self.has_repairs() && !engine.awaits_loads();
+        let is_paused = self.is_backlogged && !engine.done_sent();
+        has_copies && !is_paused && self.in_flight.repair_bytes() < repair_pacing::IN_FLIGHT_BYTES
     }
 
     /// Fills a frame with answers and, with `may_ask`, also with requests and copies. None if there
@@ -240,7 +246,7 @@ impl PeerQueue {
         if may_ask && !frame.is_full() {
             let (answers, mut sent) = (frame.len(), UnackedFrame::default());
             let awaited = self.add_awaited((peer, engine), frame, &mut sent);
-            if self.has_repairs() && self.may_repair() {
+            if self.may_repair(engine) {
                 let budget = RepairBudget::beside(awaited, frame.len() - answers, engine);
                 self.add_repairs((peer, engine), budget, frame, &mut sent);
             }
@@ -320,7 +326,8 @@ impl PeerQueue {
                 engine.prefetch(ahead.take(PREFETCHED.min(count - number)));
             }
             let (before, is_wanted) = (frame.len(), !self.wanted.is_empty());
-            let Some(key) = self.wanted.pop().or_else(|| self.repairs.pop()) else {
+            let unasked = || (!engine.awaits_loads()).then(|| self.repairs.pop())?;
+            let Some(key) = self.wanted.pop().or_else(unasked) else {
                 break;
             };
             match engine.offer_of(&key, peer).filter(|_| !is_wanted) {
@@ -478,14 +485,22 @@ mod tests {
     fn what_was_sent_or_taken_in_under_another_view_counts_for_nothing() {
         let (mut queue, _) = with_frame();
         let copies = KeptCopies::Kept { except: Vec::new() };
-        queue.owe_ack(FrameAck { number: 7, copies });
+        queue.owe_ack(FrameAck {
+            number: 7,
+            copies,
+            is_backlogged: false,
+        });
         queue.clear();
         assert_eq!(queue.acked(1, Planted::NONE), []);
         assert!(!queue.is_in_flight());
         let copies = KeptCopies::Void;
         assert_eq!(
             queue.acks_owed.pop_front(),
-            Some(FrameAck { number: 7, copies })
+            Some(FrameAck {
+                number: 7,
+                copies,
+                is_backlogged: false
+            })
         );
     }
 }

@@ -4,6 +4,9 @@
 //! busy machine, however many they are and wherever the copies go, and a busy node repairs no
 //! slower. The bytes of repair in flight are limited too, since a call waits behind them.
 //!
+//! A peer may receive copies faster than it offloads them. Its acknowledgements then pause the
+//! repair until the next tick (backpressure), so that it need not refuse copies or writes.
+//!
 //! Rule: **Repair pacing** (frames).
 
 use super::frame::FRAME_BYTES;

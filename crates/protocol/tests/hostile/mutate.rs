@@ -179,8 +179,15 @@ fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
         Msg::NotKnown(what) => what.token = number(rng, 3),
         Msg::ListKeys { token, from, .. } => (*token, *from) = (number(rng, 3), number(rng, 3)),
         Msg::Keys { token, page } => (*token, page.to) = (number(rng, 3), number(rng, 3)),
-        Msg::RecoverKey { key }
-        | Msg::Full { key }
+        Msg::RecoverKey { key, has } => {
+            *key = some_key(rng, all);
+            *has = rng
+                .percent(50)
+                .then(|| (Epoch(number(rng, 2)), number(rng, 2)));
+        }
+        Msg::Fetch(version) => version.ver = number(rng, version.ver),
+        Msg::Fetched(_, data) => *data = rng.percent(50).then(|| some_data(rng)),
+        Msg::Full { key }
         | Msg::Unavailable { key }
         | Msg::Reserve { key, .. }
         | Msg::Want { key }
@@ -235,7 +242,7 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
     let data = some_data(rng);
     let token = number(rng, 3);
     let node = rng.pick(nodes).expect("there are nodes");
-    match rng.between(0, 31) {
+    match rng.between(0, 33) {
         0 => Msg::Claim {
             key,
             passivations: token,
@@ -285,7 +292,12 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
             answer: some_answer(rng),
         },
         10 => Msg::Locate { key, token },
-        11 => Msg::RecoverKey { key },
+        11 => Msg::RecoverKey { key, has: None },
+        31 => Msg::Fetch(KeyVersion { key, gen_, ver }),
+        32 => Msg::Fetched(
+            KeyVersion { key, gen_, ver },
+            rng.percent(50).then_some(data),
+        ),
         12 => Msg::Report {
             key,
             report: some_report(rng),

@@ -224,6 +224,7 @@ impl World {
     /// Delivers the attack.
     pub(crate) fn deliver_attack(&mut self, attack: &Attack) {
         let ack = attack.taken.clone().map(|(number, except)| FrameAck {
+            is_backlogged: number.is_multiple_of(2),
             number,
             copies: KeptCopies::Kept { except },
         });

@@ -15,5 +15,6 @@ mod roster;
 mod search;
 mod sends;
 mod shard;
+mod value_files;
 mod views;
 mod whole;

@@ -10,7 +10,8 @@ use statekeeper_protocol::snapshot::StoredTimer;
 use statekeeper_protocol::types::{ClusterId, Epoch};
 
 use super::calls::{
-    Call, Counted, Extra, OpId, Reply, RequestKind, Sort, StateReport, decode, encode, timer_op_of,
+    Call, Counted, Extra, OpId, Reply, RequestKind, Sort, StateReport, decode, encode, padded,
+    timer_op_of,
 };
 use super::plan::Plan;
 
@@ -27,6 +28,7 @@ pub struct Actor {
     pub has_called: bool,
     pub backup: Backup,
     state: State,
+    padding: usize,
 }
 
 /// What the handlers work on.
@@ -72,6 +74,7 @@ impl Actor {
             queue: VecDeque::new(),
             readable: None,
             has_called: false,
+            padding: plan.padding(),
             state: backup.state().map(|it| decode(it)).unwrap_or_default(),
             backup: backup.for_checks(plan.dedup_len as u8, plan.planted),
         }
@@ -163,7 +166,7 @@ impl Actor {
             (true, true) => StateChange::Deleted,
             (true, false) => StateChange::None,
             (false, true) if call.is_read => StateChange::None,
-            (false, _) => StateChange::State(encode(&self.state)),
+            (false, _) => StateChange::State(padded(&encode(&self.state), self.padding)),
         };
         let ran = self.write(request, &self.counted(call, false), change, timer, now_ms);
         let incident = match call.extra {

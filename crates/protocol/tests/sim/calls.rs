@@ -206,6 +206,11 @@ pub fn encode<T: Serialize>(value: &T) -> Blob {
     postcard::to_stdvec(value).expect("it encodes").into()
 }
 
+/// A state with so many more bytes, which [`decode`] ignores.
+pub fn padded(state: &[u8], padding: usize) -> Blob {
+    [state, &vec![0; padding]].concat().into()
+}
+
 pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> T {
     postcard::from_bytes(bytes).expect("it decodes")
 }

@@ -4,9 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper_protocol::SHARDS;
+use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::membership::{self, MembershipRecord, OnPossibleLoss};
 use statekeeper_protocol::shard::{Input, TICK_MS};
+use statekeeper_protocol::stub::Stub;
 use statekeeper_protocol::types::{Epoch, Key, Member, NodeId, NodeName};
 
 use super::clients::Clients;
@@ -36,6 +38,18 @@ pub enum Event {
     Follow(u64),
     /// The disk writer thread of the process takes a step.
     Disk(u64),
+    /// The read of a stub ends.
+    Load {
+        process: u64,
+        shard: usize,
+        load: Box<(Key, Stub)>,
+    },
+    /// A shard's records are written to a value file.
+    Offload {
+        process: u64,
+        shard: usize,
+        records: Vec<(Key, Blob)>,
+    },
     /// The operator asks for some backups.
     Export,
     /// Checks whether the cluster is quiescent.
@@ -294,6 +308,7 @@ impl Cluster {
                     self.shard(p, shard, Input::Tick { now_ms });
                     self.offer_passivation(p, shard);
                     self.move_actors(p, shard);
+                    self.begin_offload(p, shard);
                 }
                 self.sample_memory(p);
                 self.follow(p);
@@ -306,6 +321,16 @@ impl Cluster {
             Event::Resume(p) => self.read_held(p),
             Event::Follow(p) => self.follow(p),
             Event::Disk(p) => self.write_disk(p),
+            Event::Load {
+                process,
+                shard,
+                load,
+            } => self.end_load(process, shard, *load),
+            Event::Offload {
+                process,
+                shard,
+                records,
+            } => self.end_offload(process, shard, records),
             Event::Export => self.export(),
             Event::CheckQuiescence => self.check_quiescence(),
             Event::Arrive(arrival) => {
@@ -402,6 +427,8 @@ fn process_of(event: &Event) -> Option<u64> {
         | Event::ToShard { process, .. }
         | Event::ToMembers { process, .. }
         | Event::Run { process, .. }
+        | Event::Load { process, .. }
+        | Event::Offload { process, .. }
         | Event::Node { process, .. }
         | Event::Resume(process)
         | Event::Follow(process)

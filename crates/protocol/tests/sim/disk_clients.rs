@@ -133,7 +133,7 @@ impl Run {
         cluster.log_fault(|| "all faults end".to_owned());
         self.disk_fault_ends.clear();
         let disks = cluster.disks.values_mut();
-        disks.for_each(|disk| (disk.is_full, disk.lag) = (false, 5));
+        disks.for_each(|disk| (disk.is_full, disk.lag, disk.values.failures) = (false, 5, 0));
         cluster.end_all_faults();
         // Paused nodes resume, and the failure detector notices silent ones.
         let resumed = cluster.processes.values().map(|it| it.paused_until).max();
@@ -158,13 +158,14 @@ impl Run {
         on_disk.verdict(&reports, cluster.may_need_operator())
     }
 
-    /// Waits until each client has read its key.
+    /// Waits until each client has read its key, unless no node can read it.
     pub fn read_all(&mut self) -> Result<(), String> {
         let since = self.cluster.now;
         for client in &mut self.clients {
             client.reads_next = true;
         }
-        while let Some(key) = self.clients.iter().position(|it| it.read_at < since) {
+        let is_due = |it: &Client, of: &Cluster| it.read_at < since && !of.is_lost(&key(it.key));
+        while let Some(key) = self.clients.iter().position(|it| is_due(it, &self.cluster)) {
             if self.cluster.now > since + 20_000 {
                 let description = describe(&self.cluster);
                 return Err(format!("disks: key {key} is not served: {description}"));

@@ -6,16 +6,19 @@ use std::collections::{BTreeMap, VecDeque};
 
 use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::durability::{
-    Checkpoint, Compaction, Effect, Input, Manifest, StoreInfo, StoreSummary,
+    Checkpoint, Compaction, Effect, Input, Manifest, StoreInfo, StoreSummary, ValueGc,
 };
-use statekeeper_protocol::engine::{CheckpointEnd, RecordSink, RecoveredRecords};
+use statekeeper_protocol::engine::{
+    CheckpointEnd, FileUses, RecordSink, RecoveredRecords, WindowUpdate,
+};
 use statekeeper_protocol::types::{ActorKind, DurableSince, Epoch, Key, NodeName, StoreId};
-use statekeeper_protocol::{SHARDS, membership, shard};
+use statekeeper_protocol::{SHARDS, codec, membership, shard};
 
 use super::calls::shard_of;
 use super::cluster::{Cluster, Event};
 use super::invariants::HungDisks;
 use super::network::Place;
+use super::values::ValueFiles;
 use super::workflows::{NodeEvent, ShutdownStep};
 
 /// A log with this many entries is compacted.
@@ -28,6 +31,8 @@ const HUNG_POLL_MS: u64 = 100;
 #[derive(Clone, Debug)]
 enum Entry {
     Record(Key, Epoch, u64, Vec<u8>),
+    /// A serialized [`WindowUpdate`].
+    Window(Key, Epoch, Vec<u8>),
     Removal(Key),
     Manifest(Manifest),
 }
@@ -42,6 +47,7 @@ pub struct Disk {
     /// The logs of the previous stores that have records. No node reads stores that were set aside,
     /// so those are dropped here.
     previous: Vec<Vec<Entry>>,
+    pub values: ValueFiles,
     pub is_full: bool,
     has_failed_checkpoint: bool,
     /// The longest duration of a step of the writer.
@@ -57,6 +63,7 @@ impl Disk {
             log: Vec::new(),
             synced: 0,
             previous: Vec::new(),
+            values: ValueFiles::default(),
             is_full: false,
             has_failed_checkpoint: false,
             lag: 5,
@@ -74,6 +81,7 @@ impl Disk {
     /// Opens the store, and returns what a process finds in it.
     pub fn open(&mut self) -> StoreInfo {
         self.synced = self.log.len();
+        self.values.close();
         StoreInfo::new(self.id, self.found())
     }
 
@@ -87,9 +95,18 @@ impl Disk {
         let old = std::mem::replace(&mut self.log, vec![Entry::Manifest(manifest)]);
         if old.iter().any(|it| matches!(it, Entry::Record(..))) {
             self.previous.push(old);
+            self.values.link_to_previous();
         }
         self.previous.retain(|_| !sets_aside);
         (self.synced, self.has_failed_checkpoint) = (1, false);
+    }
+
+    /// The records and stubs in the log of the current store.
+    pub fn records(&self) -> impl Iterator<Item = &[u8]> {
+        self.log.iter().filter_map(|entry| match entry {
+            Entry::Record(.., data) => Some(&data[..]),
+            Entry::Window(..) | Entry::Removal(_) | Entry::Manifest(_) => None,
+        })
     }
 
     fn found(&self) -> StoreSummary {
@@ -102,6 +119,7 @@ impl Disk {
         };
         for entry in &self.log {
             match entry {
+                Entry::Window(_, gen_, _) => found.generation = found.generation.max(*gen_),
                 Entry::Record(_, gen_, ..) => {
                     (found.generation, found.has_records) = (found.generation.max(*gen_), true);
                 }
@@ -110,7 +128,7 @@ impl Disk {
             }
         }
         for entry in self.previous.iter().flatten() {
-            if let Entry::Record(_, gen_, ..) = entry {
+            if let Entry::Record(_, gen_, ..) | Entry::Window(_, gen_, _) = entry {
                 found.generation = found.generation.max(*gen_);
             }
         }
@@ -121,7 +139,7 @@ impl Disk {
 fn last_manifest(log: &[Entry]) -> Option<&Manifest> {
     log.iter().rev().find_map(|it| match it {
         Entry::Manifest(manifest) => Some(manifest),
-        Entry::Record(..) | Entry::Removal(_) => None,
+        Entry::Record(..) | Entry::Window(..) | Entry::Removal(_) => None,
     })
 }
 
@@ -132,6 +150,10 @@ fn recovered(log: &[Entry]) -> Vec<RecoveredRecords> {
         match entry {
             Entry::Record(key, gen_, ver, data) => {
                 recovered[shard_of(key)].put(key, *gen_, *ver, data)
+            }
+            Entry::Window(key, _, update) => {
+                let update = codec::read(update).expect("it was written");
+                recovered[shard_of(key)].put_window(key, &update);
             }
             Entry::Removal(key) => recovered[shard_of(key)].remove(key),
             Entry::Manifest(_) => {}
@@ -147,6 +169,13 @@ impl RecordSink for Batch {
     fn put(&mut self, kind: ActorKind, name: &str, gen_: Epoch, ver: u64, data: &[u8]) {
         let key = Key::new(kind, name);
         self.0.push(Entry::Record(key, gen_, ver, data.to_vec()));
+    }
+
+    fn put_window(&mut self, kind: ActorKind, name: &str, update: WindowUpdate<'_>) {
+        let mut bytes = Vec::new();
+        codec::write(&update, &mut bytes).expect("it serializes");
+        self.0
+            .push(Entry::Window(Key::new(kind, name), update.version.0, bytes));
     }
 
     fn remove(&mut self, kind: ActorKind, name: &str) {
@@ -172,6 +201,11 @@ pub struct Writer {
     recovered: Vec<RecoveredRecords>,
     /// The recovered records of each previous store.
     previous: Vec<Vec<RecoveredRecords>>,
+    /// Whether the shards wait for the records of the previous stores.
+    owes_cache: bool,
+    pub value_gc: ValueGc,
+    /// The uses of the value files that each shard has reported at the end of the checkpoint.
+    file_uses: [Option<FileUses>; SHARDS],
     is_scheduled: bool,
     /// Until then the thread is blocked in its next step.
     pub hangs_until: u64,
@@ -181,6 +215,12 @@ impl Writer {
     /// Whether a checkpoint is in progress.
     pub fn is_checkpointing(&self) -> bool {
         self.in_progress.is_some()
+    }
+
+    /// Drops the records that an incarnation has read, since it has ended.
+    pub fn end_incarnation(&mut self) {
+        self.recovered.clear();
+        self.previous.clear();
     }
 }
 
@@ -208,8 +248,21 @@ impl Cluster {
                     let runs_at = self.now.max(process.paused_until);
                     self.checker.hung_disks.checkpoint_begins(p, runs_at);
                 }
+                let has_cache = matches!(
+                    effect,
+                    Effect::Clear {
+                        sets_aside: false,
+                        ..
+                    }
+                ) && process.writer.recovered.is_empty()
+                    && process.members.view().is_upgraded();
+                process.writer.owes_cache |= has_cache;
                 process.writer.orders.push_back(effect);
-                if !std::mem::replace(&mut process.writer.is_scheduled, true) {
+                let is_idle = !std::mem::replace(&mut process.writer.is_scheduled, true);
+                if has_cache {
+                    self.tell_shards(p, &shard::Input::AwaitCache);
+                }
+                if is_idle {
                     // The inputs that the membership gave the shards earlier arrive first.
                     self.pass(p, Event::Disk(p));
                 }
@@ -377,6 +430,33 @@ impl Cluster {
     }
 
     fn begin_order(&mut self, p: u64, place: Place, order: Effect) -> Option<Input> {
+        let is_checkpoint = matches!(order, Effect::Checkpoint(_));
+        let answer = self.carry_out(p, place, order);
+        let (writer, disk) = (&mut self.processes.get_mut(&p)?.writer, &self.disks[&place]);
+        if is_checkpoint && std::mem::take(&mut writer.owes_cache) {
+            let cluster_of = |log: &[Entry]| Some(last_manifest(log)?.view_id()?.cluster);
+            let is_own = |log: &&Vec<Entry>| cluster_of(log) == cluster_of(&disk.log);
+            let mut caches = vec![RecoveredRecords::default(); SHARDS];
+            for log in disk
+                .previous
+                .iter()
+                .filter(is_own)
+                .filter(|_| writer.to_clear.is_none())
+            {
+                caches
+                    .iter_mut()
+                    .zip(recovered(log))
+                    .for_each(|(all, own)| all.add(own));
+            }
+            for (at, cache) in caches.into_iter().enumerate() {
+                self.tell_shard(p, at, shard::Input::Cache(Box::new(cache)));
+            }
+            self.count("stores reused");
+        }
+        answer
+    }
+
+    fn carry_out(&mut self, p: u64, place: Place, order: Effect) -> Option<Input> {
         let (writer, disk) = (
             &mut self.processes.get_mut(&p)?.writer,
             self.disks.get_mut(&place)?,
@@ -391,9 +471,11 @@ impl Cluster {
         }
         if let Some((manifest, sets_aside)) = writer.to_clear.take_if(|_| !disk.is_full) {
             disk.replace(manifest, sets_aside);
-            writer.compaction = None;
+            (writer.compaction, writer.value_gc) = Default::default();
         }
         if matches!(order, Effect::Read) {
+            writer.value_gc = ValueGc::default();
+            disk.values.link_from_previous();
             disk.synced = disk.log.len();
             // A full disk still has the old store, and is read as if that were replaced.
             let mut read = disk.clone();
@@ -414,6 +496,7 @@ impl Cluster {
             return Some(Input::NotWritten);
         }
         if writer.compaction.is_none() && disk.log.len() >= COMPACT_AT {
+            writer.value_gc.begin_compaction();
             writer.compaction = Some((Compaction::begin(checkpoint.number, false), disk.log.len()));
         }
         writer.in_progress = Some(RunningCheckpoint {
@@ -449,9 +532,14 @@ impl Cluster {
                 return Some(Input::NotWritten);
             }
             shards.insert(at, shard.copy_next(&mut batch));
+            writer.file_uses[at] = shard.file_uses();
             writer.has_records |= !batch.0.is_empty();
+            let has_window = batch.0.iter().any(|it| matches!(it, Entry::Window(..)));
             disk.log.append(&mut batch.0);
             writer.in_progress = Some(in_progress);
+            if has_window {
+                self.count("windows written alone");
+            }
             return None;
         }
         let ends: Vec<CheckpointEnd> = shards.values().flatten().copied().collect();
@@ -465,6 +553,13 @@ impl Cluster {
         disk.has_failed_checkpoint = false;
         disk.previous
             .retain(|_| !written.manifest.supersedes_previous());
+        if disk.previous.is_empty() {
+            disk.values.drop_previous();
+        }
+        let closed = disk.values.closed().into_keys();
+        writer
+            .value_gc
+            .on_checkpoint(closed, writer.file_uses.iter().map(Option::as_ref));
         let has_ended = |(compaction, _): &mut (Compaction, usize)| {
             compaction.ends_with(in_progress.checkpoint.number, &ends)
         };
@@ -480,6 +575,7 @@ impl Cluster {
         }
         if compacted.is_some() {
             self.count("compactions");
+            self.delete_value_files(p);
         }
         Some(Input::Written(Box::new(written)))
     }

@@ -236,6 +236,8 @@ impl Cluster {
                 }
                 self.incarnations.insert(place, me.id.incarnation);
                 gone.iter().for_each(|id| self.checker.losses.gone(id));
+                let process = self.processes.entry(p);
+                process.and_modify(|it| it.writer.end_incarnation());
                 self.tell_shards(p, &Input::Reset { me: me.id, view });
                 for link in self.network.of(p) {
                     self.hang_up(link);

@@ -20,7 +20,7 @@
 //! - [`invariants`] has what must hold, always or in quiescent periods ([`quiescence`]). [`trace`]
 //!   reports what happened.
 //! - [`power`] and [`outages`] simulate the runs in which nodes have [`disks`], and
-//!   [`disk_clients`] has their clients.
+//!   [`disk_clients`] has their clients. In some runs they offload records to [`values`].
 //! - In the runs of [`moves`] actors move, and in those of [`memory`] the members have no headroom
 //!   for the copies of a lost one.
 //! - The runs of [`workflows`] have other actors and clients, with sends, jobs, timers and events.
@@ -53,5 +53,6 @@ pub mod runner;
 mod scenarios;
 pub mod shards;
 pub mod trace;
+pub mod values;
 pub mod watchers;
 pub mod workflows;

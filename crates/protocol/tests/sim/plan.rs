@@ -3,6 +3,7 @@
 use statekeeper_protocol::dedup::DEDUP_WINDOW_LEN;
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::membership::OnPossibleLoss;
+use statekeeper_protocol::stub::OFFLOAD_BYTES_MIN;
 use statekeeper_protocol::types::Millis;
 
 use super::network::{Conditions, Place};
@@ -91,6 +92,9 @@ pub struct Plan {
     pub shares_machines: bool,
     /// Whether the nodes have stores.
     pub has_disks: bool,
+    /// The chance per tick that a shard offloads records, in percent. If it is above 0, all states
+    /// are large.
+    pub offloads: u64,
     /// For how long the nodes wait for one missing store if they have all data.
     pub store_timeout: Millis,
     /// After how long the nodes abandon stores that are needed.
@@ -167,6 +171,7 @@ impl Plan {
             absence: Millis(600_000),
             shares_machines: false,
             has_disks: false,
+            offloads: 0,
             store_timeout: Millis(60_000),
             abandon_after: None,
             has_workflows: false,
@@ -195,6 +200,15 @@ impl Plan {
     /// Whether an actor handles the requests of all clients long before one of them times out.
     pub fn has_quick_actors(&self) -> bool {
         self.actor_delay_max <= 20
+    }
+
+    /// How many bytes each state has beyond its content.
+    pub fn padding(&self) -> usize {
+        if self.offloads > 0 {
+            OFFLOAD_BYTES_MIN
+        } else {
+            0
+        }
     }
 
     /// The machine of the node at that place.

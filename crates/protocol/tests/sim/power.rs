@@ -1,5 +1,5 @@
 //! A run of a cluster with disks. In addition to the usual faults, the power fails, disks lag and
-//! fill up, and stores are lost or swapped for old copies.
+//! fill up, reads fail, and stores are lost or swapped for old copies.
 
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::membership::OnPossibleLoss;
@@ -16,7 +16,20 @@ const KEYS: usize = 8;
 
 /// One run.
 pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
+    run_in(Cluster::new(seed, planted, traced), seed)
+}
+
+/// One run whose states are large, and often passivated and offloaded.
+pub fn run_with_offloading(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut cluster = Cluster::new(seed, planted, traced);
+    let (plan, rng) = (&mut cluster.plan, &mut cluster.side_rng);
+    (plan.is_upgraded, plan.large_from) = (true, 0);
+    plan.passivations = rng.pick(&[5, 30, 100]).unwrap_or_default();
+    plan.offloads = rng.pick(&[10, 50, 100]).unwrap_or_default();
+    run_in(cluster, seed)
+}
+
+fn run_in(mut cluster: Cluster, seed: u64) -> Result<Counts, Failure> {
     let plan = &mut cluster.plan;
     plan.nodes = [3, 3, 4, 5][(seed / 2 % 4) as usize];
     plan.fault_pace = plan.fault_pace.max(1_000) * 2;
@@ -71,6 +84,15 @@ impl Run {
                     .and_modify(|disk| disk.is_full = true);
                 self.disk_fault_ends.push((until, place));
             }
+            7 if cluster.plan.offloads > 0 => {
+                let is_lasting = cluster.rng.percent(50);
+                cluster.log_fault(|| format!("the reads at {place} fail; for good: {is_lasting}"));
+                let disk = cluster.disks.entry(place);
+                disk.and_modify(|disk| match is_lasting {
+                    true => disk.values.damage(),
+                    false => disk.values.failures = 30,
+                });
+            }
             _ => {
                 self.copies.insert(place, cluster.disks[&place].clone());
                 self.files.clone_from(&cluster.files);
@@ -120,8 +142,10 @@ impl Run {
         if older.is_some_and(|it| self.swaps_stores || it.members().count() <= 2) {
             return;
         }
-        // Only another store can show that a copy is old.
-        let swaps = self.swaps_stores && latest.is_some();
+        // Only another store can show that a copy is old, and a lost one may have been the only one
+        // that could.
+        let mut others = cluster.disks.iter().filter(|(at, _)| **at != place);
+        let swaps = self.swaps_stores && others.all(|(_, disk)| disk.manifest().is_some());
         let copy = self.copies.get(&place).filter(|_| swaps);
         let (what, disk) = match copy {
             Some(copy) => ("stores swapped for old copies", copy.clone()),

@@ -153,6 +153,7 @@ impl Cluster {
             match msg {
                 Msg::Patch(_) => self.count("patches"),
                 Msg::Want { .. } => self.count("offered copies"),
+                Msg::Fetched(_, Some(_)) => self.count("records fetched"),
                 Msg::Erase { .. } => self.count("tombstones dropped"),
                 Msg::Reply { answer, .. } => relayed.push(answer),
                 // The clients' checks judge these replies.
@@ -336,6 +337,8 @@ impl Cluster {
             Effect::NotBackedUp { token } => self.end_wait(p, token, false),
 
             Effect::WantCheckpoint => self.send_to_membership(p, ToMembers::Expedite),
+            Effect::Load(load) => self.begin_load(p, shard, load),
+            Effect::Lost(_) => self.count("lost keys"),
             Effect::FrameTimedOut(_) => self.count("frames timed out"),
             Effect::ShowView(peer) => {
                 let (view, asked) = (driven.engine().view().clone(), Epoch(0));

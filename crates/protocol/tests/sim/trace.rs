@@ -40,7 +40,19 @@ pub fn input(input: &Input, has_workflows: bool) -> Option<String> {
         Input::Install { view, .. } => format!("install {} of {}", view.epoch, view.cluster),
         Input::Reset { me, .. } => format!("go on as {me}"),
         Input::Restore(_) => "takes the records of its disk".to_owned(),
-        Input::Locate { .. }
+        Input::Cache(_) => "takes the records of its previous store".to_owned(),
+        Input::Loaded(it) => format!(
+            "load of {:?} from file {}: {}",
+            it.0,
+            it.1.file,
+            it.2.is_some()
+        ),
+        Input::Offloaded(all) => format!(
+            "offloaded {:?}",
+            Vec::from_iter(all.iter().map(|it| &it.key))
+        ),
+        Input::AwaitCache
+        | Input::Locate { .. }
         | Input::Purged(_)
         | Input::Written(_)
         | Input::List { .. }
@@ -79,6 +91,7 @@ pub fn message(msg: &Msg, has_workflows: bool) -> String {
         Msg::Grant { key, gen_, ver, .. } => format!("grant {key:?} of {gen_} version {ver}"),
         Msg::Put { key, gen_, ver, .. } => format!("put {key:?} of {gen_} version {ver}"),
         Msg::Hold { key, gen_, ver, .. } => format!("hold {key:?} of {gen_} version {ver}"),
+        Msg::Fetched(version, data) => format!("fetched {version:?}: {}", data.is_some()),
         Msg::Forward {
             key,
             token,
@@ -114,6 +127,7 @@ pub fn message(msg: &Msg, has_workflows: bool) -> String {
         | Msg::Want { .. }
         | Msg::Sync(_)
         | Msg::Synced(_)
+        | Msg::Fetch(_)
         | Msg::Delegate(_)
         | Msg::KeeperReply { .. }
         | Msg::CachedReply { .. }

@@ -9,8 +9,9 @@
 //! ```
 //!
 //! `residency.rs` passivates actors, and `readers.rs` moves those that this release cannot read.
-//! `paused.rs` counts those that an import has paused.
+//! `paused.rs` counts those that an import has paused, and `offloading.rs` moves records to disk.
 
+mod offloading;
 mod paused;
 mod readers;
 mod residency;
@@ -79,6 +80,7 @@ pub(super) struct Driver {
     /// The stateless actors that the shard wants to passivate in this tick.
     stateless: Vec<(Key, Epoch)>,
     mover: Mover,
+    offloader: Offloader,
     paused: paused::PausedCount,
     /// The active actors whose state this node cannot read.
     misplaced: VecDeque<Arc<Instance>>,
@@ -102,6 +104,16 @@ struct Round {
     frame: FrameBuffer,
 }
 
+/// The progress of a shard with offloading.
+#[derive(Default)]
+struct Offloader {
+    /// The bytes that remain to be offloaded until the next tick.
+    excess: usize,
+    /// The most bytes that one write offloads, and the most that it cleans.
+    write_max: usize,
+    is_writing: bool,
+}
+
 impl Driver {
     /// Creates the driver of a shard that starts in `view`. `supervisor` is the shard's ractor
     /// actor.
@@ -122,6 +134,7 @@ impl Driver {
             checkpoint: None,
             stateless: Vec::new(),
             mover: Mover::default(),
+            offloader: Offloader::default(),
             paused: paused::PausedCount::default(),
             misplaced: VecDeque::new(),
             is_evacuating: false,
@@ -336,6 +349,10 @@ impl Driver {
             ToShard::Synced(epoch) => self.step(Input::Synced(epoch)),
             ToShard::Checkpoint(job) => self.checkpoint = job.advance(&mut self.shard),
             ToShard::Restore(recovered) => self.step(Input::Restore(recovered)),
+            ToShard::AwaitCache => self.step(Input::AwaitCache),
+            ToShard::Cache(records) => self.step(Input::Cache(records)),
+            ToShard::Loaded(loaded) => self.step(Input::Loaded(loaded)),
+            ToShard::Offloaded(records) => self.offloaded(records),
             ToShard::FailedDisks(nodes) => self.step(Input::FailedDisks(nodes)),
             ToShard::Written(number) => self.step(Input::Written(number)),
             ToShard::Purged(epoch) => self.step(Input::Purged(epoch)),
@@ -432,12 +449,15 @@ impl Driver {
         if let Some(limits) = self.shared.memory().limits() {
             self.actors.set_bytes_max(limits.active);
             self.handle.load.set_capacity(limits.waiting);
+            self.offloader.excess = limits.to_offload;
+            self.offloader.write_max = limits.offloaded_at_once;
             self.step(Input::Headroom(Box::new(limits.headroom)));
         }
         let now_ms = clock::now_ms();
         self.step(Input::Tick { now_ms });
         self.tick_actors();
         self.tick_readers(now_ms);
+        self.offload();
         *lock(&self.handle.holdings) = self.shard.engine().holdings();
         *lock(&self.handle.actors) = ActorCounts {
             busy: self.actors.busy().collect(),
@@ -445,6 +465,7 @@ impl Driver {
             largest_record: self.sizes.largest_record(),
             moves: self.mover.moves,
             scans: self.mover.scans,
+            offload: self.shard.engine().offload_counts(),
             paused: self.paused.tick(self.shard.engine()),
         };
     }
@@ -565,6 +586,12 @@ impl Driver {
                 let expedite = ToDisks::Input(durability::Input::Expedite);
                 shared.members.push(ToMembers::Disk(expedite));
             }
+            Effect::Load(load) => {
+                if let Some(writer) = shared.disk.writer() {
+                    writer.load(&self.handle, load);
+                }
+            }
+            Effect::Lost(key) => self.report_lost(&key),
 
             Effect::FrameTimedOut(peer) => shared.network.time_out_frame(&peer, shard),
             Effect::ShowView(peer) => shared.network.show_view(&peer, self.shard.engine().view()),

@@ -511,6 +511,8 @@ impl SimDriver {
             // are not simulated.
             Effect::FrameTimedOut(_)
             | Effect::WantCheckpoint
+            | Effect::Load(_)
+            | Effect::Lost(_)
             | Effect::ShowView(_)
             | Effect::WantView(_)
             | Effect::Progress(..)

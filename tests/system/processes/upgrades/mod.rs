@@ -13,6 +13,7 @@ use crate::support::http::{Request, http_addr, sample, with_http};
 use crate::support::node::Spec;
 use crate::support::sandbox::{Sandbox, example};
 use crate::support::{lock, wait_for, wait_until};
+use crate::system::releases::previous_wallets;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 
@@ -33,8 +34,14 @@ struct Deployment {
     rounds: Mutex<[u64; CLIENTS]>,
 }
 
+/// Stands for release 1 of the application, built with the previous release of the library.
+const OLD_LIBRARY: u8 = u8::MAX;
+
 fn spec(cluster: &Cluster, name: &str, release: u8) -> Spec {
-    let program = example("wallets", "tests/system/processes/upgrades/program.rs");
+    let program = match release {
+        OLD_LIBRARY => previous_wallets(),
+        _ => example("wallets", "tests/system/processes/upgrades/program.rs"),
+    };
     let spec = cluster.spec_among(name, &NODES).program(&program);
     let spec = with_http(&cluster.sandbox, spec).flag("--http-proxy");
     spec.env("RELEASE", &release.to_string())
@@ -42,10 +49,10 @@ fn spec(cluster: &Cluster, name: &str, release: u8) -> Spec {
 
 impl Deployment {
     /// None if the test is skipped.
-    fn start() -> Option<Self> {
+    fn start(release: u8) -> Option<Self> {
         Kind::Haproxy.is_installed().then_some(())?;
         let cluster = Cluster::empty(Sandbox::lenient());
-        cluster.add_all(NODES.map(|name| spec(&cluster, name, 1)));
+        cluster.add_all(NODES.map(|name| spec(&cluster, name, release)));
         cluster.wait_serving();
         let upstreams = NODES.map(|name| http_addr(&cluster.sandbox, name));
         Some(Self {
@@ -59,15 +66,16 @@ impl Deployment {
         })
     }
 
-    /// Runs the steps under load. Then checks that each acknowledged call has counted once.
-    fn under_load(&self, steps: impl FnOnce()) {
+    /// Runs the steps under load. Then checks that each acknowledged call has counted once: in this
+    /// field of the state, with so much for a euro.
+    fn under_load(&self, (field, euro): (&str, u64), steps: impl FnOnce()) {
         let client = |number| move || self.client(number);
         self.clients.run((0..CLIENTS).map(client), steps);
         let rounds = *lock(&self.rounds);
         for (number, rounds) in rounds.into_iter().enumerate() {
             self.wait_for_state(&format!("client{number}"), "/counts/mailed", rounds);
         }
-        self.wait_for_state("sink", "/cents", 100 * rounds.iter().sum::<u64>());
+        self.wait_for_state("sink", field, euro * rounds.iter().sum::<u64>());
         wait_until("no alarm is left", || self.listed("alarms").is_empty());
     }
 
@@ -155,11 +163,11 @@ impl Deployment {
 #[test]
 #[ignore = "slow"]
 fn an_upgrade_with_a_migration_a_new_call_and_a_renamed_job_fails_no_call() {
-    let Some(it) = Deployment::start() else {
+    let Some(it) = Deployment::start(1) else {
         return;
     };
     it.call("ann", json!({"Mail": {"is_slow": true}}));
-    it.under_load(|| {
+    it.under_load(("/cents", 100), || {
         it.all_make_progress();
         it.deploy(&["a"], 2);
         it.has_bonus.store(true, Relaxed);
@@ -180,11 +188,11 @@ fn an_upgrade_with_a_migration_a_new_call_and_a_renamed_job_fails_no_call() {
 #[test]
 #[ignore = "slow"]
 fn after_a_rollback_halfway_the_migrated_actors_wait_for_a_further_upgrade() {
-    let Some(it) = Deployment::start() else {
+    let Some(it) = Deployment::start(1) else {
         return;
     };
     it.call("old", json!({"Deposit": {"euros": 1}}));
-    it.under_load(|| {
+    it.under_load(("/cents", 100), || {
         it.deploy(&["a", "b"], 2);
         let (a, c) = (it.cluster.node("a"), it.cluster.node("c"));
         assert_eq!(a.ask(r#"call wallet new {"Deposit": {"euros": 2}}"#), "2");
@@ -217,6 +225,35 @@ fn after_a_rollback_halfway_the_migrated_actors_wait_for_a_further_upgrade() {
         it.all_make_progress();
     });
     it.wait_for_state("new", "/cents", 200);
+}
+
+/// The module's name lets CI run this together with the other tests that build that release.
+mod releases {
+    use super::*;
+
+    #[test]
+    #[ignore = "builds the previous release"]
+    fn sends_jobs_and_events_take_effect_once_through_an_upgrade_of_the_library_and_a_rollback() {
+        let Some(it) = Deployment::start(OLD_LIBRARY) else {
+            return;
+        };
+        // The previous release may refuse a call while a node restarts.
+        it.may_wait.store(true, Relaxed);
+        it.under_load(("/euros", 1), || {
+            for release in [1, OLD_LIBRARY, 1] {
+                for name in NODES {
+                    it.deploy(&[name], release);
+                    it.all_make_progress();
+                }
+            }
+        });
+        for (number, rounds) in lock(&it.rounds).iter().enumerate() {
+            let path = format!("GET /servers/wallet/client{number}/history?limit=1000");
+            let page = it.request(&Request::new(&path), true);
+            let events = page["events"].as_array().map(Vec::len);
+            assert_eq!(events, Some(1_000.min(*rounds as usize)), "{page}");
+        }
+    }
 }
 
 #[test]

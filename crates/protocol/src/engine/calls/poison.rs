@@ -382,7 +382,7 @@ pub(crate) fn final_answer(
     if !is_last || !request.is_quarantined() {
         return None;
     }
-    let Snapshot { dedup, .. } = match slots.snapshot(key) {
+    let Snapshot { dedup, .. } = match slots.snapshot_or_stub(key) {
         None | Some([]) => Snapshot::default(),
         Some(data) => codec::read(data).ok()?,
     };

@@ -19,7 +19,7 @@ use crate::blob::Blob;
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
-use crate::engine::epoch::readers::{needs_host, owner_for};
+use crate::engine::epoch::readers::{needs_host, owner_for, replaces_state};
 use crate::engine::home::directory::{ClaimDecision, Directory};
 use crate::engine::home::key_recovery::{KeyRecoveries, KeyRecoveryResult};
 use crate::engine::messages::{Msg, Report};
@@ -212,6 +212,7 @@ impl Router<'_> {
     ) {
         let layout = &self.cx.layout;
         self.slots.hold_ack(self.cx, from, key, gen_, ver);
+        self.slots.release(self.cx, &key, Some(from), out);
         if self.unrouted.count(&key) > 0 && layout.placement().home(&key) == Some(from) {
             self.claim(key, out);
         }
@@ -254,8 +255,25 @@ impl Router<'_> {
         false
     }
 
+    /// Handles the answer of the `home` that `key` is unavailable. Only the home knows whether a
+    /// request may replace the state all the same.
+    pub(crate) fn unavailable(&mut self, key: Swept<'_>, home: &NodeId, out: &mut dyn Effects) {
+        self.reject_unless_replacing(&key, out);
+        self.owner_is(key, home, out);
+    }
+
+    /// Rejects the requests that need the state of an unavailable key.
+    fn reject_unless_replacing(&mut self, key: &Key, out: &mut dyn Effects) {
+        let reject = |it| {
+            self.pending_requests
+                .finish(it, CallAnswer::Unavailable, out)
+        };
+        self.unrouted
+            .take_if(key, |it| !replaces_state(it.request()), reject);
+    }
+
     /// Finds the owner of `key` for the requests that wait for it, or makes this node the owner.
-    fn claim(&mut self, key: Swept<'_>, out: &mut dyn Effects) {
+    pub(crate) fn claim(&mut self, key: Swept<'_>, out: &mut dyn Effects) {
         let (cx, layout) = (self.cx, &self.cx.layout);
         // A leaving node may own the key and still have requests of peers that wait for it. It must
         // not claim the key: the home may not know the owner yet, and would grant the key again,
@@ -287,6 +305,15 @@ impl Router<'_> {
             ClaimDecision::OwnerIs(owner) => self.forward(&key, &owner, out),
             ClaimDecision::Full => self.reject(&key, &CallAnswer::Full, out),
             ClaimDecision::Unavailable => self.reject(&key, &CallAnswer::Unavailable, out),
+            ClaimDecision::Lost => {
+                self.reject_unless_replacing(&key, out);
+                if cx.headroom.is_full_for(layout, &key) {
+                    self.reject(&key, &CallAnswer::Full, out);
+                } else if self.unrouted.count(&key) > 0 {
+                    self.directory().discard(key, out);
+                    self.claim(key, out);
+                }
+            }
             ClaimDecision::Grant { ver, data } => self.own(key, layout.epoch(), ver, data, out),
         }
     }

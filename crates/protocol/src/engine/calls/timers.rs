@@ -25,8 +25,8 @@ use super::forwards::Forwards;
 use super::poison::{Probation, counts_deaths};
 use crate::engine::epoch::context::StepContext;
 use crate::engine::slots::Slots;
-use crate::snapshot;
 use crate::types::{Key, NodeName};
+use crate::{snapshot, stub};
 
 /// The retry interval: after this many milliseconds, a node checks again whether a due timer has
 /// ended.
@@ -96,7 +96,10 @@ pub(crate) fn time_of(slots: &Slots, key: &Key, now: u64) -> u64 {
 /// and the first of its actor. The latter time is from the owner's clock. If that clock is ahead of
 /// ours, it must not hide the losses that the call causes.
 fn fires_since(slots: &Slots, key: &Key, now: u64) -> Option<u64> {
-    let timer = snapshot::first_timer(slots.snapshot(key)?)?;
+    let Some(timer) = snapshot::first_timer(slots.snapshot_or_stub(key)?) else {
+        // A stub has only the due time.
+        return timer_of(slots, key).map(|(due, _)| due);
+    };
     let is_ahead = timer.first_since > now.saturating_add(AHEAD_MS);
     Some(if is_ahead {
         timer.due
@@ -107,7 +110,7 @@ fn fires_since(slots: &Slots, key: &Key, now: u64) -> Option<u64> {
 
 /// The due time of the actor's timer, and its requested delay.
 fn timer_of(slots: &Slots, key: &Key) -> Option<(u64, u64)> {
-    snapshot::timer(slots.snapshot(key)?)
+    stub::timer(slots.snapshot_or_stub(key)?)
 }
 
 /// Brings forward some of the timers that are further away than their requested delay.

@@ -131,6 +131,18 @@ impl<V: Tagged> SlotTable<V> {
         Some((key, slot))
     }
 
+    /// The slots whose keys have this hash. There is rarely more than one.
+    pub(crate) fn with_hash(&self, hash: u64) -> impl Iterator<Item = (Key, &V)> {
+        let entries = self.entries.iter_hash(spread(hash));
+        let entries = entries.filter(move |it| it.hash() == hash);
+        entries.map(TableEntry::key_and_slot)
+    }
+
+    /// The hashes of all keys, in no order. This touches no slot.
+    pub(crate) fn hashes(&self) -> impl Iterator<Item = u64> {
+        self.entries.iter().map(TableEntry::hash)
+    }
+
     /// The hashes of the keys for whose slots `is_wanted` holds, in no order.
     pub(crate) fn hashes_where(&self, is_wanted: impl Fn(&V) -> bool) -> Vec<u64> {
         let wanted = self.entries.iter().filter(|it| is_wanted(&it.content.1));

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::snapshot::{due, is_paused};
+use crate::stub;
 use crate::types::Key;
 
 /// The timers of this shard's actors, owned or copied.
@@ -50,13 +50,13 @@ impl TimerIndex {
 
     /// Indexes the timer in a new state of `key`.
     pub(crate) fn update(&mut self, key: impl FnOnce() -> Key, snapshot: &[u8]) {
-        if is_paused(snapshot) {
+        if stub::is_paused(snapshot) {
             let key = key();
             self.set(&key, None);
             self.paused.insert(key);
             return;
         }
-        let due = due(snapshot);
+        let due = stub::timer(snapshot).map(|(due, _)| due);
         if due.is_none() && self.is_empty() {
             return;
         }

@@ -44,6 +44,8 @@ pub struct Headroom {
     /// The same for later versions of local records, for tombstones, and for the reports of a key
     /// recovery.
     pub for_updates: Option<usize>,
+    /// After how many more bytes a shard that offloads asks its peers to pause their repair.
+    pub for_repair: Option<usize>,
     /// The most bytes of the records in `slots/retained.rs`.
     pub for_retained: Option<usize>,
     /// The most bytes of the dropped records in `slots/dirty.rs`. Only a failed disk may lose
@@ -55,14 +57,20 @@ pub struct Headroom {
     pub for_caches: Option<usize>,
     /// How many bytes of records the wake-ups of one tick may activate, on average.
     pub for_wake_ups: Option<usize>,
+    /// The most bytes of loaded snapshots that no client waits for. The reads under way for clients
+    /// may take twice as many.
+    pub for_loads: Option<usize>,
+    /// How many bytes of damaged records one tick may fetch from the peers.
+    pub for_refetches: usize,
 }
 
 impl Headroom {
-    /// Converts both remaining amounts into absolute limits, for a shard that uses `bytes` now.
+    /// Converts the remaining amounts into absolute limits, for a shard that uses `bytes` now.
     pub(crate) fn above(mut self, bytes: usize) -> Self {
         let limit = |headroom: usize| bytes.saturating_add(headroom);
         (self.for_copies, self.for_updates) =
             (self.for_copies.map(limit), self.for_updates.map(limit));
+        self.for_repair = self.for_repair.map(limit);
         self
     }
 

@@ -19,8 +19,11 @@
 use super::context::StepContext;
 use crate::defect::Defect;
 use crate::engine::request::Request;
-use crate::snapshot;
+use crate::stub;
 use crate::types::{Key, Member, NodeId};
+
+/// The opcode of a deletion.
+pub const DELETE: u8 = 2;
 
 /// The opcode of an import. One byte follows for whether it replaces a state, and then the content.
 pub const IMPORT: u8 = 7;
@@ -51,6 +54,11 @@ pub(crate) fn needs_host(request: &Request) -> bool {
     !matches!(request.call(), [IMPORT | SENDS | MAINTENANCE, ..])
 }
 
+/// Whether a request deletes or replaces the whole state, so that it need not read it.
+pub(crate) fn replaces_state(request: &Request) -> bool {
+    matches!(request.call(), [DELETE] | [IMPORT, 1, ..])
+}
+
 /// The first reader of `snapshot` in the ranking of `key`. None if `node` is a reader itself, or no
 /// active member is.
 pub(crate) fn reader_instead_of<'a>(
@@ -59,7 +67,7 @@ pub(crate) fn reader_instead_of<'a>(
     key: &Key,
     snapshot: &[u8],
 ) -> Option<&'a NodeId> {
-    let (view, version) = (cx.layout.view(), snapshot::schema_version(snapshot));
+    let (view, version) = (cx.layout.view(), stub::schema_version(snapshot));
     let is_checked = version > 0 && view.is_upgraded() && !cx.planted.has(Defect::VersionIgnored);
     let version = if is_checked { version } else { 0 };
     let reads = |id: &NodeId| {

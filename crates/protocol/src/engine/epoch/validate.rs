@@ -13,6 +13,7 @@ use super::context::StepContext;
 use super::layout::Layout;
 use crate::defect::Defect;
 use crate::engine::messages::{Msg, Report};
+use crate::stub::{self, DAMAGED};
 use crate::types::{Epoch, Key, KeyRef, NodeId};
 
 /// The limit for versions. No actor is written that often, so a higher version is forged.
@@ -45,7 +46,30 @@ pub(crate) fn message(
     if epoch < layout.epoch() {
         return takes_late(cx, msg).then_some(()).ok_or(RejectReason::Late);
     }
-    content(layout, from, msg).map_err(RejectReason::Forged)
+    let checked = match msg {
+        Msg::Hold { data, .. }
+        | Msg::Report {
+            report: Report::Copy { data, .. },
+            ..
+        } => snapshot(data, true),
+        Msg::Put { data, .. } | Msg::Grant { data, .. } | Msg::Fetched(_, Some(data)) => {
+            snapshot(data, false)
+        }
+        _ => Ok(()),
+    };
+    checked
+        .and_then(|()| content(layout, from, msg))
+        .map_err(RejectReason::Forged)
+}
+
+/// Checks that a copy is no stub, which would name the files of this node. Only an ownerless copy
+/// may be [`DAMAGED`].
+#[inline]
+pub(crate) fn snapshot(data: &[u8], is_ownerless: bool) -> Result<(), String> {
+    match !stub::is_stub(data) || is_ownerless && data == DAMAGED {
+        true => Ok(()),
+        false => Err("got a stub; expected a snapshot".to_owned()),
+    }
 }
 
 /// Checks the numbers of a Put.
@@ -81,7 +105,7 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
             from_home("a Grant", key)
         }
         Msg::OwnerIs { key, .. } => from_home("an OwnerIs", key),
-        Msg::RecoverKey { key } => from_home("a RecoverKey", key),
+        Msg::RecoverKey { key, .. } => from_home("a RecoverKey", key),
         Msg::Full { key } => from_home("a Full", key),
         Msg::Unavailable { key } => from_home("an Unavailable", key),
         Msg::Report { key, report } => {
@@ -125,6 +149,8 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
         | Msg::Want { .. }
         | Msg::Sync(_)
         | Msg::Synced(_)
+        | Msg::Fetch(_)
+        | Msg::Fetched(..)
         | Msg::Patch(_) => Ok(()),
     }
 }

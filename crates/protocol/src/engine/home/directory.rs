@@ -10,6 +10,7 @@
 
 use super::key_recovery::{Claims, KeyRecoveries};
 use crate::blob::Blob;
+use crate::codec;
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
@@ -17,7 +18,8 @@ use crate::engine::epoch::readers::{owner_for, reader_instead_of};
 use crate::engine::messages::Msg;
 use crate::engine::queues::moves::Moves;
 use crate::engine::replication::keeper::Keeper;
-use crate::engine::slots::{Rec, Slot, Slots, Swept};
+use crate::engine::slots::{LoadFor, NotLoaded, Rec, Slot, Slots, Swept};
+use crate::snapshot::{Snapshot, SnapshotContent};
 use crate::types::{Key, NodeId};
 
 /// The directory rule, with everything that it may touch.
@@ -30,7 +32,7 @@ pub(crate) struct Directory<'a> {
 
 /// The decision of a home on its own claim.
 pub(crate) enum ClaimDecision {
-    /// The home has no authority yet, and asks all members.
+    /// The home has no authority yet, and asks all members. Or it loads the record.
     Wait,
     /// This member owns the key, or is to claim it.
     OwnerIs(NodeId),
@@ -38,6 +40,8 @@ pub(crate) enum ClaimDecision {
     Full,
     /// A missing member may have the latest version.
     Unavailable,
+    /// No member can read the latest version.
+    Lost,
     /// The home owns the key from now on, starting with this state.
     Grant { ver: u64, data: Blob },
 }
@@ -65,7 +69,7 @@ impl Directory<'_> {
         }
         if !has_authority(cx, self.key_recoveries, &key, slot) {
             let claim = Some((from.clone(), passivations));
-            return self.key_recoveries.ask(layout, &key, claim, out);
+            return self.key_recoveries.ask(layout, (&key, slot), claim, out);
         }
         if let Some(owner) = live_owner(cx, slot).filter(|owner| *owner != from) {
             return out.send(from, owner_is(owner));
@@ -78,11 +82,12 @@ impl Directory<'_> {
             // is in flight, and it will claim again. Only a record of an earlier epoch may be
             // wrong: then we ask `from`, see `key_recovery::forget_stale_owner`.
             if rec.gen_ < layout.epoch() {
-                out.send(from, Msg::RecoverKey { key: key.to_key() });
+                let (key, has) = (key.to_key(), None);
+                out.send(from, Msg::RecoverKey { key, has });
             }
             return;
         }
-        if self.slots.is_unavailable(cx, &key) {
+        if self.slots.is_unavailable(cx, &key) || self.is_lost(key) {
             return out.send(from, Msg::Unavailable { key: key.to_key() });
         }
         if self.slots.is_full_for(cx, key) {
@@ -113,7 +118,8 @@ impl Directory<'_> {
     ) -> ClaimDecision {
         let (me, slot) = (self.cx.layout.me(), self.slots.get(key));
         if !has_authority(self.cx, self.key_recoveries, &key, slot) {
-            self.key_recoveries.ask(&self.cx.layout, &key, None, out);
+            self.key_recoveries
+                .ask(&self.cx.layout, (&key, slot), None, out);
             return ClaimDecision::Wait;
         }
         let next = self.next_owner(key, host);
@@ -121,12 +127,13 @@ impl Directory<'_> {
             Some(owner) if owner != me => ClaimDecision::OwnerIs(owner.clone()),
             _ if self.slots.is_unavailable(self.cx, &key) => ClaimDecision::Unavailable,
             None if self.slots.is_full_for(self.cx, key) => ClaimDecision::Full,
+            None if self.is_lost(key) => ClaimDecision::Lost,
             None if next != *me => ClaimDecision::OwnerIs(next),
-            Some(_) | None => {
-                self.moves.granted(&key);
-                let (ver, data) = self.state_to_grant(key);
-                ClaimDecision::Grant { ver, data }
-            }
+            Some(_) | None => match self.state_to_grant(key, out) {
+                Ok((ver, data)) => ClaimDecision::Grant { ver, data },
+                Err(NotLoaded::Lost) => ClaimDecision::Lost,
+                Err(NotLoaded::Pending | NotLoaded::Damaged) => ClaimDecision::Wait,
+            },
         }
     }
 
@@ -168,8 +175,13 @@ impl Directory<'_> {
 
     /// Records `to` as the unconfirmed owner, and sends it the grant.
     fn grant(&mut self, to: &NodeId, key: Swept<'_>, passivations: u64, out: &mut dyn Effects) {
-        self.moves.granted(&key);
-        let (ver, data) = self.state_to_grant(key);
+        let Ok((ver, data)) = self.state_to_grant(key, out) else {
+            let claim = Msg::Claim {
+                key: key.to_key(),
+                passivations,
+            };
+            return self.slots.park(&key, to, claim);
+        };
         let (cx, slots) = (self.cx, &mut *self.slots);
         let gen_ = cx.layout.epoch();
         let rec = Rec::with_owner(gen_, ver, &data, cx.layout.shared(to), false);
@@ -184,11 +196,41 @@ impl Directory<'_> {
         out.send(to, grant);
     }
 
-    fn state_to_grant(&self, key: Swept<'_>) -> (u64, Blob) {
-        match self.slots.get(key) {
-            Some(Slot::Rec(rec)) => (rec.ver, Blob::from(&*rec.data)),
+    /// The version and the state for a grant, which the caller must make. A stub is loaded first.
+    fn state_to_grant(
+        &mut self,
+        key: Swept<'_>,
+        out: &mut dyn Effects,
+    ) -> Result<(u64, Blob), NotLoaded> {
+        let granted = match self.slots.get(key) {
+            Some(Slot::Rec(Rec { ver, .. })) => (
+                *ver,
+                self.slots.load(self.cx, &key, LoadFor::Grant, out)?.into(),
+            ),
             Some(Slot::Own(_)) | None => (self.slots.first_version(), Blob::EMPTY),
-        }
+        };
+        self.moves.granted(&key);
+        Ok(granted)
+    }
+
+    /// Replaces the record of a lost key by a later one, for a request that needs no state. Its
+    /// state has no bytes, which no actor can read. So a deletion finds that the actor exists, and
+    /// a refused import does not lead to `init`.
+    pub(crate) fn discard(&mut self, key: Swept<'_>, out: &mut dyn Effects) {
+        let (cx, slots) = (self.cx, &mut *self.slots);
+        let ver = slots.get(key).map_or(0, |it| it.version().1);
+        let (content, mut data) = (SnapshotContent::State(Blob::EMPTY), Vec::new());
+        let snapshot = Snapshot {
+            content,
+            ..Snapshot::default()
+        };
+        codec::write(&snapshot, &mut data).expect("the codec can serialize every snapshot");
+        let rec = Rec::without_owner(cx.layout.epoch(), ver + 1, &data);
+        Keeper { cx, slots }.store(key, rec, None, out);
+    }
+
+    fn is_lost(&self, key: Swept<'_>) -> bool {
+        self.slots.loaded_snapshot(&key) == Err(NotLoaded::Lost)
     }
 }
 

@@ -23,6 +23,8 @@
 //!   passivates the actor. Other members passivate their actors only after the barrier, which gives
 //!   this home authority anyway. So a report stays true, and it does not matter which of two
 //!   requests it answers.
+//! - *A stub is loaded only if the home lacks its version.* The request names the version that the
+//!   home has, which only grows. So a member with a hung disk does not hold up the recovery.
 //! - *The grant is remembered.* Its record has this epoch as its generation, which no other record
 //!   of this key can have. So from then on the home has authority over this key.
 //!
@@ -36,15 +38,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::blob::Blob;
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::epoch::layout::Layout;
 use crate::engine::messages::{Copied, Msg, Report};
 use crate::engine::replication::keeper::Keeper;
-use crate::engine::slots::{Rec, Slot, Swept};
-use crate::types::{Key, NodeId};
+use crate::engine::slots::{LoadFor, NotLoaded, Rec, Slot, Slots, Swept};
+use crate::stub::{self, DAMAGED};
+use crate::types::{Epoch, Key, NodeId};
 
 /// The most concurrent key recoveries. The home drops further claims, and their senders retransmit
 /// them.
@@ -86,13 +88,14 @@ impl KeyRecoveries {
     pub(crate) fn ask(
         &mut self,
         layout: &Layout,
-        key: &Key,
+        (key, slot): (&Key, Option<&Slot>),
         claim: Option<(NodeId, u64)>,
         out: &mut dyn Effects,
     ) {
         if let Some(recovery) = self.open(key) {
             recovery.claims.extend(claim);
-            recovery.ask(layout, key, out);
+            let readable = slot.filter(|it| !stub::is_damaged(it.data()));
+            recovery.ask(layout, key, readable.map(Slot::version), out);
         }
     }
 
@@ -106,7 +109,7 @@ impl KeyRecoveries {
     ) {
         if let Some(recovery) = self.open(key) {
             recovery.askers.insert(asker.clone(), token);
-            recovery.ask(layout, key, out);
+            recovery.ask(layout, key, None, out);
         }
     }
 
@@ -120,7 +123,7 @@ impl KeyRecoveries {
     /// claim may come late.
     pub(crate) fn ask_again(&self, layout: &Layout, out: &mut dyn Effects) {
         for (key, recovery) in &self.by_key {
-            recovery.ask(layout, key, out);
+            recovery.ask(layout, key, None, out);
         }
     }
 
@@ -170,6 +173,17 @@ impl KeyRecoveries {
         self.by_key.remove(key);
     }
 
+    /// Ends the recovery of `key` if it has all reports, and was open only for a load.
+    pub(crate) fn end_if_complete(&mut self, cx: &StepContext, key: &Key) {
+        if self
+            .by_key
+            .get(key)
+            .is_some_and(|it| it.has_all_reports(cx))
+        {
+            self.end(key);
+        }
+    }
+
     /// Ends all key recoveries. Returns the claims that waited for them.
     pub(crate) fn end_all(&mut self) -> impl Iterator<Item = (Key, Claims)> + use<> {
         let all = std::mem::take(&mut self.by_key).into_iter();
@@ -188,9 +202,10 @@ impl KeyRecoveries {
 }
 
 impl KeyRecovery {
-    fn ask(&self, layout: &Layout, key: &Key, out: &mut dyn Effects) {
+    fn ask(&self, layout: &Layout, key: &Key, has: Option<(Epoch, u64)>, out: &mut dyn Effects) {
         for to in layout.peers().filter(|id| !self.heard.contains(id)) {
-            out.send(to, Msg::RecoverKey { key: key.clone() });
+            let key = key.clone();
+            out.send(to, Msg::RecoverKey { key, has });
         }
     }
 
@@ -200,17 +215,34 @@ impl KeyRecovery {
     }
 }
 
-/// The report that a member with this slot sends to the home.
-pub(crate) fn report_of(cx: &StepContext, slot: Option<&Slot>) -> Report {
-    match slot {
+/// Sends this member's report on `key` to the home, which `has` that version. If the home needs the
+/// snapshot of a stub, the request waits for it.
+pub(crate) fn answer(
+    cx: &StepContext,
+    slots: &mut Slots,
+    (home, has): (&NodeId, Option<(Epoch, u64)>),
+    swept: Swept<'_>,
+    out: &mut dyn Effects,
+) {
+    let (key, is_unreported) = (swept.to_key(), cx.planted.has(Defect::StubUnreported));
+    let is_needless =
+        |it: &Slot| stub::is_stub(it.data()) && (Some(it.version()) <= has || is_unreported);
+    let report = match slots.get(swept).filter(|it| !is_needless(it)) {
         Some(Slot::Own(_)) => Report::Owner,
-        Some(Slot::Rec(rec)) if !rec.has_confirmed_owner(cx) => Report::Copy {
-            gen_: rec.gen_,
-            ver: rec.ver,
-            data: Blob::from(&*rec.data),
-        },
+        Some(Slot::Rec(rec)) if !rec.has_confirmed_owner(cx) => {
+            let (gen_, ver) = (rec.gen_, rec.ver);
+            let data = match slots.load(cx, &key, LoadFor::Answer, out) {
+                Ok(data) => data.into(),
+                Err(NotLoaded::Damaged | NotLoaded::Lost) if cx.layout.view().is_upgraded() => {
+                    DAMAGED.into()
+                }
+                Err(_) => return slots.park(&swept, home, Msg::RecoverKey { key, has }),
+            };
+            Report::Copy { gen_, ver, data }
+        }
         Some(Slot::Rec(_)) | None => Report::Nothing,
-    }
+    };
+    out.send(home, Msg::Report { key, report });
 }
 
 /// Whether the slot is the record of a grant of this epoch.
@@ -333,7 +365,7 @@ mod tests {
         let all = ["a@h", "b@h", "c@h", "d@h"];
         let report = |shard: &mut Fixture| {
             let key = shard.key.clone();
-            let effects = shard.hear("a@h", Msg::RecoverKey { key });
+            let effects = shard.hear("a@h", Msg::RecoverKey { key, has: None });
             match &sent_to("a@h", &effects)[..] {
                 [Msg::Report { report, .. }] => report.clone(),
                 other => panic!("{other:?}"),

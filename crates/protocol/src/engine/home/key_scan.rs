@@ -14,7 +14,7 @@
 //!
 //! The homes filter and count, so only the selected names are sent. A member with many keys may
 //! answer for a shorter range. The other members are then asked again for that range, since a count
-//! cannot be truncated.
+//! cannot be truncated. A page of backups can be, so it is not loaded twice.
 //!
 //! A scan may include the backups of its actors. Each backup contains all writes that were
 //! acknowledged before the scan began. The home is the owner or a keeper, so it has the writes of
@@ -26,7 +26,8 @@
 //!
 //! Rule: **Key scan** (directory).
 //!
-//! [`KeyScans`] owns the running scans. [`Lister`] only reads the context and the slots.
+//! [`KeyScans`] owns the running scans. [`Lister`] reads the context and the slots, and loads
+//! stubs.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -36,14 +37,21 @@ use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::Msg;
 use crate::engine::request::CallAnswer;
-use crate::engine::selection::{Page, Selection};
-use crate::engine::slots::{Slot, Slots};
+use crate::engine::selection::{ListedBackup, Page, Selection};
+use crate::engine::slots::{LoadFor, NotLoaded, Slots};
 use crate::snapshot::{is_stateless, is_tombstone};
-use crate::types::{ActorKind, NodeId};
+use crate::stub::{self, DAMAGED};
+use crate::types::{ActorKind, Key, NodeId};
 
 /// The page size: about how many of its own keys the scanning node has in the range that it
 /// requests. A member answers for at most twice as many.
 const PAGE_KEYS: u64 = 4_096;
+
+/// About how many keys a shard sorts in advance, for the next pages.
+const INDEXED_KEYS: u64 = 16 * PAGE_KEYS;
+
+/// The most bytes of backups in the page of one member, unless the page has a single backup.
+const BACKUPS_BYTES_MAX: usize = 1024 * 1024;
 
 /// The most concurrent scans of a shard. Further scans are refused.
 pub const SCANS_MAX: usize = 16;
@@ -96,11 +104,11 @@ impl KeyScans {
     }
 }
 
-/// The key scan rule, with everything that it may read.
+/// The key scan rule, with everything that it may touch.
 pub(crate) struct Lister<'a> {
     pub(crate) cx: &'a StepContext,
     pub(crate) scans: &'a mut KeyScans,
-    pub(crate) slots: &'a Slots,
+    pub(crate) slots: &'a mut Slots,
 }
 
 impl Lister<'_> {
@@ -140,47 +148,70 @@ impl Lister<'_> {
         }
     }
 
-    /// The selected keys whose home this node is, from the start of a range. None while this node
-    /// may not know all of them.
+    /// The selected keys whose home this node is, from the start of a range, for the scan of
+    /// `asker` with this token. None while this node may not know all of them, or loads them.
     pub(crate) fn page(
-        &self,
+        &mut self,
         leased: bool,
-        kind: ActorKind,
-        hashes: Range<u64>,
+        (asker, token): (&NodeId, u64),
+        (kind, asked): (ActorKind, Range<u64>),
         selection: &Selection,
+        out: &mut dyn Effects,
     ) -> Option<Page> {
-        let knows_all =
-            self.cx.barrier.is_complete() || self.cx.planted.has(Defect::ListBeforeBarrier);
-        if !leased || !knows_all || !self.cx.layout.has_enough_members() {
+        let cx = self.cx;
+        let knows_all = cx.barrier.is_complete() || cx.planted.has(Defect::ListBeforeBarrier);
+        if !leased || !knows_all || !cx.layout.has_enough_members() {
             return None;
         }
+        let (from, indexed_to) = (asked.start, self.end(asked.start, INDEXED_KEYS));
+        let mut to = asked.end.min(self.end(from, 2 * PAGE_KEYS));
         // A complete barrier implies that the sweep has ended.
-        let table = self.slots.unswept();
-        let hashes = hashes.start..hashes.end.min(self.end(hashes.start, 2 * PAGE_KEYS));
-        let actor_at = |bucket| {
-            let (hash, _) = table
-                .role_at(bucket)
-                .filter(|(hash, _)| hashes.contains(hash))?;
-            let (key, slot) = table.content_at(bucket)?;
-            let is_wanted = match selection.backups {
+        let actors = self
+            .slots
+            .scan(from..to, indexed_to)
+            .filter(|(key, slot)| match selection.backups {
                 true => !is_tombstone(slot.data()),
                 false => key.kind() == kind && !is_stateless(slot.data()),
-            };
-            is_wanted.then(|| (key.with(hash), slot))
-        };
-        let actors = (0..table.buckets())
-            .filter_map(actor_at)
-            .filter(|(key, _)| selection.has(key.name()) && self.cx.layout.is_home(key))
-            .filter(|(key, slot)| !slot.lacks_proof(self.cx, key));
+            })
+            .filter(|(key, _)| selection.has(key.name()) && cx.layout.is_home(key))
+            .filter(|(key, slot)| !slot.lacks_proof(cx, key));
         if !selection.backups {
-            return Some(selection.page(hashes.end, actors.map(|(key, _)| key).collect()));
+            return Some(selection.page(to, actors.map(|(key, _)| key).collect()));
         }
-        let backups = actors.map(|(key, slot)| match slot {
-            Slot::Own(own) => (key, own.gen_, own.ver, slot.data()),
-            Slot::Rec(rec) => (key, rec.gen_, rec.ver, slot.data()),
+        let bytes_max = BACKUPS_BYTES_MAX.min(cx.headroom.for_page.unwrap_or(usize::MAX));
+        let (mut versions, mut bytes) = (Vec::<(Key, _)>::new(), 0);
+        for (key, slot) in actors {
+            bytes += key.name().len() + stub::snapshot_len(slot.data());
+            if bytes > bytes_max && versions.last().is_some_and(|it| it.0.hash() < key.hash()) {
+                to = key.hash();
+                break;
+            }
+            versions.push((key, slot.version()));
+        }
+        // Loads end about in order, so the request waits for the last one.
+        let mut awaited = None;
+        for (key, _) in &versions {
+            let loaded = self.slots.load(cx, key, LoadFor::Page, out);
+            if loaded.is_err_and(|it| it != NotLoaded::Lost) {
+                awaited = Some(key);
+            }
+        }
+        if let Some(key) = awaited {
+            self.slots
+                .park(key, asker, request(token, kind, &asked, selection));
+            return None;
+        }
+        let backups = versions.into_iter().map(|(key, (gen_, ver))| {
+            let data = self.slots.loaded_snapshot(&key).unwrap_or(DAMAGED).into();
+            self.slots.release(cx, &key, Some(cx.layout.me()), out);
+            ListedBackup {
+                key,
+                gen_,
+                ver,
+                data,
+            }
         });
-        let bytes_max = self.cx.headroom.for_page;
-        Some(Page::of_backups(hashes.end, backups.collect(), bytes_max))
+        Some(Page::of_backups(to, backups.collect()))
     }
 
     /// Handles the answer of a member.
@@ -197,8 +228,8 @@ impl Lister<'_> {
         }
     }
 
-    /// Records an answer, and ends the scan if it was the last one. Returns whether the answer has
-    /// shortened the range.
+    /// Records an answer, and ends the scan if it was the last one. Returns whether the members
+    /// must be asked again, for a shorter range.
     fn record_page(&mut self, from: NodeId, token: u64, page: Page, out: &mut dyn Effects) -> bool {
         let Some(scan) = self.scans.by_token.get_mut(&token) else {
             return false;
@@ -211,17 +242,18 @@ impl Lister<'_> {
             ..
         } = scan;
         // The page may answer an earlier request, for a longer range.
-        if page.to > hashes.end || page.to <= hashes.start {
+        if page.to > hashes.end && !selection.backups || page.to <= hashes.start {
             return false;
         }
-        let is_shorter = page.to < hashes.end;
-        if is_shorter {
-            hashes.end = page.to;
+        let asks_again = page.to < hashes.end && !selection.backups;
+        hashes.end = hashes.end.min(page.to);
+        if asks_again {
             heard.clear();
         }
         heard.insert(from, page);
         if self.cx.layout.view().ids().all(|id| heard.contains_key(id)) {
             let pages = std::mem::take(heard).into_values();
+            let pages = pages.map(|it| it.truncated(hashes.end));
             let mut page = pages
                 .reduce(|all, page| selection.join(page, all))
                 .unwrap_or_default();
@@ -233,7 +265,7 @@ impl Lister<'_> {
             self.scans.by_token.remove(&token);
             out.push(Effect::Listed { token, page });
         }
-        is_shorter
+        asks_again
     }
 
     /// The end of a range in which this node has about `keys` keys. The hashes are spread evenly,
@@ -243,16 +275,23 @@ impl Lister<'_> {
         from.saturating_add(span.saturating_mul(keys))
     }
 
+    /// Adds the page of this node to its own scan, if it can.
+    pub(crate) fn answer_here(&mut self, leased: bool, token: u64, out: &mut dyn Effects) {
+        let me = self.cx.layout.me();
+        let scan = self.scans.by_token.get(&token);
+        let Some(scan) = scan.filter(|it| !it.heard.contains_key(me)) else {
+            return;
+        };
+        let (range, selection) = ((scan.kind, scan.hashes.clone()), scan.selection.clone());
+        if let Some(page) = self.page(leased, (me, token), range, &selection, out) {
+            self.record_page(me.clone(), token, page, out);
+        }
+    }
+
     /// Asks the members that have not answered. This node goes first, since its answer may shorten
     /// the range.
     fn ask(&mut self, leased: bool, token: u64, out: &mut dyn Effects) {
-        let me = self.cx.layout.me();
-        if let Some(scan) = self.scans.by_token.get(&token)
-            && !scan.heard.contains_key(me)
-            && let Some(page) = self.page(leased, scan.kind, scan.hashes.clone(), &scan.selection)
-        {
-            self.record_page(me.clone(), token, page, out);
-        }
+        self.answer_here(leased, token, out);
         let Some(scan) = self.scans.by_token.get_mut(&token) else {
             return;
         };
@@ -265,15 +304,18 @@ impl Lister<'_> {
             .peers()
             .filter(|id| !scan.heard.contains_key(id))
         {
-            let msg = Msg::ListKeys {
-                token,
-                kind: scan.kind,
-                from: scan.hashes.start,
-                to: Some(scan.hashes.end),
-                selection: Some(Box::new(scan.selection.clone())),
-            };
-            out.send(to, msg);
+            out.send(to, request(token, scan.kind, &scan.hashes, &scan.selection));
         }
+    }
+}
+
+fn request(token: u64, kind: ActorKind, hashes: &Range<u64>, selection: &Selection) -> Msg {
+    Msg::ListKeys {
+        token,
+        kind,
+        from: hashes.start,
+        to: Some(hashes.end),
+        selection: Some(Box::new(selection.clone())),
     }
 }
 
@@ -283,7 +325,7 @@ mod tests {
 
     use crate::engine::tests::*;
     use crate::engine::{Effect, Input, Msg, Page, Selection};
-    use crate::types::{ActorKind, Epoch, Key};
+    use crate::types::{ActorKind, Key};
 
     const TOKEN: u64 = 7;
     const END: u64 = u64::MAX;
@@ -391,7 +433,7 @@ mod tests {
     fn backups_are_listed_only_if_each_member_sends_them() {
         let none = Msg::Keys {
             token: TOKEN,
-            page: Page::of_backups(END, Vec::new(), None),
+            page: Page::of_backups(END, Vec::new()),
         };
         for (of_c, count) in [(none.clone(), Some(1)), (answer(END, &[], 0), None)] {
             let mut shard = Fixture::of("a@h");
@@ -407,20 +449,48 @@ mod tests {
 
     #[test]
     fn large_backups_shorten_their_range_but_never_to_nothing() {
-        let mut keys = ["a", "b", "c"].map(|name| Key::new(ActorKind(1), name));
+        let placement = crate::placement::Placement::of(Fixture::of("a@h").engine.view());
+        let keys = (0..).map(|it| Key::new(ActorKind(1), format!("k{it}")));
+        let is_here = |key: &Key| {
+            placement
+                .home(key)
+                .is_some_and(|it| it.name.as_str() == "a@h")
+        };
+        let mut keys = Vec::from_iter(keys.filter(is_here).take(3));
         keys.sort_by_key(Key::hash);
-        for (len, bytes_max, count, to) in [
+        for (len, for_page, count, to) in [
             (100, None, 3, END),
             (100, Some(250), 2, keys[2].hash()),
             (400_000, Some(usize::MAX), 2, keys[2].hash()),
             (4 << 20, None, 1, keys[1].hash()),
         ] {
-            let data = vec![1; len];
-            let all = keys
-                .iter()
-                .rev()
-                .map(|key| (key.clone(), Epoch(1), 1, &data[..]));
-            let page = Page::of_backups(END, all.collect(), bytes_max);
+            let mut shard = Fixture::of("a@h");
+            for key in keys.iter().rev() {
+                let (key, gen_, data) = (key.clone(), crate::types::Epoch(1), vec![1; len].into());
+                shard.hear(
+                    "b@h",
+                    Msg::Hold {
+                        key,
+                        gen_,
+                        ver: 1,
+                        data,
+                    },
+                );
+            }
+            shard.step(Input::Headroom(Box::new(crate::engine::Headroom {
+                for_page,
+                ..Default::default()
+            })));
+            let answer = shard
+                .hear("b@h", question(END, &Selection::backups()))
+                .pop();
+            let Some(Effect::Send {
+                msg: Msg::Keys { page, .. },
+                ..
+            }) = answer
+            else {
+                panic!("{answer:?}");
+            };
             let listed: Vec<Key> = page
                 .backups
                 .into_iter()

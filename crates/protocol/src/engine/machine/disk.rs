@@ -13,7 +13,7 @@ impl Engine {
     /// Makes this shard track its dirty records.
     #[must_use]
     pub fn with_disk(mut self) -> Self {
-        self.slots.track_dirty();
+        self.slots.track_dirty(&self.cx);
         self
     }
 
@@ -77,6 +77,9 @@ impl Engine {
 
     /// Records the members whose disks are marked failed.
     pub(crate) fn set_failed_disks(&mut self, nodes: Vec<NodeName>) {
+        if nodes.contains(&self.cx.layout.me().name) {
+            self.slots.set_cache(RecoveredRecords::default());
+        }
         self.durable.set_failed(nodes);
     }
 

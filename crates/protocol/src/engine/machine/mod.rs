@@ -3,7 +3,7 @@
 //! order rules run.
 //!
 //! `steps` handles inputs, `install` view changes, and `receive` messages. `queries` serves the
-//! driver, `disk` the checkpoints and durable replies, and `inspect` the tests.
+//! driver, `disk` the checkpoints and durable replies, `stubs` offloading, and `inspect` the tests.
 
 mod disk;
 mod inspect;
@@ -11,6 +11,7 @@ mod install;
 mod queries;
 mod receive;
 mod steps;
+mod stubs;
 
 use super::calls::backpressure::RequestIntake;
 use super::calls::forwards::Forwards;
@@ -247,7 +248,7 @@ impl Engine {
         Lister {
             cx: &self.cx,
             scans: &mut self.scans,
-            slots: &self.slots,
+            slots: &mut self.slots,
         }
     }
 }

@@ -217,7 +217,7 @@ impl Engine {
         self.slots.unswept().buckets()
     }
 
-    /// The actor type and the serialized snapshot in this bucket of the table.
+    /// The actor type and the serialized snapshot or stub in this bucket of the table.
     pub fn snapshot_at(&self, bucket: usize) -> Option<(ActorKind, &[u8])> {
         let (key, slot) = self.slots.unswept().content_at(bucket)?;
         Some((key.kind(), slot.data()))
@@ -236,7 +236,8 @@ impl Engine {
 
     /// The offer that replaces the copy of `key` for `to`, and the size of that copy.
     pub(crate) fn offer_of(&self, key: &Key, to: &NodeId) -> Option<(Msg, usize)> {
-        self.offers.make(&self.cx, key, || self.copy_of(key, to))
+        let copy = || self.slots.missing_copy(&self.cx, key, to);
+        self.offers.make(&self.cx, key, copy)
     }
 
     /// The request that `to` write `key` to its disk. None if no durable reply waits for that.

@@ -10,6 +10,7 @@ use crate::engine::queues::pending::Origin;
 use crate::engine::replication::delegation;
 use crate::engine::request::CallAnswer;
 use crate::engine::slots::{PREFETCHED, Rec, Slot};
+use crate::stub::DAMAGED;
 use crate::types::{Epoch, Key, KeyRef, NodeId};
 
 impl Engine {
@@ -41,7 +42,9 @@ impl Engine {
             return false;
         }
         let Copied { gen_, ver, .. } = copied;
-        let kept = if copied.is_hold {
+        let kept = if let Err(reason) = validate::snapshot(copied.data, copied.is_hold) {
+            Err(reason)
+        } else if copied.is_hold {
             let key = key.to_key();
             validate::hold(&self.cx.layout, &key, gen_, ver)
                 .map(|()| self.hold(from, &key, copied, out))
@@ -81,8 +84,9 @@ impl Engine {
         self.follow_up(out);
     }
 
-    /// Records that a keeper may have refused the copy of `key`, and dropped its delegated replies.
-    pub(crate) fn not_kept(&mut self, key: &Key, out: &mut dyn Effects) {
+    /// Records that `by` may have refused the copy of `key`, and dropped its delegated replies.
+    pub(crate) fn not_kept(&mut self, by: &NodeId, key: &Key, out: &mut dyn Effects) {
+        self.slots.release(&self.cx, key, Some(by), out);
         let key = self.touch(key, out);
         if let Some(mut own) = self.slots.owned(key) {
             own.revoke_delegations();
@@ -144,7 +148,7 @@ impl Engine {
             }
             Msg::Unavailable { key } => {
                 let key = self.touch(&key, out);
-                self.router().reject(&key, &CallAnswer::Unavailable, out);
+                self.router().unavailable(key, from, out);
                 self.locator().reject_unavailable(&key, out);
             }
             Msg::Grant {
@@ -188,16 +192,22 @@ impl Engine {
             }
             Msg::Offer { key, gen_, ver } => {
                 let swept = self.touch(&key, out);
-                match self.keeper().has(from, swept, (gen_, ver), out) {
+                match self.keeper().has(from, swept, (gen_, ver), false, out) {
                     Some(true) => out.send(from, Msg::HoldAck { key, gen_, ver }),
                     Some(false) => {}
+                    None if self.slots.awaits_cache() => {}
                     None => self.offers.want(&self.cx, from, key, (gen_, ver), out),
                 }
             }
             Msg::Want { key } => {
                 self.touch(&key, out);
-                let by = from.clone();
-                out.push(Effect::Wanted { by, key });
+                self.wanted(from, key, out);
+            }
+            Msg::Fetch(version) => self.fetch(from, version, out),
+            Msg::Fetched(version, data) => {
+                let answer = (&version, data.as_deref());
+                self.slots.fetched(&self.cx, from, answer, out);
+                self.resume(leased, &version.key, out);
             }
             Msg::Sync(version) => {
                 let rec = self.kept_record(&version.key);
@@ -248,16 +258,18 @@ impl Engine {
                 self.locator().answer(leased, from, token, key, out);
             }
             Msg::Located { token, found } => self.locator().found(token, found, out),
-            Msg::RecoverKey { key } => {
-                let swept = self.touch(&key, out);
-                let report = key_recovery::report_of(&self.cx, self.slots.get(swept));
-                out.send(from, Msg::Report { key, report });
+            Msg::RecoverKey { key, has } => {
+                let key = self.touch(&key, out);
+                key_recovery::answer(&self.cx, &mut self.slots, (from, has), key, out);
             }
             Msg::Report { key, report } => {
                 let key = self.touch(&key, out);
                 if self.router().reported(from, key, report, out) {
                     self.locator().answer_askers(leased, key, out);
-                    self.key_recoveries.end(&key);
+                    // A grant that waits for a load still needs the authority of the reports.
+                    if !self.slots.is_loading(&key) {
+                        self.key_recoveries.end(&key);
+                    }
                 }
             }
             // A patch is valid in one view only, and this is another view: the owner retransmits
@@ -276,9 +288,9 @@ impl Engine {
                 to,
                 selection,
             } => {
-                let (hashes, selection) =
-                    (hash..to.unwrap_or(u64::MAX), selection.unwrap_or_default());
-                if let Some(page) = self.lister().page(leased, kind, hashes, &selection) {
+                let range = (kind, hash..to.unwrap_or(u64::MAX));
+                let (asker, selection) = ((from, token), selection.unwrap_or_default());
+                if let Some(page) = self.lister().page(leased, asker, range, &selection, out) {
                     out.send(from, Msg::Keys { token, page });
                 }
             }
@@ -308,7 +320,7 @@ impl Engine {
     ) -> bool {
         let swept = self.touch(key, out);
         let is_kept = self.keeper().merge(from, swept, copied, false, out);
-        if is_kept {
+        if is_kept && copied.data != DAMAGED {
             self.offers.kept(from, key, (copied.gen_, copied.ver), out);
         }
         is_kept

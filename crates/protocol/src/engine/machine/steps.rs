@@ -70,12 +70,23 @@ impl Engine {
             }
             Input::Headroom(headroom) => self.set_headroom(leased, *headroom, out),
             Input::DropSurplus => self.slots.drop_surplus_early(&self.cx),
+            Input::Loaded(loaded) => {
+                let (key, stub, data) = *loaded;
+                self.slots.loaded(&self.cx, (&key, &stub), data, out);
+                self.resume(leased, &key, out);
+            }
+            Input::Offloaded(records) => {
+                for record in records {
+                    self.slots.offloaded(&self.cx, record);
+                }
+            }
             Input::Install(view) => self.install(leased, view, None, out),
             Input::Synced(epoch) => self.trials().synced(epoch, out),
             Input::Repair => self.slots.repair_next(&self.cx, out),
             Input::Tick => {
                 self.cx.tick += 1;
                 self.slots.drop_tombstones_alone(&self.cx);
+                self.slots.tick(&self.cx, out);
                 self.offers.tick(self.cx.tick);
                 let late = self.moves.expire(self.cx.tick);
                 self.router().resume(&late, out);
@@ -313,6 +324,9 @@ impl Engine {
         let before =
             std::mem::replace(&mut self.cx.headroom, headroom.above(self.slots.bytes())).refusing;
         let now = &self.cx.headroom.refusing;
+        if now.contains(self.cx.layout.me()) && !before.contains(self.cx.layout.me()) {
+            self.slots.shrink_cache();
+        }
         if before.iter().any(|id| !now.contains(id)) {
             self.slots.reopen_copies();
         }

@@ -156,7 +156,11 @@ mod tests {
         let retry = |owner: &mut Fixture| {
             owner.hear("c@h", owner.forward(7, retried(1)));
         };
-        let refuse = |owner: &mut Fixture| owner.engine.not_kept(&owner.key, &mut Vec::new());
+        let refuse = |owner: &mut Fixture| {
+            owner
+                .engine
+                .not_kept(&id("b@h"), &owner.key, &mut Vec::new())
+        };
         for fail in [retransmit_copy as fn(&mut Fixture), retry, refuse] {
             let mut owner = Fixture::of("a@h");
             write(&mut owner, request(1)).expect("it delegates");

@@ -288,6 +288,8 @@ mod tests {
     impl RecordSink for Discarded {
         fn put(&mut self, _: ActorKind, _: &str, _: Epoch, _: u64, _: &[u8]) {}
 
+        fn put_window(&mut self, _: ActorKind, _: &str, _: crate::engine::WindowUpdate<'_>) {}
+
         fn remove(&mut self, _: ActorKind, _: &str) {}
 
         fn is_full(&self) -> bool {

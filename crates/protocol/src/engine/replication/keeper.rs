@@ -5,10 +5,12 @@
 //!
 //! The state of the rule is in the records. [`Keeper`] reads the context, and changes records.
 
+use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::Copied;
 use crate::engine::slots::{Rec, Slot, Slots, Stored, Swept, SweptRef};
+use crate::stub::{self, DAMAGED};
 use crate::types::{Epoch, Key, NodeId};
 
 /// The keeper rule, with everything that it may touch.
@@ -97,7 +99,8 @@ impl Keeper<'_> {
         out: &mut dyn Effects,
     ) -> bool {
         let Copied { gen_, ver, .. } = copied;
-        if let Some(is_kept) = self.has(from, key, (gen_, ver), out) {
+        let is_damaged = copied.data == DAMAGED;
+        if let Some(is_kept) = self.has(from, key, (gen_, ver), is_damaged, out) {
             return is_kept;
         }
         let fits = self
@@ -111,14 +114,37 @@ impl Keeper<'_> {
     }
 
     /// Compares an ownerless copy of `from` with the local state. True if we have that version or a
-    /// later one, and false if no correct member can have it. None if we lack it.
+    /// later one, and false if no correct member can have it. None if we lack it. `is_damaged`:
+    /// whether `from` cannot read its copy.
     pub(crate) fn has(
         &mut self,
         from: &NodeId,
         key: Swept<'_>,
-        (gen_, ver): (Epoch, u64),
+        version: (Epoch, u64),
+        is_damaged: bool,
         out: &mut dyn Effects,
     ) -> Option<bool> {
+        self.compare(from, key, version, is_damaged, out)
+            .or_else(|| {
+                let cached = self.slots.take_cached(self.cx, &key, version)?;
+                let rec = Rec::without_owner(version.0, version.1, cached.data());
+                self.store(key, rec, Some(from).filter(|_| !is_damaged), out);
+                Some(true)
+            })
+    }
+
+    /// As [`has`](Self::has), without the cache of the previous store.
+    fn compare(
+        &mut self,
+        from: &NodeId,
+        key: Swept<'_>,
+        (gen_, ver): (Epoch, u64),
+        is_damaged: bool,
+        out: &mut dyn Effects,
+    ) -> Option<bool> {
+        let lacks_bytes = |rec: &Rec| {
+            stub::is_damaged(&rec.data) && !self.cx.planted.has(Defect::DamagedCopyAcked)
+        };
         match self.slots.get(key)? {
             Slot::Own(own) if (gen_, ver) > (own.gen_, own.ver) => {
                 let reason = format!(
@@ -130,6 +156,8 @@ impl Keeper<'_> {
                 Some(false)
             }
             Slot::Own(_) => Some(true),
+            Slot::Rec(rec) if (gen_, ver) <= (rec.gen_, rec.ver) && is_damaged => Some(true),
+            Slot::Rec(rec) if (gen_, ver) == (rec.gen_, rec.ver) && lacks_bytes(rec) => None,
             Slot::Rec(rec) if (gen_, ver) <= (rec.gen_, rec.ver) => {
                 // `from` has this copy, so we need not send it back.
                 self.slots.hold_ack(self.cx, from, key, gen_, ver);

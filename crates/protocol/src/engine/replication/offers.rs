@@ -27,6 +27,7 @@ use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::{Copied, Msg};
+use crate::stub;
 use crate::types::{Epoch, Key, NodeId};
 
 /// A smaller record is sent at once, since an offer and its answer would save little.
@@ -64,22 +65,28 @@ impl Offers {
     }
 
     /// The offer that replaces a copy, and the size of that copy. None if the copy should be sent.
-    /// After its `Done` a node sends only the Holds of passivations, whose versions are new.
+    /// After its `Done` a node sends only the Holds of passivations, whose versions are new. A
+    /// stub is always offered, since it is loaded only for a node that wants it.
     pub(crate) fn make<'a>(
         &self,
         cx: &StepContext,
         key: &Key,
         copy: impl FnOnce() -> Option<Copied<'a>>,
     ) -> Option<(Msg, usize)> {
-        if cx.barrier.is_done_sent() || !cx.layout.view().is_upgraded() {
+        if !cx.layout.view().is_upgraded() {
             return None;
         }
-        let is_offered = |it: &Copied<'_>| it.is_hold && it.data.len() >= self.offered_bytes;
+        let is_offered = |it: &Copied<'_>| match stub::is_stub(it.data) {
+            true => !stub::is_damaged(it.data),
+            false => {
+                it.is_hold && it.data.len() >= self.offered_bytes && !cx.barrier.is_done_sent()
+            }
+        };
         let Copied {
             gen_, ver, data, ..
         } = copy().filter(is_offered)?;
         let key = key.clone();
-        Some((Msg::Offer { key, gen_, ver }, data.len()))
+        Some((Msg::Offer { key, gen_, ver }, stub::snapshot_len(data)))
     }
 
     /// Handles the offer of a version that this node lacks.

@@ -185,6 +185,9 @@ impl Owner<'_> {
         let mut handled = self
             .pending_requests
             .hold_reply(pending, self.own.ver, is_read, reply);
+        if handled.pending().request().is_durable {
+            self.own.end_deferral();
+        }
         let (cx, slot) = (self.cx, (self.own.key(), &*self.own));
         if durable::applies(cx, handled.pending().request()) && !planted.has(Defect::DelegatedEarly)
         {
@@ -240,6 +243,7 @@ impl Owner<'_> {
         if !durable::applies(cx, handled.pending().request()) {
             return pending_requests.send_reply(handled, cx.planted, out);
         }
+        self.own.end_deferral();
         let slot = (self.own.key(), &*self.own);
         self.durable.hold(cx, slot, handled, pending_requests, out);
     }
@@ -314,7 +318,7 @@ pub(crate) fn take_key(
     let keepers = keepers.map(|id| (id.clone(), acked)).collect();
     let mut own = Own::new(gen_, ver, data, keepers, !cx.barrier.is_done_sent());
     own.may_lack_copies = slots.get(key).is_some_and(Slot::is_under_replicated);
-    slots.insert(key, Slot::Own(Box::new(own)));
+    slots.insert_granted(cx, key, own);
     if let Some(mut own) = slots.owned(key) {
         actor::start(&mut own, out);
         own.replicate(cx.tick, out);

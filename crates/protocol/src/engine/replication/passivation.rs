@@ -91,7 +91,7 @@ impl Passivations {
         key: Swept<'_>,
         out: &mut dyn Effects,
     ) {
-        let Some(Slot::Own(own)) = slots.take_for_replacement(key) else {
+        let Some(Slot::Own(own)) = slots.get(key) else {
             return;
         };
         let gen_ = own.gen_;

@@ -13,18 +13,30 @@
 //! than the table. A slot that is dropped while dirty leaves its final version behind, since the
 //! disk must keep the record for a while: see `durability/gc.rs`.
 //!
+//! A read does not write a large record again:
+//!
+//! - *If the value is unchanged, the log gets only the version and the dedup window.* That entry
+//!   names the value by its digest, so it never gives a later version to another value.
+//! - *An owner that is not among the holders of a key defers its record.* It got the grant under a
+//!   complete barrier, so the `backups + 1` holders have the value without it. A change of the
+//!   value, a durable call or a new view ends that.
+//!
 //! [`DirtyRecords`] owns the lists. It reads the table, and clears the dirty flags of the slots
 //! that it has written.
 
 use std::collections::{BTreeSet, VecDeque};
 
+use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::prefetch::{PREFETCHED, prefetch_states};
 use super::retained::Retained;
-use super::slot::Slot;
-use crate::blob::Blob;
+use super::slot::{Dirty, Slot};
+use crate::blob::{Blob, Raw};
+use crate::defect::Defect;
 use crate::engine::containers::table::SlotTable;
+use crate::engine::epoch::context::StepContext;
+use crate::stub::{self, Digest};
 use crate::types::{ActorKind, Epoch, Key};
 
 /// The batch size: how many slots one step of a checkpoint visits. Clients are served between two
@@ -43,11 +55,32 @@ pub trait RecordSink {
     /// Adds the latest version of a record.
     fn put(&mut self, kind: ActorKind, name: &str, gen_: Epoch, ver: u64, data: &[u8]);
 
+    /// Adds a version that differs from the last one only by its dedup window.
+    fn put_window(&mut self, kind: ActorKind, name: &str, update: WindowUpdate<'_>);
+
     /// Records the removal of a key.
     fn remove(&mut self, kind: ActorKind, name: &str);
 
     /// Whether these records should be written before more are added.
     fn is_full(&self) -> bool;
+}
+
+/// A version of a record whose value the log has already.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct WindowUpdate<'a> {
+    /// The generation and the version.
+    pub version: (Epoch, u64),
+    /// The digest of the value.
+    pub digest: Digest,
+    #[serde(borrow)]
+    window: Raw<'a>,
+}
+
+impl WindowUpdate<'_> {
+    /// The record after the update. None if it has another value, since the log is damaged.
+    pub fn apply(&self, data: &[u8]) -> Option<Blob> {
+        stub::with_window(data, self.window.0).filter(|_| stub::digest(data) == Some(self.digest))
+    }
 }
 
 /// One checkpoint's share of a compaction.
@@ -80,6 +113,10 @@ pub struct CheckpointEnd {
 pub(super) struct DirtyRecords {
     /// The hashes of the slots that became dirty since the last checkpoint began.
     dirty: Vec<u64>,
+    /// The hashes of the slots that were deferred in this view.
+    deferred: BTreeSet<u64>,
+    /// Whether all members can read a [`WindowUpdate`].
+    has_window_updates: bool,
     /// The final versions of the slots that were dropped while dirty.
     final_versions: VecDeque<(Key, Epoch, u64, Blob)>,
     /// The keys that were dropped since the last checkpoint began.
@@ -108,16 +145,48 @@ struct OpenCheckpoint {
 }
 
 impl DirtyRecords {
-    /// Marks the slot with this key hash as dirty. `is_dirty` is its dirty flag.
+    /// Marks the slot with this key hash as dirty. `flag` is its dirty flag.
     #[inline]
-    pub(super) fn mark_dirty(&mut self, hash: u64, is_dirty: &mut bool) {
-        if !std::mem::replace(is_dirty, true) {
+    pub(super) fn mark_dirty(&mut self, hash: u64, flag: &mut Dirty, has_same_value: bool) {
+        let before = *flag;
+        *flag = match before {
+            Dirty::Deferred if has_same_value => Dirty::Deferred,
+            Dirty::No | Dirty::Window if has_same_value => Dirty::Window,
+            _ => Dirty::All,
+        };
+        if flag.is_due() && !before.is_due() {
             self.dirty.push(hash);
         }
     }
 
+    /// Defers a new slot.
+    pub(super) fn defer(&mut self, hash: u64, flag: &mut Dirty) {
+        *flag = Dirty::Deferred;
+        self.deferred.insert(hash);
+    }
+
+    /// Records a new view, and marks the deferred slots as dirty.
+    pub(super) fn install(&mut self, cx: &StepContext, table: &mut SlotTable<Slot>) {
+        self.has_window_updates = cx.layout.view().is_upgraded();
+        if cx.planted.has(Defect::DeferredAcrossViews) {
+            return;
+        }
+        for hash in std::mem::take(&mut self.deferred) {
+            let is_deferred = |slot: &Slot| slot.dirty() == Dirty::Deferred;
+            while let Some((_, slot)) = table.find_by_hash(hash, is_deferred) {
+                self.mark_dirty(hash, slot.dirty_mut(), false);
+            }
+        }
+    }
+
+    /// Whether the records of this type may be written to the disk.
+    pub(super) fn is_on_disk(&self, kind: ActorKind) -> bool {
+        !self.checkpoint.off_disk.contains(&kind)
+    }
+
     /// Records that a slot was dropped.
     pub(super) fn drop_slot(&mut self, key: &Key, slot: &Slot) {
+        self.deferred.remove(&key.hash());
         if slot.is_dirty() {
             let (gen_, ver) = slot.version();
             self.dropped_bytes += size_of::<Key>() + slot.data().len();
@@ -259,8 +328,13 @@ impl DirtyRecords {
                 return;
             };
             if let Some((key, slot)) = table.find_by_hash(hash, Slot::is_dirty) {
-                *slot.dirty_mut() = false;
-                put(to, off_disk, (key.kind(), key.name()), slot);
+                let is_update = std::mem::replace(slot.dirty_mut(), Dirty::No) == Dirty::Window
+                    && self.has_window_updates
+                    && !off_disk.contains(&key.kind());
+                match is_update.then(|| window_update(slot)).flatten() {
+                    Some(update) => to.put_window(key.kind(), key.name(), update),
+                    None => put(to, off_disk, (key.kind(), key.name()), slot),
+                }
             }
         }
     }
@@ -310,6 +384,14 @@ impl DirtyRecords {
     }
 }
 
+fn window_update(slot: &Slot) -> Option<WindowUpdate<'_>> {
+    Some(WindowUpdate {
+        version: slot.version(),
+        window: Raw(stub::window(slot.data())?),
+        digest: stub::digest(slot.data())?,
+    })
+}
+
 #[inline]
 fn put(
     to: &mut impl RecordSink,
@@ -331,6 +413,8 @@ mod tests {
 
     impl RecordSink for NoDisk {
         fn put(&mut self, _: ActorKind, _: &str, _: Epoch, _: u64, _: &[u8]) {}
+
+        fn put_window(&mut self, _: ActorKind, _: &str, _: WindowUpdate<'_>) {}
 
         fn remove(&mut self, _: ActorKind, name: &str) {
             panic!("{name} was not forgotten");

@@ -1,5 +1,5 @@
 //! The slot table, with its derived counters and indexes: the number of under-replicated keys, the
-//! lagging keys, the timers, and the dirty records.
+//! lagging keys, the timers, the dirty records and the offloaded ones.
 //!
 //! A stored slot changes only through a method of [`Inventory`], [`OwnedSlot`] or [`KeptRecord`],
 //! and each of these methods updates the derived data. So no rule has to count.
@@ -9,9 +9,11 @@ use std::ops::Deref;
 
 use super::dirty::DirtyRecords;
 use super::retained::Retained;
-use super::slot::{Acks, ActorStatus, InstallStamp, Own, Rec, RecordState, Slot};
+use super::slot::{Acks, ActorStatus, Dirty, InstallStamp, Own, Rec, RecordState, Slot};
 use crate::blob::Blob;
+use crate::engine::containers::hash_range::HashRange;
 use crate::engine::containers::lagging::Lagging;
+use crate::engine::containers::offloaded::OffloadIndex;
 use crate::engine::containers::queue::Queue;
 use crate::engine::containers::table::SlotTable;
 use crate::engine::containers::timers::TimerIndex;
@@ -19,6 +21,7 @@ use crate::engine::containers::wake_ups::WakeUpIndex;
 use crate::engine::effect::Effects;
 use crate::engine::queues::pending::{HeldReply, PendingRequest};
 use crate::snapshot;
+use crate::stub::{self, OFFLOAD_BYTES_MIN, Stub};
 use crate::types::{Epoch, Key, KeyRef, NodeId};
 
 /// The memory of a slot without its snapshot: its box, and its buckets in the table.
@@ -47,6 +50,9 @@ struct Derived {
     lagging: Lagging,
     timers: TimerIndex,
     wake_ups: WakeUpIndex,
+    offloaded: OffloadIndex,
+    /// The hashes that a key scan is reading.
+    scanned: HashRange,
     /// None on a node without a disk.
     dirty: Option<Box<DirtyRecords>>,
 }
@@ -70,11 +76,27 @@ impl Derived {
         }
     }
 
-    /// Marks the slot with this key hash as dirty. `is_dirty` is its dirty flag.
+    /// Marks the slot with this key hash as dirty, since its data changes from `old` to `new`.
+    /// `flag` is its dirty flag.
     #[inline]
-    fn mark_dirty(&mut self, hash: u64, is_dirty: &mut bool) {
+    fn mark_changed(&mut self, hash: u64, flag: &mut Dirty, old: &[u8], new: &[u8]) {
+        if *flag != Dirty::All && self.dirty.is_some() {
+            self.compare(hash, flag, old, new);
+        }
+    }
+
+    /// As [`mark_changed`](Self::mark_changed), even if the slot is dirty. Remembers a stub whose
+    /// value the slot keeps.
+    #[inline]
+    fn compare(&mut self, hash: u64, flag: &mut Dirty, old: &[u8], new: &[u8]) {
+        let is_large = new.len() >= OFFLOAD_BYTES_MIN || stub::is_stub(old);
+        let has_same_value = is_large && stub::has_value_of(old, new);
+        if !has_same_value || stub::is_stub(old) {
+            let backing = has_same_value.then(|| Stub::read(old)).flatten();
+            self.offloaded.set_backing(hash, backing);
+        }
         if let Some(dirty) = &mut self.dirty {
-            dirty.mark_dirty(hash, is_dirty);
+            dirty.mark_dirty(hash, flag, has_same_value);
         }
     }
 
@@ -97,8 +119,32 @@ impl Derived {
         self.recount(self.stamp, false, slot.is_under_replicated());
     }
 
-    fn leave(&mut self, slot: &Slot) {
+    /// Counts the data of a slot.
+    fn add_data(&mut self, key: &Key, slot: &Slot) {
+        self.wake_ups.set(|| key.clone(), false);
+        self.index(|| key.clone(), slot.data(), false);
+        self.bytes += SLOT_BYTES + slot.data().len();
+        if let Some(rec) = slot.as_ownerless() {
+            self.offloaded.add(key.hash(), &rec.data);
+        }
+    }
+
+    /// Lets a record that has lost its owner here be offloaded, once all its copies are in place.
+    fn offload_if_replicated(&mut self, hash: u64, rec: &Rec) {
+        if rec.acks.is_none() && rec.owner.is_none() {
+            self.offloaded.include(hash, &rec.data);
+        }
+    }
+
+    fn remove_data(&mut self, key: &Key, slot: &Slot) {
         self.bytes -= SLOT_BYTES + slot.data().len();
+        if let Some(rec) = slot.as_ownerless() {
+            self.offloaded.remove(key.hash(), &rec.data);
+        }
+    }
+
+    fn leave(&mut self, key: &Key, slot: &Slot) {
+        self.remove_data(key, slot);
         self.recount(slot.stamp(), slot.is_under_replicated(), false);
     }
 }
@@ -155,41 +201,80 @@ impl Inventory {
         &mut self.derived.timers
     }
 
+    pub(super) fn offloaded(&self) -> &OffloadIndex {
+        &self.derived.offloaded
+    }
+
+    pub(super) fn offloaded_mut(&mut self) -> &mut OffloadIndex {
+        &mut self.derived.offloaded
+    }
+
+    /// The index of a key scan, and the table that it refers to.
+    pub(super) fn for_scan(&mut self) -> (&mut HashRange, &SlotTable<Slot>) {
+        (&mut self.derived.scanned, &self.table)
+    }
+
     /// Stores a slot that is reconciled with the installed view. Returns the previous slot.
-    pub(super) fn insert(&mut self, key: &Key, mut slot: Slot) -> Option<Slot> {
-        self.derived.wake_ups.set(|| key.clone(), false);
-        self.derived.index(|| key.clone(), slot.data(), false);
-        self.derived.enter(&mut slot);
-        if self.derived.dirty.is_some() {
-            let before = self.table.get(key);
-            *slot.dirty_mut() = before.is_some_and(Slot::is_dirty);
-            // A new view replaces many slots by others with the same state.
-            if before.is_none_or(|it| it.version() != slot.version() || it.data() != slot.data()) {
-                self.derived.mark_dirty(key.hash(), slot.dirty_mut());
+    pub(super) fn insert(&mut self, key: &Key, slot: Slot) -> Option<Slot> {
+        self.insert_with(key, slot, false)
+    }
+
+    /// As [`insert`](Self::insert). With `defers`, the log does not get the slot of a new key: see
+    /// `dirty.rs`.
+    pub(super) fn insert_with(&mut self, key: &Key, mut slot: Slot, defers: bool) -> Option<Slot> {
+        let (derived, mut flag) = (&mut self.derived, Dirty::No);
+        match (self.table.get(key), &mut derived.dirty) {
+            (Some(before), _) => {
+                flag = before.dirty();
+                derived.leave(key, before);
+                // A new view replaces many slots by others with the same state.
+                if before.version() != slot.version() || before.data() != slot.data() {
+                    derived.compare(key.hash(), &mut flag, before.data(), slot.data());
+                }
             }
+            (None, Some(dirty)) if defers => dirty.defer(key.hash(), &mut flag),
+            (None, Some(dirty)) => dirty.mark_dirty(key.hash(), &mut flag, false),
+            (None, None) => {}
         }
-        self.derived.bytes += SLOT_BYTES + slot.data().len();
-        let before = self.table.insert(key.clone(), slot)?;
-        self.derived.leave(&before);
-        Some(before)
+        *slot.dirty_mut() = flag;
+        derived.scanned.add(key.hash());
+        derived.add_data(key, &slot);
+        derived.enter(&mut slot);
+        let is_unacknowledged =
+            slot.is_under_replicated() && slot.data().len() >= OFFLOAD_BYTES_MIN;
+        let before = self.table.insert(key.clone(), slot);
+        // No other node may have this version: see `offload.rs`.
+        if is_unacknowledged && matches!(before, Some(Slot::Own(_))) {
+            derived.offloaded.exclude(key.hash());
+        }
+        before
+    }
+
+    /// Replaces the data of an ownerless record by another form of the same snapshot.
+    pub(super) fn set_data(&mut self, key: &Key, data: &[u8]) {
+        let (derived, bucket) = (&mut self.derived, self.table.bucket_of(key.borrowed()));
+        let set = |key: &Key, slot: &mut Slot| {
+            derived.remove_data(key, slot);
+            if let Slot::Rec(rec) = slot {
+                derived.compare(key.hash(), &mut rec.dirty, &rec.data, data);
+                rec.data = RecordState::from_slice(data);
+            }
+            derived.add_data(key, slot);
+        };
+        bucket.and_then(|bucket| self.table.change(bucket, set));
     }
 
     pub(super) fn remove(&mut self, key: &Key) -> Option<Slot> {
-        let slot = self.take(key)?;
-        if let Some(dirty) = &mut self.derived.dirty {
-            dirty.drop_slot(key, &slot);
-        }
-        Some(slot)
-    }
-
-    /// Removes a slot, and leaves its record on the disk.
-    pub(super) fn take(&mut self, key: &Key) -> Option<Slot> {
         let slot = self.table.remove(key)?;
         if !self.derived.timers.is_empty() {
             self.derived.timers.remove(key);
         }
         self.derived.wake_ups.set(|| key.clone(), false);
-        self.derived.leave(&slot);
+        self.derived.offloaded.set_backing(key.hash(), None);
+        self.derived.leave(key, &slot);
+        if let Some(dirty) = &mut self.derived.dirty {
+            dirty.drop_slot(key, &slot);
+        }
         Some(slot)
     }
 
@@ -239,6 +324,9 @@ impl Inventory {
         self.table.change(bucket, |key, slot| {
             (slot.stamp() != self.derived.stamp).then(|| {
                 let reconciled = reconcile(key, slot);
+                if let Some(rec) = slot.as_rec() {
+                    self.derived.offload_if_replicated(key.hash(), rec);
+                }
                 self.derived.enter(slot);
                 reconciled
             })
@@ -261,6 +349,18 @@ impl Inventory {
             Slot::Own(own) => Stored::Own(own),
             Slot::Rec(rec) => Stored::Rec(KeptRecord { key, rec, derived }),
         })
+    }
+
+    /// Whether the counts of offloading are correct, and only ownerless records are stubs.
+    pub(super) fn is_offloading_counted(&self) -> bool {
+        let ownerless = self
+            .table
+            .unsorted()
+            .filter(|it| it.1.as_ownerless().is_some());
+        let mut owned = self.table.values().filter(|it| it.as_ownerless().is_none());
+        self.offloaded()
+            .is_counted(ownerless.map(|(key, slot)| (key.hash(), slot.data())))
+            && !owned.any(|it| stub::is_stub(it.data()))
     }
 
     /// Whether the counts of bytes and of under-replicated keys are correct.
@@ -347,9 +447,18 @@ impl OwnedSlot<'_> {
     /// Replaces the snapshot by one that differs only by more requests in its dedup window.
     pub(super) fn remember(&mut self, data: Blob) {
         self.derived
-            .mark_dirty(self.key.hash(), &mut self.own.is_dirty);
+            .mark_changed(self.key.hash(), &mut self.own.dirty, &self.own.data, &data);
         self.derived.bytes = self.derived.bytes + data.len() - self.own.data.len();
         self.own.data = data;
+    }
+
+    /// Makes the next checkpoint write a deferred slot.
+    pub(crate) fn end_deferral(&mut self) {
+        if let Some(dirty) = &mut self.derived.dirty
+            && self.own.dirty == Dirty::Deferred
+        {
+            dirty.mark_dirty(self.key.hash(), &mut self.own.dirty, false);
+        }
     }
 
     /// Sends the state to every keeper that lacks it, and lists the key until all keepers have it.
@@ -435,7 +544,7 @@ impl KeptRecord<'_> {
         let needed_wake_ups = self.derived.needed_wake_ups(&self.rec.data);
         self.rec.ver = ver;
         self.derived
-            .mark_dirty(self.key.hash(), &mut self.rec.is_dirty);
+            .mark_changed(self.key.hash(), &mut self.rec.dirty, &self.rec.data, data);
         if self.rec.data.len() == data.len() {
             self.rec.data.copy_from_slice(data);
         } else {
@@ -451,6 +560,8 @@ impl KeptRecord<'_> {
         let (stamp, before) = (self.stamp, self.acks.is_some());
         self.derived.recount(stamp, before, acks.is_some());
         self.rec.acks = acks;
+        self.derived
+            .offload_if_replicated(self.key.hash(), self.rec);
     }
 }
 

@@ -8,6 +8,8 @@
 //!   repair (sends missing copies)            tombstones (drops those of deleted actors)
 //!   recovered (records read from disk)       retained (dropped records that an outage needs)
 //!   inventory (the table, and all counts)    dirty (what the next checkpoint writes)
+//!   offload (moves snapshots to value files) loads (brings them back)
+//!   store_cache (reuses a previous store)    stubs (the methods for these three)
 //!   slot (the entry of one key)              prefetch (warms the CPU cache for a batch)
 //! ```
 //!
@@ -16,19 +18,26 @@
 
 mod dirty;
 mod inventory;
+mod loads;
+mod offload;
 mod prefetch;
 mod reconcile;
 mod recovered;
 mod repair;
 mod retained;
 mod slot;
+mod store_cache;
+mod stubs;
 mod sweep;
+#[cfg(test)]
+mod tests;
 mod tombstones;
 
 use std::collections::BTreeSet;
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 use std::sync::Arc;
 
+use super::containers::hash_range::HashRange;
 use super::containers::table::{SlotRole, SlotTable, Tagged};
 use super::containers::timers::TimerIndex;
 use super::effect::Effects;
@@ -39,15 +48,20 @@ use super::messages::Copied;
 use crate::blob::Blob;
 use crate::defect::Defect;
 use crate::snapshot::is_tombstone;
+use crate::stub::{self, DAMAGED, OFFLOAD_BYTES_MIN};
 use crate::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
 use inventory::Inventory;
+use loads::Loads;
+use offload::Offloads;
 use repair::{Repair, Repairer};
+use store_cache::StoreCache;
 use sweep::{ReleaseActor, Sweep, Sweeper};
 use tombstones::Tombstones;
 
-pub use dirty::{CheckpointEnd, CompactionShare, RecordSink};
+pub use dirty::{CheckpointEnd, CompactionShare, RecordSink, WindowUpdate};
 pub use inventory::SLOT_BYTES;
 pub(super) use inventory::{OwnedSlot, Stored};
+pub(super) use loads::{LoadFor, NotLoaded};
 pub use prefetch::PREFETCHED;
 pub use recovered::RecoveredRecords;
 pub(super) use slot::{ActorStatus, Own, Rec, Slot};
@@ -121,6 +135,9 @@ pub(super) struct Slots {
     sweep: Sweep,
     repair: Repair,
     tombstones: Tombstones,
+    loads: Loads,
+    offloads: Offloads,
+    cache: StoreCache,
     /// How many keys this shard may have, owned or copied, before it refuses new actors.
     max: usize,
 }
@@ -177,12 +194,19 @@ impl Slots {
     }
 
     pub(super) fn insert(&mut self, key: Swept<'_>, slot: Slot) {
+        self.cache.forget(&key);
         self.inventory.insert(&key, slot);
     }
 
-    /// Removes a slot that the caller replaces by a later version. So the disk needs no copy of it.
-    pub(super) fn take_for_replacement(&mut self, key: Swept<'_>) -> Option<Slot> {
-        self.inventory.take(&key)
+    /// Stores the slot of a key that was just granted. The disk may not need it: see `dirty.rs`.
+    pub(super) fn insert_granted(&mut self, cx: &StepContext, key: Swept<'_>, own: Own) {
+        let defers = own.data.len() >= OFFLOAD_BYTES_MIN
+            && cx.barrier.is_complete()
+            && cx.layout.view().is_upgraded()
+            && !cx.layout.belongs_here(&key);
+        self.cache.forget(&key);
+        self.inventory
+            .insert_with(&key, Slot::Own(Box::new(own)), defers);
     }
 
     /// Drops the tombstone of `key`, if it has this version.
@@ -252,8 +276,28 @@ impl Slots {
         !cx.proof.is_needless() && cx.proof.is_lacking(key, gen_())
     }
 
-    /// The copy of `key` that `to` lacks now.
+    /// The copy of `key` that `to` lacks now. None for a stub that is not loaded.
+    #[inline]
     pub(super) fn copy_of(&self, cx: &StepContext, key: &Key, to: &NodeId) -> Option<Copied<'_>> {
+        let mut copied = self.missing_copy(cx, key, to)?;
+        if stub::is_stub(copied.data) && !cx.planted.has(Defect::StubSent) {
+            let is_damaged = stub::is_damaged(copied.data) && cx.layout.view().is_upgraded();
+            copied.data = self
+                .loaded_snapshot(key)
+                .ok()
+                .or(is_damaged.then_some(DAMAGED))?;
+        }
+        Some(copied)
+    }
+
+    /// As [`copy_of`](Self::copy_of), but the copy may be a stub.
+    #[inline]
+    pub(super) fn missing_copy(
+        &self,
+        cx: &StepContext,
+        key: &Key,
+        to: &NodeId,
+    ) -> Option<Copied<'_>> {
         let table = self.inventory.table();
         let bucket = table.bucket_of(key.borrowed())?;
         if self.sweep.is_stale(cx, &self.inventory, bucket) {
@@ -263,9 +307,9 @@ impl Slots {
         repair::copy_for(cx, key, table.at(bucket)?, to)
     }
 
-    /// The serialized snapshot of an actor. A view change does not alter a snapshot, so the key
-    /// need not be swept.
-    pub(super) fn snapshot(&self, key: &Key) -> Option<&[u8]> {
+    /// The serialized snapshot of an actor, or its stub. A view change does not alter a snapshot,
+    /// so the key need not be swept.
+    pub(super) fn snapshot_or_stub(&self, key: &Key) -> Option<&[u8]> {
         self.inventory.table().get(key).map(Slot::data)
     }
 
@@ -281,8 +325,15 @@ impl Slots {
 /// Checkpoints and restore.
 impl Slots {
     /// Starts to track dirty records.
-    pub(super) fn track_dirty(&mut self) {
+    pub(super) fn track_dirty(&mut self, cx: &StepContext) {
         self.inventory.track_dirty();
+        self.end_deferrals(cx);
+    }
+
+    fn end_deferrals(&mut self, cx: &StepContext) {
+        if let Some((dirty, table)) = self.inventory.for_checkpoint() {
+            dirty.install(cx, table);
+        }
     }
 
     pub(super) fn has_disk(&self) -> bool {
@@ -352,6 +403,9 @@ impl Slots {
             sweep: Sweep::new(),
             repair: Repair::default(),
             tombstones: Tombstones::default(),
+            loads: Loads::default(),
+            offloads: Offloads::default(),
+            cache: StoreCache::Absent,
             max: usize::MAX,
         }
     }
@@ -372,6 +426,20 @@ impl Slots {
     /// an earlier view.
     pub(super) fn unswept(&self) -> &SlotTable<Slot> {
         self.inventory.table()
+    }
+
+    /// The slots with the hashes of `range`, in the order of their hashes. The next scans find
+    /// those up to `indexed_to` without visiting the table.
+    pub(super) fn scan(
+        &mut self,
+        range: Range<u64>,
+        indexed_to: u64,
+    ) -> impl Iterator<Item = (Key, &Slot)> {
+        let (index, table) = self.inventory.for_scan();
+        if !index.covers(&range) {
+            *index = HashRange::new(range.start..indexed_to.max(range.end), table.hashes());
+        }
+        index.of(range).flat_map(|hash| table.with_hash(hash))
     }
 
     /// Prefetches the memory that the next steps with these keys will need.
@@ -396,7 +464,7 @@ impl Slots {
 
     /// About how much memory the slots take.
     pub(super) fn bytes(&self) -> usize {
-        self.inventory.bytes()
+        self.inventory.bytes() + self.loads.bytes() + self.cache.bytes()
     }
 
     /// How many keys are known to lack copies in this view.
@@ -463,6 +531,8 @@ impl Slots {
         // sweep visits those anyway.
         let was_reconciled = was_complete && !cx.planted.has(Defect::DoneWithoutAcks);
         let growth = change.growth.filter(|_| was_reconciled);
+        self.loads.clear();
+        self.end_deferrals(cx);
         self.prove_owned(cx, release, out);
         self.take_back(cx);
         self.sweeper(cx).begin(growth, release, out);
@@ -509,9 +579,11 @@ impl Slots {
         true
     }
 
-    /// Drops surplus records and old tombstones, since the barrier is complete. `retains`: whether
-    /// all holders of a key may be new to it, so that none of their disks has the record yet.
+    /// Drops the cache, surplus records and old tombstones, since the barrier is complete.
+    /// `retains`: whether all holders of a key may be new to it, so that none of their disks has
+    /// the record yet.
     pub(super) fn drop_surplus(&mut self, cx: &StepContext, retains: bool, out: &mut dyn Effects) {
+        self.cache = StoreCache::Absent;
         self.sweep.drop_surplus(cx, &mut self.inventory, retains);
         self.tombstones.drop_old(cx, &mut self.inventory, out);
     }
@@ -537,7 +609,7 @@ impl Slots {
     }
 
     /// Checks all slots. Returns the name and the result of each check.
-    pub(super) fn audit(&self, cx: &StepContext) -> [(&'static str, bool); 3] {
+    pub(super) fn audit(&self, cx: &StepContext) -> [(&'static str, bool); 4] {
         let table = self.inventory.table();
         let is_stale = |bucket| self.sweep.is_stale(cx, &self.inventory, bucket);
         let all_reconciled = table.unsorted().all(|(key, slot)| {
@@ -547,6 +619,7 @@ impl Slots {
         [
             ("the roles in the slot table", table.is_tagged()),
             ("the reconciled slots", all_reconciled),
+            ("the stubs", self.inventory.is_offloading_counted()),
             (
                 "the bytes and the under-replicated keys",
                 self.inventory.is_counted(),
@@ -642,6 +715,7 @@ impl Slots {
             cx,
             repair: &mut self.repair,
             inventory: &mut self.inventory,
+            loads: &mut self.loads,
         }
     }
 }

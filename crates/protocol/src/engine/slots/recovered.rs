@@ -3,11 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use super::dirty::WindowUpdate;
 use super::inventory::{Inventory, SLOT_BYTES};
 use super::slot::{Rec, Slot};
 use super::sweep::ReleaseActor;
 use crate::engine::effect::Effects;
 use crate::snapshot::is_tombstone;
+use crate::stub;
 use crate::types::{ActorKind, Epoch, Key};
 
 /// The ownerless records that a disk holds for one shard.
@@ -25,6 +27,14 @@ impl RecoveredRecords {
         self.inventory.insert(key, Slot::Rec(rec));
     }
 
+    /// Applies an update to the record that was read before it.
+    pub fn put_window(&mut self, key: &Key, update: &WindowUpdate<'_>) {
+        let slot = self.inventory.table().get(key);
+        if let Some(data) = slot.and_then(|it| update.apply(it.data())) {
+            self.put(key, update.version.0, update.version.1, &data);
+        }
+    }
+
     /// Removes a record.
     pub fn remove(&mut self, key: &Key) {
         self.inventory.remove(key);
@@ -34,10 +44,18 @@ impl RecoveredRecords {
     /// writes the records taken from `other`.
     pub fn merge(&mut self, other: Self) {
         self.inventory.track_dirty();
+        self.add(other);
+    }
+
+    /// Adds the records of another store that are later than those here.
+    pub fn add(&mut self, other: Self) {
+        if self.inventory.table().is_empty() && self.inventory.dirty().is_none() {
+            return self.inventory = other.inventory;
+        }
         for (key, slot) in other.inventory.into_slots() {
             let (gen_, ver) = slot.version();
             let own = self.inventory.table().get(&key);
-            if own.is_none_or(|own| own.version() < (gen_, ver)) {
+            if own.is_none_or(|own| rank(own) < rank(&slot)) {
                 self.put(&key, gen_, ver, slot.data());
             }
         }
@@ -74,6 +92,10 @@ impl RecoveredRecords {
         self
     }
 
+    pub(super) fn into_inventory(self) -> Inventory {
+        self.inventory
+    }
+
     /// Replaces the shard's slots in `memory`, keeping the later of two copies. The shard releases
     /// all its actors, since a disk may have a later state of any of them.
     pub(super) fn replace(
@@ -86,7 +108,7 @@ impl RecoveredRecords {
         inventory.track_dirty();
         for (key, slot) in std::mem::replace(memory, inventory).into_slots() {
             let (gen_, ver) = slot.version();
-            let is_later = |on_disk: &Slot| on_disk.version() > (gen_, ver);
+            let is_later = |on_disk: &Slot| rank(on_disk) > rank(&slot);
             if !self.replaces_memory && !memory.table().get(&key).is_some_and(is_later) {
                 let rec = Rec::without_owner(gen_, ver, slot.data());
                 memory.insert(&key, Slot::Rec(rec));
@@ -96,4 +118,9 @@ impl RecoveredRecords {
             }
         }
     }
+}
+
+/// Orders two copies of a key: the later one is greater, and then the one that can be read.
+fn rank(slot: &Slot) -> ((Epoch, u64), bool) {
+    (slot.version(), !stub::is_damaged(slot.data()))
 }

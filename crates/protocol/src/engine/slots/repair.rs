@@ -23,12 +23,14 @@
 use std::collections::VecDeque;
 
 use super::inventory::{Inventory, Stored};
+use super::loads::{LoadFor, Loader, Loads};
 use super::prefetch::{PREFETCHED, prefetch_keys};
 use super::slot::{Acks, Own, Slot};
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
-use crate::engine::messages::Copied;
+use crate::engine::messages::{Copied, Msg};
+use crate::stub;
 use crate::types::{Epoch, Key, NodeId};
 
 /// The batch size: how many keys one `Input::Repair` sends.
@@ -111,6 +113,7 @@ pub(super) struct Repairer<'a> {
     pub(super) cx: &'a StepContext,
     pub(super) repair: &'a mut Repair,
     pub(super) inventory: &'a mut Inventory,
+    pub(super) loads: &'a mut Loads,
 }
 
 impl Repairer<'_> {
@@ -164,7 +167,22 @@ impl Repairer<'_> {
         if missing.peek().is_none() {
             return self.mark_replicated(key);
         }
-        missing.for_each(|to| out.copy(to, key, false));
+        // A node of release 0.2.17 gets no offer, so it never asks for the bytes of a stub.
+        let is_stub = rec.is_some_and(|rec| stub::is_stub(&rec.data));
+        let needs_load = is_stub && !self.cx.layout.view().is_upgraded();
+        for to in missing {
+            if needs_load {
+                let (cx, loads, inventory) = (self.cx, &mut *self.loads, &mut *self.inventory);
+                Loader {
+                    cx,
+                    loads,
+                    inventory,
+                }
+                .request(key, LoadFor::Copy(to), out);
+                self.loads.park(key, to, Msg::Want { key: key.clone() });
+            }
+            out.copy(to, key, false);
+        }
         self.list_as_sent(key);
     }
 
@@ -260,11 +278,12 @@ impl Repairer<'_> {
         let lacks = |id: &&NodeId| copy_for(cx, key, slot, id).is_some();
         let mut lacking = cx.layout.top(key).filter(lacks).peekable();
         let is_refused = lacking.peek().is_some() && lacking.all(|id| refusing.contains(id));
-        is_refused.then(|| slot.data().len())
+        is_refused.then(|| stub::snapshot_len(slot.data()))
     }
 }
 
-/// The copy of this slot that `to` lacks. None if `to` has it, or need not keep it.
+/// The copy of this slot that `to` lacks, which may be a stub. None if `to` has it, or need not
+/// keep it.
 pub(super) fn copy_for<'a>(
     cx: &StepContext,
     key: &Key,

@@ -43,8 +43,7 @@ pub(crate) struct Own {
     pub(super) under_replicated: bool,
     pub(crate) status: ActorStatus,
     pub(super) stamp: InstallStamp,
-    /// Whether this version is not on disk yet: see `dirty.rs`.
-    pub(super) is_dirty: bool,
+    pub(super) dirty: Dirty,
     /// Whether a keeper that has acknowledged nothing may have no record at all. Only admission
     /// control reads this.
     pub(crate) may_lack_copies: bool,
@@ -66,8 +65,26 @@ pub(crate) enum ActorStatus {
     Down,
 }
 
-/// The state in a record. A short state is stored inline. There are millions of records, and a
-/// [`Blob`] would be larger.
+/// What the log lacks of a slot: see `dirty.rs`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) enum Dirty {
+    No,
+    /// It has the value, but with an earlier version or dedup window.
+    Window,
+    All,
+    /// It lacks everything, but needs nothing as long as the value and the view stay the same.
+    Deferred,
+}
+
+impl Dirty {
+    /// Whether the next checkpoint writes the slot.
+    pub(super) fn is_due(self) -> bool {
+        matches!(self, Self::Window | Self::All)
+    }
+}
+
+/// The snapshot or the stub in a record. A short one is stored inline. There are millions of
+/// records, and a [`Blob`] would be larger.
 pub(crate) type RecordState = SmallVec<[u8; 16]>;
 
 /// A copy of a key that another node owns, or that no node owns.
@@ -85,8 +102,7 @@ pub(crate) struct Rec {
     /// all copies are in place.
     pub(crate) acks: Option<Acks>,
     pub(super) stamp: InstallStamp,
-    /// Whether this version is not on disk yet: see `dirty.rs`.
-    pub(super) is_dirty: bool,
+    pub(super) dirty: Dirty,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -114,7 +130,7 @@ impl Own {
             under_replicated,
             status: ActorStatus::Up,
             stamp: 0,
-            is_dirty: false,
+            dirty: Dirty::No,
             may_lack_copies: false,
             keepers,
             data,
@@ -167,7 +183,7 @@ impl Rec {
             confirmed: true,
             acks: Some(0),
             stamp: 0,
-            is_dirty: false,
+            dirty: Dirty::No,
         }
     }
 
@@ -234,7 +250,7 @@ impl Slot {
         cx.proof.is_lacking(key, Some(self.version().0))
     }
 
-    /// The serialized snapshot of the actor.
+    /// The serialized snapshot of the actor, or its stub.
     pub(crate) fn data(&self) -> &[u8] {
         match self {
             Self::Own(own) => &own.data,
@@ -243,25 +259,34 @@ impl Slot {
     }
 
     /// The generation and the version of the state. The greater pair is the later one.
-    pub(super) fn version(&self) -> (Epoch, u64) {
+    pub(crate) fn version(&self) -> (Epoch, u64) {
         match self {
             Self::Own(own) => (own.gen_, own.ver),
             Self::Rec(rec) => (rec.gen_, rec.ver),
         }
     }
 
-    pub(super) fn is_dirty(&self) -> bool {
+    pub(super) fn dirty(&self) -> Dirty {
         match self {
-            Self::Own(own) => own.is_dirty,
-            Self::Rec(rec) => rec.is_dirty,
+            Self::Own(own) => own.dirty,
+            Self::Rec(rec) => rec.dirty,
         }
     }
 
-    pub(super) fn dirty_mut(&mut self) -> &mut bool {
+    pub(super) fn is_dirty(&self) -> bool {
+        self.dirty().is_due()
+    }
+
+    pub(super) fn dirty_mut(&mut self) -> &mut Dirty {
         match self {
-            Self::Own(own) => &mut own.is_dirty,
-            Self::Rec(rec) => &mut rec.is_dirty,
+            Self::Own(own) => &mut own.dirty,
+            Self::Rec(rec) => &mut rec.dirty,
         }
+    }
+
+    /// The slot, if it is an ownerless record. Only such a record can be a stub.
+    pub(super) fn as_ownerless(&self) -> Option<&Rec> {
+        self.as_rec().filter(|it| it.owner.is_none())
     }
 
     /// Whether copies of the key are missing.

@@ -11,6 +11,7 @@ use statekeeper_protocol::shard::{
     Backup, Cast, FailureKind, FinalSnapshot, Input, Retry, StateChange, TimerChange, requests,
 };
 use statekeeper_protocol::snapshot::{StoredTimer, VERSIONED};
+use statekeeper_protocol::stub::OFFLOAD_BYTES_MIN;
 use statekeeper_protocol::types::{ActorKind, Epoch, Key};
 
 use crate::model::data::harness::net::{KEY, Val};
@@ -28,11 +29,18 @@ pub const ROUND: u8 = 6;
 /// The prefix of a state of schema version 1.
 const MIGRATED: [u8; 5] = [VERSIONED, 1, 0, 0, 0];
 
+/// The suffix of a large state.
+const PADDING: [u8; OFFLOAD_BYTES_MIN] = [0; OFFLOAD_BYTES_MIN];
+
 /// What the handler does with a call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Call {
     /// Changes the state.
     Add,
+    /// Changes the state, and pads it from now on, so that it can be offloaded.
+    Enlarge,
+    /// Changes nothing.
+    Read,
     /// Changes the state, and casts the new state to another actor.
     AddAndCast,
     /// Changes the state, and sets the timer.
@@ -57,7 +65,10 @@ pub fn state_in(data: &[u8]) -> Val {
 }
 
 fn state_of(backup: &Backup) -> Val {
-    let decode = |state: &Blob| Val::decode(state.strip_prefix(&MIGRATED).unwrap_or(state));
+    let decode = |state: &Blob| {
+        let state = state.strip_prefix(&MIGRATED).unwrap_or(state);
+        Val::decode(state.strip_suffix(&PADDING).unwrap_or(state))
+    };
     backup.state().map_or(Val::default(), decode)
 }
 
@@ -70,6 +81,7 @@ pub struct Actor {
     /// The token and the request of the handler that waits for the backup.
     waiting: Option<(u64, Request)>,
     is_migrated: bool,
+    is_large: bool,
 }
 
 impl Actor {
@@ -79,6 +91,7 @@ impl Actor {
             gen_,
             queue: VecDeque::new(),
             is_migrated: backup.state().is_some_and(|it| it.starts_with(&MIGRATED)),
+            is_large: backup.state().is_some_and(|it| it.ends_with(&PADDING)),
             backup: backup.for_checks(DEDUP_WINDOW_LEN as u8, planted),
             waiting: None,
         }
@@ -128,6 +141,11 @@ impl Actor {
         let (op, key, gen_) = (request.call()[1], KEY.clone(), self.gen_);
         match calls[usize::from(op)] {
             Call::Add => vec![self.reply(&request, Some(op), Vec::new())],
+            Call::Read => vec![self.reply(&request, None, Vec::new())],
+            Call::Enlarge => {
+                self.is_large = true;
+                vec![self.reply(&request, Some(op), Vec::new())]
+            }
             Call::Migrate => {
                 self.is_migrated = true;
                 vec![self.reply(&request, Some(op), Vec::new())]
@@ -206,7 +224,8 @@ impl Actor {
         let change = op.map_or(StateChange::None, |op| {
             state.add(op);
             let version: &[u8] = if self.is_migrated { &MIGRATED } else { &[] };
-            StateChange::State([version, &state.encode()].concat().into())
+            let padding: &[u8] = if self.is_large { &PADDING } else { &[] };
+            StateChange::State([version, &state.encode(), padding].concat().into())
         });
         let reply = state.encode();
         let written = self.backup.write(request, &reply, change, timer, || 0);

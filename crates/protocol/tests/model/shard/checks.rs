@@ -10,7 +10,7 @@ use super::world::{Action, Cfg, World};
 use crate::model::data::harness::net::{KEY, Set, Val, bit, has, index, iter};
 
 /// How many ticks a quiet cluster gets to finish its remaining work.
-const QUIET_TICKS: usize = 8;
+const QUIET_TICKS: usize = 16;
 
 pub const UNBROKEN: &str = "a shard finds no invariant broken, and answers each waiter once";
 pub const REPLY_KEPT: &str = "no client hears of a change that is lost";
@@ -26,7 +26,15 @@ pub const NOTIFIED: &str = "after quiet time, a watcher knows the last change";
 pub const ANSWERED: &str = "after quiet time, no client and no handler waits";
 pub const PLACED: &str = "U1: an actor starts on a member that can read it, if the view has one";
 pub const FOLLOWS: &str = "U1: after quiet time, the actor is on such a member";
+pub const NO_ROLLBACK: &str = "O1: an actor starts with each change that was replied";
+pub const AVAILABLE: &str = "O2: an actor is unavailable only if no member can read it";
+pub const REPLACED: &str = "O2: a barrier replaces a copy that was known to be damaged";
+pub const CHECKPOINTED: &str = "after a barrier, the next checkpoints put each change on two disks";
 
+pub const LOADS: &str = "a call waits for a load";
+pub const FETCHES: &str = "a node asks its peers for a record";
+pub const LOST: &str = "a client is told that the actor is unavailable";
+pub const DEFERS: &str = "an owner's checkpoint leaves out its large record";
 pub const MISPLACED: &str = "an actor runs on a member that cannot read it, and another can";
 pub const CAST_OUTLIVES: &str = "a cast has left, and the node of its actor is gone";
 pub const CAST_DROPPED: &str = "a change survives its node, and its cast does not";
@@ -78,14 +86,23 @@ pub fn invariants() -> Vec<Property<Cfg>> {
             changes.all(|change| w.disks.iter().filter(|it| it.contains(change)).count() >= 2)
         }),
         always(REPAIRED, |_, w| {
-            let is_complete = |it: &Node| it.epoch() == w.epoch && it.shard.engine().is_complete();
             let mut changes = iter(w.ledger.replied).map(bit);
             let copies = |change| {
                 w.copies(w.view.active())
                     .filter(|it| it.2.contains(change))
                     .count()
             };
-            !any_active(w, is_complete) || changes.all(|change| copies(change) >= 2)
+            !is_complete(w) || is_lost(w) || changes.all(|change| copies(change) >= 2)
+        }),
+        always(NO_ROLLBACK, |_, w| !w.ledger.is_rolled_back),
+        always(AVAILABLE, |_, w| !w.ledger.is_unavailable || is_lost(w)),
+        always(REPLACED, |_, w| {
+            let stays = |it: &Node| it.was_damaged && it.is_damaged();
+            !is_complete(w) || !any_active(w, stays) || is_lost(w)
+        }),
+        always(CHECKPOINTED, |cfg, w| {
+            let has_it = |n: &u8| checkpointed(w, *n).contains(w.ledger.replied);
+            !cfg.has_disks || !is_complete(w) || iter(w.view.active()).filter(has_it).count() >= 2
         }),
         always(HEARD_KEPT, |_, w| is_kept(w, w.ledger.heard)),
         always(LEASED, |_, w| !w.ledger.is_unleased),
@@ -128,6 +145,20 @@ fn cases() -> Vec<Property<Cfg>> {
     vec![
         sometimes(CAST_OUTLIVES, |cfg, w| {
             !w.ledger.casts.is_empty() && owners(w) == 0 && w.left.passivations == cfg.passivations
+        }),
+        sometimes(LOADS, |_, w| {
+            w.waits(Waiter::Client, w.view.members)
+                && any_active(w, |it| !it.values.reads.is_empty())
+        }),
+        sometimes(FETCHES, |_, w| {
+            w.links_with(|msg| matches!(msg, Msg::Fetch(_)))
+                .next()
+                .is_some()
+        }),
+        sometimes(LOST, |_, w| w.ledger.is_unavailable),
+        sometimes(DEFERS, |cfg, w| {
+            let is_left_out = |n| checkpointed(w, n) == Val::default();
+            cfg.has_disks && w.ledger.replied != 0 && iter(owners(w)).any(is_left_out)
         }),
         sometimes(MISPLACED, |_, w| any_active(w, Node::is_misplaced)),
         sometimes(CAST_DROPPED, |_, w| lacks_casts(w)),
@@ -192,6 +223,26 @@ fn in_time(w: &World, goal: impl Fn(&World) -> bool) -> bool {
         w.pass_time();
         goal(&w) && !w.ledger.is_broken
     })
+}
+
+/// Whether some active member has completed the barrier of the last view.
+fn is_complete(w: &World) -> bool {
+    any_active(w, |it| {
+        it.epoch() == w.epoch && it.shard.engine().is_complete()
+    })
+}
+
+/// Whether a disk has failed, and no member can read the actor.
+fn is_lost(w: &World) -> bool {
+    w.ledger.has_disk_failed && !w.is_readable()
+}
+
+/// The state on the disk of a node after its next checkpoint.
+fn checkpointed(w: &World, n: u8) -> Val {
+    let mut w = w.clone();
+    // A checkpoint may be in progress.
+    (0..4).for_each(|_| w.apply(Action::Write(n)));
+    w.disks[usize::from(n)]
 }
 
 fn is_kept(w: &World, changes: Set) -> bool {

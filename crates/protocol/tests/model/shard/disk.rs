@@ -2,11 +2,11 @@
 //! as it may. A checkpoint takes the records when it begins, and becomes durable in a later step.
 
 use statekeeper_protocol::durability::{Checkpoint, Manifest};
-use statekeeper_protocol::engine::RecordSink;
+use statekeeper_protocol::engine::{RecordSink, WindowUpdate};
 use statekeeper_protocol::shard::{Input, Shard};
 use statekeeper_protocol::types::{ActorKind, Epoch};
 
-use super::actor::state_in;
+use super::values::ValueFile;
 use crate::model::data::harness::net::Val;
 
 /// The number of every checkpoint. A counter would distinguish states that differ only in their
@@ -17,17 +17,20 @@ const NUMBER: u64 = 1;
 pub struct Disk {
     /// Whether the shard wants the next checkpoint.
     pub is_wanted: bool,
-    in_progress: Option<Written>,
+    /// The state in the checkpoint in progress, if it has one.
+    in_progress: Option<Option<Val>>,
 }
 
-/// The state in a checkpoint, if the record was dirty.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-struct Written(Option<Val>);
+/// The record in a checkpoint, if its value was dirty.
+#[derive(Default)]
+struct Written(Option<Vec<u8>>);
 
 impl RecordSink for Written {
     fn put(&mut self, _: ActorKind, _: &str, _: Epoch, _: u64, data: &[u8]) {
-        self.0 = Some(state_in(data));
+        self.0 = Some(data.to_vec());
     }
+
+    fn put_window(&mut self, _: ActorKind, _: &str, _: WindowUpdate<'_>) {}
 
     fn remove(&mut self, _: ActorKind, _: &str) {
         unreachable!("no checkpoint releases a record");
@@ -45,8 +48,13 @@ impl Disk {
 
     /// Begins a checkpoint, or ends the one in progress. Then it returns the state that has become
     /// durable, and the input for the shard.
-    pub fn step(&mut self, shard: &mut Shard, incarnation: u64) -> Option<(Option<Val>, Input)> {
-        if let Some(Written(state)) = self.in_progress.take() {
+    pub fn step(
+        &mut self,
+        shard: &mut Shard,
+        incarnation: u64,
+        values: &ValueFile,
+    ) -> Option<(Option<Val>, Input)> {
+        if let Some(state) = self.in_progress.take() {
             return Some((state, Input::Written(NUMBER)));
         }
         let checkpoint = Checkpoint {
@@ -58,7 +66,8 @@ impl Disk {
         shard.begin_checkpoint(&checkpoint, None);
         let mut written = Written::default();
         while shard.copy_next(&mut written).is_none() {}
-        (self.is_wanted, self.in_progress) = (false, Some(written));
+        let state = written.0.and_then(|it| values.state_in(&it));
+        (self.is_wanted, self.in_progress) = (false, Some(state));
         None
     }
 }

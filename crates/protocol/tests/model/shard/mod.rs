@@ -1,6 +1,6 @@
 //! Model-checks the rules that a shard has around its engine: casts, timers, watchers and hints. It
-//! also checks those that need whole frames or disks: the window, offers, durable replies and
-//! schema versions.
+//! also checks those that need whole frames or disks: the window, offers, durable replies,
+//! schema versions and offloading.
 //!
 //! ```text
 //!   views ──────────Install──▶ ┌───────────┐ ──next_frame─────▶ links: whole frames, in order,
@@ -21,6 +21,8 @@ mod actor;
 mod checks;
 mod disk;
 mod node;
+mod offloading;
+mod values;
 mod world;
 
 use std::time::Instant;
@@ -47,6 +49,10 @@ const NO_FAULTS: Cfg = Cfg {
     is_upgraded: false,
     is_durable: false,
     readers: 0,
+    has_disks: false,
+    offloads: 0,
+    disk_faults: &[],
+    has_cache: false,
     planted: Planted::NONE,
 };
 
@@ -170,7 +176,7 @@ fn a_cast_tells_only_of_a_change_that_survives_its_node() {
         fates: &[Crash],
         ..CASTS
     };
-    holds(crash, &cases, 19_627);
+    holds(crash, &cases, 19_636);
     let alive = Cfg {
         calls: &[AddAndCast],
         fates: &[Evict, Leave],
@@ -196,7 +202,7 @@ fn a_handler_calls_another_actor_only_with_a_state_that_survives() {
         fates: &[Crash],
         ..HANDLER
     };
-    holds(crash, &[HANDLER_WAITS], 14_625);
+    holds(crash, &[HANDLER_WAITS], 14_634);
     let kill = Cfg {
         kills: 1,
         lapses: 1,
@@ -211,7 +217,7 @@ fn a_handler_stops_waiting_when_its_actor_moves() {
         fates: &[Leave],
         ..HANDLER
     };
-    holds(cfg, &[HANDLER_LEAVES], 19_835);
+    holds(cfg, &[HANDLER_LEAVES], 19_838);
 }
 
 #[test]
@@ -280,7 +286,7 @@ fn a_watcher_follows_its_actor_to_another_node() {
         fates: &[Crash],
         ..WATCHED
     };
-    holds(cfg, &[NOTIFIED_REMOTELY], 22_921);
+    holds(cfg, &[NOTIFIED_REMOTELY], 22_939);
 }
 
 #[test]
@@ -348,8 +354,8 @@ fn an_actor_starts_on_a_member_that_can_read_it_and_moves_to_one() {
         ..MIGRATED
     };
     holds(MIGRATED, &[MISPLACED], 620);
-    holds(with(&[Crash, Leave], 0, 0b100), &[MISPLACED], 18_915);
-    holds(with(&[Join], 0, 0b001), &[MISPLACED], 2_634);
+    holds(with(&[Crash, Leave], 0, 0b100), &[MISPLACED], 18_916);
+    holds(with(&[Join], 0, 0b001), &[MISPLACED], 2_638);
 }
 
 /// Each planted defect of these rules violates a check.
@@ -359,7 +365,7 @@ mod defects {
 
     use super::*;
 
-    fn violates(invariant: &'static str, defect: Defect, cfg: Cfg) {
+    pub(super) fn violates(invariant: &'static str, defect: Defect, cfg: Cfg) {
         let planted = defect.into();
         let checker = explore(Cfg { planted, ..cfg }, usize::MAX, &[invariant]);
         checker.assert_any_discovery(invariant);

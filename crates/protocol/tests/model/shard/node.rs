@@ -9,11 +9,13 @@ use statekeeper_protocol::shard::{
     Deadline, Effect, FrameHead, FrameMessage, Input, Leased, OpenLinks, Settings, Shard,
     ShardFrame, requests,
 };
+use statekeeper_protocol::stub;
 use statekeeper_protocol::types::{DurableSince, Epoch};
 use statekeeper_protocol::view::View;
 
 use super::actor::{self, Actor, Call};
 use super::disk::Disk;
+use super::values::ValueFile;
 use crate::model::data::harness::net::{KEY, MAIN, Val, id, index};
 
 /// A durable call in the first view, which is the base.
@@ -61,6 +63,10 @@ pub enum Output {
     Cast(Val),
     /// Another actor gets this state through a handler's call.
     Call(Val),
+    /// The actor starts here with this state.
+    Start(Val),
+    /// A client is told that the actor is unavailable, or, after a retry, that nobody knows.
+    Unavailable,
     /// The actor starts here with a state that only other members can read.
     Misplaced,
     /// The shard reports a broken invariant, or answers a token that is not waiting.
@@ -77,6 +83,9 @@ pub struct Node {
     pub waiters: BTreeMap<u64, Waiter>,
     pub is_leased: bool,
     pub disk: Disk,
+    pub values: ValueFile,
+    /// Whether the node knew its record to be damaged when it installed the view.
+    pub was_damaged: bool,
     me: u8,
     planted: Planted,
 }
@@ -90,6 +99,8 @@ impl Node {
             waiters: BTreeMap::new(),
             is_leased: true,
             disk: Disk::default(),
+            values: ValueFile::default(),
+            was_damaged: false,
             me,
             planted: settings.planted,
         }
@@ -127,12 +138,32 @@ impl Node {
 
     /// Lets the disk take a step. Returns the state that has become durable.
     pub fn write(&mut self) -> Option<Val> {
-        let (state, written) = self.disk.step(&mut self.shard, id(self.me).incarnation)?;
+        let incarnation = id(self.me).incarnation;
+        let (state, written) = self.disk.step(&mut self.shard, incarnation, &self.values)?;
         self.handle(written);
         state
     }
 
+    /// The generation, the version and the snapshot or stub that this node has.
+    pub fn copy(&self) -> Option<(Epoch, u64, &[u8])> {
+        let engine = self.shard.engine();
+        let own = engine.owned_state(&KEY).map(|it| (it.0, it.1, &it.2[..]));
+        own.or(engine.record(&KEY).map(|it| (it.0, it.1, it.2)))
+    }
+
+    /// Whether this node knows that it cannot read its copy.
+    pub fn is_damaged(&self) -> bool {
+        self.copy().is_some_and(|it| stub::is_damaged(it.2))
+    }
+
+    /// Whether this node has a copy whose bytes it can get.
+    pub fn can_read(&self) -> bool {
+        let is_in_memory = self.copy().is_some_and(|it| !stub::is_stub(it.2));
+        is_in_memory || self.copy().is_some() && !self.is_damaged() && self.values.fault.is_none()
+    }
+
     pub fn install(&mut self, view: View) {
+        self.was_damaged = self.is_damaged();
         self.wake_watcher();
         let (lease, left) = (Leased::of(&view, self.is_leased), Vec::new());
         self.shard.handle(lease, Input::Install { view, left });
@@ -241,12 +272,14 @@ impl Node {
                 gen_, ver, data, ..
             } => {
                 self.actor = Some(Actor::start(gen_, ver, &data, self.planted));
+                outputs.push(Output::Start(actor::state_in(&data)));
                 outputs.extend(self.is_misplaced().then_some(Output::Misplaced));
             }
             Effect::Run { request, .. } => self.actor.as_mut()?.queue.push_back(request),
             Effect::Stop { .. } => self.actor = None,
             Effect::Answer { token, answer } => outputs.extend(self.answer(token, &answer)),
             Effect::WantCheckpoint => self.disk.is_wanted = true,
+            Effect::Load(load) => self.values.reads.push_back(load.1),
             Effect::Changed(_) => self.wake_watcher(),
             Effect::Cast(cast) if cast.key == *KEY => {
                 return Some(self.call_of(Waiter::Timer, cast.request));
@@ -275,6 +308,7 @@ impl Node {
             | Effect::Found { .. }
             | Effect::Listed { .. } => outputs.push(Output::Broken),
             Effect::Progress(_, BarrierProgress::Sent)
+            | Effect::Lost(_)
             | Effect::Readable { .. }
             | Effect::Stateless { .. }
             | Effect::FrameTimedOut(_)
@@ -303,6 +337,7 @@ impl Node {
             }
             // A leaving node releases its actors, with the calls that they have handled.
             (Some(_), CallAnswer::Unknown) if is_leaving => None,
+            (Some(_), CallAnswer::Unavailable | CallAnswer::Unknown) => Some(Output::Unavailable),
             _ => Some(Output::Broken),
         }
     }

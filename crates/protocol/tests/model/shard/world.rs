@@ -5,13 +5,14 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use statekeeper_protocol::defect::Planted;
-use statekeeper_protocol::engine::Msg;
+use statekeeper_protocol::engine::{Msg, RecoveredRecords};
 use statekeeper_protocol::shard::{Input, Settings};
 use statekeeper_protocol::types::{ClusterId, Epoch, PROTOCOL_LEVEL, Schema, Schemas, StoreId};
 use statekeeper_protocol::view::View;
 
-use super::actor::{Call, DUE_MS, state_in};
+use super::actor::{Call, DUE_MS};
 use super::node::{Frame, Node, Output, Waiter, Watcher};
+use super::values::DiskFault;
 use crate::model::data::harness::net::{KEY, MEMBERS, Membership, Set, Val, bit, has, index, iter};
 
 /// The three nodes. The number of a node is its rank for the key: 0 is the home.
@@ -56,6 +57,14 @@ pub struct Cfg {
     pub is_durable: bool,
     /// The members whose release can read the schema version of [`Call::Migrate`].
     pub readers: Set,
+    /// Whether the members have disks, even if no call is durable.
+    pub has_disks: bool,
+    /// How often a node offloads its record.
+    pub offloads: u8,
+    /// One of these may happen to a disk with a value file, at any time.
+    pub disk_faults: &'static [DiskFault],
+    /// Whether a joiner may have a previous store, with any version that a member once had.
+    pub has_cache: bool,
     pub planted: Planted,
 }
 
@@ -77,7 +86,7 @@ impl Cfg {
 
     fn settings(self) -> Settings {
         Settings {
-            has_disk: self.is_durable,
+            has_disk: self.is_durable || self.has_disks,
             offered_from: Some(0),
             planted: self.planted,
             ..Settings::default()
@@ -104,6 +113,13 @@ pub enum Action {
     Tick(u8),
     /// A checkpoint that the shard wants begins, or the one in progress becomes durable.
     Write(u8),
+    /// The shard chooses its record for a value file.
+    Offload(u8),
+    /// A write or a read of the value file ends.
+    EndIo(u8),
+    Fail(DiskFault, u8),
+    /// The previous store of the joiner has the copy that this member has now.
+    Cache(u8),
     Decide(Fate, u8),
     Install(u8),
 }
@@ -141,6 +157,11 @@ pub struct Ledger {
     pub is_unleased: bool,
     /// Whether an actor has started on a member that cannot read it, although another can.
     pub is_misplaced: bool,
+    /// Whether an actor has started with a lease, and without a change that was replied.
+    pub is_rolled_back: bool,
+    /// Whether a client was told that the actor is unavailable.
+    pub is_unavailable: bool,
+    pub has_disk_failed: bool,
     pub is_broken: bool,
 }
 
@@ -208,11 +229,17 @@ impl World {
     /// The generation, the version and the state that each of these nodes has.
     pub fn copies(&self, nodes: Set) -> impl Iterator<Item = (Epoch, u64, Val)> {
         self.nodes(nodes).filter_map(|(_, node)| {
-            let engine = node.shard.engine();
-            let own = engine.owned_state(&KEY);
-            let own = own.map(|(gen_, ver, data)| (gen_, ver, state_in(data)));
-            let record = engine.record(&KEY);
-            own.or(record.map(|(gen_, ver, data, ..)| (gen_, ver, state_in(data))))
+            let (gen_, ver, data) = node.copy()?;
+            Some((gen_, ver, node.values.state_in(data)?))
+        })
+    }
+
+    /// Whether some member can read a copy with all changes that were replied.
+    pub fn is_readable(&self) -> bool {
+        let mut readers = self.nodes(self.view.members).filter(|it| it.1.can_read());
+        readers.any(|(n, _)| {
+            self.copies(bit(n))
+                .any(|it| it.2.contains(self.ledger.replied))
         })
     }
 
@@ -257,7 +284,13 @@ impl World {
             let has_actor = is_member && node.actor.is_some();
             let may_watch = left.watchers > 0 && node.watcher.is_none();
             let is_home = self.view.home() == Some(n) && node.shard.engine().actors() > 0;
+            let offload = node.shard.engine().offload_counts();
+            let may_offload = offload.offloadable_bytes > 0 && !node.values.is_busy();
+            let may_cache = left.has_cache && self.epoch == 1 && node.copy().is_some();
             let all = [
+                (Action::Offload(n), may_offload && left.offloads > 0),
+                (Action::EndIo(n), node.values.is_busy()),
+                (Action::Cache(n), may_cache),
                 (Action::Call(n), serves && may_call),
                 (Action::Watch(n), serves && may_begin && may_watch),
                 (Action::Passivate(n), has_actor && left.passivations > 0),
@@ -277,6 +310,8 @@ impl World {
                 .iter()
                 .filter(|fate| (**fate == Fate::Join) != is_member);
             acts.extend(fates.map(|fate| Action::Decide(*fate, n)));
+            let faults = left.disk_faults.iter().filter(|_| !node.values.is_empty());
+            acts.extend(faults.map(|fault| Action::Fail(*fault, n)));
         }
     }
 
@@ -325,6 +360,29 @@ impl World {
                 let disk = &mut self.disks[usize::from(n)];
                 *disk = written.unwrap_or(*disk);
             }
+            Action::Offload(n) => {
+                let mut has_begun = false;
+                self.step(n, |node| has_begun = node.values.begin(&mut node.shard));
+                self.left.offloads -= u8::from(has_begun);
+            }
+            Action::EndIo(n) => self.step(n, |node| {
+                let input = node.values.step();
+                input.into_iter().for_each(|it| node.handle(it));
+            }),
+            Action::Fail(fault, n) => {
+                (self.left.disk_faults, self.ledger.has_disk_failed) = (&[], true);
+                self.step(n, |node| node.values.fault = Some(fault));
+            }
+            Action::Cache(n) => {
+                let mut records = Box::<RecoveredRecords>::default();
+                let (gen_, ver, data) = self.nodes[&n].1.copy().expect("it has a copy");
+                records.put(&KEY, gen_, ver, data);
+                self.left.has_cache = false;
+                self.step(0, |node| {
+                    node.handle(Input::AwaitCache);
+                    node.handle(Input::Cache(records));
+                });
+            }
             Action::Decide(fate, n) => self.decide(fate, n),
             Action::Install(n) => {
                 let view = self.left.view(self.view, self.epoch);
@@ -338,6 +396,10 @@ impl World {
         let busy = self.nodes(ALL).filter(|(_, node)| node.disk.is_busy());
         for write in Vec::from_iter(busy.map(|(n, _)| Action::Write(n))) {
             self.apply(write);
+        }
+        let busy = self.nodes(ALL).filter(|(_, node)| node.values.is_busy());
+        for end in Vec::from_iter(busy.map(|(n, _)| Action::EndIo(n))) {
+            self.apply(end);
         }
         self.tick(self.view.members);
         self.deliver_all();
@@ -412,6 +474,10 @@ impl Ledger {
                 self.heard |= state.operations();
                 self.is_unleased |= !is_leased;
             }
+            Output::Start(state) => {
+                self.is_rolled_back |= is_leased && !state.contains(self.replied)
+            }
+            Output::Unavailable => self.is_unavailable = true,
             Output::Misplaced => self.is_misplaced = true,
             Output::Broken => self.is_broken = true,
         }

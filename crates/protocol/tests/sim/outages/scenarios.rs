@@ -43,6 +43,8 @@ fn two_paused_nodes_lose_nothing() -> Result<(), String> {
 #[test]
 fn a_leaver_that_is_evicted_before_it_has_handed_over_is_missed() -> Result<(), String> {
     let mut run = five_nodes()?;
+    // The slow clients must have written too, or the leaver may have nothing for those two.
+    run.pass(15_000)?;
     let cluster = &mut run.cluster;
     let number = |cluster: &Cluster, place: Place| cluster.at(place).map_or(0, |it| it.number);
     cluster.leave(number(cluster, 4));

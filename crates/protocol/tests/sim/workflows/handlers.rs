@@ -2,7 +2,6 @@
 //! reports what it does to the checker, and its state only names the last of these facts.
 
 use serde::{Deserialize, Serialize};
-use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::history::{
     EditContext, HistoryEdit, NewEvent, PageOrder, Retention, StoredHistory,
 };
@@ -14,7 +13,7 @@ use statekeeper_protocol::types::Epoch;
 
 use super::actor::{Actor, Context, Handler, number_at};
 use super::messages::{ACCOUNT, ACCOUNTS, Call, Kind, Message, Work, account};
-use crate::sim::calls::{decode, encode};
+use crate::sim::calls::{decode, encode, padded};
 use crate::sim::invariants::{EventData, Fact, FactId};
 
 /// About four events fill a page.
@@ -116,7 +115,7 @@ impl Actor {
             change.history = self.edit_history(HistoryEdit::Append(events, retention), cx);
         }
         change.send_change = self.send_change(sends, handler.delivery.as_ref(), cx);
-        change.state = StateChange::State(encode(&state));
+        change.state = StateChange::State(padded(&encode(&state), cx.plan.padding()));
         change
     }
 
@@ -127,7 +126,7 @@ impl Actor {
             PageOrder::Store(.., page) => {
                 cx.count("pages stored");
                 cx.checker.positions.pages.insert(self.key.clone());
-                change.state = StateChange::State(Blob::from(b"page"));
+                change.state = StateChange::State(padded(b"page", cx.plan.padding()));
                 StoredHistory::of_page(page)
             }
             PageOrder::Delete(segment, pages) => {

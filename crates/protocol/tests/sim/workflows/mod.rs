@@ -121,6 +121,9 @@ fn run_scenario(cluster: Cluster, scenario: Scenario) -> Result<Counts, Failure>
     plan.passivations = rng.pick(&[0, 1, 5]).unwrap_or_default();
     plan.calls_with_ids = rng.pick(&[0, 50, 100]).unwrap_or_default();
     plan.events_kept = (rng.percent(60) || plan.fills_memory).then_some(8);
+    if plan.has_disks && !plan.fills_memory && rng.percent(30) {
+        (plan.offloads, plan.passivations) = (30, 30);
+    }
     let end = run.simulate_workflows(scenario);
     judged(run.cluster, end)
 }
@@ -258,10 +261,11 @@ impl Cluster {
             let engine = process.shards[shard_of(key)].engine();
             let owned = engine.owned_state(key);
             let owned = owned.map(|(gen_, ver, data)| (gen_, ver, &data[..]));
-            owned.or(engine.record(key).map(|it| (it.0, it.1, it.2)))
+            let (gen_, ver, data) = owned.or(engine.record(key).map(|it| (it.0, it.1, it.2)))?;
+            Some((gen_, ver, self.snapshot_in(process.place, data)?.to_vec()))
         });
         let (_, ver, data) = copies.max().unwrap_or_default();
-        Backup::read(data, ver).expect("it is whole")
+        Backup::read(&data, ver).expect("it is whole")
     }
 
     /// Describes some work that has not ended.

@@ -21,6 +21,9 @@ pub(super) const NODES: [&str; 3] = ["a", "b", "c"];
 /// The memory limit of each container.
 pub(super) const LIMIT: u64 = 128 << 20;
 
+/// A store of this size has no room for value files, so the memory fills.
+const DISK_MAX: u64 = 5 * LIMIT / 2;
+
 /// Dropping it removes the containers and their image.
 pub(super) struct LimitedCluster {
     pub(super) sandbox: Sandbox,
@@ -67,7 +70,8 @@ impl LimitedCluster {
         for (at, node) in NODES.iter().enumerate() {
             let (port, http) = (port(at), self.addr(node));
             self.sh(&format!(
-                "docker run --detach --name {name}-{node} --label {name} --network host {options} \
+                "docker run --detach --name {name}-{node} --label {name} --network host \
+                -e STATEKEEPER_DISK_MAX={DISK_MAX} {options} \
                 --memory {LIMIT} --memory-swap {LIMIT} --user $(id -u) --workdir /test -v \"$PWD\":/test \
                 -v /usr:/usr:ro -v /lib:/lib:ro -v /lib64:/lib64:ro -v '{}':/program:ro \
                 -e HOME=/test/home -e STATEKEEPER_DATA=/test/run -e LD_PRELOAD=/test/disk.so \

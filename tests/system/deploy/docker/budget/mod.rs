@@ -149,6 +149,28 @@ fn a_cluster_full_of_large_states_survives_many_callers_and_a_failover() {
 
 #[test]
 #[ignore = "needs Docker"]
+fn a_cluster_with_room_on_its_disks_holds_more_than_its_memory() {
+    const ACTORS: usize = 800;
+    within_limits(|cluster| {
+        cluster.restart("-e STATEKEEPER_DISK_MAX=8GiB");
+        for at in 0..ACTORS {
+            assert!(cluster.call(&format!("item{at}"), &json!({"Put": [400_000]})));
+        }
+        assert!(cluster.metric("a", "offloaded_bytes") > LIMIT);
+        cluster.interrupt("c", || {
+            wait_until("the others have all copies", || {
+                cluster.metric("a", "offloaded_actors") > 3 * ACTORS as u64 / 4
+            });
+        });
+        let lines = cluster.eval("export -", "| grep -c xxxxxxxx");
+        assert_eq!(lines, ACTORS.to_string());
+        assert!(cluster.metric("a", "load_seconds_count") > 0);
+        cluster.restart("-e STATEKEEPER_DISK_MAX=8GiB");
+    });
+}
+
+#[test]
+#[ignore = "needs Docker"]
 fn the_memory_between_deleted_states_returns_to_the_kernel() {
     within_limits(|cluster| {
         // The allocator keeps states of this size in its heap.

@@ -67,7 +67,11 @@ impl Receipt {
             Kept::Except => kept(vec![0]),
         };
         let number = self.number.into();
-        FrameAck { number, copies }
+        FrameAck {
+            number,
+            copies,
+            is_backlogged: false,
+        }
     }
 }
 

@@ -436,6 +436,8 @@ impl Cfg {
             | Effect::Progress(_, BarrierProgress::Sent)
             | Effect::FrameTimedOut(_)
             | Effect::WantCheckpoint
+            | Effect::Load(_)
+            | Effect::Lost(_)
             | Effect::TurnOver(_) => {}
             // The model itself chooses when an actor answers a read, when it is passivated, and
             // when the view changes.

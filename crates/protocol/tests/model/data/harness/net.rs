@@ -461,6 +461,8 @@ impl Content {
             | Msg::Want { .. }
             | Msg::Sync(_)
             | Msg::Synced(_)
+            | Msg::Fetch(_)
+            | Msg::Fetched(..)
             | Msg::NotKnown(_)
             | Msg::CachedReply { .. }
             | Msg::AskOpenIds
@@ -567,7 +569,7 @@ impl Content {
                 ver: at.ver.into(),
             },
             Self::Frame(_) => unreachable!("a frame has a way of its own"),
-            Self::RecoverKey => Msg::RecoverKey { key },
+            Self::RecoverKey => Msg::RecoverKey { key, has: None },
             Self::Reserve { to } => Msg::Reserve { key, to: id(to) },
             Self::Full => Msg::Full { key },
             Self::Report { owner, copy } => Msg::Report {

@@ -414,6 +414,8 @@ impl World {
                 | Effect::Renew(_)
                 | Effect::TurnOver(_) => {}
                 Effect::Cast(_)
+                | Effect::Load(_)
+                | Effect::Lost(_)
                 | Effect::CastsDropped(_)
                 | Effect::BackedUp { .. }
                 | Effect::NotBackedUp { .. } => unreachable!("this actor calls nobody"),

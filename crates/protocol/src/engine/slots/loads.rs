@@ -1,0 +1,478 @@
+//! Loads the snapshots of stubs, as a page fault does. A rule that needs the bytes of a stub
+//! changes nothing, and parks its message here. The message is handled again when the load has a
+//! result.
+//!
+//! ```text
+//!   queued ──▶ reading ──▶ ready: in a buffer, until its users have it
+//!                 │ fails, or is slow
+//!                 ▼
+//!              Fetch ──▶ every peer ──▶ Fetched: ready, too
+//!                                  └──▶ none has it: the key is lost
+//! ```
+//!
+//! Rule: **Loads** (offloading).
+//!
+//! - *To other nodes, a load is a slow network.* All parked messages are retransmitted, so they may
+//!   be dropped. A new view drops them, as it voids any message.
+//! - *Damaged is not absent.* A stub that cannot be read stays, with its version. So the home
+//!   grants no new state, and no older copy replaces it. The node acknowledges no offer of that
+//!   version.
+//! - *A peer sends only that very version,* and no version is used twice.
+//! - *A key is lost only if all peers deny twice.* A copy may move from a peer that is asked late
+//!   to one that was asked early, but only once in a view.
+//! - *Only a refetch in the background replaces a damaged stub,* and only while the node has
+//!   memory. So a dead disk does not fill it.
+//! - *A lost key does not block the barrier.* Repair passes its version on without the bytes. A
+//!   holder that has the bytes still offers them, and they replace that copy.
+//!
+//! [`Loads`] owns the loads in progress, their buffers and the parked messages.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::inventory::Inventory;
+use super::slot::Slot;
+use crate::blob::Blob;
+use crate::defect::Defect;
+use crate::engine::effect::{Effect, Effects};
+use crate::engine::epoch::context::StepContext;
+use crate::engine::messages::{KeyVersion, Msg};
+use crate::stub::{self, Stub};
+use crate::types::{Epoch, Key, NodeId};
+
+/// The most loads that clients wait for, and the most others. Further ones are dropped.
+const QUEUED_MAX: usize = 4_096;
+
+/// The most messages that wait for one load. Further ones are dropped.
+const PARKED_PER_LOAD_MAX: usize = 32;
+
+/// A disk is slow if it has completed none of its reads for so many ticks.
+const SLOW_TICKS: u64 = 5;
+
+/// For so many ticks a result is kept, and the peers may take to answer.
+const KEPT_TICKS: u64 = 10;
+
+/// The same for a page, which needs all its snapshots at once.
+const PAGE_KEPT_TICKS: u64 = 100;
+
+/// What the bytes are for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LoadFor<'a> {
+    /// A grant of this node. If the disk is slow, the peers are asked too.
+    Grant,
+    /// The same for a page of a key scan. The bytes are kept until they are released.
+    Page,
+    /// An answer that a peer's client waits for.
+    Answer,
+    /// A repair copy. The bytes are kept until this peer has acknowledged them.
+    Copy(&'a NodeId),
+    /// A check of the disk.
+    Scrub,
+    /// The replacement of a damaged stub by the bytes of a peer.
+    Refetch,
+}
+
+/// Why the bytes of a stub are not there.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum NotLoaded {
+    /// The disk has not answered yet.
+    Pending,
+    /// The disk cannot read them, but a peer may.
+    Damaged,
+    /// No member can read them.
+    Lost,
+}
+
+/// The loads of one shard.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Loads {
+    by_key: BTreeMap<Key, Load>,
+    /// The queued loads that clients wait for, and those in the background. Both may name
+    /// finished loads.
+    queues: [VecDeque<Key>; 2],
+    reading_bytes: usize,
+    ready_bytes: usize,
+    /// The portion of both that no client waits for.
+    background_bytes: usize,
+    /// For how many ticks reads have been under way, and none has completed.
+    stalled_ticks: u64,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Load {
+    version: (Epoch, u64),
+    stage: LoadStage,
+    is_awaited: bool,
+    /// What it adds to [`Loads::background_bytes`].
+    background_bytes: usize,
+    /// Whether the peers are asked if the disk fails or is slow.
+    may_fetch: bool,
+    /// Whether their bytes replace the stub.
+    replaces_stub: bool,
+    /// The nodes for which the bytes are kept.
+    users: Vec<NodeId>,
+    parked: Vec<(NodeId, Msg)>,
+    /// The peers that have not denied having the bytes. None until they are asked.
+    asked: Option<Vec<NodeId>>,
+    /// Whether they are asked for the second time.
+    is_asked_again: bool,
+    /// The ticks since the load has got its result, or has asked the peers.
+    ticks: u64,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+enum LoadStage {
+    Queued,
+    Reading,
+    Ready(Blob),
+    Failed,
+}
+
+impl Loads {
+    /// The snapshot in a slot of `key`, if it is in memory or has been loaded.
+    pub(super) fn snapshot<'a>(&'a self, key: &Key, slot: &'a Slot) -> Result<&'a [u8], NotLoaded> {
+        if !stub::is_stub(slot.data()) {
+            return Ok(slot.data());
+        }
+        let load = self
+            .by_key
+            .get(key)
+            .filter(|it| it.version == slot.version());
+        match load.map(|it| (&it.stage, it.asked.as_deref())) {
+            Some((LoadStage::Ready(data), _)) => Ok(data),
+            Some((LoadStage::Failed, Some([]))) => Err(NotLoaded::Lost),
+            Some((LoadStage::Failed, _)) => Err(NotLoaded::Damaged),
+            Some((LoadStage::Queued | LoadStage::Reading, _)) | None => Err(NotLoaded::Pending),
+        }
+    }
+
+    /// Parks a message until the load of `key` has advanced.
+    pub(super) fn park(&mut self, key: &Key, from: &NodeId, msg: Msg) {
+        let waiter = (from.clone(), msg);
+        if let Some(Load { parked, .. }) = self.by_key.get_mut(key)
+            && parked.len() < PARKED_PER_LOAD_MAX
+            && !parked.contains(&waiter)
+        {
+            parked.push(waiter);
+        }
+    }
+
+    pub(super) fn take_parked(&mut self, key: &Key) -> Vec<(NodeId, Msg)> {
+        let load = self.by_key.get_mut(key);
+        load.map_or_else(Vec::new, |it| std::mem::take(&mut it.parked))
+    }
+
+    /// Whether background loads wait for buffers, although the disk works.
+    pub(super) fn is_congested(&self) -> bool {
+        !self.queues[1].is_empty() && !self.is_slow()
+    }
+
+    /// Whether the disk has stopped completing reads.
+    pub(super) fn is_slow(&self) -> bool {
+        self.stalled_ticks >= SLOW_TICKS
+    }
+
+    pub(super) fn has(&self, key: &Key) -> bool {
+        self.by_key.contains_key(key)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_key.is_empty()
+    }
+
+    /// The memory of the buffers.
+    pub(super) fn bytes(&self) -> usize {
+        self.reading_bytes + self.ready_bytes
+    }
+
+    /// Forgets all loads, since a new view voids their messages.
+    pub(super) fn clear(&mut self) {
+        (self.by_key, self.queues) = Default::default();
+        (self.ready_bytes, self.background_bytes) = (0, 0);
+    }
+
+    fn remove(&mut self, key: &Key) {
+        self.set_stage(key, LoadStage::Failed);
+        self.by_key.remove(key);
+    }
+
+    /// Changes the stage of a load, and counts its buffer.
+    fn set_stage(&mut self, key: &Key, stage: LoadStage) {
+        let Some(load) = self.by_key.get_mut(key) else {
+            return;
+        };
+        match &stage {
+            LoadStage::Ready(data) => self.ready_bytes += data.len(),
+            _ => self.background_bytes -= std::mem::take(&mut load.background_bytes),
+        }
+        if let LoadStage::Ready(data) = std::mem::replace(&mut load.stage, stage) {
+            self.ready_bytes -= data.len();
+        }
+        load.ticks = 0;
+    }
+}
+
+/// The rule of loads, with everything that it may touch.
+pub(super) struct Loader<'a> {
+    pub(super) cx: &'a StepContext,
+    pub(super) loads: &'a mut Loads,
+    pub(super) inventory: &'a mut Inventory,
+}
+
+impl Loader<'_> {
+    /// Begins to load the record of `key`, if it is a stub.
+    pub(super) fn request(&mut self, key: &Key, purpose: LoadFor<'_>, out: &mut dyn Effects) {
+        let Some(version) = self.stub_version(key) else {
+            return;
+        };
+        if self
+            .loads
+            .by_key
+            .get(key)
+            .is_some_and(|it| it.version != version)
+        {
+            self.loads.remove(key);
+        }
+        let is_awaited = !matches!(
+            purpose,
+            LoadFor::Copy(_) | LoadFor::Scrub | LoadFor::Refetch
+        );
+        let is_slow = self.loads.is_slow();
+        let Loads { by_key, queues, .. } = &mut *self.loads;
+        let queue = &mut queues[usize::from(!is_awaited)];
+        if by_key
+            .get(key)
+            .is_none_or(|it| is_awaited && !it.is_awaited)
+        {
+            if queue.len() >= QUEUED_MAX {
+                return;
+            }
+            queue.push_back(key.clone());
+        }
+        let load = by_key
+            .entry(key.clone())
+            .or_insert_with(|| Load::of(version));
+        load.is_awaited |= is_awaited;
+        load.replaces_stub |= purpose == LoadFor::Refetch;
+        load.may_fetch |= load.replaces_stub || matches!(purpose, LoadFor::Grant | LoadFor::Page);
+        let user = match purpose {
+            LoadFor::Page => Some(self.cx.layout.me()),
+            LoadFor::Copy(peer) => Some(peer),
+            LoadFor::Grant | LoadFor::Answer | LoadFor::Scrub | LoadFor::Refetch => None,
+        };
+        let user = user.filter(|it| !load.users.contains(it));
+        load.users.extend(user.cloned());
+        load.fetch_if_due(self.cx, key, is_slow, out);
+        self.read_next(out);
+    }
+
+    /// Handles the result of a read.
+    pub(super) fn loaded(
+        &mut self,
+        key: &Key,
+        stub: &Stub,
+        data: Option<Blob>,
+        out: &mut dyn Effects,
+    ) {
+        // A read may have begun in an earlier incarnation.
+        self.loads.reading_bytes = self.loads.reading_bytes.saturating_sub(stub.len as usize);
+        self.loads.stalled_ticks = 0;
+        let slot = self.inventory.table().get(key);
+        let current = slot.filter(|it| Stub::read(it.data()).as_ref() == Some(stub));
+        let Some(version) = current.map(Slot::version) else {
+            // The record has changed, or has moved to another file.
+            let load = self.loads.by_key.get(key);
+            if let Some(load) = load.filter(|it| it.stage == LoadStage::Reading) {
+                self.loads.queues[usize::from(!load.is_awaited)].push_front(key.clone());
+                self.loads.set_stage(key, LoadStage::Queued);
+            }
+            return;
+        };
+        self.set_damaged(key, stub, data.is_none());
+        let is_open = |it: &Load| it.version == version && it.stage == LoadStage::Reading;
+        if self.loads.by_key.get(key).is_some_and(is_open) {
+            self.finish(key, data, out);
+        }
+    }
+
+    /// Gives a load the result of its disk.
+    fn finish(&mut self, key: &Key, data: Option<Blob>, out: &mut dyn Effects) {
+        self.loads
+            .set_stage(key, data.map_or(LoadStage::Failed, LoadStage::Ready));
+        if let Some(load) = self.loads.by_key.get_mut(key) {
+            load.report_if_lost(key, out);
+            load.fetch_if_due(self.cx, key, false, out);
+        }
+    }
+
+    /// Records whether the last read of a stub has failed.
+    pub(super) fn set_damaged(&mut self, key: &Key, stub: &Stub, is_damaged: bool) {
+        if is_damaged && self.cx.planted.has(Defect::DamagedIsAbsent) {
+            self.inventory.remove(key);
+        } else if is_damaged != stub.is_damaged {
+            let mut marked = stub.clone();
+            marked.is_damaged = is_damaged;
+            self.inventory.set_data(key, &marked.to_blob());
+        }
+    }
+
+    /// Handles a peer's answer to a `Fetch`. `data` is none if the peer cannot read that version.
+    pub(super) fn fetched(
+        &mut self,
+        from: &NodeId,
+        KeyVersion { key, gen_, ver }: &KeyVersion,
+        data: Option<&[u8]>,
+        out: &mut dyn Effects,
+    ) {
+        let version = (*gen_, *ver);
+        if self.stub_version(key) != Some(version) {
+            return;
+        }
+        let load = self.loads.by_key.get_mut(key);
+        match (data, load.filter(|it| it.version == version)) {
+            (Some(data), Some(load)) if load.replaces_stub => self.inventory.set_data(key, data),
+            (Some(data), Some(_)) => self.loads.set_stage(key, LoadStage::Ready(data.into())),
+            (None, Some(load)) if load.asked.as_ref().is_some_and(|it| it.contains(from)) => {
+                load.asked
+                    .iter_mut()
+                    .for_each(|it| it.retain(|id| id != from));
+                let is_last = load.asked.as_ref().is_some_and(Vec::is_empty);
+                if is_last && !std::mem::replace(&mut load.is_asked_again, true) {
+                    load.asked = None;
+                    load.fetch_if_due(self.cx, key, true, out);
+                }
+                load.report_if_lost(key, out);
+            }
+            (_, _) => {}
+        }
+    }
+
+    /// Records that `user` no longer needs the bytes of `key`, and frees them if nobody does.
+    pub(super) fn release(&mut self, key: &Key, user: Option<&NodeId>, out: &mut dyn Effects) {
+        let version = self.stub_version(key);
+        if let Some(load) = self.loads.by_key.get_mut(key) {
+            load.users.retain(|it| Some(it) != user);
+            let is_unused = matches!(load.stage, LoadStage::Ready(_)) && load.users.is_empty();
+            if is_unused || version != Some(load.version) {
+                self.loads.remove(key);
+            }
+        }
+        self.read_next(out);
+    }
+
+    /// Counts a tick: drops old results, and asks the peers if the disk is slow.
+    pub(super) fn tick(&mut self, out: &mut dyn Effects) {
+        let (cx, loads) = (self.cx, &mut *self.loads);
+        loads.stalled_ticks += u64::from(loads.reading_bytes > 0 && !loads.is_slow());
+        let (is_slow, mut expired) = (loads.is_slow(), Vec::new());
+        for (key, load) in &mut loads.by_key {
+            load.fetch_if_due(cx, key, is_slow, out);
+            let has_result = matches!(load.stage, LoadStage::Ready(_) | LoadStage::Failed);
+            load.ticks += u64::from(has_result || is_slow || load.asked.is_some());
+            let is_for_page = load.users.contains(cx.layout.me());
+            let ticks_max = if is_for_page {
+                PAGE_KEPT_TICKS
+            } else {
+                KEPT_TICKS
+            };
+            expired.extend((load.ticks > ticks_max).then(|| key.clone()));
+        }
+        expired.iter().for_each(|key| loads.remove(key));
+        if is_slow {
+            // The loads that have ended must not fill the queues.
+            for queue in &mut loads.queues {
+                queue.retain(|key| loads.by_key.contains_key(key));
+            }
+        }
+        self.read_next(out);
+    }
+
+    /// Begins the next reads, as far as there are buffers. Clients and the background each have
+    /// their own, so neither starves the other. A slow disk gets no background reads, since they
+    /// would expire and pile up in its queue.
+    fn read_next(&mut self, out: &mut dyn Effects) {
+        let fits = |bytes: usize| self.cx.headroom.for_loads.is_none_or(|max| bytes < max);
+        loop {
+            let loads = &mut *self.loads;
+            let for_clients = loads.reading_bytes.saturating_sub(loads.background_bytes);
+            let for_background = fits(loads.background_bytes) && !loads.is_slow();
+            let has_buffers = [fits(for_clients / 2), for_background];
+            let mut queues = loads.queues.iter_mut().zip(has_buffers);
+            let Some(key) = queues.find_map(|(queue, fits)| fits.then(|| queue.pop_front())?)
+            else {
+                return;
+            };
+            let is_queued = |it: &&mut Load| it.stage == LoadStage::Queued;
+            let Some(load) = loads.by_key.get_mut(&key).filter(is_queued) else {
+                continue;
+            };
+            let slot = self.inventory.table().get(&key);
+            let slot = slot.filter(|it| it.version() == load.version && stub::is_stub(it.data()));
+            match slot.map(|it| Stub::read(it.data())) {
+                Some(Some(stub)) => {
+                    load.stage = LoadStage::Reading;
+                    load.background_bytes = if load.is_awaited {
+                        0
+                    } else {
+                        stub.len as usize
+                    };
+                    loads.background_bytes += load.background_bytes;
+                    loads.reading_bytes += stub.len as usize;
+                    out.push(Effect::Load(Box::new((key, stub))));
+                }
+                Some(None) => self.finish(&key, None, out),
+                None => loads.remove(&key),
+            }
+        }
+    }
+
+    /// The version of `key`, if its record is a stub.
+    fn stub_version(&self, key: &Key) -> Option<(Epoch, u64)> {
+        let slot = self.inventory.table().get(key)?;
+        stub::is_stub(slot.data()).then(|| slot.version())
+    }
+}
+
+impl Load {
+    fn of(version: (Epoch, u64)) -> Self {
+        Self {
+            version,
+            stage: LoadStage::Queued,
+            is_awaited: false,
+            background_bytes: 0,
+            may_fetch: false,
+            replaces_stub: false,
+            users: Vec::new(),
+            parked: Vec::new(),
+            asked: None,
+            is_asked_again: false,
+            ticks: 0,
+        }
+    }
+
+    /// Asks the peers for the bytes, once, if the disk has failed or `is_slow`. A node of release
+    /// 0.2.17 does not know the question. It may have the bytes, so the key is not lost.
+    fn fetch_if_due(&mut self, cx: &StepContext, key: &Key, is_slow: bool, out: &mut dyn Effects) {
+        let is_due = match self.stage {
+            LoadStage::Queued | LoadStage::Reading => is_slow,
+            LoadStage::Ready(_) => false,
+            LoadStage::Failed => true,
+        };
+        if !is_due || !self.may_fetch || self.asked.is_some() {
+            return;
+        }
+        self.asked = Some(cx.layout.peers().cloned().collect());
+        let members = cx.layout.view().members.iter();
+        for to in members.filter(|it| it.is_upgraded() && it.id != *cx.layout.me()) {
+            let (key, (gen_, ver)) = (key.clone(), self.version);
+            out.send(&to.id, Msg::Fetch(KeyVersion { key, gen_, ver }));
+        }
+        self.ticks = 0;
+        self.report_if_lost(key, out);
+    }
+
+    fn report_if_lost(&self, key: &Key, out: &mut dyn Effects) {
+        if self.stage == LoadStage::Failed && self.asked.as_ref().is_some_and(Vec::is_empty) {
+            out.push(Effect::Lost(key.clone()));
+        }
+    }
+}

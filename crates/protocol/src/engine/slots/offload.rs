@@ -1,0 +1,220 @@
+//! Offloading: under memory pressure, a node moves the snapshots of ownerless records to immutable
+//! value files, and keeps their stubs (key-value separation). So memory follows the active actors,
+//! and the disks all actors.
+//!
+//! ```text
+//!   snapshot ── the driver appends it to a value file, and fsyncs ──▶ stub ── checkpoint ──▶ log
+//!   stub in a sparse file ── the driver copies its snapshot ────────▶ another stub
+//! ```
+//!
+//! Rule: **Offloading** (offloading).
+//!
+//! - *A stub replaces only the bytes that were written,* and only after their fsync. A record that
+//!   has changed meanwhile stays as it is.
+//! - *Only an ownerless record is a stub.* A grant and a Put bring the bytes, so no active actor
+//!   waits for a disk.
+//! - *A record that has lost its owner here waits until its holders have acknowledged it.* No other
+//!   node may have its version, so one bad block would lose the actor.
+//! - *Each node decides alone.* No stub that names a file leaves its node, and no version changes.
+//!   The log is still a copy of the memory, so the rules of durability hold as they are.
+//! - *An unchanged value is not written twice.* The inventory remembers the former stub of a record
+//!   that was loaded.
+//!
+//! [`Offloads`] owns the cursors of the choice, of the cleaning and of the *scrub*, which slowly
+//! reads all stubs to find damage before a failover needs the copy.
+
+use super::inventory::Inventory;
+use super::loads::{LoadFor, Loader};
+use super::slot::{Rec, Slot};
+use crate::blob::Blob;
+use crate::defect::Defect;
+use crate::engine::effect::Effects;
+use crate::engine::input::Offloaded;
+use crate::stub::{self, Stub};
+use crate::types::Key;
+
+/// How many buckets one step of the cleaning or of the scrub visits.
+const WALKED_AT_ONCE: usize = 2_048;
+
+/// How many stubs one step of the cleaning moves. A checkpoint waits for their reads.
+const CLEANED_AT_ONCE: usize = 64;
+
+/// The rate limit of the scrub, in bytes per tick. For a node, that is 4 MiB a second.
+const SCRUBBED_BYTES: usize = 105_000;
+
+/// After each pass, the scrub pauses for this multiple of the time that it took.
+const SCRUB_PAUSE_FACTOR: u64 = 9;
+const SCRUB_PAUSE_TICKS_MIN: u64 = 50;
+
+/// For how many damaged records one tick asks the peers.
+const REFETCHED_AT_A_TICK: usize = 64;
+
+/// The cursors of one shard.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Offloads {
+    /// The hashes of the last offloaded record, and of the last damaged one that was tried.
+    offloaded: u64,
+    refetched: u64,
+    /// The next buckets of the cleaning and of the scrub.
+    cleaned: usize,
+    scrubbed: usize,
+    /// The scrubbed bytes that still count against the rate limit.
+    scrub_debt: usize,
+    /// The tick at which the current pass of the scrub begins.
+    scrub_from: u64,
+}
+
+impl Offloads {
+    /// Chooses the next records, until they have `bytes`, for the driver to write.
+    pub(super) fn choose(&mut self, inventory: &mut Inventory, bytes: usize) -> Vec<(Key, Blob)> {
+        let (mut chosen, mut total) = (Vec::new(), 0);
+        let fits = |(_, len): &(u64, usize)| {
+            total += len;
+            total - len < bytes
+        };
+        let next = inventory.offloaded().offloadable_after(self.offloaded);
+        for (hash, _) in Vec::from_iter(next.take_while(fits)) {
+            self.offloaded = hash;
+            let is_it = |(key, slot): &(Key, &Slot)| is_offloadable(inventory, key, slot);
+            let found = inventory.table().with_hash(hash).find(is_it);
+            match found {
+                Some((key, slot)) => chosen.push((key, slot.data().into())),
+                None => inventory.offloaded_mut().exclude(hash),
+            }
+        }
+        chosen
+    }
+
+    /// Finds the next stubs that name these files, until their snapshots have `bytes`.
+    pub(super) fn choose_to_clean(
+        &mut self,
+        inventory: &mut Inventory,
+        files: &[u32],
+        bytes: usize,
+    ) -> Vec<(Key, Blob)> {
+        let uses = inventory.offloaded().files();
+        let (mut chosen, mut total) = (Vec::new(), 0);
+        if !files
+            .iter()
+            .filter_map(|it| uses.get(it))
+            .any(|it| it.bytes > 0)
+        {
+            return chosen;
+        }
+        let table = inventory.table();
+        let end = table.buckets().min(self.cleaned + WALKED_AT_ONCE);
+        while self.cleaned < end && total < bytes && chosen.len() < CLEANED_AT_ONCE {
+            let stub = table.at(self.cleaned).and_then(|it| Stub::read(it.data()));
+            if let Some(stub) = stub.filter(|it| !it.is_damaged && files.contains(&it.file)) {
+                total += stub.len as usize;
+                chosen.extend(table.key_at(self.cleaned).map(|key| (key, stub.to_blob())));
+            }
+            self.cleaned += 1;
+        }
+        if self.cleaned >= table.buckets() {
+            self.cleaned = 0;
+            inventory.offloaded_mut().forget_backing_in(files);
+        }
+        chosen
+    }
+
+    /// Counts a tick: reuses former stubs, tries damaged records again, and continues the scrub.
+    pub(super) fn tick(&mut self, loader: &mut Loader<'_>, out: &mut dyn Effects) {
+        reuse_stubs(loader.inventory);
+        // Only a driver with a memory budget loads in the background.
+        if loader.cx.headroom.for_loads.is_none() || loader.loads.is_congested() {
+            return;
+        }
+        self.refetch(loader, out);
+        let (index, table) = (loader.inventory.offloaded(), loader.inventory.table());
+        let mut keys = Vec::new();
+        let tick = loader.cx.tick;
+        if index.counts().records == 0 {
+            self.scrub_from = tick;
+        } else if tick >= self.scrub_from && !loader.loads.is_slow() {
+            self.scrub_debt = self.scrub_debt.saturating_sub(SCRUBBED_BYTES);
+            let end = table.buckets().min(self.scrubbed + WALKED_AT_ONCE);
+            while self.scrubbed < end && self.scrub_debt < SCRUBBED_BYTES {
+                if let Some(stub) = table.at(self.scrubbed).and_then(|it| Stub::read(it.data())) {
+                    self.scrub_debt += stub.len as usize;
+                    keys.extend(table.key_at(self.scrubbed));
+                }
+                self.scrubbed += 1;
+            }
+            if self.scrubbed >= table.buckets() {
+                let pause =
+                    SCRUB_PAUSE_TICKS_MIN.max(SCRUB_PAUSE_FACTOR * (tick - self.scrub_from));
+                (self.scrubbed, self.scrub_from) = (0, tick + pause);
+            }
+        }
+        for key in keys {
+            loader.request(&key, LoadFor::Scrub, out);
+        }
+    }
+
+    /// Tries the next damaged records again, as far as there is memory for their snapshots.
+    fn refetch(&mut self, loader: &mut Loader<'_>, out: &mut dyn Effects) {
+        let (index, table) = (loader.inventory.offloaded(), loader.inventory.table());
+        let (mut keys, mut capacity) = (Vec::new(), loader.cx.headroom.for_refetches);
+        for hash in index
+            .damaged_after(self.refetched)
+            .take(REFETCHED_AT_A_TICK)
+        {
+            for (key, slot) in table.with_hash(hash).filter(move |_| capacity > 0) {
+                capacity = capacity.saturating_sub(stub::snapshot_len(slot.data()));
+                self.refetched = hash;
+                keys.push(key);
+            }
+        }
+        for key in keys {
+            loader.request(&key, LoadFor::Refetch, out);
+        }
+    }
+}
+
+/// Gives the ownerless records their former stubs. This needs no disk, so reads do not fill the
+/// memory of a node whose disk is full.
+fn reuse_stubs(inventory: &mut Inventory) {
+    let mut stubs = Vec::new();
+    for (hash, backing) in inventory.offloaded().reusable() {
+        for (key, slot) in inventory.table().with_hash(hash) {
+            let is_resident = |it: &&Rec| !stub::is_stub(&it.data);
+            if let Some(rec) = slot.as_ownerless().filter(is_resident) {
+                let stub = backing.and_then(|it| it.reused_for(&rec.data));
+                stubs.push((key, stub.ok_or_else(|| Blob::from(&*rec.data))));
+            }
+        }
+    }
+    for (key, stub) in stubs {
+        match stub {
+            Ok(stub) => inventory.set_data(&key, &stub.to_blob()),
+            Err(data) => inventory.offloaded_mut().forget_reusable(key.hash(), &data),
+        }
+    }
+}
+
+/// Whether a stub may replace the record in this slot.
+fn is_offloadable(inventory: &Inventory, key: &Key, slot: &Slot) -> bool {
+    let is_on_disk = inventory.dirty().is_none_or(|it| it.is_on_disk(key.kind()));
+    is_on_disk
+        && slot
+            .as_ownerless()
+            .is_some_and(|it| stub::may_replace(&it.data))
+}
+
+/// Replaces a record by its new stub, unless it has changed since it was chosen.
+pub(super) fn finish(loader: &mut Loader<'_>, Offloaded { key, data, stub }: Offloaded) {
+    let rec = loader
+        .inventory
+        .table()
+        .get(&key)
+        .and_then(Slot::as_ownerless);
+    let is_late = loader.cx.planted.has(Defect::LateOffload);
+    if rec.is_some_and(|rec| *rec.data == *data || is_late) {
+        match (stub, Stub::read(&data)) {
+            (Some(stub), _) => loader.inventory.set_data(&key, &stub.to_blob()),
+            (None, Some(before)) => loader.set_damaged(&key, &before, true),
+            (None, None) => {}
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! A node that joins again reuses its previous store, as a cache of the versions that its peers
+//! offer. So a restart copies only what has changed meanwhile.
+//!
+//! Rule: **Store cache** (offloading).
+//!
+//! - *The cache supplies bytes, never the fact that a key exists.* A record leaves it only when a
+//!   member offers that very version, as if the Hold had arrived. So no deleted actor returns, and
+//!   an evicted node still joins without data.
+//! - *A version means one state,* within a cluster. The driver provides no store of another one.
+//! - *Offers wait for the cache.* The node ignores them, and their senders repeat them. It stops
+//!   waiting when its disk is marked failed.
+//!
+//! [`StoreCache`] owns the cached records, until the barrier is complete.
+
+use super::inventory::Inventory;
+use super::slot::Slot;
+use crate::defect::{Defect, Planted};
+use crate::stub;
+use crate::types::{Epoch, Key};
+
+/// The records of the previous store.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) enum StoreCache {
+    #[default]
+    Absent,
+    /// The driver is reading the store.
+    Awaited,
+    Present(Box<Inventory>),
+}
+
+impl StoreCache {
+    /// Removes the record of `key`, and returns it if it has this version.
+    pub(super) fn take(
+        &mut self,
+        key: &Key,
+        version: (Epoch, u64),
+        planted: Planted,
+    ) -> Option<Slot> {
+        let Self::Present(records) = self else {
+            return None;
+        };
+        // Another holder may still offer a later version that is cached.
+        records
+            .table()
+            .get(key)
+            .filter(|it| it.version() <= version)?;
+        let is_it =
+            |slot: &Slot| slot.version() == version || planted.has(Defect::CachedAnyVersion);
+        records
+            .remove(key)
+            .filter(|it| is_it(it) && !stub::is_damaged(it.data()))
+    }
+
+    /// Frees the record of `key`, since the node has got a copy.
+    pub(super) fn forget(&mut self, key: &Key) {
+        if let Self::Present(records) = self {
+            records.remove(key);
+        }
+    }
+
+    /// Frees the snapshots, and keeps only the stubs.
+    pub(super) fn shrink(&mut self) {
+        if let Self::Present(records) = self {
+            let slots = records.table().unsorted();
+            let resident = slots.filter(|(_, slot)| !stub::is_stub(slot.data()));
+            for key in Vec::from_iter(resident.map(|(key, _)| key)) {
+                records.remove(&key);
+            }
+        }
+    }
+
+    /// About how much memory the records take.
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Self::Present(records) => records.bytes(),
+            Self::Absent | Self::Awaited => 0,
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Tests the bounds of loads. The model of a shard and the simulation check their safety.
+
+use crate::blob::Blob;
+use crate::engine::tests::{Fixture, id, is_refusal, ranked, request, sent_to, upgraded};
+use crate::engine::{Effect, Headroom, Input, Msg, Offloaded, Selection};
+use crate::stub::tests::large;
+use crate::stub::{DAMAGED, Stub};
+use crate::types::{ActorKind, Epoch, Key};
+
+const NAMES: [&str; 2] = ["a@h", "b@h"];
+
+/// The shard of a, which has offloaded so many records whose home it is.
+fn with_stubs(count: usize, headroom: Headroom) -> Fixture {
+    let mut shard = Fixture::in_view("a@h", upgraded(1, &NAMES), ranked(&NAMES));
+    let placement = crate::placement::Placement::of(shard.engine.view());
+    let keys = (0..).map(|it| Key::new(ActorKind(1), format!("key{it}")));
+    for key in keys
+        .filter(|it| placement.home(it) == Some(&id("a@h")))
+        .take(count)
+    {
+        let (gen_, ver, data) = (Epoch(1), 1, large(b'a'));
+        shard.key = key.clone();
+        shard.hear(
+            "b@h",
+            Msg::Hold {
+                key,
+                gen_,
+                ver,
+                data,
+            },
+        );
+    }
+    let written = |(key, data): (Key, Blob)| Offloaded {
+        stub: Stub::new(&data, 1, key.hash()),
+        key,
+        data,
+    };
+    let chosen = shard.engine.choose_to_offload(usize::MAX);
+    shard.step(Input::Offloaded(chosen.into_iter().map(written).collect()));
+    shard.step(Input::Headroom(Box::new(headroom)));
+    assert_eq!(shard.engine.offload_counts().records, count as u64);
+    shard
+}
+
+fn loads(effects: Vec<Effect>) -> Vec<(Key, Stub)> {
+    let load = |effect| match effect {
+        Effect::Load(load) => Some(*load),
+        _ => None,
+    };
+    effects.into_iter().filter_map(load).collect()
+}
+
+fn loaded((key, stub): (Key, Stub), data: Option<Blob>) -> Input {
+    Input::Loaded(Box::new((key, stub, data)))
+}
+
+fn buffers(bytes: usize, for_refetches: usize) -> Headroom {
+    Headroom {
+        for_loads: Some(bytes),
+        for_refetches,
+        ..Headroom::default()
+    }
+}
+
+#[test]
+fn a_stub_from_a_peer_is_refused() {
+    let mut shard = with_stubs(1, Headroom::default());
+    let (key, gen_, ver) = (shard.key.clone(), Epoch(1), 2);
+    let data = Stub::new(&large(b'a'), 1, 0)
+        .expect("it is whole")
+        .to_blob();
+    assert!(is_refusal(&shard.hear(
+        "b@h",
+        Msg::Hold {
+            key: key.clone(),
+            gen_,
+            ver,
+            data
+        }
+    )));
+    let data = DAMAGED.into();
+    assert!(is_refusal(&shard.hear(
+        "b@h",
+        Msg::Put {
+            key,
+            gen_,
+            ver,
+            data
+        }
+    )));
+}
+
+#[test]
+fn the_scrub_keeps_within_its_buffers_and_a_client_does_not_wait_for_them() {
+    let mut shard = with_stubs(20, buffers(2_000, 0));
+    let scrubbed = loads(shard.step(Input::Tick));
+    assert_eq!(scrubbed.len(), 2);
+    assert!(scrubbed.iter().all(|it| it.0 != shard.key));
+    assert_eq!(loads(shard.ask(1, request(1))).len(), 1);
+    let next = shard.step(loaded(scrubbed[0].clone(), Some(large(b'a'))));
+    assert_eq!(loads(next).len(), 1);
+}
+
+#[test]
+fn a_hung_disk_collects_no_backlog_of_reads() {
+    let mut shard = with_stubs(300, buffers(2_000, 0));
+    let reads = (0..1_000).flat_map(|_| loads(shard.step(Input::Tick)));
+    assert_eq!(reads.count(), 2);
+}
+
+#[test]
+fn damaged_records_are_fetched_only_as_far_as_there_is_memory() {
+    for (for_refetches, fetches) in [(0, 0), (2_000, 2)] {
+        let mut shard = with_stubs(5, buffers(1 << 20, for_refetches));
+        for load in loads(shard.step(Input::Tick)) {
+            assert_eq!(shard.step(loaded(load, None)), []);
+        }
+        assert_eq!(shard.engine.offload_counts().damaged, 5);
+        let effects = shard.step(Input::Tick);
+        let asked = Vec::from_iter(sent_to("b@h", &effects).into_iter().filter_map(
+            |it| match it {
+                Msg::Fetch(version) => Some(version.clone()),
+                _ => None,
+            },
+        ));
+        assert_eq!(asked.len(), fetches);
+        for version in asked {
+            shard.hear("b@h", Msg::Fetched(version, Some(large(b'a'))));
+        }
+        assert_eq!(shard.engine.offload_counts().damaged, 5 - fetches as u64);
+    }
+}
+
+#[test]
+fn a_page_keeps_its_snapshots_until_a_slow_disk_has_read_the_last_one() {
+    let mut shard = with_stubs(30, Headroom::default());
+    let request = Msg::ListKeys {
+        token: 1,
+        kind: ActorKind(1),
+        from: 0,
+        to: None,
+        selection: Some(Box::new(Selection::backups())),
+    };
+    let mut effects = Vec::new();
+    for load in loads(shard.hear("b@h", request)) {
+        shard.step(Input::Tick);
+        effects = shard.step(loaded(load, Some(large(b'a'))));
+    }
+    let [Msg::Keys { page, .. }] = &sent_to("b@h", &effects)[..] else {
+        panic!("{effects:?}");
+    };
+    assert_eq!(page.backups.as_ref().map(Vec::len), Some(30));
+}

@@ -1,0 +1,230 @@
+//! The format of a *stub*: what stands for a snapshot in memory and in the log, while its bytes are
+//! in a value file. `engine/slots/offload.rs` has the rule.
+//!
+//! A stub begins with a byte that no snapshot begins with. So a rule that only copies or compares
+//! a record need not know which of the two it has.
+//!
+//! The *value* of a snapshot is all of it but the dedup window. A read changes only the window. So
+//! a disk that has the value needs only the new window, which a stub or a log entry carries.
+
+use std::hash::Hasher;
+
+use serde::{Deserialize, Serialize};
+use siphasher::sip128::{Hasher128, SipHasher13};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::blob::Blob;
+use super::{codec, snapshot};
+
+/// The first byte of a stub.
+const STUB: u8 = 0xff;
+
+/// A record whose version is known, but whose bytes its sender cannot read. No other stub ever
+/// leaves its node.
+pub const DAMAGED: &[u8] = &[STUB];
+
+/// A smaller record is not offloaded, and is always written whole. Its stub would save little.
+pub const OFFLOAD_BYTES_MIN: usize = 1_024;
+
+/// The largest dedup window that a stub takes in place of the one in its value file.
+const WINDOW_BYTES_MAX: usize = 512;
+
+/// Identifies a value. The hash function resists collisions, since clients choose parts of states.
+pub type Digest = (u64, u64);
+
+/// Where a snapshot is, and what the rules must know without loading it.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Stub {
+    /// The number of the value file.
+    pub file: u32,
+    /// The position of the snapshot in that file.
+    pub offset: u64,
+    /// Its length.
+    pub len: u32,
+    /// Whether the last attempt to read it has failed.
+    pub is_damaged: bool,
+    checksum: u64,
+    digest: Digest,
+    state_len: u32,
+    schema_version: u32,
+    timer: Option<(u64, u64)>,
+    /// The dedup window, if it differs from the one in the file.
+    window: Option<Blob>,
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    is_paused: bool,
+}
+
+impl Stub {
+    /// The stub of a snapshot at this place. None if the snapshot is corrupt.
+    pub fn new(snapshot: &[u8], file: u32, offset: u64) -> Option<Self> {
+        Some(Self {
+            file,
+            offset,
+            len: u32::try_from(snapshot.len()).ok()?,
+            is_damaged: false,
+            checksum: xxh3_64(snapshot),
+            digest: digest(snapshot)?,
+            state_len: state_len(snapshot) as u32,
+            schema_version: snapshot::schema_version(snapshot),
+            timer: snapshot::timer(snapshot),
+            window: None,
+            is_paused: snapshot::is_paused(snapshot),
+        })
+    }
+
+    /// Deserializes a stub. None for a snapshot, and for [`DAMAGED`].
+    #[inline]
+    pub fn read(data: &[u8]) -> Option<Self> {
+        codec::read(data.strip_prefix(&[STUB])?).ok()
+    }
+
+    /// Serializes the stub.
+    pub fn to_blob(&self) -> Blob {
+        let mut bytes = vec![STUB];
+        codec::write(self, &mut bytes).expect("the codec can serialize every stub");
+        bytes[..].into()
+    }
+
+    /// The snapshot, given the bytes at the stub's place. None if they are not what was written.
+    pub fn open(&self, stored: Vec<u8>) -> Option<Blob> {
+        if xxh3_64(&stored) != self.checksum {
+            return None;
+        }
+        match &self.window {
+            Some(window) => with_window(&stored, window),
+            None => Some(stored.into()),
+        }
+    }
+
+    /// The stub of a later snapshot with the same value. None if that must be written anew.
+    pub(crate) fn reused_for(&self, snapshot: &[u8]) -> Option<Self> {
+        let is_same = xxh3_64(snapshot) == self.checksum;
+        let window = Some(window(snapshot)?).filter(|_| !is_same);
+        let fits = window.is_none_or(|it| it.len() <= WINDOW_BYTES_MAX);
+        (fits && digest(snapshot)? == self.digest).then(|| Self {
+            window: window.map(Blob::from),
+            ..self.clone()
+        })
+    }
+}
+
+/// Whether a record is a stub.
+#[inline]
+pub fn is_stub(data: &[u8]) -> bool {
+    data.first() == Some(&STUB)
+}
+
+/// Whether a record is a stub whose bytes this node cannot read.
+#[inline]
+pub fn is_damaged(data: &[u8]) -> bool {
+    is_stub(data) && Stub::read(data).is_none_or(|it| it.is_damaged)
+}
+
+/// Whether the content of a snapshot lets a stub replace it. One whose sends or jobs need wake-ups
+/// would soon be loaded again.
+pub fn may_replace(data: &[u8]) -> bool {
+    !snapshot::is_stateless(data)
+        && !snapshot::needs_wake_ups(data)
+        && snapshot::split_at_window(data).is_some()
+}
+
+/// The length of a record's snapshot, wherever that is.
+pub fn snapshot_len(data: &[u8]) -> usize {
+    Stub::read(data).map_or(data.len(), |it| it.len as usize)
+}
+
+/// The length of a record's state.
+pub fn state_len(data: &[u8]) -> usize {
+    let of_snapshot = || snapshot::state(data).map_or(0, <[u8]>::len);
+    Stub::read(data).map_or_else(of_snapshot, |it| it.state_len as usize)
+}
+
+/// As [`snapshot::schema_version`], for any record.
+pub fn schema_version(data: &[u8]) -> u32 {
+    Stub::read(data).map_or_else(|| snapshot::schema_version(data), |it| it.schema_version)
+}
+
+/// As [`snapshot::timer`], for any record.
+pub fn timer(data: &[u8]) -> Option<(u64, u64)> {
+    Stub::read(data).map_or_else(|| snapshot::timer(data), |it| it.timer)
+}
+
+/// As [`snapshot::is_paused`], for any record.
+pub(crate) fn is_paused(data: &[u8]) -> bool {
+    Stub::read(data).map_or_else(|| snapshot::is_paused(data), |it| it.is_paused)
+}
+
+/// The digest of a record's value. None if the record is corrupt.
+pub fn digest(data: &[u8]) -> Option<Digest> {
+    if let Some(stub) = Stub::read(data) {
+        return Some(stub.digest);
+    }
+    let ([before, _, after], mut hasher) = (snapshot::split_at_window(data)?, SipHasher13::new());
+    hasher.write(before);
+    hasher.write(after);
+    Some(hasher.finish128().as_u64())
+}
+
+/// The serialized dedup window of a snapshot.
+pub(crate) fn window(snapshot: &[u8]) -> Option<&[u8]> {
+    snapshot::split_at_window(snapshot).map(|[_, window, _]| window)
+}
+
+/// A record with another dedup window.
+pub fn with_window(data: &[u8], window: &[u8]) -> Option<Blob> {
+    if let Some(mut stub) = Stub::read(data) {
+        stub.window = Some(window.into());
+        return Some(stub.to_blob());
+    }
+    let [before, _, after] = snapshot::split_at_window(data)?;
+    Some([before, window, after].concat().into())
+}
+
+/// Whether a disk that has the record `old` has the value of the snapshot `new`.
+pub(crate) fn has_value_of(old: &[u8], new: &[u8]) -> bool {
+    if let Some(stub) = Stub::read(old) {
+        return !stub.is_damaged && !is_stub(new) && digest(new) == Some(stub.digest);
+    }
+    let both = snapshot::split_at_window(old).zip(snapshot::split_at_window(new));
+    both.is_some_and(|(old, new)| (old[0], old[2]) == (new[0], new[2]))
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::snapshot::{Snapshot, SnapshotContent, StoredTimer};
+
+    /// A snapshot that is large enough to be offloaded, with a timer.
+    pub(crate) fn large(letter: u8) -> Blob {
+        let timer = StoredTimer::new(u64::MAX / 2, 7, Blob::EMPTY);
+        let snapshot = Snapshot {
+            content: SnapshotContent::Timed(timer, vec![letter; OFFLOAD_BYTES_MIN].into()),
+            ..Snapshot::default()
+        };
+        let mut bytes = Vec::new();
+        codec::write(&snapshot, &mut bytes).expect("it serializes");
+        bytes.into()
+    }
+
+    #[test]
+    fn a_stub_answers_like_its_snapshot() {
+        let data = large(b'a');
+        let stub = Stub::new(&data, 1, 2).expect("it is whole").to_blob();
+        let facts = |it: &[u8]| (snapshot_len(it), state_len(it), timer(it), digest(it));
+        assert_eq!(facts(&stub), facts(&data));
+        assert_eq!(timer(&stub), Some((u64::MAX / 2, 7)));
+        assert!(stub.len() < 64 && is_stub(&stub) && !is_stub(&data));
+        assert!(is_damaged(DAMAGED) && !is_damaged(&stub) && !may_replace(&stub));
+    }
+
+    #[test]
+    fn a_stub_is_reused_only_for_the_same_value() {
+        let (data, other) = (large(b'a'), large(b'b'));
+        let stub = Stub::new(&data, 1, 2).expect("it is whole");
+        assert_eq!(stub.open(data.to_vec()).as_ref(), Some(&data));
+        assert_eq!(stub.open(other.to_vec()), None);
+        assert_eq!(stub.reused_for(&data).as_ref(), Some(&stub));
+        assert_eq!(stub.reused_for(&other), None);
+        assert!(has_value_of(&stub.to_blob(), &data) && !has_value_of(&data, &other));
+    }
+}

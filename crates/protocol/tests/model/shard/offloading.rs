@@ -1,0 +1,127 @@
+//! The configurations for offloading, loads, the store cache and deferred records.
+
+use super::actor::Call::{Add, Enlarge, Read};
+use super::checks::*;
+use super::values::DiskFault::{Damage, Hang};
+use super::world::Cfg;
+use super::world::Fate::{Crash, Join, Leave};
+use super::{UPGRADED, holds};
+
+/// A large actor is passivated, both holders may offload it, and it is called again.
+const OFFLOADS: Cfg = Cfg {
+    calls: &[Enlarge, Add],
+    overlap: false,
+    passivations: 1,
+    offloads: 2,
+    ..UPGRADED
+};
+
+/// A slow write of a value file may outlast an activation.
+const TWICE_PASSIVATED: Cfg = Cfg {
+    passivations: 2,
+    offloads: 1,
+    ..OFFLOADS
+};
+
+const FAILOVER: Cfg = Cfg {
+    fates: &[Crash],
+    offloads: 1,
+    ..OFFLOADS
+};
+
+const DAMAGED: Cfg = Cfg {
+    disk_faults: &[Damage],
+    ..FAILOVER
+};
+
+const DAMAGED_IN_A_HANDOVER: Cfg = Cfg {
+    fates: &[Leave],
+    ..DAMAGED
+};
+
+/// The joiner's previous store has the first or the second version.
+const CACHED: Cfg = Cfg {
+    fates: &[Join],
+    offloads: 0,
+    has_cache: true,
+    ..OFFLOADS
+};
+
+/// A member that is no holder reads a passivated actor, and then a holder crashes.
+const DEFERRED: Cfg = Cfg {
+    calls: &[Enlarge, Read],
+    offloads: 0,
+    has_disks: true,
+    ..FAILOVER
+};
+
+#[test]
+fn an_offloaded_actor_continues_with_its_latest_state() {
+    holds(OFFLOADS, &[LOADS], 4_276);
+    holds(TWICE_PASSIVATED, &[LOADS], 4_107);
+    holds(FAILOVER, &[LOADS], 110_355);
+    let fates = &[Join];
+    holds(Cfg { fates, ..OFFLOADS }, &[LOADS], 56_902);
+}
+
+#[test]
+fn a_peer_supplies_what_a_disk_does_not_deliver() {
+    let disk_faults = &[Damage, Hang];
+    holds(
+        Cfg {
+            disk_faults,
+            ..OFFLOADS
+        },
+        &[FETCHES],
+        16_492,
+    );
+}
+
+#[test]
+fn an_actor_whose_last_copy_is_damaged_is_unavailable_and_not_new() {
+    holds(DAMAGED, &[FETCHES, LOST], 198_228);
+}
+
+#[test]
+fn a_handover_replaces_a_damaged_copy() {
+    holds(DAMAGED_IN_A_HANDOVER, &[FETCHES], 385_019);
+}
+
+#[test]
+fn a_previous_store_supplies_only_the_version_that_is_offered() {
+    holds(CACHED, &[], 17_120);
+}
+
+#[test]
+fn a_read_leaves_the_state_on_two_disks() {
+    holds(DEFERRED, &[DEFERS], 26_047);
+    let durable = Cfg {
+        fates: &[],
+        is_durable: true,
+        ..DEFERRED
+    };
+    holds(durable, &[], 4_425);
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn each_planted_defect_of_offloading_violates_an_invariant() {
+    use statekeeper_protocol::defect::Defect;
+
+    use super::defects::violates;
+
+    violates(REPAIRED, Defect::LateOffload, TWICE_PASSIVATED);
+    violates(
+        NO_ROLLBACK,
+        Defect::StubUnreported,
+        Cfg {
+            fates: &[Join],
+            ..OFFLOADS
+        },
+    );
+    violates(UNBROKEN, Defect::StubSent, FAILOVER);
+    violates(NO_ROLLBACK, Defect::DamagedIsAbsent, DAMAGED);
+    violates(REPLACED, Defect::DamagedCopyAcked, DAMAGED_IN_A_HANDOVER);
+    violates(REPAIRED, Defect::CachedAnyVersion, CACHED);
+    violates(CHECKPOINTED, Defect::DeferredAcrossViews, DEFERRED);
+}

@@ -1,0 +1,26 @@
+//! Fault injection for tests: the file `fault` in a store directory makes the disk `full` or
+//! `slow`. Only builds with debug assertions look for it.
+
+use std::path::Path;
+
+use crate::storage::Error;
+
+/// Blocks while the disk of this store directory is slow.
+pub(super) fn wait_while_slow(dir: &Path) {
+    while has_fault(dir, "slow") {
+        std::thread::sleep(std::time::Duration::from_millis(20));
+    }
+}
+
+/// The same before a write, which fails if the disk is full.
+pub(super) fn before_write(dir: &Path) -> Result<(), Error> {
+    wait_while_slow(dir);
+    match has_fault(dir, "full") {
+        true => Err(Error::LowSpace(0)),
+        false => Ok(()),
+    }
+}
+
+fn has_fault(dir: &Path, fault: &str) -> bool {
+    cfg!(debug_assertions) && std::fs::read_to_string(dir.join("fault")).is_ok_and(|it| it == fault)
+}

@@ -1,0 +1,118 @@
+//! The writer thread's part in offloading: writes the records that the shards have chosen, and
+//! tells them how much capacity is left and which value files to clean.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::log::warn;
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::{FileUses, Offloaded};
+use crate::protocol::stub::Stub;
+use crate::protocol::types::Key;
+use crate::storage::{Error, ValueCapacity};
+use crate::util::sync::lock;
+
+use super::{WriterThread, faults};
+use crate::runtime::inbox::messages::ToShard;
+use crate::runtime::report::cluster_log::TARGET;
+use crate::runtime::shard::handle::ShardHandle;
+
+/// The value files are checked for removal and truncation at every so many checkpoints.
+const CHECKED_EVERY: u64 = 8;
+
+impl WriterThread {
+    /// Writes the snapshots and the stubs that a shard has chosen, and answers it. What does not
+    /// fit, or cannot be written, stays as it is.
+    pub(super) fn offload(&mut self, shard: usize, records: Vec<(Key, Blob)>) {
+        let written = self.write_values(records);
+        let error = written.as_ref().err().map(Error::to_string);
+        let before = std::mem::replace(&mut lock(&self.gauges.values).error, error.clone());
+        if let Some(error) = error.filter(|_| before.is_none()) {
+            warn!(target: TARGET, node = %self.node, "{error}; passivated actors stay in memory until the disk accepts them");
+        }
+        self.gauges.bytes.store(self.store.bytes(), Relaxed);
+        self.tell(shard, ToShard::Offloaded(written.unwrap_or_default()));
+    }
+
+    fn write_values(&mut self, mut records: Vec<(Key, Blob)>) -> Result<Vec<Offloaded>, Error> {
+        faults::before_write(self.store.store_dir().dir())?;
+        let capacity = self.capacity();
+        records.retain(|(_, data)| match Stub::read(data) {
+            Some(_) => capacity.for_cleaning > 0,
+            None => capacity.for_offloading > 0,
+        });
+        let snapshot = |(_, data): &(Key, Blob)| match Stub::read(data) {
+            Some(stub) => self.reader.read(&stub),
+            None => Some(data.clone()),
+        };
+        let snapshots = Vec::from_iter(records.iter().map(snapshot));
+        let readable = Vec::from_iter(snapshots.iter().flatten().map(|it| &**it));
+        let stubs = match readable.is_empty() {
+            true => Vec::new(),
+            false => self.store.write_values(&readable, self.budget())?,
+        };
+        let mut stubs = stubs.into_iter();
+        let offloaded = records
+            .into_iter()
+            .zip(&snapshots)
+            .map(|((key, data), snapshot)| {
+                let stub = snapshot.as_ref().and_then(|_| stubs.next().flatten());
+                Offloaded { key, data, stub }
+            });
+        Ok(offloaded.collect())
+    }
+
+    /// Takes the uses of the value files at the end of a checkpoint, and publishes what follows.
+    pub(super) fn review_values(&mut self, checkpoint: u64, uses: &[Option<FileUses>]) {
+        let mut damaged = lock(&self.reader.damaged).clone();
+        if checkpoint.is_multiple_of(CHECKED_EVERY) {
+            self.store.adopt_values(&damaged);
+            let used = BTreeSet::from_iter(uses.iter().flatten().flat_map(|it| it.keys().copied()));
+            self.truncated = self.store.truncated_values(used.into_iter());
+        }
+        damaged.extend(&self.truncated);
+        let (capacity, values) = (self.capacity(), self.store.values());
+        values.close_if(|number| damaged.contains(&number));
+        let closed = values.closed();
+        self.value_gc
+            .on_checkpoint(closed.keys().copied(), uses.iter().map(Option::as_ref));
+        let is_short = capacity.for_offloading == 0;
+        let to_clean = self
+            .value_gc
+            .to_clean(closed, &damaged, (capacity.for_cleaning, is_short));
+        let has_candidates = |it: &Arc<ShardHandle>| lock(&it.actors).offload.offloadable_bytes > 0;
+        let has_work = !to_clean.is_empty() || self.shards.iter().any(has_candidates);
+        let mut status = lock(&self.gauges.values);
+        // Without work, no later write would clear the error.
+        status.error.take_if(|_| !has_work);
+        (status.has_capacity, status.to_clean) = (Some(!is_short), to_clean);
+    }
+
+    /// Whether the unused value files are worth a compaction of the log.
+    pub(super) fn has_garbage(&mut self) -> bool {
+        let closed = self.store.values().closed();
+        let bytes: u64 = self
+            .value_gc
+            .unused()
+            .filter_map(|it| closed.get(&it))
+            .sum();
+        bytes > 0 && (2 * bytes >= self.store.log_bytes() || self.capacity().for_offloading == 0)
+    }
+
+    fn capacity(&self) -> ValueCapacity {
+        let stored = self
+            .shards
+            .first()
+            .map_or(0, |it| it.this_node.memory.usage().stored);
+        self.store.capacity_for_values(self.budget(), stored)
+    }
+
+    fn budget(&self) -> u64 {
+        let of_node = self
+            .shards
+            .first()
+            .and_then(|it| it.this_node.memory.budget());
+        of_node.unwrap_or(0)
+    }
+}

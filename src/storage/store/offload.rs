@@ -1,0 +1,84 @@
+//! Writes the value files of a store, within the space that the log leaves.
+//!
+//! ```text
+//!   │ value files ──▶          │ for cleaning │ for the log, and its compaction │ the limit
+//! ```
+//! When offloading stops, the memory fills, and the log with it. The log must still take the
+//! tombstones of deleted actors, and cleaning needs space before it frees any. So both have a
+//! reserve.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::Store;
+use crate::protocol::stub::Stub;
+use crate::storage::error::Error;
+use crate::storage::values::{self, ValueCapacity, ValueFiles};
+
+/// The reserve for the log, as a multiple of the memory budget.
+const LOG_RESERVE: u64 = 2;
+
+/// The reserve for cleaning, as a number of value files.
+const CLEANING_RESERVE: u64 = 4;
+
+/// A value file is closed at this fraction of the memory budget, within these limits.
+const FILE_SHARE: u64 = 8;
+const FILE_BYTES: (u64, u64) = (64 << 10, 256 << 20);
+
+impl Store {
+    /// The directory of the current store.
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    pub(crate) fn values(&mut self) -> &mut ValueFiles {
+        &mut self.values
+    }
+
+    /// The capacity on the disk of a node with this memory budget, and with `stored` bytes of
+    /// records in its memory.
+    pub(crate) fn capacity_for_values(&self, budget: u64, stored: u64) -> ValueCapacity {
+        let limit = self.limit.beside(self.values.bytes());
+        let total = limit.capacity(self.store_dir.dir(), self.log_bytes());
+        let for_log = budget.saturating_mul(LOG_RESERVE).max(self.log_bytes());
+        ValueCapacity {
+            for_offloading: total.saturating_sub(for_log + CLEANING_RESERVE * file_bytes(budget)),
+            // The next compaction frees more than the cleaning takes, so only that must fit.
+            for_cleaning: total.saturating_sub(for_log.min(self.log_bytes() + stored)),
+        }
+    }
+
+    /// Makes snapshots durable in a value file, and returns their stubs.
+    ///
+    /// # Errors
+    /// No stub may name any of these bytes.
+    pub(crate) fn write_values(
+        &mut self,
+        snapshots: &[&[u8]],
+        budget: u64,
+    ) -> Result<Vec<Option<Stub>>, Error> {
+        self.store_dir.ensure_present()?;
+        self.store_dir.create_records()?;
+        self.values.append(&self.dir, snapshots, file_bytes(budget))
+    }
+
+    /// Gives this store the value files of the previous ones, whose records may join it.
+    pub(crate) fn link_previous_values(&mut self) -> Result<(), Error> {
+        self.values.gather(&self.dir, &self.previous(false)?)
+    }
+
+    /// Counts those of these value files that were missing, and are back.
+    pub(crate) fn adopt_values(&mut self, numbers: &BTreeSet<u32>) {
+        self.values.adopt(&self.dir, numbers);
+    }
+
+    /// Those of these value files that are missing or truncated.
+    pub(crate) fn truncated_values(&self, used: impl Iterator<Item = u32>) -> BTreeSet<u32> {
+        let len = |number| self.values.closed().get(&number).copied().unwrap_or(0);
+        values::truncated(&self.dir, used.map(|number| (number, len(number))))
+    }
+}
+
+fn file_bytes(budget: u64) -> u64 {
+    (budget / FILE_SHARE).clamp(FILE_BYTES.0, FILE_BYTES.1)
+}

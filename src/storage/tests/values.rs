@@ -1,0 +1,117 @@
+//! The value files, and the format of a log that has stubs.
+
+use super::*;
+use crate::protocol::codec;
+use crate::protocol::snapshot::{Snapshot, SnapshotContent};
+use crate::protocol::stub::Stub;
+use crate::storage::read_value;
+
+const BUDGET: u64 = 64 << 20;
+
+fn snapshot(state: &str) -> Vec<u8> {
+    let snapshot = Snapshot {
+        content: SnapshotContent::State(state.as_bytes().into()),
+        ..Snapshot::default()
+    };
+    let mut bytes = Vec::new();
+    codec::write(&snapshot, &mut bytes).expect("it serializes");
+    bytes
+}
+
+/// Offloads a state, and writes its stub to the log.
+fn offload(store: &mut Store, state: &str) -> Result<Stub, Error> {
+    let stub = store.write_values(&[&snapshot(state)], BUDGET)?.remove(0);
+    let (stub, mut batch) = (stub.expect("a stub"), WriteBatch::default());
+    batch.put(KIND, state, Epoch(1), 1, &stub.to_blob());
+    store.write(&mut batch)?;
+    store.sync().map(|()| stub)
+}
+
+fn value_file(data: &Data, stub: &Stub) -> PathBuf {
+    data.dir().join(format!("{:010}.values", stub.file))
+}
+
+#[test]
+fn only_a_log_file_with_stubs_has_the_new_format() -> Result<(), Error> {
+    let data = Data::new();
+    let formats = || Vec::from_iter(data.files().iter().map(|(_, bytes)| bytes[28]));
+    let (mut store, ..) = data.open();
+    write(&mut store, &[("a", "1")]);
+    assert_eq!(formats(), b"1");
+    offload(&mut store, "b")?;
+    assert_eq!(formats(), b"12");
+    store.begin_compaction()?;
+    write(&mut store, &[("a", "1")]);
+    store.end_compaction(&[].into())?;
+    assert_eq!(formats(), b"11");
+    Ok(())
+}
+
+#[test]
+fn a_changed_or_missing_snapshot_is_an_error() -> Result<(), Error> {
+    let data = Data::new();
+    let (mut store, ..) = data.open();
+    let (first, second) = (offload(&mut store, "a")?, offload(&mut store, "b")?);
+    let (file, read) = (value_file(&data, &first), |stub| {
+        read_value(&data.dir(), stub)
+    });
+    let mut bytes = bytes_of(&file);
+    bytes[first.offset as usize + 2] ^= 1;
+    replace(&file, &bytes);
+    assert!(read(&first).is_err_and(|it| it.to_string().contains("have changed")));
+    assert_eq!(*read(&second)?, *snapshot("b"));
+    replace(&file, &bytes[..bytes.len() - 1]);
+    assert!(read(&second).is_err());
+    assert_ne!(offload(&mut store, "c")?.file, first.file);
+    assert_eq!(
+        store.truncated_values([first.file].into_iter()),
+        [first.file].into()
+    );
+    Ok(())
+}
+
+#[test]
+fn a_missing_file_can_be_put_back() -> Result<(), Error> {
+    let data = Data::new();
+    let first = offload(&mut data.open().0, "a")?;
+    let (file, away) = (value_file(&data, &first), data.0.path().join("away"));
+    fs::rename(&file, &away).expect("it is moved");
+    let second = offload(&mut data.open().0, "b")?;
+    fs::rename(&away, &file).expect("it is moved");
+    assert_eq!(*read_value(&data.dir(), &first)?, *snapshot("a"));
+    assert_eq!(*read_value(&data.dir(), &second)?, *snapshot("b"));
+    Ok(())
+}
+
+#[test]
+fn a_previous_store_keeps_a_file_that_the_current_one_deletes() -> Result<(), Error> {
+    let data = Data::new();
+    let stub = offload(&mut data.open().0, "a")?;
+    let (mut store, ..) = data.open();
+    store.replace(&manifest(1), false)?;
+    assert_eq!(*read_value(&data.dir(), &stub)?, *snapshot("a"));
+    store.begin_compaction()?;
+    store.end_compaction(&[stub.file].into())?;
+    assert!(read_value(&data.dir(), &stub).is_err());
+    assert_eq!(
+        *read_value(&store.previous(false)?[0], &stub)?,
+        *snapshot("a")
+    );
+    Ok(())
+}
+
+#[test]
+fn cleaning_has_capacity_after_offloading_has_stopped() -> Result<(), Error> {
+    let data = Data::new();
+    let has_capacity = |mib: u64| {
+        let capacity = data
+            .store(Limit(mib << 20))
+            .capacity_for_values(BUDGET, BUDGET / 2);
+        (capacity.for_offloading > 0, capacity.for_cleaning > 0)
+    };
+    assert_eq!(
+        [161, 160, 33, 32].map(has_capacity),
+        [(true, true), (false, true), (false, true), (false, false)]
+    );
+    Ok(())
+}
