@@ -49,7 +49,7 @@ impl Limit {
         }
     }
 
-    /// What remains of the limit beside `bytes` of value files.
+    /// The limit that remains for the log beside `bytes` of value files.
     pub(super) fn beside(self, bytes: u64) -> Self {
         Self(self.0.saturating_sub(bytes))
     }

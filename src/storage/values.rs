@@ -160,7 +160,7 @@ pub(crate) fn read_value(dir: &Path, stub: &Stub) -> Result<Blob, Error> {
         .map_err(at("read", &path))
 }
 
-/// Those of these files in `dir` that are missing, or shorter than they were.
+/// Returns the `files` that are missing in `dir`, or shorter than their given lengths.
 pub(super) fn truncated(dir: &Path, files: impl Iterator<Item = (u32, u64)>) -> BTreeSet<u32> {
     let is_whole = |(number, len): &(u32, u64)| {
         fs::metadata(path(dir, *number)).is_ok_and(|it| it.len() >= *len)

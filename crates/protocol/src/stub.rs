@@ -32,7 +32,7 @@ const WINDOW_BYTES_MAX: usize = 512;
 /// Identifies a value. The hash function resists collisions, since clients choose parts of states.
 pub type Digest = (u64, u64);
 
-/// Where a snapshot is, and what the rules must know without loading it.
+/// The place of an offloaded snapshot, and the facts that the rules need without loading it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Stub {
     /// The number of the value file.

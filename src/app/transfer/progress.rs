@@ -14,7 +14,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Counts the actors of one transfer.
 pub(super) struct Progress {
-    /// What happens to them, such as "exported".
+    /// The verb of a report, such as "exported".
     verb: &'static str,
     is_logged: bool,
     actors: u64,

@@ -82,7 +82,7 @@ impl CompletenessCheck {
 }
 
 impl Trailer {
-    /// Why the export is incomplete, and what to do. `for_nodes` is the advice for missing nodes.
+    /// The cause of an incomplete export, with advice. `for_nodes` is the advice for missing nodes.
     pub(crate) fn gap(&self, for_nodes: &str) -> Option<String> {
         let nodes = Vec::from_iter(self.missing.iter().filter(|it| *it != LOST_ACTORS).cloned());
         match (nodes.is_empty(), self.missing.is_empty()) {

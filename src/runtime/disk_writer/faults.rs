@@ -12,7 +12,7 @@ pub(super) fn wait_while_slow(dir: &Path) {
     }
 }
 
-/// The same before a write, which fails if the disk is full.
+/// Blocks a write while the disk is slow, and fails it if the disk is full.
 pub(super) fn before_write(dir: &Path) -> Result<(), Error> {
     wait_while_slow(dir);
     match has_fault(dir, "full") {

@@ -112,12 +112,12 @@ pub(crate) struct DiskWriter {
     bytes_max: u64,
 }
 
-/// What the shards and the alarms know about the value files.
+/// The status of the value files, for the shards and the alarms.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ValueStatus {
     /// Whether the disk can take more records. None before the first checkpoint.
     pub(crate) has_capacity: Option<bool>,
-    /// Why the last write has failed.
+    /// The error of the last write, if it has failed.
     pub(crate) error: Option<String>,
     /// The files whose stubs must move.
     pub(crate) to_clean: Vec<u32>,

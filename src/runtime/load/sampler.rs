@@ -101,7 +101,7 @@ impl LoadSampler {
 }
 
 impl Shared {
-    /// What this node has offloaded, and what it could offload.
+    /// The counts of offloaded and offloadable records, summed over the shards.
     pub(crate) fn offload_counts(&self) -> OffloadCounts {
         let of_shards = self.shards.iter().map(|it| lock(&it.actors).offload);
         of_shards.fold(OffloadCounts::default(), |all, it| OffloadCounts {

@@ -357,7 +357,7 @@ impl Store {
         self.begin_file_with(first, false)
     }
 
-    /// The same. The file has the format for stubs only with `has_stubs`, so that an earlier
+    /// Starts the next file. It has the format for stubs only with `has_stubs`, so that an earlier
     /// release can read a store without any.
     fn begin_file_with(&mut self, first: u64, has_stubs: bool) -> Result<(), Error> {
         self.sync()?;

@@ -72,7 +72,7 @@ impl Store {
         self.values.adopt(&self.dir, numbers);
     }
 
-    /// Those of these value files that are missing or truncated.
+    /// Returns the `used` value files that are missing or truncated.
     pub(crate) fn truncated_values(&self, used: impl Iterator<Item = u32>) -> BTreeSet<u32> {
         let len = |number| self.values.closed().get(&number).copied().unwrap_or(0);
         values::truncated(&self.dir, used.map(|number| (number, len(number))))

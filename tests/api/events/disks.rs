@@ -1,4 +1,4 @@
-//! What reads of passivated actors and of old events write to the disks.
+//! Tests that reads of passivated actors and of old events write little to the disks.
 
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;

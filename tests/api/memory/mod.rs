@@ -27,7 +27,7 @@ fn limited(mut config: Config) -> NodeBuilder {
     Node::builder(config).register(Text).memory_max(BUDGET)
 }
 
-/// The same with a disk that is too small for offloading, so that the memory fills.
+/// A limited node whose disk is too small for offloading, so that its memory fills.
 fn with_small_disk(config: Config) -> NodeBuilder {
     limited(config).disk().disk_max(5 * BUDGET / 2)
 }

@@ -20,7 +20,7 @@ use crate::engine::{FileUse, FileUses};
 /// A file is cleaned when less than this many eighths of it are in use.
 const CLEANED_BELOW: u64 = 4;
 
-/// The same while the disk is short of space.
+/// This threshold replaces [`CLEANED_BELOW`] while the disk is short of space.
 const CLEANED_BELOW_IF_SHORT: u64 = 7;
 
 /// The value files that no stub names.
@@ -29,7 +29,7 @@ pub struct ValueGc {
     /// The uses at the end of the last checkpoint. None if they are unknown.
     uses: Option<FileUses>,
     unused: BTreeSet<u32>,
-    /// Those that were unused when the compaction in progress began.
+    /// The files that were unused when the compaction in progress began.
     unused_before: BTreeSet<u32>,
 }
 

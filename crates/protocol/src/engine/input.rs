@@ -36,7 +36,7 @@ pub enum Ran {
 pub struct Offloaded {
     /// The key.
     pub key: Key,
-    /// What the record was when it was chosen: a snapshot, or a stub in a file that is cleaned.
+    /// The record as it was chosen: a snapshot, or a stub in a file that is cleaned.
     pub data: Blob,
     /// The new stub, whose bytes are durable. None if the old stub cannot be read.
     pub stub: Option<Stub>,

@@ -332,7 +332,7 @@ impl Shard {
         self.engine.choose_to_offload(bytes)
     }
 
-    /// The same for stubs that must leave these value files.
+    /// Chooses stubs that must leave these value files. The driver responds as for offloading.
     pub fn choose_to_clean(&mut self, files: &[u32], bytes: usize) -> Vec<(Key, Blob)> {
         self.engine.choose_to_clean(files, bytes)
     }

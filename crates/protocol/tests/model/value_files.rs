@@ -29,7 +29,7 @@ struct State {
     log: BTreeSet<Record>,
     files: BTreeSet<u32>,
     last_file: u32,
-    /// What the compaction in progress has written.
+    /// The records that the compaction in progress has written.
     compaction: Option<BTreeSet<Record>>,
     /// Whether a checkpoint has copied the record, and has not ended.
     has_copied: bool,

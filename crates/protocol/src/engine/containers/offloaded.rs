@@ -28,7 +28,7 @@ impl FileUse {
 /// The use of each value file that a stub names, by its number.
 pub type FileUses = BTreeMap<u32, FileUse>;
 
-/// What a shard has offloaded, and what it could offload.
+/// The counts of a shard's offloaded records, and the bytes that it could still offload.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct OffloadCounts {
     /// How many records are stubs.

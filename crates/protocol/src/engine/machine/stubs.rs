@@ -9,7 +9,7 @@ use crate::engine::slots::{LoadFor, NotLoaded, RecoveredRecords};
 use crate::types::{Key, NodeId};
 
 impl Engine {
-    /// What this shard has offloaded, and what it could offload.
+    /// The counts of this shard's offloaded and offloadable records.
     pub fn offload_counts(&self) -> OffloadCounts {
         self.slots.offload_counts()
     }

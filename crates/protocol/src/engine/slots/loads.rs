@@ -51,15 +51,15 @@ const SLOW_TICKS: u64 = 5;
 /// For so many ticks a result is kept, and the peers may take to answer.
 const KEPT_TICKS: u64 = 10;
 
-/// The same for a page, which needs all its snapshots at once.
+/// A load for a key scan is kept longer, since its page needs all snapshots at once.
 const PAGE_KEPT_TICKS: u64 = 100;
 
-/// What the bytes are for.
+/// The purpose of a load.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LoadFor<'a> {
     /// A grant of this node. If the disk is slow, the peers are asked too.
     Grant,
-    /// The same for a page of a key scan. The bytes are kept until they are released.
+    /// A page of a key scan. The peers are asked as for a grant, and the bytes kept until released.
     Page,
     /// An answer that a peer's client waits for.
     Answer,
@@ -71,7 +71,7 @@ pub(crate) enum LoadFor<'a> {
     Refetch,
 }
 
-/// Why the bytes of a stub are not there.
+/// The reason why the snapshot of a stub is not in memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum NotLoaded {
     /// The disk has not answered yet.
@@ -102,7 +102,7 @@ struct Load {
     version: (Epoch, u64),
     stage: LoadStage,
     is_awaited: bool,
-    /// What it adds to [`Loads::background_bytes`].
+    /// This load's share of [`Loads::background_bytes`].
     background_bytes: usize,
     /// Whether the peers are asked if the disk fails or is slow.
     may_fetch: bool,

@@ -65,14 +65,14 @@ pub(crate) enum ActorStatus {
     Down,
 }
 
-/// What the log lacks of a slot: see `dirty.rs`.
+/// The part of a slot that the log lacks: see `dirty.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Dirty {
     No,
-    /// It has the value, but with an earlier version or dedup window.
+    /// The log has the value, but with an earlier version or dedup window.
     Window,
     All,
-    /// It lacks everything, but needs nothing as long as the value and the view stay the same.
+    /// The log lacks the slot, but need not have it while the value and the view stay the same.
     Deferred,
 }
 

@@ -10,7 +10,7 @@ use statekeeper_protocol::stub::{self, Stub};
 use super::actor::state_in;
 use crate::model::data::harness::net::{KEY, Val};
 
-/// What goes wrong with a disk, for good.
+/// A permanent fault of a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum DiskFault {
     /// Each read fails.
