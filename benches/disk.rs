@@ -11,7 +11,7 @@
 //!
 //! ```text
 //!   cargo bench -- disk [--pairs N] [--players N] [--in-flight N,N] [--seconds N]
-//!     [--old PATH [--old-has-disks]] [--control] [--start]
+//!     [--old PATH [--old-has-disks]] [--control] [--forwarded] [--start]
 //! ```
 
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ const PLAYERS_AT_START: usize = 1_500_000;
 
 pub(crate) fn run() -> Res<()> {
     let values = format!("{} --old", pairs::OPTIONS);
-    let options = Options::parse(&values, "--control --start --old-has-disks")?;
+    let options = Options::parse(&values, "--control --forwarded --start --old-has-disks")?;
     if options.has("--start") {
         return cold_start();
     }

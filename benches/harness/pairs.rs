@@ -1,6 +1,7 @@
 //! A paired comparison of two kinds of clusters, each new and with three nodes. Clients in every
-//! node reward random players. The figures are the quartiles of the ratios of the pairs. With
-//! `--control`, both clusters are of the first kind, which shows the noise of the method.
+//! node reward random players: mostly its own, or with `--forwarded` those of the next node. The
+//! figures are the quartiles of the ratios of the pairs. With `--control`, both clusters are of the
+//! first kind, which shows the noise of the method.
 //!
 //! Both clusters run at the same time, and on one core. So whatever else slows the machine slows
 //! both. On two cores, equal clusters differ by a tenth or more, depending on how their threads
@@ -29,6 +30,7 @@ pub(crate) fn compare(options: &Options, roles: [Role; 2], what: &str) -> Res<()
     let roles = [&roles[0], &roles[usize::from(!options.has("--control"))]];
     let players = options.value("--players", 10_000)?;
     let in_flights = options.list("--in-flight", &[64, 1_024])?;
+    let shift = usize::from(options.has("--forwarded"));
     let time = options.seconds("--seconds", 2.0)?;
     let (mut cpu, mut memory) = (vec![Vec::new(); in_flights.len()], Vec::new());
     for pair in 0..options.value("--pairs", 20)? {
@@ -39,7 +41,10 @@ pub(crate) fn compare(options: &Options, roles: [Role; 2], what: &str) -> Res<()
         sleep(CATCH_UP);
         memory.push(fleets[1].resident()? as f64 / fleets[0].resident()? as f64);
         for (in_flight, ratios) in in_flights.iter().zip(&mut cpu) {
-            let [without, with] = costs(&mut fleets, in_flight / NODES, players, time)?;
+            for fleet in &mut fleets {
+                fleet.load_shifted(in_flight / NODES, players, shift)?;
+            }
+            let [without, with] = costs(&mut fleets, time)?;
             eprintln!(
                 "pair {pair}, {in_flight} in flight: {without:.2} us without {what}, {with:.2} us with"
             );
@@ -65,16 +70,8 @@ pub(crate) fn filled(role: Role, players: usize) -> Res<Fleet> {
 }
 
 /// The CPU time per reward of each cluster, in microseconds, summed over its nodes. The load is
-/// steady before and after the measured time.
-fn costs(
-    fleets: &mut [Fleet; 2],
-    in_flight: usize,
-    players: usize,
-    time: Duration,
-) -> Res<[f64; 2]> {
-    for fleet in &mut *fleets {
-        fleet.load(in_flight, players)?;
-    }
+/// steady before and after the measured time, and is then stopped.
+fn costs(fleets: &mut [Fleet; 2], time: Duration) -> Res<[f64; 2]> {
     sleep(CATCH_UP / 2);
     let mark = |fleet: &Fleet| Res::Ok((now_us(), fleet.cpu_us()?));
     let before = [mark(&fleets[0])?, mark(&fleets[1])?];

@@ -32,11 +32,21 @@ impl Fleet {
         self.order_all(line, "made")
     }
 
-    /// Starts clients on every node.
+    /// Starts clients on every node, which mostly call its own players.
     pub(crate) fn load(&mut self, in_flight: usize, players: usize) -> Res<()> {
+        self.load_shifted(in_flight, players, 0)
+    }
+
+    /// Starts clients on every node, which mostly call the players of the node `shift` places on.
+    pub(crate) fn load_shifted(
+        &mut self,
+        in_flight: usize,
+        players: usize,
+        shift: usize,
+    ) -> Res<()> {
         let (nodes, start_us) = (self.nodes.len(), now_us());
         let line = |node| {
-            let Range { start, end } = share(players, nodes, node);
+            let Range { start, end } = share(players, nodes, (node + shift) % nodes);
             format!("load {in_flight} {start} {end} {ANY_PLAYER_ONE_IN} {players} {start_us}")
         };
         self.order_all(line, "loading")
