@@ -359,7 +359,7 @@ pub enum CallError {
     /// writes that do not grow a state still work. Not carried out.
     #[doc(alias = "out of memory")]
     #[error(
-        "no room for a new name or a larger state: a node is at its limit of memory or of actors; delete some, start more nodes, or raise the limit on all"
+        "no room for a new name or a larger state: a node is at its limit of memory or of actors; delete some, start more nodes, raise the limit on all, or free the disks that have an alarm"
     )]
     Full,
     /// The key is empty, longer than 255 bytes, or has control characters. Not carried out.

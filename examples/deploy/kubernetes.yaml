@@ -138,7 +138,7 @@ spec:
         - {name: token, secret: {secretName: app-token, defaultMode: 0440}}
         - {name: metrics-token, secret: {secretName: app-metrics-token, defaultMode: 0440}}
   # The store of each node. Request eight times the size of its actors and backups: old versions
-  # stay until the next compaction.
+  # stay until the next compaction. docs/sizing.md has the rule for more state than memory.
   volumeClaimTemplates:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}

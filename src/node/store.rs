@@ -138,7 +138,9 @@ fn refused(error: Error) -> StartError {
         Error::NewerFormat { .. } => "nothing was changed; start the later release",
         Error::Io { source, .. } => for_io_error(source),
         Error::LowSpace(_) => FREE_DISK_SPACE,
-        Error::Replaced(_) | Error::AtLimit(_) | Error::Interrupted => "start this node again",
+        Error::Replaced(_) | Error::AtLimit(_) | Error::Interrupted | Error::Unstable => {
+            "start this node again"
+        }
     };
     StartError::Other(format!("{error}; {advice}"))
 }

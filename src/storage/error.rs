@@ -27,6 +27,9 @@ pub(crate) enum Error {
     /// The `NAME.disk` has files that never existed together. Nothing was changed.
     #[error("the files in {} do not belong together, as if a backup was unpacked over a later store", .0.display())]
     Mixed(PathBuf),
+    /// Two reads of a store have found different damage.
+    #[error("the disk has given different results for two reads of the same records")]
+    Unstable,
     /// The store has reached its size limit.
     #[error("the records have reached their limit of {0} bytes (--disk-max)")]
     AtLimit(u64),

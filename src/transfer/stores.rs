@@ -213,17 +213,18 @@ impl Merge {
             dir,
         });
         for (key, copy) in own {
-            match self
-                .newest
-                .get_mut(&key)
-                .filter(|it| it.version >= copy.version)
-            {
-                Some(newest) if newest.version == copy.version => {
+            match self.newest.get_mut(&key) {
+                // A read raises the version in only some of the stores that have the value.
+                Some(newest)
+                    if newest.version == copy.version
+                        || copy.digest.is_some() && newest.digest == copy.digest =>
+                {
+                    newest.version = newest.version.max(copy.version);
                     newest.entry = newest.entry.or(copy.entry);
                     newest.stubs.extend(copy.stubs);
                 }
-                Some(_) => {}
-                None => drop(self.newest.insert(key, copy)),
+                Some(newest) if newest.version > copy.version => {}
+                Some(_) | None => drop(self.newest.insert(key, copy)),
             }
         }
         Ok(())

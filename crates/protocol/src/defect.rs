@@ -50,6 +50,8 @@ defects! {
     DamagedIsAbsent,
     /// A node acknowledges the offer of a version whose bytes it cannot read.
     DamagedCopyAcked,
+    /// A damaged stub replaces an older record that has its value.
+    SameValueDropped,
     /// The previous store answers the offer of a later version than it has.
     CachedAnyVersion,
     /// A value file is deleted by a compaction that began while a stub named it.
@@ -463,7 +465,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 152);
+        assert_eq!(Defect::ALL.len(), 153);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -19,8 +19,7 @@ use super::{codec, snapshot};
 /// The first byte of a stub.
 const STUB: u8 = 0xff;
 
-/// A record whose version is known, but whose bytes its sender cannot read. No other stub ever
-/// leaves its node.
+/// A damaged stub without a place. A node stores this for the damaged stub of a peer.
 pub const DAMAGED: &[u8] = &[STUB];
 
 /// A smaller record is not offloaded, and is always written whole. Its stub would save little.
@@ -105,6 +104,22 @@ impl Stub {
             window: window.map(Blob::from),
             ..self.clone()
         })
+    }
+
+    /// A record of this stub's snapshot, made from an `older` one with the same value. None if the
+    /// values differ, or if only this stub's file has the dedup window.
+    pub(crate) fn rebuilt_from(&self, older: &[u8]) -> Option<Blob> {
+        if is_damaged(older) || digest(older)? != self.digest {
+            return None;
+        }
+        match (&self.window, Self::read(older)) {
+            (Some(window), _) => with_window(older, window),
+            (None, None) => (xxh3_64(older) == self.checksum).then(|| older.into()),
+            (None, Some(mut stub)) => {
+                stub.window = None;
+                (stub.checksum == self.checksum).then(|| stub.to_blob())
+            }
+        }
     }
 }
 
@@ -226,5 +241,25 @@ pub(crate) mod tests {
         assert_eq!(stub.reused_for(&data).as_ref(), Some(&stub));
         assert_eq!(stub.reused_for(&other), None);
         assert!(has_value_of(&stub.to_blob(), &data) && !has_value_of(&data, &other));
+    }
+
+    #[test]
+    fn only_the_very_snapshot_of_a_stub_is_rebuilt() {
+        let (data, other) = (large(b'a'), large(b'b'));
+        let stub_of = |data: &[u8], file| Stub::new(data, file, 0).expect("it is whole");
+        let (plain, older) = (stub_of(&data, 1), stub_of(&data, 2).to_blob());
+        assert_eq!(plain.rebuilt_from(&data).as_ref(), Some(&data));
+        assert_eq!(plain.rebuilt_from(&older).as_ref(), Some(&older));
+
+        let (mut read, mut unknown_window) = (plain.clone(), plain);
+        read.window = Some(Blob::from(&[7]));
+        unknown_window.checksum += 1;
+        for record in [data, older] {
+            assert_eq!(read.rebuilt_from(&record), with_window(&record, &[7]));
+            assert_eq!(unknown_window.rebuilt_from(&record), None);
+        }
+        for record in [stub_of(&other, 2).to_blob(), other, DAMAGED.into()] {
+            assert_eq!(read.rebuilt_from(&record), None);
+        }
     }
 }

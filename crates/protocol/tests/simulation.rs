@@ -227,7 +227,8 @@ const RARE: [Defect; 7] = [
 /// Runs with workflows are slower still, and look only for [`OF_WORKFLOWS`]. The model checks or
 /// the rule's own tests find these.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 85] = [
+const UNSEEN: [Defect; 86] = [
+    Defect::SameValueDropped,
     Defect::DamagedCopyAcked,
     Defect::DeferredAcrossViews,
     Defect::ResultReplaced,

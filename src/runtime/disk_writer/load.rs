@@ -127,7 +127,7 @@ fn read_final(
         return read(&mut take);
     }
     let (mut last, mut position) = (HashMap::new(), 0_u64);
-    read(&mut |entry| {
+    let first = read(&mut |entry| {
         position += 1;
         let key = entry
             .key()
@@ -135,12 +135,17 @@ fn read_final(
         last.extend(key.map(|it| (it.to_key(), position)));
     })?;
     position = 0;
-    read(&mut |entry| {
+    let second = read(&mut |entry| {
         position += 1;
         if entry.key().and_then(|it| last.get(&it.to_key())) <= Some(&position) {
             take(entry);
         }
-    })
+    })?;
+    // Other damage shifts the positions, so `take` would have missed intact records.
+    match first.damage == second.damage {
+        true => Ok(second),
+        false => Err(Error::Unstable),
+    }
 }
 
 /// The records of those previous stores that belong to the cluster of `manifest`. None if they
@@ -312,5 +317,27 @@ impl RecordsByShard {
         for (shard_records, other) in self.0.iter_mut().zip(other.0) {
             shard_records.merge(other);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::Damage;
+
+    #[test]
+    fn a_read_error_in_only_one_pass_fails_the_load() {
+        let load = |mut passes: Vec<bool>| {
+            let read = |_: &mut dyn FnMut(&StoreEntry<'_>)| {
+                let (path, bytes, mut contents) = (PathBuf::new(), None, Contents::default());
+                contents
+                    .damage
+                    .extend(passes.remove(0).then_some(Damage { path, bytes }));
+                Ok(contents)
+            };
+            read_final(true, read, |_| {})
+        };
+        assert!(load(vec![true, true]).is_ok());
+        assert!(matches!(load(vec![false, true]), Err(Error::Unstable)));
     }
 }

@@ -10,8 +10,9 @@
 //! happened, and `records.new` is deleted. If it is missing, recovery completes step 3.
 //!
 //! A *previous* store is used in a cold start, until a manifest supersedes it. A store that is *set
-//! aside* is only for an operator, and no node deletes it. Neither counts against the size limit,
-//! so a restart fixes a store that has reached its limit.
+//! aside* is only for an operator, and no node deletes it. Their logs do not count against the size
+//! limit, so a restart fixes a log that has reached it. The value files count, since the new store
+//! has links to them.
 
 use std::fs::File;
 use std::io::Write;

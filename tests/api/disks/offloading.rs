@@ -164,6 +164,36 @@ async fn the_scrub_finds_damage_and_peers_supply_the_states_before_a_failover_ne
     check(&cluster.node(0), ALL, Some('a')).await
 }
 
+/// Such a read raises the version in the log of the home, and not in that of the other holder.
+#[tokio::test]
+#[ignore = "slow"]
+async fn actors_that_a_third_node_has_read_survive_a_power_loss_and_the_damage_of_one_disk() -> Res
+{
+    const READ: Range<usize> = 0..40;
+    let _turn = TURN.lock().await;
+    let (cluster, data) = three_with_data(limited).await?;
+    write(&cluster.node(0), 0..2 * FILLING, 'a').await?;
+    flush(&cluster.node(0)).await?;
+    power_cycle(&cluster).await?;
+    flush(&cluster.node(0)).await?;
+    check(&cluster.node(2), READ, Some('a')).await?;
+    flush(&cluster.node(0)).await?;
+    cluster.power_off().await;
+    value_files(&data, "node0")
+        .keys()
+        .try_for_each(fs::remove_file)?;
+
+    let stores = Sandbox::new().run(&["--export-stores", &data.to_string_lossy()], "");
+    assert_eq!(
+        stores.stdout.lines().filter(|it| it.len() > BYTES).count(),
+        2 * FILLING,
+        "{}",
+        stores.stderr
+    );
+    cluster.power_on().await?;
+    check(&cluster.node(1), READ, Some('a')).await
+}
+
 #[cfg(debug_assertions)]
 #[tokio::test]
 #[ignore = "slow"]

@@ -153,12 +153,10 @@ impl OffloadIndex {
         }
     }
 
-    /// Forgets the former stubs that name these files.
-    pub(crate) fn forget_backing_in(&mut self, files: &[u32]) {
+    /// The records whose former stubs name these files.
+    pub(crate) fn backed_by(&self, files: &[u32]) -> Vec<u64> {
         let named = self.backing.iter().filter(|it| files.contains(&it.1.file));
-        for hash in Vec::from_iter(named.map(|it| *it.0)) {
-            self.set_backing(hash, None);
-        }
+        named.map(|it| *it.0).collect()
     }
 
     /// Whether the counters agree with these ownerless records.

@@ -13,7 +13,7 @@ use super::context::StepContext;
 use super::layout::Layout;
 use crate::defect::Defect;
 use crate::engine::messages::{Msg, Report};
-use crate::stub::{self, DAMAGED};
+use crate::stub;
 use crate::types::{Epoch, Key, KeyRef, NodeId};
 
 /// The limit for versions. No actor is written that often, so a higher version is forged.
@@ -63,10 +63,10 @@ pub(crate) fn message(
 }
 
 /// Checks that a copy is no stub, which would name the files of this node. Only an ownerless copy
-/// may be [`DAMAGED`].
+/// may be a damaged stub, whose place the keeper rule discards.
 #[inline]
 pub(crate) fn snapshot(data: &[u8], is_ownerless: bool) -> Result<(), String> {
-    match !stub::is_stub(data) || is_ownerless && data == DAMAGED {
+    match !stub::is_stub(data) || is_ownerless && stub::is_damaged(data) {
         true => Ok(()),
         false => Err("got a stub; expected a snapshot".to_owned()),
     }

@@ -231,10 +231,11 @@ pub(crate) fn answer(
         Some(Slot::Own(_)) => Report::Owner,
         Some(Slot::Rec(rec)) if !rec.has_confirmed_owner(cx) => {
             let (gen_, ver) = (rec.gen_, rec.ver);
+            let damaged = stub::is_damaged(&rec.data).then(|| (*rec.data).into());
             let data = match slots.load(cx, &key, LoadFor::Answer, out) {
                 Ok(data) => data.into(),
                 Err(NotLoaded::Damaged | NotLoaded::Lost) if cx.layout.view().is_upgraded() => {
-                    DAMAGED.into()
+                    damaged.unwrap_or_else(|| DAMAGED.into())
                 }
                 Err(_) => return slots.park(&swept, home, Msg::RecoverKey { key, has }),
             };

@@ -10,7 +10,7 @@ use crate::engine::queues::pending::Origin;
 use crate::engine::replication::delegation;
 use crate::engine::request::CallAnswer;
 use crate::engine::slots::{PREFETCHED, Rec, Slot};
-use crate::stub::DAMAGED;
+use crate::stub;
 use crate::types::{Epoch, Key, KeyRef, NodeId};
 
 impl Engine {
@@ -320,7 +320,7 @@ impl Engine {
     ) -> bool {
         let swept = self.touch(key, out);
         let is_kept = self.keeper().merge(from, swept, copied, false, out);
-        if is_kept && copied.data != DAMAGED {
+        if is_kept && !stub::is_stub(copied.data) {
             self.offers.kept(from, key, (copied.gen_, copied.ver), out);
         }
         is_kept

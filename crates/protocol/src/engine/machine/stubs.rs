@@ -66,11 +66,12 @@ impl Engine {
     pub(super) fn fetch(&mut self, from: &NodeId, asked: KeyVersion, out: &mut dyn Effects) {
         let (key, version) = (asked.key.clone(), (asked.gen_, asked.ver));
         let slot = self.slots.unswept().get(&key);
-        if slot.is_some_and(|it| it.version() > version) {
-            // Repair brings the peer this later version, so the key is not lost.
+        if slot.is_some_and(|it| it.version() != version) {
+            // The key may not be lost: repair brings the peer this later version, or brings this
+            // node a stub that it may rebuild from its older one.
             return;
         }
-        let has_version = slot.is_some_and(|it| it.version() == version);
+        let has_version = slot.is_some();
         let loaded = has_version.then(|| self.slots.load(&self.cx, &key, LoadFor::Answer, out));
         match loaded.map(|it| it.map(Blob::from)) {
             Some(Err(NotLoaded::Pending)) => self.slots.park(&key, from, Msg::Fetch(asked)),

@@ -5,12 +5,13 @@
 //!
 //! The state of the rule is in the records. [`Keeper`] reads the context, and changes records.
 
+use crate::blob::Blob;
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::Copied;
 use crate::engine::slots::{Rec, Slot, Slots, Stored, Swept, SweptRef};
-use crate::stub::{self, DAMAGED};
+use crate::stub::{self, DAMAGED, Stub};
 use crate::types::{Epoch, Key, NodeId};
 
 /// The keeper rule, with everything that it may touch.
@@ -99,7 +100,7 @@ impl Keeper<'_> {
         out: &mut dyn Effects,
     ) -> bool {
         let Copied { gen_, ver, .. } = copied;
-        let is_damaged = copied.data == DAMAGED;
+        let is_damaged = stub::is_stub(copied.data);
         if let Some(is_kept) = self.has(from, key, (gen_, ver), is_damaged, out) {
             return is_kept;
         }
@@ -107,10 +108,21 @@ impl Keeper<'_> {
             .slots
             .has_headroom_for(self.cx, key.borrowed(), copied, is_awaited);
         if fits {
-            let rec = Rec::without_owner(gen_, ver, copied.data);
-            self.store(key, rec, Some(from), out);
+            let rebuilt = self.rebuild(key, copied.data);
+            let (data, from) = match &rebuilt {
+                Some(data) => (&**data, None),
+                None if is_damaged => (DAMAGED, Some(from)),
+                None => (copied.data, Some(from)),
+            };
+            self.store(key, Rec::without_owner(gen_, ver, data), from, out);
         }
         fits
+    }
+
+    /// The record that a peer's damaged stub stands for, if the older record here has its value.
+    fn rebuild(&self, key: Swept<'_>, data: &[u8]) -> Option<Blob> {
+        let stub = Stub::read(data).filter(|_| !self.cx.planted.has(Defect::SameValueDropped))?;
+        stub.rebuilt_from(self.slots.get(key)?.data())
     }
 
     /// Compares an ownerless copy of `from` with the local state. True if we have that version or a

@@ -179,6 +179,11 @@ impl DirtyRecords {
         }
     }
 
+    /// Whether any checkpoint has begun.
+    pub(super) fn has_begun(&self) -> bool {
+        self.checkpoint.number > 0
+    }
+
     /// Whether the records of this type may be written to the disk.
     pub(super) fn is_on_disk(&self, kind: ActorKind) -> bool {
         !self.checkpoint.off_disk.contains(&kind)

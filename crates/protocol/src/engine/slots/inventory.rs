@@ -264,6 +264,20 @@ impl Inventory {
         bucket.and_then(|bucket| self.table.change(bucket, set));
     }
 
+    /// Forgets the former stubs that name these files. The log may have only such a stub, so the
+    /// records become dirty.
+    pub(super) fn forget_backing_in(&mut self, files: &[u32]) {
+        for hash in self.derived.offloaded.backed_by(files) {
+            self.derived.offloaded.set_backing(hash, None);
+            while let Some(dirty) = &mut self.derived.dirty
+                && let Some((_, slot)) =
+                    self.table.find_by_hash(hash, |it| it.dirty() != Dirty::All)
+            {
+                dirty.mark_dirty(hash, slot.dirty_mut(), false);
+            }
+        }
+    }
+
     pub(super) fn remove(&mut self, key: &Key) -> Option<Slot> {
         let slot = self.table.remove(key)?;
         if !self.derived.timers.is_empty() {

@@ -24,6 +24,9 @@
 //!   memory. So a dead disk does not fill it.
 //! - *A lost key does not block the barrier.* Repair passes its version on without the bytes. A
 //!   holder that has the bytes still offers them, and they replace that copy.
+//! - *An older copy of the same value is not lost with it.* A read raises the version on only some
+//!   disks. So the damaged stub is sent, with its digest and its dedup window, and a holder of that
+//!   value rebuilds the very snapshot. Until then, that holder denies nothing.
 //!
 //! [`Loads`] owns the loads in progress, their buffers and the parked messages.
 

@@ -48,7 +48,7 @@ use super::messages::Copied;
 use crate::blob::Blob;
 use crate::defect::Defect;
 use crate::snapshot::is_tombstone;
-use crate::stub::{self, DAMAGED, OFFLOAD_BYTES_MIN};
+use crate::stub::{self, OFFLOAD_BYTES_MIN};
 use crate::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
 use inventory::Inventory;
 use loads::Loads;
@@ -276,7 +276,7 @@ impl Slots {
         !cx.proof.is_needless() && cx.proof.is_lacking(key, gen_())
     }
 
-    /// The copy of `key` that `to` lacks now. None for a stub that is not loaded.
+    /// The copy of `key` that `to` lacks now. None for a stub that is neither loaded nor damaged.
     #[inline]
     pub(super) fn copy_of(&self, cx: &StepContext, key: &Key, to: &NodeId) -> Option<Copied<'_>> {
         let mut copied = self.missing_copy(cx, key, to)?;
@@ -285,7 +285,7 @@ impl Slots {
             copied.data = self
                 .loaded_snapshot(key)
                 .ok()
-                .or(is_damaged.then_some(DAMAGED))?;
+                .or(is_damaged.then_some(copied.data))?;
         }
         Some(copied)
     }
@@ -391,6 +391,8 @@ impl Slots {
         release: ReleaseActor<'_>,
         out: &mut dyn Effects,
     ) {
+        // The driver may have replaced the store again, and then sends no cache.
+        self.cache = StoreCache::Absent;
         recovered.replace(&mut self.inventory, release, out);
     }
 }

@@ -15,10 +15,10 @@
 //!   waits for a disk.
 //! - *A record that has lost its owner here waits until its holders have acknowledged it.* No other
 //!   node may have its version, so one bad block would lose the actor.
-//! - *Each node decides alone.* No stub that names a file leaves its node, and no version changes.
+//! - *Each node decides alone.* No node stores the stub of another, and no version changes.
 //!   The log is still a copy of the memory, so the rules of durability hold as they are.
 //! - *An unchanged value is not written twice.* The inventory remembers the former stub of a record
-//!   that was loaded.
+//!   that was loaded. When that file is cleaned, the log gets the snapshot: the file may be damaged.
 //!
 //! [`Offloads`] owns the cursors of the choice, of the cleaning and of the *scrub*, which slowly
 //! reads all stubs to find damage before a failover needs the copy.
@@ -68,6 +68,10 @@ impl Offloads {
     /// Chooses the next records, until they have `bytes`, for the driver to write.
     pub(super) fn choose(&mut self, inventory: &mut Inventory, bytes: usize) -> Vec<(Key, Blob)> {
         let (mut chosen, mut total) = (Vec::new(), 0);
+        // Only a checkpoint says which types must stay off the disk.
+        if inventory.dirty().is_some_and(|it| !it.has_begun()) {
+            return chosen;
+        }
         let fits = |(_, len): &(u64, usize)| {
             total += len;
             total - len < bytes
@@ -113,7 +117,7 @@ impl Offloads {
         }
         if self.cleaned >= table.buckets() {
             self.cleaned = 0;
-            inventory.offloaded_mut().forget_backing_in(files);
+            inventory.forget_backing_in(files);
         }
         chosen
     }

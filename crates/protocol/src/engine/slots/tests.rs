@@ -1,8 +1,11 @@
-//! Tests the bounds of loads. The model of a shard and the simulation check their safety.
+//! Tests the bounds of loads, and how offloading meets checkpoints and restores. The model of a
+//! shard and the simulation check its safety.
 
 use crate::blob::Blob;
 use crate::engine::tests::{Fixture, id, is_refusal, ranked, request, sent_to, upgraded};
-use crate::engine::{Effect, Headroom, Input, Msg, Offloaded, Selection};
+use crate::engine::{
+    Effect, Headroom, Input, Msg, Offloaded, RecordSink, RecoveredRecords, Selection, WindowUpdate,
+};
 use crate::stub::tests::large;
 use crate::stub::{DAMAGED, Stub};
 use crate::types::{ActorKind, Epoch, Key};
@@ -60,6 +63,74 @@ fn buffers(bytes: usize, for_refetches: usize) -> Headroom {
         for_refetches,
         ..Headroom::default()
     }
+}
+
+/// The records that a checkpoint has written whole.
+#[derive(Default)]
+struct Written(Vec<Blob>);
+
+impl RecordSink for Written {
+    fn put(&mut self, _: ActorKind, _: &str, _: Epoch, _: u64, data: &[u8]) {
+        self.0.push(data.into());
+    }
+
+    fn put_window(&mut self, _: ActorKind, _: &str, _: WindowUpdate<'_>) {}
+
+    fn remove(&mut self, _: ActorKind, _: &str) {}
+
+    fn is_full(&self) -> bool {
+        false
+    }
+}
+
+fn checkpoint(shard: &mut Fixture, number: u64, off_disk: &[ActorKind]) -> Vec<Blob> {
+    let mut written = Written::default();
+    shard.engine.begin_checkpoint((number, 0), None, off_disk);
+    while shard.engine.copy_next(&mut written).is_none() {}
+    written.0
+}
+
+/// Restores the shard from a store with one large record.
+fn restore(shard: &mut Fixture) {
+    let mut records = RecoveredRecords::default();
+    records.put(&shard.key, Epoch(1), 1, &large(b'a'));
+    shard
+        .engine
+        .restore(true, upgraded(2, &NAMES), records, &mut Vec::new());
+}
+
+#[test]
+fn the_log_gets_the_state_of_an_active_actor_when_its_value_file_is_cleaned() {
+    let mut shard = with_stubs(1, Headroom::default());
+    shard.engine = shard.engine.with_disk();
+    let load = loads(shard.ask(1, request(1))).remove(0);
+    shard.step(loaded(load, Some(large(b'a'))));
+    assert_eq!(checkpoint(&mut shard, 1, &[]), []);
+    assert_eq!(shard.engine.choose_to_clean(&[1], usize::MAX), []);
+    assert_eq!(checkpoint(&mut shard, 2, &[]), [large(b'a')]);
+}
+
+#[test]
+fn after_a_restore_nothing_is_offloaded_until_the_types_without_a_disk_are_known() {
+    for (is_off_disk, chosen) in [(false, 1), (true, 0)] {
+        let mut shard = with_stubs(0, Headroom::default());
+        restore(&mut shard);
+        assert_eq!(shard.engine.choose_to_offload(usize::MAX), []);
+        let off_disk = is_off_disk.then_some(shard.key.kind());
+        checkpoint(&mut shard, 1, off_disk.as_slice());
+        assert_eq!(shard.engine.choose_to_offload(usize::MAX).len(), chosen);
+    }
+}
+
+#[test]
+fn a_restore_ends_the_wait_for_the_store_cache() {
+    let mut shard = with_stubs(0, Headroom::default());
+    shard.engine.await_cache();
+    restore(&mut shard);
+    let (key, gen_, ver) = (shard.key.clone(), Epoch(1), 2);
+    let want = Msg::Want { key: key.clone() };
+    let effects = shard.hear("b@h", Msg::Offer { key, gen_, ver });
+    assert!(sent_to("b@h", &effects).contains(&&want), "{effects:?}");
 }
 
 #[test]

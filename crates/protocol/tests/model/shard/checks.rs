@@ -29,6 +29,7 @@ pub const FOLLOWS: &str = "U1: after quiet time, the actor is on such a member";
 pub const NO_ROLLBACK: &str = "O1: an actor starts with each change that was replied";
 pub const AVAILABLE: &str = "O2: an actor is unavailable only if no member can read it";
 pub const REPLACED: &str = "O2: a barrier replaces a copy that was known to be damaged";
+pub const VALUE_KEPT: &str = "O2: a damaged copy replaces no readable one of the same state";
 pub const CHECKPOINTED: &str = "after a barrier, the next checkpoints put each change on two disks";
 
 pub const LOADS: &str = "a call waits for a load";
@@ -96,6 +97,7 @@ pub fn invariants() -> Vec<Property<Cfg>> {
         }),
         always(NO_ROLLBACK, |_, w| !w.ledger.is_rolled_back),
         always(AVAILABLE, |_, w| !w.ledger.is_unavailable || is_lost(w)),
+        always(VALUE_KEPT, |_, w| !w.ledger.is_value_dropped),
         always(REPLACED, |_, w| {
             let stays = |it: &Node| it.was_damaged && it.is_damaged();
             !is_complete(w) || !any_active(w, stays) || is_lost(w)

@@ -79,12 +79,12 @@ fn a_peer_supplies_what_a_disk_does_not_deliver() {
 
 #[test]
 fn an_actor_whose_last_copy_is_damaged_is_unavailable_and_not_new() {
-    holds(DAMAGED, &[FETCHES, LOST], 198_228);
+    holds(DAMAGED, &[FETCHES, LOST], 198_200);
 }
 
 #[test]
 fn a_handover_replaces_a_damaged_copy() {
-    holds(DAMAGED_IN_A_HANDOVER, &[FETCHES], 385_019);
+    holds(DAMAGED_IN_A_HANDOVER, &[FETCHES], 385_035);
 }
 
 #[test]
@@ -121,6 +121,7 @@ fn each_planted_defect_of_offloading_violates_an_invariant() {
     );
     violates(UNBROKEN, Defect::StubSent, FAILOVER);
     violates(NO_ROLLBACK, Defect::DamagedIsAbsent, DAMAGED);
+    violates(VALUE_KEPT, Defect::SameValueDropped, DAMAGED);
     violates(REPLACED, Defect::DamagedCopyAcked, DAMAGED_IN_A_HANDOVER);
     violates(REPAIRED, Defect::CachedAnyVersion, CACHED);
     violates(CHECKPOINTED, Defect::DeferredAcrossViews, DEFERRED);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::engine::{Msg, RecoveredRecords};
 use statekeeper_protocol::shard::{Input, Settings};
+use statekeeper_protocol::stub::DAMAGED;
 use statekeeper_protocol::types::{ClusterId, Epoch, PROTOCOL_LEVEL, Schema, Schemas, StoreId};
 use statekeeper_protocol::view::View;
 
@@ -161,6 +162,8 @@ pub struct Ledger {
     pub is_rolled_back: bool,
     /// Whether a client was told that the actor is unavailable.
     pub is_unavailable: bool,
+    /// Whether a damaged copy has replaced a readable one of the same state.
+    pub is_value_dropped: bool,
     pub has_disk_failed: bool,
     pub is_broken: bool,
 }
@@ -448,7 +451,17 @@ impl World {
     /// frames.
     fn step(&mut self, n: u8, event: impl FnOnce(&mut Node)) {
         let mut node = Arc::unwrap_or_clone(self.nodes.remove(&n).expect("the node lives").1);
+        let copy = node
+            .copy()
+            .filter(|_| self.ledger.has_disk_failed && node.can_read());
+        let readable = copy.and_then(|it| node.values.state_in(it.2));
         event(&mut node);
+        if let Some((gen_, ver, DAMAGED)) = node.copy()
+            && let Some(state) = readable
+        {
+            let is_same = self.copies(ALL).any(|it| it == (gen_, ver, state));
+            self.ledger.is_value_dropped |= is_same;
+        }
         for output in node.work(self.left.calls) {
             self.ledger.record(output, node.is_leased);
         }
