@@ -263,6 +263,11 @@ impl Net {
         PathMonitor::new(&self.hub)
     }
 
+    /// Whether any link is distant enough for several frames in flight.
+    pub(crate) fn is_pipelined(&self) -> bool {
+        self.hub.links().iter().any(|it| it.out.is_pipelined())
+    }
+
     /// Whether a shard may now send an [ack-eliciting](AckFlags::asks) frame to that peer. If not,
     /// [`NetEvent::MayAsk`] reports when it may. `is_in_flight`: it has such a frame in flight.
     pub(crate) fn may_ask(&self, to: &NodeId, lane: usize, is_in_flight: bool) -> bool {

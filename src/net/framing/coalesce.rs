@@ -66,7 +66,7 @@ impl Groups {
             // The shard has given up any frame that is still counted.
             self.in_flight.iter_mut().for_each(|it| it.unacked &= !lane);
             self.drop_acknowledged();
-        } else if self.pace.window() == 1 {
+        } else if !self.is_pipelined() {
             return (false, 0);
         }
         if self.in_flight.is_empty() || self.admitted & lane != 0 || self.may_join(lane) {
@@ -75,6 +75,11 @@ impl Groups {
         self.waiting |= lane;
         let admitted = self.admit(now);
         (admitted != 0, admitted & !lane)
+    }
+
+    /// Whether the window has space for more than one group.
+    pub(super) fn is_pipelined(&self) -> bool {
+        self.pace.window() > 1
     }
 
     /// Records that a shard sends a frame, or passes.

@@ -126,6 +126,11 @@ impl Outgoing {
         self.with_groups(|groups| groups.may_ask(lane, is_in_flight, Instant::now()))
     }
 
+    /// Whether a shard may have several frames in flight.
+    pub(crate) fn is_pipelined(&self) -> bool {
+        lock(&self.state).groups.is_pipelined()
+    }
+
     /// Waits until shards may send that have waited only for the spacing, and returns them.
     pub(crate) async fn paced(&self) -> Lanes {
         loop {

@@ -1,6 +1,6 @@
 //! The shared state of the network layer, chiefly the connection table: the links by peer name.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
@@ -75,7 +75,7 @@ struct LinkTable {
     identity_changes: u64,
     stopped: bool,
     /// The current link for each peer name.
-    by_name: HashMap<NodeName, Arc<Link>>,
+    by_name: BTreeMap<NodeName, Arc<Link>>,
     /// All links that are not gone, by their serial numbers.
     all: HashMap<u64, Arc<Link>>,
     /// The serial number of the latest link.
@@ -120,7 +120,7 @@ impl Hub {
             me: me.clone(),
             identity_changes: 0,
             stopped: false,
-            by_name: HashMap::new(),
+            by_name: BTreeMap::new(),
             all: HashMap::new(),
             serial: 0,
             known: KnownIncarnations::default(),

@@ -1,5 +1,6 @@
 //! The table of one shard's active actors, of all actor types.
 
+use std::hint::black_box;
 use std::ops::Range;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -63,10 +64,13 @@ struct ResidentTable {
 }
 
 struct ResidentEntry {
-    /// The [`spread`] hash of the key. It is stored inline so that a lookup does not touch the
-    /// memory of other actors.
+    /// The [`spread`] hash of the key. It is stored inline so that a lookup does not compare the
+    /// keys of other actors.
     hash: u64,
     actor: Arc<dyn Resident>,
+    /// The actor's activation, which has the key. A lookup reads both, and this second pointer lets
+    /// their cache misses overlap.
+    instance: Arc<Instance>,
 }
 
 impl Residents {
@@ -95,20 +99,26 @@ impl Residents {
     pub(crate) fn visit(&self, buckets: Range<usize>, mut visit: impl FnMut(&Arc<Instance>)) {
         let table = self.read();
         let entries = buckets.filter_map(|bucket| table.actors.get_bucket(bucket));
-        entries.for_each(|entry| visit(entry.actor.instance()));
+        entries.for_each(|entry| visit(&entry.instance));
     }
 
     /// Adds an actor that has started.
     pub(crate) fn insert(&self, actor: Arc<dyn Resident>) {
-        let hash = spread(actor.instance().key.hash());
+        let instance = Arc::clone(actor.instance());
+        let hash = spread(instance.key.hash());
+        let entry = ResidentEntry {
+            hash,
+            actor,
+            instance,
+        };
         let actors = &mut self.write().actors;
-        actors.insert_unique(hash, ResidentEntry { hash, actor }, |entry| entry.hash);
+        actors.insert_unique(hash, entry, |it| it.hash);
     }
 
     /// Ends the activation, and removes its actor if it is still in the table.
     pub(crate) fn remove(&self, instance: &Arc<Instance>) -> Option<Arc<dyn Resident>> {
         instance.end();
-        let is_it = |entry: &ResidentEntry| Arc::ptr_eq(entry.actor.instance(), instance);
+        let is_it = |entry: &ResidentEntry| Arc::ptr_eq(&entry.instance, instance);
         let mut table = self.write();
         let found = table.actors.find_entry(spread(instance.key.hash()), is_it);
         Some(found.ok()?.remove().0.actor)
@@ -117,7 +127,7 @@ impl Residents {
     /// Ends all actors, including those with a suspended handler.
     pub(crate) fn clear(&self) {
         let actors = std::mem::take(&mut self.write().actors);
-        actors.iter().for_each(|it| it.actor.instance().end());
+        actors.iter().for_each(|it| it.instance.end());
         actors.iter().for_each(|it| it.actor.stop());
     }
 
@@ -138,8 +148,11 @@ impl Residents {
 impl ResidentTable {
     fn find(&self, key: KeyRef<'_>) -> Option<&Arc<dyn Resident>> {
         let hash = spread(key.hash());
-        let is_it =
-            |entry: &ResidentEntry| entry.hash == hash && key.is(&entry.actor.instance().key);
+        let is_it = |entry: &ResidentEntry| {
+            // This load prefetches the actor.
+            black_box(Arc::strong_count(&entry.actor));
+            entry.hash == hash && key.is(&entry.instance.key)
+        };
         self.actors.find(hash, is_it).map(|entry| &entry.actor)
     }
 }

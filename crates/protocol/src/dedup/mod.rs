@@ -242,6 +242,7 @@ impl DedupEntry<'_> {
 }
 
 /// Splits off the first entry. `None` if there is no complete one.
+#[inline(always)]
 fn first_of(entries: &[u8]) -> Option<(DedupEntry<'_>, &[u8])> {
     let (id, remaining) = entries.split_first_chunk::<16>()?;
     let (span, mut remaining) = remaining.split_first_chunk::<2>()?;

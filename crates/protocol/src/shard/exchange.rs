@@ -29,6 +29,11 @@ pub trait FrameLinks {
         true
     }
 
+    /// Whether any link takes a frame behind one in flight. If none does, the shard need not ask.
+    fn is_pipelined(&self) -> bool {
+        true
+    }
+
     /// Whether the shard may send a frame that asks for an acknowledgement. That also depends on
     /// the frames of other shards. `is_in_flight`: this shard has such a frame in flight.
     fn may_ask(&mut self, _peer: &NodeId, _is_in_flight: bool) -> bool {
@@ -90,7 +95,8 @@ impl Exchange {
         for (at, (peer, queue)) in self.queues.iter_mut().enumerate().skip(last.at) {
             let is_free = std::mem::take(&mut last.may_ask) || self.is_overdue;
             let is_in_flight = queue.is_in_flight();
-            let may_ask = queue.would_ask(engine)
+            let may_ask = (!is_in_flight || links.is_pipelined())
+                && queue.would_ask(engine)
                 && (is_free && !is_in_flight || links.may_ask(peer, is_in_flight));
             let was_expected = queue.was_expected();
             if queue.is_ready(may_ask)

@@ -81,6 +81,9 @@ pub(super) struct Driver {
     stateless: Vec<(Key, Epoch)>,
     mover: Mover,
     offloader: Offloader,
+    /// Whether some link had a window at the last tick. Asking the links in each round would take
+    /// their locks.
+    is_pipelined: bool,
     paused: paused::PausedCount,
     /// The active actors whose state this node cannot read.
     misplaced: VecDeque<Arc<Instance>>,
@@ -135,6 +138,7 @@ impl Driver {
             stateless: Vec::new(),
             mover: Mover::default(),
             offloader: Offloader::default(),
+            is_pipelined: true,
             paused: paused::PausedCount::default(),
             misplaced: VecDeque::new(),
             is_evacuating: false,
@@ -443,6 +447,7 @@ impl Driver {
     }
 
     fn tick(&mut self) {
+        self.is_pipelined = self.shared.net().is_some_and(|it| it.is_pipelined());
         for (token, key) in self.pending.tick(self.shared.config.call_timeout) {
             self.step(Input::Cancel { token, key });
         }
@@ -642,7 +647,12 @@ impl Driver {
             casts::spawn(Arc::clone(handle), take(&mut round.casts));
         }
         if let Some(net) = self.shared.net() {
-            links::send_frames(&mut self.shard, net, handle.index, &mut round.frame);
+            let lane = links::ShardLane {
+                net,
+                lane: handle.index,
+                is_pipelined: self.is_pipelined,
+            };
+            links::send_frames(&mut self.shard, lane, &mut round.frame);
         }
     }
 }

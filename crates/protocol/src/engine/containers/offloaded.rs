@@ -144,7 +144,9 @@ impl OffloadIndex {
 
     #[inline]
     pub(crate) fn set_backing(&mut self, hash: u64, stub: Option<Stub>) {
-        if let Some(before) = self.backing.remove(&hash) {
+        if !self.backing.is_empty()
+            && let Some(before) = self.backing.remove(&hash)
+        {
             self.remove_use(&before);
         }
         if let Some(stub) = stub {

@@ -77,17 +77,21 @@ impl Derived {
     }
 
     /// Marks the slot with this key hash as dirty, since its data changes from `old` to `new`.
-    /// `flag` is its dirty flag.
+    /// `flag` is its dirty flag. The key has an owner, so neither is a stub.
     #[inline]
     fn mark_changed(&mut self, hash: u64, flag: &mut Dirty, old: &[u8], new: &[u8]) {
-        if *flag != Dirty::All && self.dirty.is_some() {
-            self.compare(hash, flag, old, new);
+        match self.dirty.as_mut().filter(|_| *flag != Dirty::All) {
+            Some(dirty) if new.len() < OFFLOAD_BYTES_MIN => {
+                self.offloaded.set_backing(hash, None);
+                dirty.mark_dirty(hash, flag, false);
+            }
+            Some(_) => self.compare(hash, flag, old, new),
+            None => {}
         }
     }
 
     /// As [`mark_changed`](Self::mark_changed), even if the slot is dirty. Remembers a stub whose
     /// value the slot keeps.
-    #[inline]
     fn compare(&mut self, hash: u64, flag: &mut Dirty, old: &[u8], new: &[u8]) {
         let is_large = new.len() >= OFFLOAD_BYTES_MIN || stub::is_stub(old);
         let has_same_value = is_large && stub::has_value_of(old, new);

@@ -18,7 +18,7 @@
 //! - *Each node decides alone.* No node stores the stub of another, and no version changes.
 //!   The log is still a copy of the memory, so the rules of durability hold as they are.
 //! - *An unchanged value is not written twice.* The inventory remembers the former stub of a record
-//!   that was loaded. When that file is cleaned, the log gets the snapshot: the file may be damaged.
+//!   that was loaded. When that file is cleaned, the log gets the snapshot, in case of damage.
 //!
 //! [`Offloads`] owns the cursors of the choice, of the cleaning and of the *scrub*, which slowly
 //! reads all stubs to find damage before a failover needs the copy.

@@ -21,7 +21,9 @@ pub const PREFETCHED: usize = 64;
 pub(super) fn prefetch_keys<'a>(table: &SlotTable<Slot>, keys: impl Iterator<Item = KeyRef<'a>>) {
     let mut buckets = SmallVec::<[usize; PREFETCHED]>::new();
     buckets.extend(keys.filter_map(|key| table.guess(key)));
-    prefetch(table, &buckets);
+    if !buckets.is_empty() {
+        prefetch(table, &buckets);
+    }
 }
 
 /// Touches every cache line of the slots in these buckets: first one line of each slot, then the
