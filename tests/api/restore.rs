@@ -73,7 +73,8 @@ async fn restore_through_a_kill_and_a_power_loss(replaces: bool) -> Res {
     another_timer_fires(&other, 300).await?;
     other.wait_safe(WAIT_TIMEOUT).await?;
     power_cycle(&cluster).await?;
-    until("the alarm is raised", async || alarms(&cluster) >= 2).await;
+    // One node may be the home of all payers.
+    until("the alarm is raised", async || alarms(&cluster) > 0).await;
 
     let (node, all) = (cluster.node(2), first + &line("heir", &[]));
     for payer in payers {
