@@ -307,6 +307,15 @@ impl postcard::ser_flavors::Flavor for Histogram {
         Ok(())
     }
 
+    // Without optimisation, an iterator would make several calls for each byte.
+    fn try_extend(&mut self, mut bytes: &[u8]) -> postcard::Result<()> {
+        while let [byte, remaining @ ..] = bytes {
+            self.0[*byte as usize] += 1;
+            bytes = remaining;
+        }
+        Ok(())
+    }
+
     fn finalize(self) -> postcard::Result<Self> {
         Ok(self)
     }
