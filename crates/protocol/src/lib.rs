@@ -334,7 +334,7 @@
 //! # Offloading
 //!
 //! - **Offloading** (`engine/slots/offload.rs`). Under memory pressure, a node moves the snapshots
-//!   of ownerless records to value files, and keeps their *stubs*. No node stores a peer's stub.
+//!   of ownerless records to value files, and keeps their *stubs*. No stub names a peer's file.
 //! - **Loads** (`engine/slots/loads.rs`). A rule that needs the snapshot of a stub parks its
 //!   message until the disk or a peer has delivered it. A damaged stub stays, with its version.
 //! - **Store cache** (`engine/slots/store_cache.rs`). A node that joins takes the versions that its

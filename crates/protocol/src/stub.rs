@@ -19,8 +19,11 @@ use super::{codec, snapshot};
 /// The first byte of a stub.
 const STUB: u8 = 0xff;
 
-/// A damaged stub without a place. A node stores this for the damaged stub of a peer.
+/// A damaged stub that says nothing about its snapshot.
 pub const DAMAGED: &[u8] = &[STUB];
+
+/// The file number of a stub without a place: see [`without_place`].
+const NO_FILE: u32 = u32::MAX;
 
 /// A smaller record is not offloaded, and is always written whole. Its stub would save little.
 pub const OFFLOAD_BYTES_MIN: usize = 1_024;
@@ -71,9 +74,15 @@ impl Stub {
         })
     }
 
-    /// Deserializes a stub. None for a snapshot, and for [`DAMAGED`].
+    /// Deserializes a stub that has a place. None for any other record.
     #[inline]
     pub fn read(data: &[u8]) -> Option<Self> {
+        Self::read_any(data).filter(|it| it.file != NO_FILE)
+    }
+
+    /// As [`read`](Self::read), also for a stub without a place.
+    #[inline]
+    pub(crate) fn read_any(data: &[u8]) -> Option<Self> {
         codec::read(data.strip_prefix(&[STUB])?).ok()
     }
 
@@ -135,6 +144,18 @@ pub fn is_damaged(data: &[u8]) -> bool {
     is_stub(data) && Stub::read(data).is_none_or(|it| it.is_damaged)
 }
 
+/// The record that a node stores for the damaged stub of a peer. It names no file of that peer, but
+/// it still identifies the snapshot, so the next holder may rebuild that. It shows no state and no
+/// timer.
+pub(crate) fn without_place(data: &[u8]) -> Blob {
+    let Some(mut stub) = Stub::read_any(data) else {
+        return DAMAGED.into();
+    };
+    (stub.file, stub.offset) = (NO_FILE, 0);
+    stub.len = stub.len.min(snapshot::BACKUP_BYTES_MAX as u32);
+    stub.to_blob()
+}
+
 /// Whether the content of a snapshot lets a stub replace it. One whose sends or jobs need wake-ups
 /// would soon be loaded again.
 pub fn may_replace(data: &[u8]) -> bool {
@@ -145,7 +166,7 @@ pub fn may_replace(data: &[u8]) -> bool {
 
 /// The length of a record's snapshot, wherever that is.
 pub fn snapshot_len(data: &[u8]) -> usize {
-    Stub::read(data).map_or(data.len(), |it| it.len as usize)
+    Stub::read_any(data).map_or(data.len(), |it| it.len as usize)
 }
 
 /// The length of a record's state.
@@ -171,7 +192,7 @@ pub(crate) fn is_paused(data: &[u8]) -> bool {
 
 /// The digest of a record's value. None if the record is corrupt.
 pub fn digest(data: &[u8]) -> Option<Digest> {
-    if let Some(stub) = Stub::read(data) {
+    if let Some(stub) = Stub::read_any(data) {
         return Some(stub.digest);
     }
     let ([before, _, after], mut hasher) = (snapshot::split_at_window(data)?, SipHasher13::new());
@@ -253,6 +274,9 @@ pub(crate) mod tests {
 
         let (mut read, mut unknown_window) = (plain.clone(), plain);
         read.window = Some(Blob::from(&[7]));
+        let passed_on = without_place(&read.to_blob());
+        assert!(is_damaged(&passed_on) && snapshot_len(&passed_on) == data.len());
+        let read = Stub::read_any(&passed_on).expect("it is a stub");
         unknown_window.checksum += 1;
         for record in [data, older] {
             assert_eq!(read.rebuilt_from(&record), with_window(&record, &[7]));

@@ -11,7 +11,7 @@ use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::Copied;
 use crate::engine::slots::{Rec, Slot, Slots, Stored, Swept, SweptRef};
-use crate::stub::{self, DAMAGED, Stub};
+use crate::stub::{self, Stub};
 use crate::types::{Epoch, Key, NodeId};
 
 /// The keeper rule, with everything that it may touch.
@@ -109,11 +109,10 @@ impl Keeper<'_> {
             .has_headroom_for(self.cx, key.borrowed(), copied, is_awaited);
         if fits {
             let rebuilt = self.rebuild(key, copied.data);
-            let (data, from) = match &rebuilt {
-                Some(data) => (&**data, None),
-                None if is_damaged => (DAMAGED, Some(from)),
-                None => (copied.data, Some(from)),
-            };
+            // The peer lacks the bytes of a rebuilt record.
+            let from = rebuilt.is_none().then_some(from);
+            let local = rebuilt.or_else(|| is_damaged.then(|| stub::without_place(copied.data)));
+            let data = local.as_deref().unwrap_or(copied.data);
             self.store(key, Rec::without_owner(gen_, ver, data), from, out);
         }
         fits
@@ -121,7 +120,8 @@ impl Keeper<'_> {
 
     /// The record that a peer's damaged stub stands for, if the older record here has its value.
     fn rebuild(&self, key: Swept<'_>, data: &[u8]) -> Option<Blob> {
-        let stub = Stub::read(data).filter(|_| !self.cx.planted.has(Defect::SameValueDropped))?;
+        let stub =
+            Stub::read_any(data).filter(|_| !self.cx.planted.has(Defect::SameValueDropped))?;
         stub.rebuilt_from(self.slots.get(key)?.data())
     }
 

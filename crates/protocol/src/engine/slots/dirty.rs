@@ -159,6 +159,19 @@ impl DirtyRecords {
         }
     }
 
+    /// Marks the slots with this key hash as wholly dirty, if their flag `matches`.
+    pub(super) fn mark_where(
+        &mut self,
+        table: &mut SlotTable<Slot>,
+        hash: u64,
+        matches: fn(Dirty) -> bool,
+    ) {
+        let is_due = |slot: &Slot| slot.dirty() != Dirty::All && matches(slot.dirty());
+        while let Some((_, slot)) = table.find_by_hash(hash, is_due) {
+            self.mark_dirty(hash, slot.dirty_mut(), false);
+        }
+    }
+
     /// Defers a new slot.
     pub(super) fn defer(&mut self, hash: u64, flag: &mut Dirty) {
         *flag = Dirty::Deferred;
@@ -172,10 +185,7 @@ impl DirtyRecords {
             return;
         }
         for hash in std::mem::take(&mut self.deferred) {
-            let is_deferred = |slot: &Slot| slot.dirty() == Dirty::Deferred;
-            while let Some((_, slot)) = table.find_by_hash(hash, is_deferred) {
-                self.mark_dirty(hash, slot.dirty_mut(), false);
-            }
+            self.mark_where(table, hash, |it| it == Dirty::Deferred);
         }
     }
 

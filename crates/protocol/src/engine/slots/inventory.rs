@@ -273,11 +273,8 @@ impl Inventory {
     pub(super) fn forget_backing_in(&mut self, files: &[u32]) {
         for hash in self.derived.offloaded.backed_by(files) {
             self.derived.offloaded.set_backing(hash, None);
-            while let Some(dirty) = &mut self.derived.dirty
-                && let Some((_, slot)) =
-                    self.table.find_by_hash(hash, |it| it.dirty() != Dirty::All)
-            {
-                dirty.mark_dirty(hash, slot.dirty_mut(), false);
+            if let Some(dirty) = &mut self.derived.dirty {
+                dirty.mark_where(&mut self.table, hash, |_| true);
             }
         }
     }

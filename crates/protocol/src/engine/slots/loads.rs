@@ -26,8 +26,8 @@
 //!   holder that has the bytes still offers them, and they replace that copy.
 //! - *An older copy of the same value is not lost with it.* A read raises the version on only some
 //!   disks. So the damaged stub is sent, with its digest and its dedup window, and a holder of that
-//!   value rebuilds the very snapshot. Until then, that holder denies nothing. This fails if only
-//!   the damaged file has the window, or if a new holder passes the bare version on first.
+//!   value rebuilds the very snapshot. Until then, that holder denies nothing. Any other holder
+//!   keeps the stub without its place. The rebuild fails if only the damaged file has the window.
 //!
 //! [`Loads`] owns the loads in progress, their buffers and the parked messages.
 

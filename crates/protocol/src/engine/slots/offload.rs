@@ -15,7 +15,7 @@
 //!   waits for a disk.
 //! - *A record that has lost its owner here waits until its holders have acknowledged it.* No other
 //!   node may have its version, so one bad block would lose the actor.
-//! - *Each node decides alone.* No node stores the stub of another, and no version changes.
+//! - *Each node decides alone.* No stub names the file of another node, and no version changes.
 //!   The log is still a copy of the memory, so the rules of durability hold as they are.
 //! - *An unchanged value is not written twice.* The inventory remembers the former stub of a record
 //!   that was loaded. When that file is cleaned, the log gets the snapshot, in case of damage.

@@ -162,6 +162,35 @@ fn a_stub_from_a_peer_is_refused() {
 }
 
 #[test]
+fn a_damaged_stub_is_rebuilt_after_a_new_holder_has_passed_it_on() {
+    let mut older = with_stubs(1, Headroom::default());
+    let mut new = with_stubs(0, Headroom::default());
+    let (key, gen_, ver) = (older.key.clone(), Epoch(1), 2);
+    let mut damaged = Stub::new(&large(b'a'), 7, 0).expect("it is whole");
+    damaged.is_damaged = true;
+    let mut data = damaged.to_blob();
+    for (shard, file) in [(&mut new, None), (&mut older, Some(1))] {
+        shard.hear(
+            "b@h",
+            Msg::Hold {
+                key: key.clone(),
+                gen_,
+                ver,
+                data,
+            },
+        );
+        let stored = shard.engine.record(&key).expect("it is kept");
+        assert_eq!(
+            (stored.1, Stub::read(stored.2).map(|it| it.file)),
+            (ver, file)
+        );
+        data = stored.2.into();
+    }
+    assert_eq!(new.engine.offload_counts().damaged, 1);
+    assert_eq!(older.engine.offload_counts().damaged, 0);
+}
+
+#[test]
 fn the_scrub_keeps_within_its_buffers_and_a_client_does_not_wait_for_them() {
     let mut shard = with_stubs(20, buffers(2_000, 0));
     let scrubbed = loads(shard.step(Input::Tick));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::engine::{Msg, RecoveredRecords};
 use statekeeper_protocol::shard::{Input, Settings};
-use statekeeper_protocol::stub::DAMAGED;
+use statekeeper_protocol::stub::Stub;
 use statekeeper_protocol::types::{ClusterId, Epoch, PROTOCOL_LEVEL, Schema, Schemas, StoreId};
 use statekeeper_protocol::view::View;
 
@@ -456,7 +456,9 @@ impl World {
             .filter(|_| self.ledger.has_disk_failed && node.can_read());
         let readable = copy.and_then(|it| node.values.state_in(it.2));
         event(&mut node);
-        if let Some((gen_, ver, DAMAGED)) = node.copy()
+        if let Some((gen_, ver, data)) = node.copy()
+            && node.is_damaged()
+            && Stub::read(data).is_none()
             && let Some(state) = readable
         {
             let is_same = self.copies(ALL).any(|it| it == (gen_, ver, state));
