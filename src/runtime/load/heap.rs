@@ -13,6 +13,10 @@ use crate::protocol::memory::{PASSIVATE, Usage};
 /// budget.
 const GROWTH_PERCENT: u64 = 2;
 
+/// A node that refuses copies also trims after this many samples. A buffer that was in use at the
+/// last trim may be free now, and no figure shows that.
+const REFUSING_SAMPLES: u32 = 10;
+
 /// A trim blocks all allocations. So the pause after it is this multiple of its duration.
 const PAUSE_FACTOR: u32 = 20;
 
@@ -21,6 +25,8 @@ const PAUSE_FACTOR: u32 = 20;
 pub(super) struct HeapTrimmer {
     /// The least memory that belonged to no actor since the last trim. None just after a trim.
     least_unexplained: Option<u64>,
+    /// In how many samples since the last trim the node has refused copies.
+    refusing_samples: u32,
     paused_until: Option<Instant>,
 }
 
@@ -30,8 +36,10 @@ impl HeapTrimmer {
         let began = Instant::now();
         if self.is_due(usage) && self.paused_until.is_none_or(|it| it <= began) {
             trim();
-            self.least_unexplained = None;
-            self.paused_until = Some(began + began.elapsed() * PAUSE_FACTOR);
+            *self = Self {
+                paused_until: Some(began + began.elapsed() * PAUSE_FACTOR),
+                ..Self::default()
+            };
         }
     }
 
@@ -42,8 +50,11 @@ impl HeapTrimmer {
             .unwrap_or(unexplained)
             .min(unexplained);
         self.least_unexplained = Some(least);
-        usage.resident >= usage.watermark(PASSIVATE)
-            && unexplained >= least + usage.watermark(GROWTH_PERCENT)
+        self.refusing_samples += u32::from(usage.refuses_copies);
+        // The margin counts for refusals too. With large states it is much of the budget.
+        let is_short = usage.resident + usage.margin >= usage.watermark(PASSIVATE);
+        is_short && unexplained >= least + usage.watermark(GROWTH_PERCENT)
+            || self.refusing_samples >= REFUSING_SAMPLES
     }
 }
 
@@ -73,10 +84,26 @@ mod tests {
                 budget: 1_000,
                 resident,
                 stored,
+                margin: 200,
                 ..Usage::default()
             })
         };
-        assert!(!is_due(200, 100) && !is_due(690, 100));
-        assert!(!is_due(800, 690) && is_due(800, 680));
+        assert!(!is_due(200, 100) && !is_due(490, 100));
+        assert!(!is_due(600, 490) && is_due(600, 480));
+    }
+
+    #[test]
+    fn a_node_that_refuses_copies_trims_although_its_figures_stay_the_same() {
+        let first_due = |refuses_copies| {
+            let usage = Usage {
+                budget: 1_000,
+                resident: 900,
+                refuses_copies,
+                ..Usage::default()
+            };
+            let mut trimmer = HeapTrimmer::default();
+            (1..100).find(|_| trimmer.is_due(&usage))
+        };
+        assert_eq!([true, false].map(first_due), [Some(REFUSING_SAMPLES), None]);
     }
 }

@@ -45,6 +45,10 @@ impl Engine {
 
     pub(crate) fn set_cache(&mut self, records: RecoveredRecords) {
         self.slots.set_cache(records);
+        // The records took their memory while the driver read them.
+        if self.cx.headroom.refusing.contains(self.cx.layout.me()) {
+            self.slots.shrink_cache();
+        }
     }
 
     /// Handles a peer's request for the copy of `key`.
@@ -67,8 +71,8 @@ impl Engine {
         let (key, version) = (asked.key.clone(), (asked.gen_, asked.ver));
         let slot = self.slots.unswept().get(&key);
         if slot.is_some_and(|it| it.version() != version) {
-            // The key may not be lost: repair brings the peer this later version, or brings this
-            // node a stub that it may rebuild from its older one.
+            // The key may not be lost: repair brings the peer this later version, or brings a
+            // holder a stub that it may rebuild. Any other node drops its copy after the barrier.
             return;
         }
         let has_version = slot.is_some();

@@ -9,6 +9,8 @@
 //! - *A version means one state,* within a cluster. The driver provides no store of another one.
 //! - *Offers wait for the cache.* The node ignores them, and their senders repeat them. It stops
 //!   waiting when its disk is marked failed.
+//! - *A node that refuses copies caches only stubs.* The barrier waits for those copies, so the
+//!   cache would keep their memory for ever.
 //!
 //! [`StoreCache`] owns the cached records, until the barrier is complete.
 
@@ -66,6 +68,10 @@ impl StoreCache {
             for key in Vec::from_iter(resident.map(|(key, _)| key)) {
                 records.remove(&key);
             }
+            // With small states, the table takes much of the memory.
+            if records.table().is_empty() {
+                *self = Self::Absent;
+            }
         }
     }
 
@@ -75,5 +81,44 @@ impl StoreCache {
             Self::Present(records) => records.bytes(),
             Self::Absent | Self::Awaited => 0,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::tests::*;
+    use crate::engine::{Headroom, Input, RecoveredRecords};
+
+    #[test]
+    fn a_cache_without_stubs_frees_its_table_too() {
+        let mut records = RecoveredRecords::default();
+        records.put(&Fixture::of("b@h").key, Epoch(1), 1, &[1; 10]);
+        let mut cache = StoreCache::Present(Box::new(records.into_inventory()));
+        cache.shrink();
+        assert_eq!(cache, StoreCache::Absent);
+    }
+
+    #[test]
+    fn a_node_that_refuses_copies_frees_its_cache_even_if_that_arrives_later() {
+        const BYTES: usize = 100_000;
+        let refuse = |shard: &mut Fixture, name| {
+            shard.step(Input::Headroom(Box::new(Headroom {
+                refusing: vec![id(name)],
+                ..Headroom::default()
+            })));
+        };
+        let keeps_cache = |before, after| {
+            let (mut shard, mut records) = (Fixture::of("b@h"), RecoveredRecords::default());
+            records.put(&shard.key, Epoch(1), 1, &[1; BYTES]);
+            shard.engine.await_cache();
+            refuse(&mut shard, before);
+            shard.engine.set_cache(records);
+            refuse(&mut shard, after);
+            shard.engine.stored_bytes() >= BYTES
+        };
+        assert!(keeps_cache("a@h", "c@h"));
+        assert!(!keeps_cache("a@h", "b@h"));
+        assert!(!keeps_cache("b@h", "b@h"));
     }
 }

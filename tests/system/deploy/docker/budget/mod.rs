@@ -144,6 +144,7 @@ fn a_cluster_full_of_large_states_survives_many_callers_and_a_failover() {
         let read = json!({"Read": []}).to_string();
         let call = |at| Request::new(&format!("POST /servers/item/item{}", at % count)).json(&read);
         fail_over_under(cluster, 32, call);
+        cluster.eval("wait_safe", "");
     });
 }
 
