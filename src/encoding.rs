@@ -294,8 +294,7 @@ impl Histogram {
 
 impl Write for Histogram {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        text.bytes().for_each(|byte| self.0[usize::from(byte)] += 1);
-        Ok(())
+        postcard::ser_flavors::Flavor::try_extend(self, text.as_bytes()).map_err(|_| fmt::Error)
     }
 }
 

@@ -94,10 +94,12 @@ impl Exchange {
         let mut last = std::mem::take(&mut self.cursor);
         for (at, (peer, queue)) in self.queues.iter_mut().enumerate().skip(last.at) {
             let is_free = std::mem::take(&mut last.may_ask) || self.is_overdue;
-            let is_in_flight = queue.is_in_flight();
-            let may_ask = (!is_in_flight || links.is_pipelined())
-                && queue.would_ask(engine)
-                && (is_free && !is_in_flight || links.may_ask(peer, is_in_flight));
+            let may_ask = match queue.is_in_flight() {
+                true => {
+                    links.is_pipelined() && queue.would_ask(engine) && links.may_ask(peer, true)
+                }
+                false => queue.would_ask(engine) && (is_free || links.may_ask(peer, false)),
+            };
             let was_expected = queue.was_expected();
             if queue.is_ready(may_ask)
                 && links.has_capacity(peer)
