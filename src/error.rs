@@ -309,7 +309,7 @@ pub enum CallError {
     /// nodes](crate::ViewInfo::missing_nodes) fail, and only until those nodes are back. If it
     /// names no node, the actor may be [offloaded](crate::guide::offloading) and damaged on all
     /// disks.
-    #[error("refused, something may be lost{}: nodes with disks bring it back when they start, so try again later; 'accept_loss' goes on without it{}", with(.0), or_damaged(.0))]
+    #[error("refused, something may be lost{} nodes with disks bring it back when they start, so try again later; 'accept_loss' goes on without it", cause_of_loss(.0))]
     PossibleLoss(Vec<NodeName>),
     /// This node is leaving or has left. Not carried out; call another node.
     #[error("this node is leaving; ask another node")]
@@ -356,7 +356,8 @@ pub enum CallError {
     Overloaded,
     /// The call would create an actor or grow a state, and there is no capacity: a node is out of
     /// [memory](crate::guide::memory), or has reached its limit of actors. Reads, deletes and
-    /// writes that do not grow a state still work. Not carried out.
+    /// writes that do not grow a state still work, but see
+    /// [offloading](crate::guide::offloading) if a disk is full. Not carried out.
     #[doc(alias = "out of memory")]
     #[error(
         "no room for a new name or a larger state: a node is at its limit of memory or of actors; delete some, start more nodes, raise the limit on all, or free the disks that have an alarm"
@@ -462,11 +463,12 @@ impl CallError {
     }
 }
 
-/// Names the nodes whose data may be lost. Empty if only other nodes know them.
-fn with(nodes: &[NodeName]) -> String {
+/// Names the nodes whose data may be lost. Without names, the actor is damaged, or only other nodes
+/// know them.
+fn cause_of_loss(nodes: &[NodeName]) -> String {
     match nodes {
-        [] => String::new(),
-        nodes => format!(" with {}", names(nodes)),
+        [] => ": if no node is missing, all copies of this actor are damaged, and 'unreadable' on one of the nodes lists it with advice; otherwise".to_owned(),
+        nodes => format!(" with {}:", names(nodes)),
     }
 }
 
@@ -488,16 +490,6 @@ pub struct Crash {
     pub node: String,
     /// The panic message and its source location; or a statement that the processes ended.
     pub reason: String,
-}
-
-/// The other cause of a possible loss, which no node is missing for.
-fn or_damaged(missing: &[NodeName]) -> &'static str {
-    match missing {
-        [] => {
-            "; if no node is missing, all copies of this actor are damaged, and 'unreadable' on one of the nodes lists it with advice"
-        }
-        _ => "",
-    }
 }
 
 #[cfg(test)]

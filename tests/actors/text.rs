@@ -1,11 +1,13 @@
 //! An actor whose state is a text, for large states, calls and replies.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use statekeeper::{Answer, Context, GenServer, ReplyTo};
+use statekeeper::{Answer, CallError, Context, GenServer, Outcome, ReplyTo, Server};
+use tokio::time::sleep;
 
 use super::Res;
+use crate::support::WAIT_TIMEOUT;
 
 #[derive(Clone)]
 pub(crate) struct Text;
@@ -62,6 +64,35 @@ impl GenServer for Text {
                 *text = text.repeat(2);
                 Ok(Answer::NONE)
             }
+        }
+    }
+}
+
+/// Writes a text, and retries while the node is overloaded, or has lost its lease on a busy
+/// machine.
+pub(crate) async fn set(text: &Server<Text>, letter: char, bytes: usize) -> Result<(), CallError> {
+    let began = Instant::now();
+    loop {
+        match text.call(|to| Call::Set(letter, bytes, to)).await {
+            Err(CallError::Overloaded | CallError::Suspended { .. })
+                if began.elapsed() < WAIT_TIMEOUT =>
+            {
+                sleep(Duration::from_millis(20)).await
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Writes a text, and returns whether the cluster had the memory for it. None if that is unknown,
+/// since on a busy machine a refusal may race with a retransmission.
+pub(crate) async fn try_set(text: &Server<Text>, letter: char, bytes: usize) -> Option<bool> {
+    match set(text, letter, bytes).await {
+        Ok(()) => Some(true),
+        Err(CallError::Full) => Some(false),
+        Err(error) => {
+            assert_eq!(error.outcome(), Outcome::Unknown, "{error}");
+            None
         }
     }
 }

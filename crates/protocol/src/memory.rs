@@ -26,6 +26,10 @@
 //! become free some steps later. So a full cluster still delivers its sends, ends its jobs, and
 //! archives and drops its events.
 //!
+//! A keeper holds the whole record of an active actor, where it had only a stub. So the report of a
+//! member with stubs also limits the active actors of its peers. If such a member cannot offload,
+//! a changed record stays in its memory. The first write of an activation then counts as growth.
+//!
 //! [`MemoryLedger`] owns the credits. `engine/epoch/headroom.rs` describes what a shard does about
 //! a full member.
 
@@ -282,6 +286,9 @@ struct Account {
     reserve_credit: Option<u64>,
     /// Whether the member is full, or the cluster must not grow.
     is_full: bool,
+    /// The limit that the member's replicas set for the active actors of this node. None if the
+    /// member has no stubs.
+    active_max: Option<u64>,
 }
 
 impl MemoryLedger {
@@ -409,6 +416,18 @@ impl MemoryLedger {
             .any(|it| it.hard_headroom() < it.watermark(HEADROOM_MIN))
     }
 
+    /// Whether a member has stubs, but cannot offload their next versions.
+    pub fn has_offloading_stopped(&self) -> bool {
+        self.usages()
+            .any(|it| it.offloaded > 0 && it.offloadable.is_none())
+    }
+
+    /// The memory limit of this node's active actors, so that they and their replicas fit.
+    pub fn active_max(&self) -> u64 {
+        let of_peers = self.peers.iter().filter_map(|(_, it)| it.active_max);
+        of_peers.fold(self.own().active_max(), u64::min)
+    }
+
     /// The limits for each shard of the node `me` until the next sample.
     pub fn headroom(&self, me: &NodeId) -> Headroom {
         let all = || {
@@ -466,7 +485,17 @@ impl MemoryLedger {
             credit: share(headroom),
             reserve_credit: (reserve > 0).then(|| share(reserve)),
             is_full,
+            active_max: (usage.offloaded > 0).then(|| self.active_max_for(&usage)),
         }
+    }
+
+    /// The memory of active actors with which the replicas on `keeper` move halfway to the start of
+    /// memory pressure. If each owner activates one more actor, a keeper gets `backups` replicas.
+    fn active_max_for(&self, keeper: &Usage) -> u64 {
+        let share = |bytes: u64| bytes / 2 / self.backups.max(1) as u64;
+        (self.own().active + share(keeper.watermark(PASSIVATE - ACTIVE_MIN)))
+            .saturating_sub(share(keeper.pinned()))
+            .max(keeper.watermark(ACTIVE_MIN))
     }
 
     /// The memory that the member at position `at` needs after the worst-case loss of another
@@ -680,6 +709,29 @@ mod tests {
             30_000,
             "a full node still serves"
         );
+    }
+
+    #[test]
+    fn a_keeper_with_stubs_limits_the_active_actors_of_an_owner() {
+        let active_max = |stored, offloaded, offloadable| {
+            let owner = Usage {
+                active: 100_000,
+                ..usage(200_000)
+            };
+            let keeper = Usage {
+                sample: 2,
+                offloaded,
+                offloadable,
+                ..usage(stored)
+            };
+            let mut ledger = ledger(&[owner, usage(0)]);
+            ledger.on_report(&id(1), keeper);
+            ledger.active_max()
+        };
+        assert_eq!(active_max(750_000, 0, None), 600_000, "its own limit");
+        assert_eq!(active_max(750_000, 1, Some(200_000)), 160_000);
+        assert_eq!(active_max(750_000, 1, None), 60_000);
+        assert_eq!(active_max(900_000, 1, None), 30_000, "it still serves");
     }
 
     #[test]

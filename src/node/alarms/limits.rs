@@ -35,7 +35,7 @@ pub(super) fn memory_full(shared: &Shared) -> Option<String> {
     }
     usage.is_full().then(|| {
         let budget = Mib(usage.budget);
-        format!("the {budget} of this node are full: writes that create or grow a state on it are refused, and all other calls go on; {ADVICE}")
+        format!("the {budget} of this node are full: writes that create or grow a state on it are refused, and reads and deletions go on; {ADVICE}")
     })
 }
 

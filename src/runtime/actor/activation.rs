@@ -30,6 +30,8 @@ pub(crate) struct Instance {
     is_open: AtomicBool,
     /// Whether a write may need headroom for a whole copy on a keeper.
     lacks_copy: AtomicBool,
+    /// Whether a member may have the current value in a value file. The first write ends that.
+    may_be_offloaded: AtomicBool,
     /// Whether the actor drops its deserialized state after each call, because the active actors
     /// took too much memory when it started.
     drops_state: AtomicBool,
@@ -83,6 +85,7 @@ impl Instance {
             failed_to_start: AtomicBool::new(false),
             is_open: AtomicBool::new(true),
             lacks_copy: AtomicBool::new(false),
+            may_be_offloaded: AtomicBool::new(false),
             drops_state: AtomicBool::new(false),
             unseen: AtomicU32::new(0),
             bytes: AtomicU32::new(0),
@@ -167,6 +170,14 @@ impl Instance {
 
     pub(crate) fn set_lacks_copy(&self, lacks_copy: bool) {
         self.lacks_copy.store(lacks_copy, Relaxed);
+    }
+
+    pub(crate) fn may_be_offloaded(&self) -> bool {
+        self.may_be_offloaded.load(Relaxed)
+    }
+
+    pub(crate) fn set_may_be_offloaded(&self, may_be: bool) {
+        self.may_be_offloaded.store(may_be, Relaxed);
     }
 
     pub(crate) fn drops_state(&self) -> bool {

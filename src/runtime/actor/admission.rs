@@ -66,15 +66,26 @@ impl WriteAdmission<'_> {
             }
             _ => 0,
         };
-        let Some(mut cost) = write.cost(missing_copy + window) else {
-            return Ok(());
+        let outdates_stubs = is_write && self.instance.may_be_offloaded();
+        let cost = match outdates_stubs && memory.has_offloading_stopped() {
+            true => {
+                let uncounted = self.instance.bytes().saturating_sub(missing_copy);
+                write.cost_over_stub(missing_copy + window, uncounted)
+            }
+            false => write.cost(missing_copy + window),
         };
-        // A keeper may refuse a first copy, and the write would then wait for it.
-        let is_new = backup.state().is_none() && is_write;
-        if missing_copy > 0 || is_new && memory.is_degraded() {
-            cost.frees = 0;
+        if let Some(mut cost) = cost {
+            // A keeper may refuse a first copy, and the write would then wait for it.
+            let is_new = backup.state().is_none() && is_write;
+            if missing_copy > 0 || is_new && memory.is_degraded() {
+                cost.frees = 0;
+            }
+            memory.admit(&self.instance.key, cost)?;
         }
-        memory.admit(&self.instance.key, cost)
+        if outdates_stubs {
+            self.instance.set_may_be_offloaded(false);
+        }
+        Ok(())
     }
 
     /// The outcome of a request that is not admitted. A read is still answered, although its id is

@@ -59,7 +59,7 @@ impl WriterThread {
         let dirs = self.store.previous(false).ok().filter(|_| is_replaced);
         let (shards, gauges) = (self.shards.clone(), Arc::clone(&self.gauges));
         let (replacements, manifest) = (gauges.replacements.load(Relaxed), self.manifest.clone());
-        let has_values = self.store.values().bytes() > 0;
+        let has_values = self.store.has_values();
         let load = move || {
             let footprint = Footprint::new(shards.first().map(|it| &it.this_node.memory));
             let cached = dirs.and_then(|dirs| read_cache(&dirs, &manifest, has_values, footprint));
@@ -77,7 +77,7 @@ impl WriterThread {
     /// as done.
     fn read(&mut self, footprint: &mut Footprint<'_>) -> Result<Loaded, Error> {
         let (mut records, mut previous) = (RecordsByShard::new(), RecordsByShard::new());
-        let (mut contents, has_values) = (Contents::default(), self.store.values().bytes() > 0);
+        let (mut contents, has_values) = (Contents::default(), self.store.has_values());
         let dirs = match &self.to_clear {
             Some((manifest, sets_aside)) => {
                 contents.found.manifest.clone_from(manifest);

@@ -565,8 +565,12 @@ impl WriterThread {
             false => Vec::new(),
         };
         match error {
+            // A node that rejoins keeps its value files until it has all copies again.
+            Error::AtLimit(_) if self.store.has_values() => {
+                "restart this node with twice this limit".into()
+            }
             // Compaction needs space before it frees any. A node that rejoins starts with an empty
-            // store.
+            // log.
             Error::AtLimit(_) => "restart this node, with a higher limit if its actors take more than half of this one".into(),
             Error::Replaced(dir) => format!(
                 "run '{}', and this node writes its own again; to restore a backup, stop all nodes first",

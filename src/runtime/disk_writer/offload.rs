@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::log::warn;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{FileUses, Offloaded};
+use crate::protocol::memory::Usage;
 use crate::protocol::stub::Stub;
 use crate::protocol::types::Key;
 use crate::storage::{Error, ValueCapacity};
@@ -89,7 +90,7 @@ impl WriterThread {
         (status.has_capacity, status.to_clean) = (Some(!is_short), to_clean);
     }
 
-    /// Whether the unused value files are worth a compaction of the log.
+    /// Whether a compaction of the log would free much of the store, or let offloading resume.
     pub(super) fn has_garbage(&mut self) -> bool {
         let closed = self.store.values().closed();
         let bytes: u64 = self
@@ -97,15 +98,22 @@ impl WriterThread {
             .unused()
             .filter_map(|it| closed.get(&it))
             .sum();
-        bytes > 0 && (2 * bytes >= self.store.log_bytes() || self.capacity().for_offloading == 0)
+        let log_bytes = self.store.log_bytes();
+        // The latest versions in the log are in memory too, so the rest of it is obsolete.
+        let is_log_long =
+            self.store.has_values() && log_bytes > self.usage().used + self.budget() / 4;
+        bytes > 0 && 2 * bytes >= log_bytes
+            || (bytes > 0 || is_log_long) && self.capacity().for_offloading == 0
     }
 
     fn capacity(&self) -> ValueCapacity {
-        let stored = self
-            .shards
-            .first()
-            .map_or(0, |it| it.this_node.memory.usage().stored);
-        self.store.capacity_for_values(self.budget(), stored)
+        self.store
+            .capacity_for_values(self.budget(), self.usage().stored)
+    }
+
+    fn usage(&self) -> Usage {
+        let of_node = self.shards.first().map(|it| it.this_node.memory.usage());
+        of_node.unwrap_or_default()
     }
 
     fn budget(&self) -> u64 {

@@ -122,6 +122,58 @@ fn a_stall_is_marked_while_the_writer_hangs() {
 }
 
 #[test]
+fn a_store_at_its_limit_asks_for_a_higher_one_if_it_has_value_files() {
+    for (values, advice) in [(0, "if its actors take"), (1, "twice this limit")] {
+        let (data, node) = (tempdir().unwrap(), NodeName::new("a@h"));
+        let mut store = Store::new(StoreDir::take(data.path(), &node).unwrap(), Limit(0));
+        for _ in 0..values {
+            store.write_values(&[&[0x93; 40]], 0).unwrap();
+        }
+        let (store, inbox) = ((store, Manifest::default()), Arc::new(Inbox::new()));
+        let writer = DiskWriter::start(node, store, (vec![], drop), inbox).unwrap();
+        writer.send(WriterCommand::Clear {
+            manifest: Box::default(),
+            sets_aside: false,
+        });
+        writer.send(checkpoint());
+        let remedy = wait_for(|| writer.trouble()).remedy;
+        assert!(remedy.contains(advice), "{remedy}");
+    }
+}
+
+/// Without shards, the whole log is obsolete.
+#[test]
+fn a_long_log_is_compacted_if_it_keeps_a_node_from_offloading() {
+    let is_compacted = |limit, values| {
+        let (data, node) = (tempdir().unwrap(), NodeName::new("a@h"));
+        let mut store = Store::new(StoreDir::take(data.path(), &node).unwrap(), Limit(limit));
+        store.open().unwrap();
+        for _ in 0..values {
+            store.write_values(&[&[0x93; 40]], 0).unwrap();
+        }
+        let mut batch = WriteBatch::default();
+        batch.put(ActorKind(1), "a", Epoch(3), 1, &[0x93; 40]);
+        store.write(&mut batch).unwrap();
+        let dir = store.dir().to_owned();
+        let files = || fs::read_dir(&dir).unwrap().map(|it| it.unwrap().path());
+        let (before, inbox) = (Vec::from_iter(files()), Arc::new(Inbox::new()));
+        let store = (store, Manifest::default());
+        let writer = DiskWriter::start(node, store, (vec![], drop), Arc::clone(&inbox)).unwrap();
+        writer.send(checkpoint());
+        let mut answers = Vec::new();
+        wait_for(|| {
+            inbox.take(&mut answers);
+            answers.pop()
+        });
+        // A compaction begins a new file.
+        files().any(|it| !before.contains(&it))
+    };
+    assert!(is_compacted(100 << 10, 1));
+    assert!(!is_compacted(100 << 10, 0), "it has never offloaded");
+    assert!(!is_compacted(100 << 20, 1), "it can offload");
+}
+
+#[test]
 fn a_close_that_no_shard_answers_fails_unless_the_memory_is_gone() {
     for is_detached in [false, true] {
         let (data, writer, _) = start("none");

@@ -107,6 +107,7 @@ pub(crate) struct NodeMemory {
     is_degraded: AtomicBool,
     is_any_member_short: AtomicBool,
     is_exhausted: AtomicBool,
+    has_offloading_stopped: AtomicBool,
     refused: AtomicU64,
     largest_state: AtomicU64,
 }
@@ -281,11 +282,13 @@ impl NodeMemory {
         self.is_degraded.store(lacks_copies, Relaxed);
         self.is_exhausted
             .store(state.ledger.is_exhausted(), Relaxed);
+        self.has_offloading_stopped
+            .store(state.ledger.has_offloading_stopped(), Relaxed);
         let share = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX) / SHARDS;
         let waiting = own.hard_headroom() / WAITING_FACTOR + counts.waiting;
         state.limits = Some(MemoryLimits {
             headroom,
-            active: share(own.active_max()),
+            active: share(state.ledger.active_max()),
             waiting: share(waiting).max(WAITING_MIN),
             to_offload: share(own.to_offload()),
             offloaded_at_once: share(budget / OFFLOAD_SHARE).min(OFFLOADED_AT_ONCE_MAX),
@@ -326,6 +329,11 @@ impl NodeMemory {
     /// Whether a member has no headroom even for the dedup windows to grow.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.is_exhausted.load(Relaxed)
+    }
+
+    /// See [`MemoryLedger::has_offloading_stopped`].
+    pub(crate) fn has_offloading_stopped(&self) -> bool {
+        self.has_offloading_stopped.load(Relaxed)
     }
 
     /// Takes the credit for a write that grows the copies of `key`.

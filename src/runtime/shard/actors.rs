@@ -14,6 +14,7 @@ use crate::protocol::SHARDS;
 use crate::protocol::balance::Affinity;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
+use crate::protocol::stub::{self, OFFLOAD_BYTES_MIN};
 use crate::protocol::types::{ActorKind, Epoch, Key, is_page};
 use crate::supervisor::{Exit, FailedStarts, RestartDecision};
 use crate::util::sync::lock;
@@ -107,6 +108,9 @@ impl ActiveActors {
         self.bytes += hosted.active_bytes() + data.len();
         let instance = Instance::new(key, gen_, self.idle.now());
         instance.set_bytes(data.len());
+        instance.set_may_be_offloaded(
+            data.len() >= OFFLOAD_BYTES_MIN && hosted.is_on_disk() && stub::may_replace(&data),
+        );
         instance.set_drops_state(self.exceed_memory_limit() && data.len() >= DROP_STATE_FROM_BYTES);
         *lock(&instance.traffic) = Traffic::new(self.ticks);
         let actor = hosted.start(Start {

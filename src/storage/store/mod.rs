@@ -45,6 +45,8 @@ pub(crate) struct Store {
     /// Whether that file has the format for stubs.
     takes_stubs: bool,
     values: ValueFiles,
+    /// A store that was set aside, until its value files are linked into this one.
+    to_link: Option<PathBuf>,
     /// The first file of the compaction in progress.
     compaction: Option<u64>,
     /// The total size of the files after the last compaction.
@@ -79,6 +81,7 @@ impl Store {
             open: None,
             takes_stubs: false,
             values: ValueFiles::default(),
+            to_link: None,
             compaction: None,
             compacted_bytes: 0,
             has_lost: false,
@@ -162,18 +165,20 @@ impl Store {
 
     /// Checks that nobody has removed or overwritten the files, because writes to such a file would
     /// still succeed. If somebody has, this sets the remaining files aside and returns true. The
-    /// store then [has lost](Self::has_lost) everything.
+    /// store then [has lost](Self::has_lost) everything. After an error, the next call continues.
     pub(crate) fn detect_external_change(&mut self) -> Result<bool, Error> {
         self.store_dir.ensure_present()?;
-        if self.has_its_files()? {
+        if !self.has_its_files()? {
+            self.to_link = self.set_remainder_aside()?;
+            self.refused_marker.renew();
+            self.mark_lost();
+        } else if self.to_link.is_none() {
             return Ok(false);
         }
-        let aside = self.set_remainder_aside()?;
-        self.refused_marker.renew();
-        self.mark_lost();
         // The memory has the stubs of the value files.
         self.store_dir.create_records()?;
-        self.values.gather(&self.dir, aside.as_slice())?;
+        self.values.gather(&self.dir, self.to_link.as_slice())?;
+        self.to_link = None;
         Ok(true)
     }
 

@@ -1,7 +1,7 @@
 //! Writes the value files of a store, within the space that the log leaves.
 //!
 //! ```text
-//!   │ value files ──▶          │ for cleaning │ for the log, and its compaction │ the limit
+//!   │ log │ value files ──▶      │ for cleaning │ for the log's growth and compaction │ the limit
 //! ```
 //! When offloading stops, the memory fills, and the log with it. The log must still take the
 //! tombstones of deleted actors, and cleaning needs space before it frees any. So both have a
@@ -15,7 +15,9 @@ use crate::protocol::stub::Stub;
 use crate::storage::error::Error;
 use crate::storage::values::{self, ValueCapacity, ValueFiles};
 
-/// The reserve for the log, as a multiple of the memory budget.
+/// The free space for the log, as a multiple of the memory budget: one for the writes that fill the
+/// memory, and one for a compaction. The log's size is no part of it, since that depends on the
+/// write rate.
 const LOG_RESERVE: u64 = 2;
 
 /// The reserve for cleaning, as a number of value files.
@@ -35,16 +37,25 @@ impl Store {
         &mut self.values
     }
 
+    pub(crate) fn has_values(&self) -> bool {
+        self.values.bytes() > 0
+    }
+
     /// The capacity on the disk of a node with this memory budget, and with `stored` bytes of
     /// records in its memory.
     pub(crate) fn capacity_for_values(&self, budget: u64, stored: u64) -> ValueCapacity {
         let limit = self.limit.beside(self.values.bytes());
         let total = limit.capacity(self.store_dir.dir(), self.log_bytes());
-        let for_log = budget.saturating_mul(LOG_RESERVE).max(self.log_bytes());
+        let free = total.saturating_sub(self.log_bytes());
+        let for_log = budget.saturating_mul(LOG_RESERVE);
         ValueCapacity {
-            for_offloading: total.saturating_sub(for_log + CLEANING_RESERVE * file_bytes(budget)),
-            // The next compaction frees more than the cleaning takes, so only that must fit.
-            for_cleaning: total.saturating_sub(for_log.min(self.log_bytes() + stored)),
+            for_offloading: free.saturating_sub(for_log + CLEANING_RESERVE * file_bytes(budget)),
+            // The next compaction frees more than the cleaning takes, so only that must fit, with
+            // the writes that arrive meanwhile. Those may fill the memory, so cleaning slows down
+            // before.
+            for_cleaning: free
+                .saturating_sub(stored + stored / 4)
+                .min(free.saturating_sub(budget).max(2 * file_bytes(budget))),
         }
     }
 

@@ -84,6 +84,29 @@ fn a_missing_file_can_be_put_back() -> Result<(), Error> {
 }
 
 #[test]
+fn a_failed_link_of_the_value_files_is_retried_after_the_log_was_changed() -> Result<(), Error> {
+    let data = Data::new();
+    let (mut store, ..) = data.open();
+    let stub = offload(&mut store, "a")?;
+    data.files().iter().for_each(|(log, _)| replace(log, b""));
+    // A directory can be neither linked nor copied.
+    let obstacle = "0000000000.values";
+    fs::create_dir(data.dir().join(obstacle)).expect("it is created");
+    assert!(store.detect_external_change().is_err());
+    assert!(read_value(&data.dir(), &stub).is_err());
+    for dir in fs::read_dir(store.store_dir().dir())
+        .expect("it exists")
+        .flatten()
+    {
+        let _ = fs::remove_dir(dir.path().join(obstacle));
+    }
+    assert!(store.detect_external_change()?);
+    assert_eq!(*read_value(&data.dir(), &stub)?, *snapshot("a"));
+    assert!(!store.detect_external_change()?);
+    Ok(())
+}
+
+#[test]
 fn a_previous_store_keeps_a_file_that_the_current_one_deletes() -> Result<(), Error> {
     let data = Data::new();
     let stub = offload(&mut data.open().0, "a")?;
@@ -110,8 +133,24 @@ fn cleaning_has_capacity_after_offloading_has_stopped() -> Result<(), Error> {
         (capacity.for_offloading > 0, capacity.for_cleaning > 0)
     };
     assert_eq!(
-        [161, 160, 33, 32].map(has_capacity),
+        [161, 160, 41, 40].map(has_capacity),
         [(true, true), (false, true), (false, true), (false, false)]
     );
+    let for_cleaning = |mib: u64| {
+        let store = data.store(Limit(mib << 20));
+        store.capacity_for_values(BUDGET, 0).for_cleaning >> 20
+    };
+    assert_eq!([160, 64, 10].map(for_cleaning), [96, 16, 10]);
+    Ok(())
+}
+
+#[test]
+fn a_long_log_does_not_use_up_the_reserve_for_its_compaction() -> Result<(), Error> {
+    let data = Data::new();
+    let mut store = data.store(Limit(161 << 20));
+    store.open()?;
+    assert!(store.capacity_for_values(BUDGET, 0).for_offloading > 0);
+    write(&mut store, &[("a", &"x".repeat(1 << 20))]);
+    assert_eq!(store.capacity_for_values(BUDGET, 0).for_offloading, 0);
     Ok(())
 }

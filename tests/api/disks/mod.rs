@@ -69,13 +69,21 @@ fn with_disk(config: Config) -> NodeBuilder {
 async fn three_with_data(
     builder: impl Fn(Config) -> NodeBuilder + Send + Sync + 'static,
 ) -> Res<(Cluster, PathBuf)> {
+    start_with_data(3, builder).await
+}
+
+/// Starts that many nodes. Returns their data directory, too.
+pub(crate) async fn start_with_data(
+    nodes: usize,
+    builder: impl Fn(Config) -> NodeBuilder + Send + Sync + 'static,
+) -> Res<(Cluster, PathBuf)> {
     let data = Arc::new(OnceLock::new());
     let seen = Arc::clone(&data);
     let builder = move |config: Config| {
         seen.get_or_init(|| config.data.clone());
         builder(config)
     };
-    let cluster = Cluster::start(3, builder).await?;
+    let cluster = Cluster::start(nodes, builder).await?;
     let data = data.get().cloned().flatten().ok_or("no data directory")?;
     Ok((cluster, data))
 }

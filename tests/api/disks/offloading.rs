@@ -5,16 +5,15 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use statekeeper::config::Config;
 use statekeeper::{AlarmKind, CallError, Node, NodeBuilder, Server};
 use tokio::sync::Mutex;
 
-use super::{files_in, flush, records_in, three_with_data};
+use super::{files_in, flush, records_in, start_with_data, three_with_data};
 use crate::actors::exports::{command, export};
-use crate::actors::text::{Call, Text};
+use crate::actors::text::{Call, Text, set, try_set};
 use crate::actors::{Res, actor, power_cycle, steady, stop_all};
 use crate::support::sandbox::Sandbox;
 use crate::support::until;
@@ -48,7 +47,8 @@ async fn for_each(
         .map(|it| call(text(node, it)))
         .buffered(8);
     while calls.try_next().await?.is_some() {
-        assert!(node.vitals().memory_used < BUDGET);
+        let vitals = node.vitals();
+        assert!(Some(vitals.memory_used) < vitals.memory_max);
     }
     Ok(())
 }
@@ -256,28 +256,26 @@ async fn a_restarted_node_reuses_its_files_and_brings_back_nothing_that_has_chan
 #[ignore = "slow"]
 async fn at_the_limit_of_the_disk_the_memory_fills_and_deleting_frees_both() -> Res {
     let _turn = TURN.lock().await;
-    let disk_max = 4 * BUDGET;
+    let disk_max = 6 * BUDGET;
     let (cluster, _) = three_with_data(move |config| limited(config).disk_max(disk_max)).await?;
     let (node, nodes) = (cluster.node(0), [0, 1, 2].map(|it| cluster.node(it)));
-    let mut count = 0;
-    loop {
-        match node
-            .actor::<Text>(&count.to_string())
-            .call(|to| Call::Set('a', BYTES, to))
-            .await
-        {
-            Ok(()) => count += 1,
-            Err(CallError::Overloaded) => tokio::time::sleep(Duration::from_millis(20)).await,
-            Err(error) => break assert_eq!(error, CallError::Full),
-        }
+    let alarms = [AlarmKind::DiskNearLimit, AlarmKind::MemoryFull];
+    let (mut count, mut is_full) = (0, false);
+    while !is_full {
+        let text = node.actor::<Text>(&count.to_string());
+        // A compaction or a passivation may end the first refusals.
+        until("a write succeeds, or the alarms rise", async || {
+            let Some(is_stored) = try_set(&text, 'a', BYTES).await else {
+                return false;
+            };
+            count += usize::from(is_stored);
+            is_full =
+                !is_stored && count > 3 * FILLING && alarms.iter().all(|it| has_alarm(&nodes, *it));
+            is_stored || is_full
+        })
+        .await;
         assert!(count * BYTES < 2 * disk_max as usize, "nothing is refused");
     }
-    assert!(count > 3 * FILLING, "only {count} states");
-    let alarms = [AlarmKind::DiskNearLimit, AlarmKind::MemoryFull];
-    until("the alarms rise", async || {
-        alarms.iter().all(|it| has_alarm(&nodes, *it))
-    })
-    .await;
     check(&node, 0..count, Some('a')).await?;
     assert!(text(&node, 0).durable().delete().await?);
 
@@ -289,6 +287,65 @@ async fn at_the_limit_of_the_disk_the_memory_fills_and_deleting_frees_both() -> 
     .await;
     write(&node, count..count + FILLING, 'b').await?;
     check(&node, 1..2, Some('a')).await
+}
+
+#[cfg(debug_assertions)]
+#[tokio::test]
+#[ignore = "slow"]
+async fn beside_one_full_disk_overwrites_end_with_full_and_reads_go_on() -> Res {
+    const ALL: usize = 2 * FILLING;
+    let _turn = TURN.lock().await;
+    let (cluster, data) = three_with_data(limited).await?;
+    let (node, full) = (cluster.node(0), cluster.node(2));
+    write(&node, 0..ALL, 'a').await?;
+    let fault = data.join("node2.disk/fault");
+    fs::write(&fault, "full")?;
+    until("the alarm rises", async || {
+        has_alarm(std::slice::from_ref(&full), AlarmKind::DiskFull)
+    })
+    .await;
+
+    let mut refused = Vec::new();
+    for number in 0..ALL {
+        if try_set(&node.actor::<Text>(&number.to_string()), 'b', BYTES).await == Some(false) {
+            refused.push(number);
+        }
+        let vitals = full.vitals();
+        let is_exhausted = vitals.memory_used > BUDGET / 100 * 94;
+        assert!(!is_exhausted || !refused.is_empty(), "{vitals:?}");
+    }
+    // A third of the actors have no replica on that node.
+    assert!((1..ALL * 3 / 4).contains(&refused.len()), "{refused:?}");
+    for_each(&cluster.node(1), refused.iter().copied(), async |it| {
+        assert!(full.vitals().memory_stored < BUDGET);
+        assert_eq!(it.call(Call::Measure).await?, (Some('a'), BYTES));
+        Ok(())
+    })
+    .await?;
+
+    fs::remove_file(fault)?;
+    let text = node.actor::<Text>(&refused[0].to_string());
+    until("the write is admitted", async || {
+        set(&text, 'b', BYTES).await.is_ok()
+    })
+    .await;
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_owner_passivates_actors_for_a_keeper_with_less_memory() -> Res {
+    let _turn = TURN.lock().await;
+    let (cluster, _) = start_with_data(2, limited).await?;
+    write(&cluster.node(0), 0..3 * FILLING / 2, 'a').await?;
+    let larger = |config| limited(config).memory_max(16 * BUDGET);
+    cluster.upgrade(0, larger).await?;
+    check(&cluster.node(0), 0..3 * FILLING / 2, Some('a')).await?;
+    until("the keeper accepts growth", async || {
+        cluster.node(1).vitals().memory_used < BUDGET / 100 * 75
+    })
+    .await;
+    Ok(())
 }
 
 #[tokio::test]

@@ -6,15 +6,15 @@ mod failover;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
 use statekeeper::{AlarmKind, CallError, Node, NodeBuilder, Outcome, Server};
-use tokio::time::sleep;
 
-use crate::actors::text::{Call, Text};
+use super::disks::{files_in, start_with_data};
+use crate::actors::text::{Call, Text, set, try_set};
 use crate::actors::{Res, STEADY, number_of};
 use crate::support::{WAIT_TIMEOUT, until};
 
@@ -36,22 +36,6 @@ fn text(node: &Node, number: usize) -> Server<Text> {
     node.actor::<Text>(&number.to_string())
 }
 
-/// Writes a text, and retries while the node is overloaded, or has lost its lease on a busy
-/// machine.
-async fn set(text: &Server<Text>, letter: char, bytes: usize) -> Result<(), CallError> {
-    let began = Instant::now();
-    loop {
-        match text.call(|to| Call::Set(letter, bytes, to)).await {
-            Err(CallError::Overloaded | CallError::Suspended { .. })
-                if began.elapsed() < WAIT_TIMEOUT =>
-            {
-                sleep(Duration::from_millis(20)).await
-            }
-            result => return result,
-        }
-    }
-}
-
 async fn read(text: &Server<Text>) -> Res<(Option<char>, usize)> {
     let text = text.clone().retry_for(WAIT_TIMEOUT);
     Ok(text.call(Call::Measure).await?)
@@ -70,11 +54,10 @@ async fn fill(nodes: &[Node]) -> (Vec<usize>, Vec<usize>) {
             stored.len() * BYTES < nodes.len() * BUDGET as usize,
             "nothing is refused"
         );
-        match set(&text(&nodes[number % nodes.len()], number), 'a', BYTES).await {
-            Ok(()) => stored.push(number),
-            Err(CallError::Full) => refused.push(number),
-            // On a busy machine a refusal may race with a retry. This text is not used again.
-            Err(error) => assert_eq!(error.outcome(), Outcome::Unknown, "{error}"),
+        match try_set(&text(&nodes[number % nodes.len()], number), 'a', BYTES).await {
+            Some(true) => stored.push(number),
+            Some(false) => refused.push(number),
+            None => {}
         }
         if stored.last().is_some_and(|last| number >= last + 20) {
             break;
@@ -264,11 +247,18 @@ async fn a_cold_start_without_the_memory_for_its_records_says_what_it_needs_and_
     let budget = Arc::new(AtomicU64::new(4 * BUDGET));
     let of_nodes = Arc::clone(&budget);
     let builder = move |config| with_small_disk(config).memory_max(of_nodes.load(Relaxed));
-    let cluster = Cluster::start(2, builder).await?;
+    let (cluster, data) = start_with_data(2, builder).await?;
     let stored = Vec::from_iter(0..BUDGET as usize / BYTES + 20);
     for number in &stored {
         set(&text(&cluster.node(0), *number), 'a', BYTES).await?;
     }
+    // A cold start repeats an interrupted compaction, and these disks cannot hold a third copy.
+    cluster.node(0).wait_safe(WAIT_TIMEOUT).await?;
+    until("both logs are compacted", async || {
+        let files = files_in(&data);
+        !files.iter().any(|it| it.ends_with("0000000001.records"))
+    })
+    .await;
     cluster.node(0).stop_all().await?;
     cluster.power_off().await;
 

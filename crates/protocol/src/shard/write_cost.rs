@@ -63,6 +63,18 @@ impl PendingWrite<'_> {
         Some(WriteCost { adds, frees })
     }
 
+    /// As [`cost`](Self::cost), on a member that has only a stub of these `record_bytes`. What the
+    /// change leaves of them is new to its memory, and the rest frees nothing there.
+    pub fn cost_over_stub(&self, further: usize, record_bytes: usize) -> Option<WriteCost> {
+        let left = record_bytes.saturating_sub(self.backup.freed_by(self.change));
+        // Deletions and retention must go on, since they free the disk.
+        if left == 0 || matches!(self.change.state, StateChange::Deleted) {
+            return self.cost(further);
+        }
+        let (adds, frees) = (self.cost(further + left)?.adds, self.entry_bytes as u64);
+        Some(WriteCost { adds, frees })
+    }
+
     /// The bytes that the change adds to the history, the outbox and the jobs.
     #[inline]
     fn beside_state(&self) -> usize {
@@ -105,7 +117,32 @@ mod tests {
     use super::*;
     use crate::blob::Blob;
     use crate::defect::breaks;
+    use crate::engine::Request;
     use crate::types::ActorKind;
+
+    #[test]
+    fn a_write_over_a_stub_adds_its_record_and_a_deletion_does_not() {
+        let state = |len| StateChange::State(Blob::from(&vec![1; len][..]));
+        let mut backup = Backup::read(&Blob::EMPTY, 0).expect("a new actor");
+        let written = backup.write(&Request::default(), b"", state(2_000), Vec::new(), || 0);
+        written.expect("it fits");
+        let cost = |state| {
+            let write = PendingWrite {
+                key: &Key::new(ActorKind(1), "a"),
+                backup: &backup,
+                change: &BackupChange {
+                    state,
+                    ..BackupChange::default()
+                },
+                entry_bytes: 0,
+                planted: Planted::NONE,
+            };
+            write.cost_over_stub(0, 2_050).map(|it| (it.adds, it.frees))
+        };
+        assert_eq!(cost(state(2_000)), Some((2_050, 0)));
+        assert_eq!(cost(state(500)), Some((550, 0)));
+        assert_eq!(cost(StateChange::Deleted), None);
+    }
 
     #[test]
     fn a_delivery_frees_its_entry_and_a_new_actor_adds_its_record() {
