@@ -146,9 +146,9 @@ async fn actors_move_by_themselves_but_in_a_test_only_if_it_asks() -> Res {
 async fn locality_outranks_balance() -> Res {
     let cluster = start().await?;
     let caller = |key: usize| if key < 10 { 2 } else { 0 };
-    for key in 0..COUNTERS {
-        pull(&cluster, &key.to_string(), caller(key)).await?;
-    }
+    // Only the calls of the last 30 s count, and a busy machine needs longer for them one by one.
+    let pull = async |key: usize| pull(&cluster, &key.to_string(), caller(key)).await;
+    try_join_all((0..COUNTERS).map(pull)).await?;
     assert_eq!(cluster.node(0).rebalance().await?.moved, 10);
     for key in 0..COUNTERS {
         let owner = owner::<Counter>(&cluster, &key.to_string()).await;

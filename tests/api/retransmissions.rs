@@ -21,6 +21,8 @@ async fn start(owner: usize) -> Res<Cluster> {
         config.call_timeout = WAIT_TIMEOUT;
         config.waiting_bytes_max = WAITING_BYTES_MIN;
         config.timings = STEADY;
+        // A node suspends if a view change takes longer than its lease.
+        (config.timings.lease, config.timings.promise) = (Millis(16_000), Millis(20_000));
         config.timings.suspicion = Millis(30_000);
         Node::builder(config).never_rebalance()
     };

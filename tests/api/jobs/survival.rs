@@ -175,6 +175,9 @@ async fn the_rebalancer_moves_actors_with_jobs_only_if_it_must() -> Res {
                 true => start(&actor(&cluster.node(0), key), wait("done")).await?,
                 false => _ = actor(&cluster.node(0), key).call(Call::Lines).await?,
             }
+            // An actor may move only after calls through two nodes. If those with jobs got them
+            // first, they would be the only ones that can.
+            actor(&cluster.node(1), key).call(Call::Lines).await?;
         }
         outside.has(with_jobs, with_jobs).await;
         let load = async {
