@@ -2,7 +2,9 @@
 //! one sentence, and drives a whole engine by inputs.
 
 use super::calls::backpressure::KEY_SHARE;
-use super::{BarrierProgress, CallAnswer, Effect, Engine, Input, Msg, Ran, Report, Request};
+use super::{
+    BarrierProgress, CallAnswer, Effect, Engine, Headroom, Input, Msg, Ran, Report, Request,
+};
 use crate::blob::Blob;
 use crate::placement::Placement;
 use crate::types::{
@@ -143,6 +145,16 @@ impl Fixture {
             shard.put("a@h", 1, 1, "1");
         }
         shard
+    }
+
+    /// Reports to the shard that these members refuse copies. So they are full, too.
+    pub(super) fn report_refusing(&mut self, names: &[&str]) {
+        let ids = Vec::from_iter(names.iter().map(|name| id(name)));
+        self.step(Input::Headroom(Box::new(Headroom {
+            full: ids.clone(),
+            refusing: ids,
+            ..Headroom::default()
+        })));
     }
 
     pub(super) fn in_view(me: &str, view: View, key: Key) -> Self {

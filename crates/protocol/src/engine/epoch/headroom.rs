@@ -144,28 +144,16 @@ impl Lost {
 mod tests {
     //! Tests what a shard does when members lack memory.
 
-    use super::Headroom;
     use crate::engine::tests::*;
-    use crate::engine::{CallAnswer, Effect, Input, Ran};
+    use crate::engine::{CallAnswer, Input, Ran};
     use crate::shard::{Backup, StateChange};
     use crate::view::View;
-
-    /// Reports to the shard that these members refuse copies. So they are full, too.
-    fn refuse(shard: &mut Fixture, names: &[&str]) -> Vec<Effect> {
-        let ids = Vec::from_iter(names.iter().map(|name| id(name)));
-        let headroom = Headroom {
-            full: ids.clone(),
-            refusing: ids,
-            ..Headroom::default()
-        };
-        shard.step(Input::Headroom(Box::new(headroom)))
-    }
 
     /// The owner a, whose keeper b is gone after these views. The next keeper c refuses copies.
     fn degraded(views: &[View]) -> Fixture {
         let mut shard = Fixture::owner_of_an_unacked_version();
         shard.acked("b@h", 1);
-        refuse(&mut shard, &["c@h"]);
+        shard.report_refusing(&["c@h"]);
         for view in views {
             shard.step(Input::Install(view.clone()));
         }
@@ -180,7 +168,7 @@ mod tests {
     #[test]
     fn a_home_refuses_a_new_key_that_a_full_member_would_store() {
         let mut shard = Fixture::of("a@h");
-        refuse(&mut shard, &["b@h"]);
+        shard.report_refusing(&["b@h"]);
         assert_eq!(answers(&shard.ask(1, request(1))), [(1, CallAnswer::Full)]);
         assert_eq!(shard.engine.stored_bytes(), 0);
     }
@@ -188,11 +176,11 @@ mod tests {
     #[test]
     fn a_keeper_without_headroom_takes_only_the_keys_that_it_has() {
         let mut shard = Fixture::of("b@h");
-        refuse(&mut shard, &["b@h"]);
+        shard.report_refusing(&["b@h"]);
         assert_eq!(shard.put("a@h", 1, 1, "1"), []);
-        refuse(&mut shard, &[]);
+        shard.report_refusing(&[]);
         shard.put("a@h", 1, 1, "1");
-        refuse(&mut shard, &["b@h"]);
+        shard.report_refusing(&["b@h"]);
         assert_eq!(sent_to("a@h", &shard.put("a@h", 1, 2, "22")).len(), 1);
     }
 
@@ -240,7 +228,7 @@ mod tests {
         };
         shard.ran_with(ran);
         shard.acked("b@h", 1);
-        refuse(&mut shard, &["c@h"]);
+        shard.report_refusing(&["c@h"]);
         shard.step(Input::Install(view(2, &["a@h", "c@h"])));
         for (n, answered) in [(1, 0), (2, 1)] {
             shard.ask(n, retried(n.into()));
@@ -268,7 +256,7 @@ mod tests {
         shard.step(Input::Install(leaving(2, &names[..3], &["b@h"])));
         shard.acked("c@h", 1);
         assert!(shard.engine.done_sent());
-        refuse(&mut shard, &["d@h"]);
+        shard.report_refusing(&["d@h"]);
         shard.step(Input::Install(leaving(3, &names, &["b@h"])));
         shard.step(Input::Install(view(4, &["a@h", "c@h", "d@h"])));
         assert!(!answers_a_read(&mut shard));
@@ -277,9 +265,9 @@ mod tests {
     #[test]
     fn an_actor_stays_active_while_a_holder_of_its_record_refuses_copies() {
         let mut shard = Fixture::idle_owner();
-        refuse(&mut shard, &["b@h"]);
+        shard.report_refusing(&["b@h"]);
         assert_eq!(shard.passivate(), []);
-        refuse(&mut shard, &["a@h"]);
+        shard.report_refusing(&["a@h"]);
         shard.passivate();
         assert_eq!(shard.engine.owns(&shard.key), None);
     }

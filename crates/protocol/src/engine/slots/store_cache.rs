@@ -60,17 +60,13 @@ impl StoreCache {
         }
     }
 
-    /// Frees the snapshots, and keeps only the stubs.
+    /// Frees the snapshots, and keeps only the stubs. They get a new table, since with small states
+    /// the table takes much of the memory.
     pub(super) fn shrink(&mut self) {
         if let Self::Present(records) = self {
-            let slots = records.table().unsorted();
-            let resident = slots.filter(|(_, slot)| !stub::is_stub(slot.data()));
-            for key in Vec::from_iter(resident.map(|(key, _)| key)) {
-                records.remove(&key);
-            }
-            // With small states, the table takes much of the memory.
-            if records.table().is_empty() {
-                *self = Self::Absent;
+            let slots = std::mem::take(records).into_slots();
+            for (key, slot) in slots.filter(|it| stub::is_stub(it.1.data())) {
+                records.insert(&key, slot);
             }
         }
     }
@@ -87,34 +83,40 @@ impl StoreCache {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::RecoveredRecords;
     use crate::engine::tests::*;
-    use crate::engine::{Headroom, Input, RecoveredRecords};
 
     #[test]
-    fn a_cache_without_stubs_frees_its_table_too() {
-        let mut records = RecoveredRecords::default();
-        records.put(&Fixture::of("b@h").key, Epoch(1), 1, &[1; 10]);
+    fn a_shrunk_cache_keeps_its_stubs_in_a_small_table() {
+        let (mut records, key) = (RecoveredRecords::default(), Fixture::of("b@h").key);
+        records.put(&key, Epoch(1), 1, stub::DAMAGED);
+        for name in 0..1_000 {
+            records.put(
+                &Key::new(key.kind(), name.to_string()),
+                Epoch(1),
+                1,
+                &[1; 10],
+            );
+        }
         let mut cache = StoreCache::Present(Box::new(records.into_inventory()));
         cache.shrink();
-        assert_eq!(cache, StoreCache::Absent);
+        let StoreCache::Present(records) = cache else {
+            panic!("the stub is lost");
+        };
+        assert!(records.table().get(&key).is_some());
+        assert!(records.table().buckets() < 100);
     }
 
     #[test]
     fn a_node_that_refuses_copies_frees_its_cache_even_if_that_arrives_later() {
         const BYTES: usize = 100_000;
-        let refuse = |shard: &mut Fixture, name| {
-            shard.step(Input::Headroom(Box::new(Headroom {
-                refusing: vec![id(name)],
-                ..Headroom::default()
-            })));
-        };
         let keeps_cache = |before, after| {
             let (mut shard, mut records) = (Fixture::of("b@h"), RecoveredRecords::default());
             records.put(&shard.key, Epoch(1), 1, &[1; BYTES]);
             shard.engine.await_cache();
-            refuse(&mut shard, before);
+            shard.report_refusing(&[before]);
             shard.engine.set_cache(records);
-            refuse(&mut shard, after);
+            shard.report_refusing(&[after]);
             shard.engine.stored_bytes() >= BYTES
         };
         assert!(keeps_cache("a@h", "c@h"));
