@@ -16,8 +16,7 @@ use crate::runtime::inbox::messages::Loaded;
 /// Starts a writer whose disk simulates `fault`. Its previous store has the actors a and b. Its
 /// current one has c, and a removal of a.
 fn start(fault: &str) -> (TempDir, DiskWriter, Arc<Inbox<ToMembers>>) {
-    let (data, node) = (tempdir().unwrap(), NodeName::new("a@h"));
-    let mut store = Store::new(StoreDir::take(data.path(), &node).unwrap(), Limit::DEFAULT);
+    let (data, mut store) = new_store(Limit::DEFAULT);
     for (names, removed) in [(["a", "b"], "c"), (["a", "c"], "a")] {
         store.replace(&Manifest::default(), false).unwrap();
         let mut batch = WriteBatch::default();
@@ -28,14 +27,21 @@ fn start(fault: &str) -> (TempDir, DiskWriter, Arc<Inbox<ToMembers>>) {
         store.write(&mut batch).unwrap();
     }
     fs::write(store.store_dir().dir().join("fault"), fault).unwrap();
-    let inbox = Arc::new(Inbox::new());
-    let writer = DiskWriter::start(
-        node,
-        (store, Manifest::default()),
-        (vec![], drop),
-        Arc::clone(&inbox),
-    );
-    (data, writer.unwrap(), inbox)
+    let (writer, inbox) = writer_of(store);
+    (data, writer, inbox)
+}
+
+fn new_store(limit: Limit) -> (TempDir, Store) {
+    let data = tempdir().unwrap();
+    let dir = StoreDir::take(data.path(), &NodeName::new("a@h")).unwrap();
+    (data, Store::new(dir, limit))
+}
+
+fn writer_of(store: Store) -> (DiskWriter, Arc<Inbox<ToMembers>>) {
+    let (node, inbox) = (NodeName::new("a@h"), Arc::new(Inbox::new()));
+    let store = (store, Manifest::default());
+    let writer = DiskWriter::start(node, store, (vec![], drop), Arc::clone(&inbox));
+    (writer.unwrap(), inbox)
 }
 
 fn wait_for<T>(mut look: impl FnMut() -> Option<T>) -> T {
@@ -47,6 +53,14 @@ fn wait_for<T>(mut look: impl FnMut() -> Option<T>) -> T {
         }
         std::thread::sleep(Duration::from_millis(2));
     }
+}
+
+fn next_answer(inbox: &Inbox<ToMembers>) -> ToMembers {
+    let mut answers = Vec::new();
+    wait_for(|| {
+        inbox.take(&mut answers);
+        answers.pop()
+    })
 }
 
 fn checkpoint() -> WriterCommand {
@@ -61,12 +75,7 @@ fn checkpoint() -> WriterCommand {
 /// What the writer loads, and how many actors its previous stores have.
 fn load(writer: &DiskWriter, inbox: &Inbox<ToMembers>) -> (Box<Loaded>, u64) {
     writer.send(WriterCommand::Read);
-    let mut answers = Vec::new();
-    let answer = wait_for(|| {
-        inbox.take(&mut answers);
-        answers.pop()
-    });
-    let ToMembers::Disk(ToDisks::Loaded(Some(loaded))) = answer else {
+    let ToMembers::Disk(ToDisks::Loaded(Some(loaded))) = next_answer(inbox) else {
         panic!("the load has failed");
     };
     let mut counts = BTreeMap::new();
@@ -124,13 +133,11 @@ fn a_stall_is_marked_while_the_writer_hangs() {
 #[test]
 fn a_store_at_its_limit_asks_for_a_higher_one_if_it_has_value_files() {
     for (values, advice) in [(0, "if its actors take"), (1, "twice this limit")] {
-        let (data, node) = (tempdir().unwrap(), NodeName::new("a@h"));
-        let mut store = Store::new(StoreDir::take(data.path(), &node).unwrap(), Limit(0));
+        let (_data, mut store) = new_store(Limit(0));
         for _ in 0..values {
             store.write_values(&[&[0x93; 40]], 0).unwrap();
         }
-        let (store, inbox) = ((store, Manifest::default()), Arc::new(Inbox::new()));
-        let writer = DiskWriter::start(node, store, (vec![], drop), inbox).unwrap();
+        let (writer, _inbox) = writer_of(store);
         writer.send(WriterCommand::Clear {
             manifest: Box::default(),
             sets_aside: false,
@@ -145,8 +152,7 @@ fn a_store_at_its_limit_asks_for_a_higher_one_if_it_has_value_files() {
 #[test]
 fn a_long_log_is_compacted_if_it_keeps_a_node_from_offloading() {
     let is_compacted = |limit, values| {
-        let (data, node) = (tempdir().unwrap(), NodeName::new("a@h"));
-        let mut store = Store::new(StoreDir::take(data.path(), &node).unwrap(), Limit(limit));
+        let (_data, mut store) = new_store(Limit(limit));
         store.open().unwrap();
         for _ in 0..values {
             store.write_values(&[&[0x93; 40]], 0).unwrap();
@@ -156,15 +162,10 @@ fn a_long_log_is_compacted_if_it_keeps_a_node_from_offloading() {
         store.write(&mut batch).unwrap();
         let dir = store.dir().to_owned();
         let files = || fs::read_dir(&dir).unwrap().map(|it| it.unwrap().path());
-        let (before, inbox) = (Vec::from_iter(files()), Arc::new(Inbox::new()));
-        let store = (store, Manifest::default());
-        let writer = DiskWriter::start(node, store, (vec![], drop), Arc::clone(&inbox)).unwrap();
+        let before = Vec::from_iter(files());
+        let (writer, inbox) = writer_of(store);
         writer.send(checkpoint());
-        let mut answers = Vec::new();
-        wait_for(|| {
-            inbox.take(&mut answers);
-            answers.pop()
-        });
+        next_answer(&inbox);
         // A compaction begins a new file.
         files().any(|it| !before.contains(&it))
     };
