@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, sleep_until};
 
-use crate::call::{Operation, Version, read_outcome};
+use crate::call::{Operation, Version, is_arrival, read_outcome};
 use crate::error::CallError;
 use crate::log::{one_line, warn};
 use crate::protocol::engine::REQUEST_BYTES;
@@ -104,30 +104,26 @@ pub(crate) fn report_dropped(shard: &ShardHandle, key: &Key) {
     }
 }
 
-/// Begins casts at once. The future logs those that fail, subject to the rate limit.
+/// Begins casts at once. The future logs those that are lost or fail, subject to the rate limit.
 fn send(this_node: &ThisNode, casts: Vec<Cast>) -> impl Future<Output = ()> {
     let (transport, limit) = (&this_node.transport, &this_node.throttles.casts);
     let begin = |Cast { key, request }| {
         let operation = Operation::read(request.call());
-        let is_repeated = matches!(operation, Some(Operation::Timer | Operation::Sends));
+        let is_internal =
+            matches!(operation, Some(Operation::Timer | Operation::Sends)) || is_arrival(&request);
         let asked = transport.ask(key.borrowed(), request, None);
-        (asked, key, is_repeated)
+        (asked, key, is_internal)
     };
     let begun: Vec<_> = casts.into_iter().map(begin).collect();
     async move {
-        for (asked, key, is_repeated) in begun {
+        for (asked, key, is_internal) in begun {
             let outcome = match asked {
                 Ok(asked) => asked.outcome().await,
                 Err(error) => Err(error),
             };
-            // The home repeats a timer or a wake-up until it is handled, so a timeout or a full
-            // queue loses nothing. A slow handler or a missing type has an alarm of its own.
-            if is_repeated
-                && matches!(
-                    outcome,
-                    Err(CallError::Unknown { .. } | CallError::Overloaded | CallError::NotHosted)
-                )
-            {
+            // A temporary error loses nothing: the home repeats a timer or a wake-up, and any call
+            // activates an actor that has moved. A cause that lasts has an alarm of its own.
+            if is_internal && outcome.as_ref().is_err_and(CallError::is_temporary) {
                 continue;
             }
             let failed = outcome.and_then(|outcome| match outcome.is_empty() {
@@ -139,6 +135,32 @@ fn send(this_node: &ThisNode, casts: Vec<Cast>) -> impl Future<Output = ()> {
             {
                 let key = one_line(key.name());
                 warn!(%key, suppressed, "a call that nobody waits for: {error}");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::call::{self, StubTransport};
+    use crate::protocol::types::{ActorKind, NodeName};
+
+    /// A node that leaves does not wait for its wake-ups, so they may end with these errors.
+    #[tokio::test]
+    async fn a_lost_cast_is_logged_and_a_lost_wake_up_is_not() {
+        for error in [CallError::Lost, CallError::Leaving] {
+            let transport = StubTransport {
+                on_ask: Box::new(move |_| Err(error.clone())),
+                ..StubTransport::at(0)
+            };
+            let this_node = ThisNode::new(NodeName::new("a@h"), Arc::new(transport));
+            let wake_up = requests::send_request(&SendRequest::Wake);
+            let cast = call::request(None, &[], None, &()).expect("it is written");
+            for (request, logged) in [(wake_up, 0), (call::arrival(), 0), (cast, 1)] {
+                let key = Key::new(ActorKind(1), "a");
+                send(&this_node, vec![Cast { key, request }]).await;
+                assert_eq!(this_node.throttles.casts.total(), logged);
             }
         }
     }
