@@ -36,6 +36,7 @@ mod framing;
 mod link;
 mod partitions;
 
+use std::borrow::Cow;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -234,13 +235,14 @@ impl Net {
     /// Returns false if the frame is not queued: there is no link, the frame is longer than
     /// [`PAYLOAD_MAX`], or the send queue is full (64 MiB). A full queue also ends the link; use
     /// [`has_capacity`](Self::has_capacity) for backpressure.
-    pub(crate) fn send(
+    pub(crate) fn send<'a>(
         &self,
         to: &NodeId,
         lane: usize,
         ack_flags: AckFlags,
-        bytes: Vec<u8>,
+        bytes: impl Into<Cow<'a, [u8]>>,
     ) -> bool {
+        let bytes = bytes.into();
         if bytes.len() > PAYLOAD_MAX {
             log::error!(node = %self.hub.name, peer = %to, "a frame of {} bytes is not sent: the limit is {PAYLOAD_MAX}", bytes.len());
             return false;

@@ -48,6 +48,8 @@
 //! The recordings of snapshots and manifests must stay in some release's directory, since stores
 //! have those bytes for ever.
 
+use std::borrow::Cow;
+
 use serde::{Deserialize, Serialize};
 
 use crate::config::WAITING_BYTES_MIN;
@@ -168,11 +170,17 @@ struct PutOrHold<'a> {
 /// The largest buffer that a [`FrameBuffer`] keeps for the next one.
 const FRAME_CAPACITY_MAX: usize = 64 * 1024;
 
+/// The largest finished frame that stays in its [`FrameBuffer`]. A link sends a larger one in
+/// pieces, and so needs to own it.
+const BORROWED_BYTES_MAX: usize = 16 * 1024;
+
 /// A frame that is being written. [`finish`](Self::finish) empties it, and keeps its buffer for the
 /// next one.
 #[derive(Debug, Default)]
 pub(crate) struct FrameBuffer {
     body: Vec<u8>,
+    /// The last finished frame, if it was small.
+    finished: Vec<u8>,
 }
 
 impl FrameWriter for FrameBuffer {
@@ -206,15 +214,21 @@ impl FrameWriter for FrameBuffer {
 }
 
 impl FrameBuffer {
-    /// Returns the bytes to send, and empties the frame.
-    pub(crate) fn finish(&mut self, cluster: ClusterId, head: FrameHead) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(self.body.len() + 40);
+    /// Returns the bytes to send, and empties the frame. A link copies a small frame, so that needs
+    /// no allocation.
+    pub(crate) fn finish(&mut self, cluster: ClusterId, head: FrameHead) -> Cow<'_, [u8]> {
+        let bytes = &mut self.finished;
+        bytes.clear();
+        bytes.reserve_exact(self.body.len() + 40);
         bytes.push(VERSION);
-        append(&Header::new(cluster, head), 0, &mut bytes);
+        append(&Header::new(cluster, head), 0, bytes);
         bytes.extend_from_slice(&self.body);
         self.body.clear();
         self.body.shrink_to(FRAME_CAPACITY_MAX);
-        bytes
+        match bytes.len() <= BORROWED_BYTES_MAX {
+            true => Cow::Borrowed(bytes),
+            false => Cow::Owned(std::mem::take(bytes)),
+        }
     }
 }
 

@@ -46,7 +46,7 @@ struct Budget {
 }
 
 const BUDGET: Budget = Budget {
-    alone: [6.8, 2.2],
+    alone: [5.7, 1.15],
     many: [3.9, 0.25],
     wire: 37.0,
 };

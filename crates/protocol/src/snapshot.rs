@@ -311,6 +311,7 @@ pub struct SnapshotRef<'a> {
     #[serde(skip_serializing_if = "is_default")]
     pub attempts: &'a [(MessageId, Evidence, u64)],
     /// As in [`Snapshot::later`].
+    #[serde(skip_serializing_if = "UnknownFields::is_empty")]
     pub later: &'a UnknownFields,
 }
 

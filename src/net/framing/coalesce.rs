@@ -59,7 +59,7 @@ impl Groups {
         &mut self,
         lane: usize,
         is_in_flight: bool,
-        now: Instant,
+        now: impl FnOnce() -> Instant,
     ) -> (bool, Lanes) {
         let lane = 1 << lane;
         if !is_in_flight {
@@ -144,7 +144,7 @@ impl Groups {
         }
         self.drop_acknowledged();
         self.expected |= answers;
-        self.admit(now) & !answers
+        self.admit(|| now) & !answers
     }
 
     /// Records that the oldest frame of a shard has timed out. Returns what its acknowledgement
@@ -162,10 +162,10 @@ impl Groups {
             .filter(|_| self.waiting != 0 && has_capacity)
     }
 
-    /// Takes the waiting shards, if the window is open.
-    pub(super) fn admit(&mut self, now: Instant) -> Lanes {
+    /// Takes the waiting shards, if the window is open. Only a pipelined link reads the clock.
+    pub(super) fn admit(&mut self, now: impl FnOnce() -> Instant) -> Lanes {
         let (count, window) = (self.in_flight.len(), self.pace.window());
-        if self.waiting == 0 || count >= window || count > 0 && !self.pace.take_token(now) {
+        if self.waiting == 0 || count >= window || count > 0 && !self.pace.take_token(now()) {
             return 0;
         }
         self.expected |= self.waiting;
@@ -203,7 +203,7 @@ mod tests {
 
     /// Whether a shard without a frame in flight may send one.
     fn may_ask(groups: &mut Groups, lane: usize) -> bool {
-        groups.may_ask(lane, false, Instant::now()).0
+        groups.may_ask(lane, false, Instant::now).0
     }
 
     /// Returns a state with a group of these shards in flight.
@@ -304,7 +304,7 @@ mod tests {
     /// A distant link whose shard 0 has used up the burst.
     fn after_a_burst() -> Groups {
         let (mut groups, now) = (with_round_trip(ROUND_TRIP), Instant::now() + ROUND_TRIP);
-        while groups.may_ask(0, true, now).0 {
+        while groups.may_ask(0, true, || now).0 {
             groups.sends(0, ASKS);
             groups.written();
         }
@@ -325,7 +325,7 @@ mod tests {
         groups.sends(0, ASKS);
         groups.written();
         let later = Instant::now() + ROUND_TRIP;
-        assert_eq!(groups.may_ask(0, true, later), (false, 0));
+        assert_eq!(groups.may_ask(0, true, || later), (false, 0));
         assert_eq!(groups.paced_until(), None);
     }
 
@@ -334,7 +334,7 @@ mod tests {
         let mut groups = after_a_burst();
         assert!(!may_ask(&mut groups, 1));
         let until = groups.paced_until().expect("they wait for the spacing");
-        assert_eq!(groups.may_ask(2, false, until), (true, 0b011));
+        assert_eq!(groups.may_ask(2, false, || until), (true, 0b011));
         groups.sends(2, ASKS);
         groups.written();
         assert!(may_ask(&mut groups, 1), "it has missed its group");
@@ -345,10 +345,10 @@ mod tests {
     fn a_peer_that_does_not_answer_gets_no_more_than_the_window() {
         let mut groups = after_a_burst();
         while let Some(until) = groups.paced_until() {
-            assert_eq!(groups.admit(until), 0b1);
+            assert_eq!(groups.admit(|| until), 0b1);
             groups.sends(0, ASKS);
             groups.written();
-            assert!(!groups.may_ask(0, true, until).0);
+            assert!(!groups.may_ask(0, true, || until).0);
         }
         assert_eq!(groups.in_flight.len(), WINDOW_FRAMES);
     }

@@ -16,6 +16,7 @@
 //!
 //! Owning the [`WriteHalf`] is what gives a thread the turn, so no other thread can write.
 
+use std::borrow::Cow;
 use std::mem::replace;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -123,7 +124,7 @@ impl Outgoing {
     /// [`arrived`](Self::arrived) or [`paced`](Self::paced) reports when it may. Also returns the
     /// other shards that may send now.
     pub(crate) fn may_ask(&self, lane: usize, is_in_flight: bool) -> (bool, Lanes) {
-        self.with_groups(|groups| groups.may_ask(lane, is_in_flight, Instant::now()))
+        self.with_groups(|groups| groups.may_ask(lane, is_in_flight, Instant::now))
     }
 
     /// Whether a shard may have several frames in flight.
@@ -139,7 +140,7 @@ impl Outgoing {
                 Some(until) => sleep_until(until).await,
                 None => self.pacer.notified().await,
             }
-            if let lanes @ 1.. = lock(&self.state).groups.admit(Instant::now()) {
+            if let lanes @ 1.. = lock(&self.state).groups.admit(Instant::now) {
                 return lanes;
             }
         }
@@ -166,12 +167,13 @@ impl Outgoing {
 
     /// Adds a frame. Writes it at once, if the socket has capacity and the frame need not wait for
     /// others.
-    pub(crate) fn send(
+    pub(crate) fn send<'a>(
         &self,
         lane: usize,
         ack_flags: AckFlags,
-        body: Vec<u8>,
+        body: impl Into<Cow<'a, [u8]>>,
     ) -> Result<(), EnqueueError> {
+        let body = body.into();
         let mut state = lock(&self.state);
         if state.is_ending || matches!(state.turn, WriteTurn::Closed) {
             return Err(EnqueueError::Closed);

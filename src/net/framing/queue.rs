@@ -13,6 +13,7 @@
 //! overtaken. So each lane has a flow control window, which bounds the head-of-line blocking of a
 //! small frame.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use super::frames::{AckFlags, Form, Frame, HEAD_BYTES, SMALL_MAX};
@@ -80,7 +81,13 @@ impl SendQueue {
     }
 
     /// Adds a frame.
-    pub(super) fn add(&mut self, lane: usize, ack_flags: AckFlags, body: Vec<u8>) {
+    pub(super) fn add<'a>(
+        &mut self,
+        lane: usize,
+        ack_flags: AckFlags,
+        body: impl Into<Cow<'a, [u8]>>,
+    ) {
+        let body = body.into();
         let asks = |lane: &LaneQueue| lane.frames.iter().any(|it| it.ack_flags.asks);
         let follows = ack_flags.asks && self.lanes.get(lane).is_some_and(asks);
         if body.len() <= SMALL_MAX && !follows {
@@ -90,7 +97,7 @@ impl SendQueue {
                 body: &body,
             });
         }
-        self.add_large(lane, ack_flags, body);
+        self.add_large(lane, ack_flags, body.into_owned());
     }
 
     /// Adds a frame that is sent in pieces. Such frames of one lane keep their order.

@@ -1,5 +1,6 @@
 //! The shared state of the network layer, chiefly the connection table: the links by peer name.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -348,7 +349,7 @@ impl Hub {
         to: &NodeId,
         lane: usize,
         ack_flags: AckFlags,
-        bytes: Vec<u8>,
+        bytes: Cow<'_, [u8]>,
     ) -> bool {
         let Some(link) = self.current(to) else {
             return false;
@@ -511,5 +512,5 @@ fn current<'a>(table: &'a LinkTable, peer: &NodeId) -> Option<&'a Arc<Link>> {
     table
         .by_name
         .get(&peer.name)
-        .filter(|link| link.peer_id() == peer && link.stage() <= Stage::Up)
+        .filter(|link| link.peer_id() == peer && !link.is_ending())
 }

@@ -63,6 +63,8 @@ pub(crate) struct Link {
     #[cfg(feature = "ractor_cluster")]
     pub(crate) stream: Inlet,
     stage: watch::Sender<Stage>,
+    /// Whether the stage is after [`Stage::Up`]. Each frame needs this, and `stage` has a lock.
+    is_ending: AtomicBool,
     /// The size of the received frames that are not handled yet.
     unhandled: Arc<AtomicUsize>,
 }
@@ -89,6 +91,7 @@ impl Link {
             #[cfg(feature = "ractor_cluster")]
             stream: Inlet::default(),
             stage: watch::Sender::new(Stage::Joining),
+            is_ending: AtomicBool::new(false),
             unhandled: Arc::default(),
         }
     }
@@ -103,6 +106,11 @@ impl Link {
         *self.stage.borrow()
     }
 
+    /// Whether the link is ending or has ended.
+    pub(super) fn is_ending(&self) -> bool {
+        self.is_ending.load(Relaxed)
+    }
+
     /// Waits until the link has reached that stage, or a later one.
     pub(crate) async fn reaches(&self, wanted: Stage) {
         // This fails only if the sender is dropped, and the link owns it.
@@ -114,6 +122,7 @@ impl Link {
         self.stage.send_if_modified(|now| {
             let forward = *now < stage;
             *now = stage.max(*now);
+            self.is_ending.store(*now > Stage::Up, Relaxed);
             forward
         });
     }

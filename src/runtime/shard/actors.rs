@@ -145,8 +145,8 @@ impl ActiveActors {
     }
 
     /// Takes the actors whose queues a task must run now.
-    pub(super) fn take_runnable(&mut self) -> Vec<Arc<dyn Resident>> {
-        std::mem::take(&mut self.runnable)
+    pub(super) fn take_runnable(&mut self) -> impl ExactSizeIterator<Item = Arc<dyn Resident>> {
+        self.runnable.drain(..)
     }
 
     /// Records that this node is leaving, and that no actor has a call or can get one. The shard

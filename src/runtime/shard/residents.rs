@@ -1,5 +1,6 @@
 //! The table of one shard's active actors, of all actor types.
 
+use std::cell::LazyCell;
 use std::hint::black_box;
 use std::ops::Range;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -9,7 +10,7 @@ use ractor::ActorId;
 
 use crate::protocol::engine::Request;
 use crate::protocol::shard::FinalSnapshot;
-use crate::protocol::types::{KeyRef, spread};
+use crate::protocol::types::{Key, KeyRef, spread};
 
 use super::backpressure::Queued;
 use crate::runtime::actor::activation::Instance;
@@ -83,6 +84,12 @@ impl Residents {
     pub(crate) fn get_open(&self, key: KeyRef<'_>) -> Option<Arc<dyn Resident>> {
         let table = self.read();
         table.find(key).filter(|_| !table.is_closed).cloned()
+    }
+
+    /// Prefetches the actors with these keys, so that their cache misses overlap.
+    pub(crate) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
+        let table = LazyCell::new(|| self.read());
+        keys.for_each(|key| _ = black_box(table.find(key.borrowed())));
     }
 
     /// The number of active actors.

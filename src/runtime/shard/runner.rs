@@ -105,7 +105,7 @@ impl Runner {
 
     fn add_runnable(&self, driver: &mut Driver) {
         let runnable = driver.take_runnable();
-        if !runnable.is_empty() {
+        if runnable.len() > 0 {
             lock(&self.runnable).extend(runnable);
         }
     }

@@ -303,7 +303,7 @@ impl Nodes {
         let (mut frame, cluster) = (FrameBuffer::default(), shard.engine().view().cluster);
         let mut frames = Vec::new();
         while let Some((to, head)) = shard.next_frame(&mut OpenLinks, &mut frame) {
-            frames.push((to.clone(), frame.finish(cluster, head)));
+            frames.push((to.clone(), frame.finish(cluster, head).into_owned()));
         }
         frames.sort_by(|(a, _), (b, _)| a.cmp(b));
         for (to, bytes) in frames {

@@ -53,7 +53,7 @@ fn whole_frames_are_read_and_written_as_recorded() {
                 hash: 7,
             }));
         }
-        frame.finish(*cluster, head.clone())
+        frame.finish(*cluster, head.clone()).into_owned()
     };
     let read = |bytes: &[u8]| {
         let (cluster, head, messages) = read_frame(bytes).ok()?;

@@ -74,7 +74,7 @@ fn messages() -> Vec<Msg> {
 fn a_frame_reads_back_as_it_was_written() {
     let mut frame = FrameBuffer::default();
     messages().iter().for_each(|msg| frame.push(msg));
-    let bytes = frame.finish(CLUSTER, head());
+    let bytes = frame.finish(CLUSTER, head()).into_owned();
     let (cluster, read, messages_read) = read_frame(&bytes).expect("a frame");
     assert_eq!((cluster, read), (CLUSTER, head()));
     assert_eq!(
@@ -98,6 +98,7 @@ fn a_finished_frame_is_empty_and_keeps_a_little_capacity() {
         assert_eq!(frame.finish(CLUSTER, head()), once.finish(CLUSTER, head()));
         assert_eq!(frame.len(), 0);
         assert!((1..=FRAME_CAPACITY_MAX).contains(&frame.body.capacity()));
+        assert!(frame.finished.capacity() <= FRAME_CAPACITY_MAX);
     }
 }
 
@@ -105,7 +106,7 @@ fn a_finished_frame_is_empty_and_keeps_a_little_capacity() {
 fn a_truncated_frame_yields_its_complete_messages_and_then_one_error() {
     let mut frame = FrameBuffer::default();
     messages().iter().for_each(|msg| frame.push(msg));
-    let bytes = frame.finish(CLUSTER, head());
+    let bytes = frame.finish(CLUSTER, head()).into_owned();
     for end in 0..bytes.len() {
         let Ok((.., read)) = read_frame(&bytes[..end]) else {
             continue;
@@ -139,7 +140,7 @@ fn a_claimed_length_reserves_nothing() {
         ver: 1,
         data: Blob::EMPTY,
     });
-    let mut bytes = frame.finish(CLUSTER, head());
+    let mut bytes = frame.finish(CLUSTER, head()).into_owned();
     bytes.pop();
     bytes.extend_from_slice(&[0xff; 9]);
     bytes.push(0x01);
@@ -178,7 +179,7 @@ fn a_copy_is_written_without_a_message_as_it_is_with_one() {
 fn a_put_of_a_name_that_no_actor_has_is_malformed() {
     let mut frame = FrameBuffer::default();
     frame.copy(&key("a\nb"), copied(false, b""));
-    let bytes = frame.finish(CLUSTER, head());
+    let bytes = frame.finish(CLUSTER, head()).into_owned();
     let (.., mut read) = read_frame(&bytes).expect("the header is whole");
     assert!(read.next().is_some_and(|read| read.is_err()));
 }
@@ -212,7 +213,7 @@ proptest! {
     ) {
         let mut frame = FrameBuffer::default();
         messages().iter().for_each(|msg| frame.push(msg));
-        let mut bytes = frame.finish(CLUSTER, head());
+        let mut bytes = frame.finish(CLUSTER, head()).into_owned();
         for (at, with, how) in changes {
             let at = at % bytes.len().max(1);
             match how {

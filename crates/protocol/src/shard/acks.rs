@@ -43,11 +43,9 @@ pub(super) fn receive_frame<'a, E>(
         is_backlogged,
     }) = head.ack
     {
-        out.exchange.peer_queue(from).is_backlogged = is_backlogged;
-        let sent = out
-            .exchange
-            .peer_queue(from)
-            .acked(number, engine.planted());
+        let queue = out.exchange.peer_queue(from);
+        queue.is_backlogged = is_backlogged;
+        let sent = queue.acked(number, engine.planted());
         if same_epoch && !matches!(&copies, KeptCopies::Kept { except } if except.is_empty()) {
             sent.iter()
                 .for_each(|(key, _)| engine.not_kept(from, key, out));

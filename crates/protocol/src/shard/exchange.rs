@@ -74,14 +74,24 @@ struct QueueCursor {
 impl Exchange {
     /// The queue of this peer, which is created if there is none.
     pub(super) fn peer_queue(&mut self, peer: &NodeId) -> &mut PeerQueue {
+        self.entry(peer).1
+    }
+
+    /// As [`peer_queue`](Self::peer_queue), with the clone of the id that is stored here.
+    pub(super) fn entry(&mut self, peer: &NodeId) -> (&NodeId, &mut PeerQueue) {
         self.cursor = QueueCursor::default();
         let at = self.queues.iter().position(|(id, _)| id == peer);
-        let at = at.unwrap_or_else(|| {
-            let at = self.queues.partition_point(|(id, _)| id < peer);
-            self.queues.insert(at, (peer.clone(), PeerQueue::default()));
-            at
-        });
-        &mut self.queues[at].1
+        let at = at.unwrap_or_else(|| self.add(peer));
+        let (id, queue) = &mut self.queues[at];
+        (id, queue)
+    }
+
+    /// Adds an empty queue, and returns its index.
+    #[cold]
+    fn add(&mut self, peer: &NodeId) -> usize {
+        let at = self.queues.partition_point(|(id, _)| id < peer);
+        self.queues.insert(at, (peer.clone(), PeerQueue::default()));
+        at
     }
 
     /// Fills a frame for the next peer that may get one.

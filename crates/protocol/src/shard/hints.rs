@@ -32,6 +32,7 @@ pub(super) struct Hints {
 
 impl Hints {
     /// The node that recently owned this key.
+    #[inline]
     pub(super) fn of(&self, key: &Key) -> Option<&NodeId> {
         let hash = spread(key.hash());
         self.young.get(hash).or_else(|| self.old.get(hash))

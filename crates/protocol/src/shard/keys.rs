@@ -17,10 +17,8 @@ pub(super) struct KeyQueue {
 
 impl KeyQueue {
     pub(super) fn push(&mut self, key: &Key) {
-        if !self.contains(key) {
-            self.queued.insert(key.hash(), ());
-            self.order.push_back(key.clone());
-        }
+        let enqueue = || self.order.push_back(key.clone());
+        self.queued.get_or_insert(key.hash(), enqueue);
     }
 
     pub(super) fn pop(&mut self) -> Option<Key> {

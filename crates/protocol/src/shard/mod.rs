@@ -360,6 +360,19 @@ impl Shard {
         &self.engine
     }
 
+    /// Prefetches the hints that the next calls with these keys will need.
+    pub fn prefetch_hints<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
+        keys.for_each(|key| _ = std::hint::black_box(self.out.hints.of(key)));
+    }
+
+    /// The keys of the queued [`Effect::Run`]s, so that the driver can prefetch their actors.
+    pub fn keys_to_run(&self) -> impl Iterator<Item = &Key> {
+        self.out.effects.iter().filter_map(|effect| match effect {
+            Effect::Run { key, .. } => Some(key),
+            _ => None,
+        })
+    }
+
     fn call(&mut self, token: u64, key: Key, request: Request, is_inside: bool) {
         // The home of a key knows its owner, and needs no hint.
         let hint = match self.engine.has_authority(&key) {

@@ -43,12 +43,14 @@ impl Out {
 
     /// Queues a message for a peer.
     pub(super) fn send(&mut self, to: &NodeId, msg: Msg) {
+        // A deserialized id has its own copy of the name. The hints share one, which stays cached.
+        let (to, queue) = self.exchange.entry(to);
         if let Msg::Forward { key, request, .. } = &msg
             && !request.again
         {
             self.hints.learn(key, to);
         }
-        self.exchange.peer_queue(to).push(msg, self.bytes_max);
+        queue.push(msg, self.bytes_max);
     }
 
     /// The next effect for the driver. Answers come last.

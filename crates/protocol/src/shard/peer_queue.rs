@@ -281,6 +281,7 @@ impl PeerQueue {
             awaited += 1;
         }
         while !frame.is_full() && !self.puts.is_empty() {
+            sent.copies.reserve(self.puts.len().min(PREFETCHED));
             engine.prefetch(self.puts.ahead().take(PREFETCHED));
             for _ in 0..PREFETCHED {
                 if frame.is_full() {

@@ -116,6 +116,7 @@ pub struct NodeId {
 
 impl PartialEq for NodeId {
     /// Compares the incarnation first: two nodes have the same one only by chance.
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
         self.incarnation == other.incarnation && self.name == other.name
     }

@@ -107,7 +107,8 @@ impl<G: GenServer> ActorSlot<G> {
         request: Request,
     ) -> Result<(ActiveActor<G>, Served), Running<G>> {
         let slot = Arc::clone(self);
-        let mut running: Running<G> = Box::pin(async move {
+        // The future is large. Allocating first lets the compiler build it in place.
+        let running = Box::write(Box::new_uninit(), async move {
             let announce = |data| {
                 let actor = Arc::clone(&slot.instance);
                 slot.shard.inbox.push(ToShard::Announce { actor, data });
@@ -116,6 +117,7 @@ impl<G: GenServer> ActorSlot<G> {
             let served = served.await;
             (actor, served)
         });
+        let mut running: Running<G> = Box::into_pin(running);
         running.as_mut().now_or_never().ok_or(running)
     }
 

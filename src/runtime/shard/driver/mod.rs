@@ -64,7 +64,7 @@ pub(super) struct Driver {
     shared: Arc<Shared>,
     handle: Arc<ShardHandle>,
     shard: Shard,
-    /// The lease, as of the beginning of the round.
+    /// The lease, as last checked. Each entry point checks it before its first step.
     lease: Leased,
     actors: ActiveActors,
     pending: PendingReplies,
@@ -159,6 +159,7 @@ impl Driver {
     /// Does a small step of each background job: repair, listing and checkpoint.
     pub(super) fn work_in_background(&mut self) {
         if self.shard.next_deadline() == Deadline::Now {
+            self.check_lease();
             self.step(Input::Repair);
             self.flush();
         }
@@ -177,13 +178,14 @@ impl Driver {
     }
 
     /// Takes the actors whose queues a task must run now.
-    pub(super) fn take_runnable(&mut self) -> Vec<Arc<dyn Resident>> {
+    pub(super) fn take_runnable(&mut self) -> impl ExactSizeIterator<Item = Arc<dyn Resident>> {
         self.actors.take_runnable()
     }
 
     /// Handles the exit of a ractor actor. If it represented an actor, that actor has ended too.
     pub(super) fn ractor_actor_ended(&mut self, ractor_actor: ActorId, abnormal: bool) {
         if let Some(actor) = self.actors.ractor_actor_ended(ractor_actor) {
+            self.check_lease();
             self.ended(&actor, abnormal);
             self.flush();
         }
@@ -196,11 +198,15 @@ impl Driver {
         let any = self.handle.inbox.take(&mut items);
         // One lease check per round is enough. Every client that the round answers is already
         // waiting, so an answer that is correct now is linearizable for that client.
-        self.lease = self.lease_in(self.shard.engine().view());
+        if any {
+            self.check_lease();
+        }
         let mut ticked = false;
         let mut remainder = items.drain(..);
         while !remainder.as_slice().is_empty() {
             let near = remainder.as_slice().iter().take(PREFETCHED);
+            self.shard
+                .prefetch_hints(near.clone().filter_map(called_key));
             self.shard.engine().prefetch(near.filter_map(key_of));
             for item in remainder.by_ref().take(PREFETCHED) {
                 // After a stall, several ticks may be queued. The round coalesces them into one.
@@ -222,6 +228,11 @@ impl Driver {
                 .for_each(|reply_tx| _ = reply_tx.send(()));
         }
         any
+    }
+
+    /// Reads the lease for the steps that follow.
+    fn check_lease(&mut self) {
+        self.lease = self.lease_in(self.shard.engine().view());
     }
 
     fn lease_in(&self, view: &View) -> Leased {
@@ -434,6 +445,7 @@ impl Driver {
         if let Err(error) = read {
             self.shared.network.malformed(from, &error);
         }
+        self.handle.residents.prefetch(self.shard.keys_to_run());
         self.carry_out();
     }
 
@@ -671,6 +683,14 @@ fn settings(shared: &Shared, handle: &ShardHandle) -> Settings {
         has_disk: shared.disk.writer().is_some(),
         planted: shared.planted,
         ..Settings::default()
+    }
+}
+
+/// The key of a call that the shard may have to forward.
+fn called_key(item: &ToShard) -> Option<&Key> {
+    match item {
+        ToShard::Call { key, .. } => Some(key),
+        _ => None,
     }
 }
 

@@ -21,7 +21,8 @@ pub const PREFETCHED: usize = 64;
 pub(super) fn prefetch_keys<'a>(table: &SlotTable<Slot>, keys: impl Iterator<Item = KeyRef<'a>>) {
     let mut buckets = SmallVec::<[usize; PREFETCHED]>::new();
     buckets.extend(keys.filter_map(|key| table.guess(key)));
-    if !buckets.is_empty() {
+    // The loads of a single key cannot overlap.
+    if buckets.len() > 1 {
         prefetch(table, &buckets);
     }
 }
@@ -33,11 +34,12 @@ pub(super) fn prefetch(table: &SlotTable<Slot>, buckets: &[usize]) {
     for (_, slot) in &first_lines(table, buckets) {
         match slot {
             Slot::Rec(rec) => {
-                black_box((rec.ver, rec.stamp, rec.data.first()));
+                black_box((rec.ver, rec.stamp, rec.data.first().copied()));
             }
             Slot::Own(own) => {
                 let keeper = own.keepers.first().map(|(_, acked)| *acked);
-                black_box((own.ver, own.data.first(), keeper, own.running.is_empty()));
+                let byte = own.data.first().copied();
+                black_box((own.ver, byte, keeper, own.running.is_empty()));
                 if let Some(handled) = own.waiting.front() {
                     // The beginning of the request, and its second cache line.
                     let pending = handled.pending();
@@ -55,7 +57,7 @@ pub(super) fn prefetch(table: &SlotTable<Slot>, buckets: &[usize]) {
 /// The same for a checkpoint, which needs only the versions and the states.
 pub(super) fn prefetch_states(table: &SlotTable<Slot>, buckets: &[usize]) {
     for (_, slot) in &first_lines(table, buckets) {
-        black_box((slot.version(), slot.data().first()));
+        black_box((slot.version(), slot.data().first().copied()));
     }
 }
 
