@@ -13,6 +13,11 @@ use crate::actors::stop_all;
 const PARCEL_BYTES: usize = 60_000;
 const PARCELS: usize = 8;
 
+/// The depots that a send makes grow. One is not enough, since a few states may fit after `fill`.
+fn growers() -> impl Iterator<Item = String> {
+    (0..30).map(|number| format!("grower{number}"))
+}
+
 /// An actor that sends, or counts what it receives. It takes a send only when the test has reached
 /// its stage.
 #[derive(Clone)]
@@ -22,7 +27,7 @@ struct Depot(watch::Receiver<u8>);
 enum Order {
     Ship(ReplyTo<()>),
     Count(String),
-    /// Makes another depot grow by far more than the send frees.
+    /// Makes other depots grow by far more than the sends free.
     Commission(ReplyTo<()>),
     Grow,
 }
@@ -55,7 +60,9 @@ impl GenServer for Depot {
                 return to.reply(&());
             }
             Order::Commission(to) => {
-                cx.send::<Self>("grower", Order::Grow)?;
+                for key in growers() {
+                    cx.send::<Self>(&key, Order::Grow)?;
+                }
                 return to.reply(&());
             }
             Order::Grow => {
@@ -105,12 +112,17 @@ async fn a_full_cluster_delivers_its_backlog_and_then_grows_again() -> Res {
     let before = refused(&nodes);
     stage.send_replace(1);
     until("growth is refused", async || refused(&nodes) > before).await;
-    assert_eq!(depot("grower").state().await?, None);
+    let mut states = Vec::new();
+    for key in growers() {
+        states.push(depot(&key).state().await?);
+    }
+    assert!(states.contains(&None), "all have grown");
 
     stage.send_replace(2);
-    for (key, expected) in [("counter", (senders * PARCELS, 0)), ("grower", (0, BYTES))] {
-        until(&format!("the {key} has its sends"), async || {
-            let state = depot(key).state().await.ok().flatten();
+    let counter = ("counter".to_owned(), (senders * PARCELS, 0));
+    for (key, expected) in growers().map(|key| (key, (0, BYTES))).chain([counter]) {
+        until(&format!("{key} has its sends"), async || {
+            let state = depot(&key).state().await.ok().flatten();
             state.is_some_and(|(count, text)| (count, text.len()) == expected)
         })
         .await;
