@@ -240,6 +240,7 @@ fn read_call_chain(asked: &[u8]) -> Option<(u64, CallChain, &[u8])> {
 }
 
 /// The caller and number of a request, if a handler waits for its answer.
+#[inline]
 pub(crate) fn of_handler(request: &Request) -> Option<HandlersCall> {
     let (number, waiting, _) = read_call_chain(request.call())?;
     let caller = *waiting.last()?;
@@ -383,7 +384,7 @@ pub(crate) fn without_id(call: &[u8]) -> Request {
 }
 
 /// A deadlock probe about a handler's call. The called actor answers at once, even if it is not
-/// idle: whether the call is in its queue, and whom its own handler waits for.
+/// idle: whether the call is in its queue, and which calls of its own handler delay it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct DeadlockProbe {
     /// The number of the call.

@@ -1,24 +1,51 @@
 //! Deadlock detection: of actors that call each other in a cycle, one gets an error, and the others
 //! continue.
 
+use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::FutureExt;
+use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize};
+use statekeeper::testing::{Simulation, sleep};
 use statekeeper::{Answer, CallError, Context, GenServer, Node, ReplyTo, Server};
 use tokio::sync::Barrier;
 
-use crate::actors::{Res, solo};
+use crate::actors::{Res, cluster, owner, solo, steady};
+use crate::support::until;
 
 /// A call that is not answered by then fails with another error.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An actor that passes notes on. All handlers begin their calls at the same moment.
+#[derive(Clone)]
 struct Desk {
     together: Arc<Barrier>,
+    /// How many handlers have reached the barrier.
+    arrivals: Arc<AtomicUsize>,
     /// Used instead of the context, as in an application that keeps its node in a static.
     node: Arc<OnceLock<Node>>,
+}
+
+impl Desk {
+    fn new(together: usize) -> Self {
+        Self {
+            together: Arc::new(Barrier::new(together)),
+            arrivals: Arc::default(),
+            node: Arc::default(),
+        }
+    }
+
+    /// Without the timeout, a simulation would report the handler as stuck.
+    async fn wait_for_others(&self) -> Res {
+        self.arrivals.fetch_add(1, SeqCst);
+        tokio::select! {
+            _ = self.together.wait() => Ok(()),
+            () = sleep(CALL_TIMEOUT) => Err("the others have not begun".into()),
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -31,6 +58,10 @@ enum Call {
         past_context: bool,
         here: ReplyTo<usize>,
     },
+    /// Calls `Meet` of that desk, and takes the reply only after a second of other work.
+    AskAndWork(String, ReplyTo<usize>),
+    /// Waits for the others.
+    Meet(ReplyTo<usize>),
     Put(ReplyTo<usize>),
 }
 
@@ -53,14 +84,13 @@ impl GenServer for Desk {
                 here,
             } => {
                 if is_first {
-                    self.together.wait().await;
+                    self.wait_for_others().await?;
                 }
                 let Some(to) = next.pop() else {
                     return here.reply(notes);
                 };
-                let node = self.node.get().ok_or("it has started")?;
                 let to: Server<Self> = match past_context {
-                    true => node.actor::<Self>(&to),
+                    true => self.node.get().ok_or("it has started")?.actor::<Self>(&to),
                     false => cx.actor::<Self>(&to),
                 };
                 let pass = |here| Call::Pass {
@@ -76,18 +106,28 @@ impl GenServer for Desk {
                     .await?;
                 here.reply(notes)
             }
+            Call::AskAndWork(other, to) => {
+                let other = cx.actor::<Self>(&other).timeout(CALL_TIMEOUT);
+                let mut asked = pin!(other.call(Call::Meet));
+                let at_once = asked.as_mut().now_or_never();
+                sleep(Duration::from_secs(1)).await;
+                match at_once {
+                    Some(reply) => reply?,
+                    None => asked.await?,
+                };
+                to.reply(notes)
+            }
+            Call::Meet(to) => {
+                self.wait_for_others().await?;
+                to.reply(notes)
+            }
             Call::Put(to) => to.reply(notes),
         }
     }
 }
 
-/// Starts a node on which that many handlers begin their calls together.
-async fn start(together: usize) -> Node {
-    let node = Arc::new(OnceLock::new());
-    let desk = Desk {
-        together: Arc::new(Barrier::new(together)),
-        node: Arc::clone(&node),
-    };
+async fn start(desk: Desk) -> Node {
+    let node = Arc::clone(&desk.node);
     let started = solo(desk).await.expect("a node");
     node.get_or_init(|| started).clone()
 }
@@ -95,7 +135,7 @@ async fn start(together: usize) -> Node {
 /// Each of `count` desks passes a note to the next one, and the last one to the first. Returns the
 /// clients' results, and the number of notes on each desk.
 async fn pass(count: usize, past_context: bool) -> (Vec<Result<usize, CallError>>, Vec<usize>) {
-    let node = start(count).await;
+    let node = start(Desk::new(count)).await;
     let desk = |at: usize| node.actor::<Desk>(&at.to_string()).timeout(CALL_TIMEOUT);
     let passed = (0..count).map(|at| {
         let to = ((at + 1) % count).to_string();
@@ -138,25 +178,100 @@ async fn of_actors_that_wait_for_each_other_one_is_told_so_and_the_others_go_on(
 }
 
 /// The call from a to b is being handled, so it cannot be aborted. Only queued calls can.
+async fn break_a_cycle_with_a_handled_call(
+    desk: impl Fn(&str) -> Server<Desk>,
+    past_context: bool,
+) {
+    let pass = async |from: &str, next: &[&str]| {
+        let pass = |here| Call::Pass {
+            next: next.iter().map(ToString::to_string).collect(),
+            is_first: true,
+            past_context,
+            here,
+        };
+        desk(from).timeout(CALL_TIMEOUT).call(pass).await
+    };
+    match join(pass("a", &["c", "b"]), pass("c", &["a"])).await {
+        (Err(CallError::Loop), Ok(_)) | (Ok(_), Err(CallError::Loop)) => {}
+        results => panic!("exactly one call must be aborted: {results:?}"),
+    }
+}
+
+/// b has answered a's call, and then calls a. That call is queued while a has not taken its reply.
+async fn call_back_after_the_reply(desk: impl Fn(&str) -> Server<Desk>, together: &Barrier) {
+    let [a, b] = ["a", "b"].map(|name| desk(name).timeout(CALL_TIMEOUT));
+    let call_back = async {
+        together.wait().await;
+        let pass = |here| Call::Pass {
+            next: vec!["a".into()],
+            is_first: false,
+            past_context: false,
+            here,
+        };
+        b.call(pass).await
+    };
+    let asked = a.call(|to| Call::AskAndWork("b".into(), to));
+    assert_eq!(join(asked, call_back).await, (Ok(1), Ok(2)));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deadlock_ends_also_if_some_of_its_calls_are_being_handled() {
-    let node = start(2).await;
+    let node = start(Desk::new(2)).await;
     // The numbers of the calls are random, so each call has the greatest one in some rounds.
     for round in 0..20 {
-        let pass = async |from: &str, next: &[&str]| {
-            let next = next.iter().map(|desk| format!("{desk}{round}")).collect();
-            let from = node.actor::<Desk>(&format!("{from}{round}"));
-            let pass = |here| Call::Pass {
-                next,
-                is_first: true,
-                past_context: round % 2 == 0,
-                here,
-            };
-            from.timeout(CALL_TIMEOUT).call(pass).await
-        };
-        let (a, c) = tokio::join!(pass("a", &["c", "b"]), pass("c", &["a"]));
-        let is_refused = |heard: &Result<usize, CallError>| *heard == Err(CallError::Loop);
-        assert!(is_refused(&a) != is_refused(&c), "{a:?}, {c:?}");
-        assert!(a.is_ok() != c.is_ok(), "{a:?}, {c:?}");
+        break_a_cycle_with_a_handled_call(|name| node.actor::<Desk>(name), round % 2 == 0).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answered_call_is_part_of_no_deadlock() {
+    let desk = Desk::new(2);
+    let node = start(desk.clone()).await;
+    call_back_after_the_reply(|name| node.actor::<Desk>(name), &desk.together).await;
+}
+
+#[tokio::test]
+async fn a_deadlock_ends_also_if_a_leaving_node_defers_one_of_its_calls() -> Res {
+    let desk = Desk::new(3);
+    let cluster = cluster(3, &desk, steady).await?;
+    let [staying, leaving] = [0, 1].map(|at| cluster.node(at));
+    let pass = async |node: &Node, from: &str, to: &str| {
+        let pass = |here| Call::Pass {
+            next: vec![to.into()],
+            is_first: true,
+            past_context: false,
+            here,
+        };
+        node.actor::<Desk>(from).call(pass).await
+    };
+    leaving.actor::<Desk>("idle").call(Call::Put).await?;
+    let begin_calls = async {
+        // The node moves an idle actor away only after it has deferred a call to it.
+        until("the node defers calls", async || {
+            let put = staying.actor::<Desk>("idle").call(Call::Put).await;
+            put.is_ok() && owner::<Desk>(&cluster, "idle").await != Some(1)
+        })
+        .await;
+        desk.together.wait().await;
+    };
+    let leave = async {
+        until("both have begun", async || desk.arrivals.load(SeqCst) == 2).await;
+        join(leaving.leave(), begin_calls).await.0
+    };
+    let results = tokio::join!(pass(&staying, "a", "b"), pass(&leaving, "b", "a"), leave);
+    assert_eq!(results, (Ok(1), Err(CallError::Loop), Ok(())));
+    Ok(())
+}
+
+#[test]
+fn a_simulation_also_tells_handled_calls_from_answered_ones() {
+    let desk = Desk::new(2);
+    let together = Arc::clone(&desk.together);
+    let simulation = Simulation::new().register(move || desk.clone());
+    simulation.run(0..10, async |sim| {
+        sim.settle().await;
+        call_back_after_the_reply(|name| sim.actor::<Desk>(name), &together).await;
+        break_a_cycle_with_a_handled_call(|name| sim.actor::<Desk>(name), false).await;
+        Ok(())
+    });
 }

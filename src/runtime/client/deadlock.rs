@@ -15,7 +15,11 @@
 //!   be aborted, and does not count.
 //! - *The aborted call did not run*: the actor removes it from its queue, and then answers it.
 //! - *The deadlock was real*: the handler traverses the cycle twice. If it finds the same calls,
-//!   all of them were waiting when the second traversal began.
+//!   all of them were waiting when the second traversal began. A traversal ends at a call that is
+//!   neither queued nor being handled: its answer may be on its way to the caller.
+//!
+//! A leaving node defers the calls of its peers before they reach an actor. So there a traversal
+//! continues at every call, and may abort one without need.
 //!
 //! An actor whose queue is full accepts no probes. The deadlock then ends when a call times out.
 
@@ -29,6 +33,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::{self, CALL_CHAIN_MAX, CallTransport, DeadlockProbe, HandlersCall};
 use crate::encoding;
+use crate::protocol::blob::Blob;
 use crate::protocol::types::Key;
 use crate::util::sync::lock;
 
@@ -41,7 +46,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A call that a handler waits for.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct OpenCall {
+struct OpenCall {
     /// Its number.
     number: u64,
     /// The actor that was called.
@@ -77,10 +82,14 @@ impl OpenCalls {
         OpenCallGuard(self, call)
     }
 
-    /// The calls that an actor's handler waits for.
-    pub(crate) fn of(&self, actor: &Key) -> Vec<OpenCall> {
-        let open = lock(&self.0);
-        open.get(&actor.hash()).cloned().unwrap_or_default()
+    /// An actor's answer to a probe about a call: whether the call is queued, and the calls of the
+    /// actor's handler that delay it. `is_pending` says whether it waits outside the queue.
+    pub(crate) fn probe_answer(&self, actor: &Key, is_queued: bool, is_pending: bool) -> Blob {
+        let open = match is_queued || is_pending {
+            true => lock(&self.0).get(&actor.hash()).cloned(),
+            false => None,
+        };
+        call::answered(&(is_queued, open.unwrap_or_default())).unwrap_or_default()
     }
 }
 
@@ -121,13 +130,19 @@ async fn detect_deadlock(
 /// The calls that form a cycle with this one, each as (is it queued, its number). Empty if there is
 /// no cycle.
 async fn cycle(transport: &dyn CallTransport, call: HandlersCall, at: &Key) -> Vec<(bool, u64)> {
-    let mut asked = BTreeSet::new();
+    let (mut visited, mut probes) = (BTreeSet::new(), 0);
     let mut next = vec![(at.clone(), call.number, Vec::new())];
     while let Some((actor, number, mut path)) = next.pop() {
-        if asked.len() == CALL_CHAIN_MAX || !asked.insert(actor.hash()) {
+        if probes == CALL_CHAIN_MAX || visited.contains(&actor.hash()) {
             continue;
         }
+        probes += 1;
         let (is_queued, open) = ask(transport, &actor, number, false).await;
+        // This call waits for nobody. Another call to the actor may, so the actor stays unvisited.
+        if !is_queued && open.is_empty() {
+            continue;
+        }
+        visited.insert(actor.hash());
         path.push((is_queued, number));
         if actor.hash() == call.caller {
             return path;
@@ -138,8 +153,8 @@ async fn cycle(transport: &dyn CallTransport, call: HandlersCall, at: &Key) -> V
     Vec::new()
 }
 
-/// Probes the actor that received a call: is the call still queued, and whom does the actor's own
-/// handler wait for? For `aborts`, see [`DeadlockProbe`].
+/// Probes the actor that received a call, and returns its [answer](OpenCalls::probe_answer). For
+/// `aborts`, see [`DeadlockProbe`].
 async fn ask(
     transport: &dyn CallTransport,
     actor: &Key,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
 
-use crate::call::{self, CallTransport, DeadlockProbe, Executor, StubTransport};
+use crate::call::{CallTransport, DeadlockProbe, Executor, StubTransport};
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
@@ -93,7 +93,8 @@ struct SimSlot {
     queue: VecDeque<Request>,
     /// None while the task of a handler owns it.
     actor: Option<Box<dyn AnyActor>>,
-    task: Option<TaskId>,
+    /// The task of the running handler, and its request.
+    task: Option<(TaskId, Request)>,
 }
 
 /// A request that an actor has handled.
@@ -162,7 +163,7 @@ impl SimActors {
 
     /// Stops an actor, even in the middle of a handler.
     pub(super) fn stop(&mut self, place: &ActorOnNode) {
-        if let Some(task) = self.slots.remove(place).and_then(|slot| slot.task) {
+        if let Some((task, _)) = self.slots.remove(place).and_then(|slot| slot.task) {
             self.handlers.abort(task);
         }
     }
@@ -221,6 +222,7 @@ impl SimActors {
             gen_,
             sim_calls,
             queue,
+            task,
             ..
         }) = self.slots.get_mut(place)
         else {
@@ -247,8 +249,10 @@ impl SimActors {
             {
                 answer(queue.remove(at), DeadlockProbe::refusal());
             }
-            let whom = (queue.iter().any(is_it), sim_calls.open_calls.of(&place.1));
-            answer(request, call::answered(&whom).unwrap_or_default());
+            let is_queued = queue.iter().any(is_it);
+            let is_handled = task.as_ref().is_some_and(|(_, handled)| is_it(handled));
+            let open = &sim_calls.open_calls;
+            answer(request, open.probe_answer(&place.1, is_queued, is_handled));
         }
         answers
     }
@@ -268,7 +272,7 @@ impl SimActors {
         );
         let clock: Arc<dyn Executor> = Arc::new(slot.sim_calls.clone());
         let port = Arc::clone(&self.port);
-        slot.task = Some(self.handlers.spawn(Box::pin(async move {
+        let task = self.handlers.spawn(Box::pin(async move {
             let instance = Instance::new(place.1.clone(), gen_, 0);
             let at = place.clone();
             let announce = move |data| port.command(WorldCommand::Announce(at.clone(), gen_, data));
@@ -287,7 +291,8 @@ impl SimActors {
                 },
                 actor,
             )
-        })));
+        }));
+        slot.task = Some((task, begun.clone()));
         Some(begun)
     }
 

@@ -26,7 +26,7 @@ use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
-use crate::call::{self, DeadlockProbe};
+use crate::call::{self, DeadlockProbe, HandlersCall};
 use crate::gen_server::GenServer;
 use crate::protocol::engine::{CallAnswer, REQUEST_BYTES, Ran, Request};
 use crate::protocol::shard::{Cast, FinalSnapshot};
@@ -60,6 +60,8 @@ pub(super) struct ActorSlot<G: GenServer> {
 /// A handler that is suspended at an `await`.
 struct SuspendedHandler {
     task: AbortHandle,
+    /// The call that it handles, if another handler waits for that.
+    call: Option<HandlersCall>,
     /// None if the call came from the queue.
     caller: Option<DirectCaller>,
 }
@@ -122,15 +124,20 @@ impl<G: GenServer> ActorSlot<G> {
     }
 
     /// Continues a suspended handler in a task of its own.
-    fn continue_in_task(self: Arc<Self>, running: Running<G>, caller: Option<DirectCaller>) {
-        let (slot, mut call) = (Arc::clone(&self), Some((running, caller)));
+    fn continue_in_task(
+        self: Arc<Self>,
+        running: Running<G>,
+        call: Option<HandlersCall>,
+        caller: Option<DirectCaller>,
+    ) {
+        let (slot, mut pending) = (Arc::clone(&self), Some((running, caller)));
         let has_begun = self.turns.wait(|| {
-            let (running, caller) = call.take().expect("it is begun once");
+            let (running, caller) = pending.take().expect("it is begun once");
             let task = slot.shard.runtime.clone().spawn(slot.end_of(running));
             let task = task.abort_handle();
-            SuspendedHandler { task, caller }
+            SuspendedHandler { task, call, caller }
         });
-        if !has_begun && let Some((running, caller)) = call {
+        if !has_begun && let Some((running, caller)) = pending {
             discard(running);
             self.give_back(caller);
         }
@@ -271,7 +278,7 @@ impl<G: GenServer> ActorSlot<G> {
             return false;
         };
         drop(actor);
-        if let Some(SuspendedHandler { task, caller }) = waiting {
+        if let Some(SuspendedHandler { task, caller, .. }) = waiting {
             task.abort();
             self.give_back(caller);
         }
@@ -294,8 +301,11 @@ impl<G: GenServer> ActorSlot<G> {
                 .withdraw(is_it, |call| answer(call, DeadlockProbe::refusal()));
         }
         let is_queued = self.turns.has(is_it);
-        let open = self.shard.this_node.open_calls.of(&self.instance.key);
-        let reply = call::answered(&(is_queued, open)).unwrap_or_default();
+        let handled = self.turns.inspect_waiting(|handler| handler.call);
+        let is_handled = handled.is_some_and(|call| call.number == probe.number);
+        let may_be_deferred = self.shard.this_node.transport.is_leaving();
+        let open = &self.shard.this_node.open_calls;
+        let reply = open.probe_answer(&self.instance.key, is_queued, is_handled || may_be_deferred);
         answer(request, reply);
         self.shard.inbox.wake();
     }
@@ -338,8 +348,9 @@ impl<G: GenServer> Resident for ActorSlot<G> {
         let (actor, served) = match self.begin(actor, request.clone()) {
             Ok(served) => served,
             Err(running) => {
+                let call = call::of_handler(&request);
                 let (caller, wait) = self.caller(request, queued, client);
-                self.continue_in_task(running, Some(caller));
+                self.continue_in_task(running, call, Some(caller));
                 return Ok(CallReply::FromHandler(wait));
             }
         };
@@ -387,13 +398,14 @@ impl<G: GenServer> Resident for ActorSlot<G> {
             let Some((actor, request)) = self.turns.next() else {
                 return;
             };
+            let call = call::of_handler(&request);
             match self.begin(actor, request) {
                 Ok((actor, served)) => {
                     let report = || self.report(served.ran, served.ver, None);
                     self.with_casts(served.ver, served.casts, report);
                     self.release(actor, served.health);
                 }
-                Err(running) => return self.continue_in_task(running, None),
+                Err(running) => return self.continue_in_task(running, call, None),
             }
         }
         self.run_later();

@@ -107,6 +107,11 @@ impl<P, C, W> Turns<P, C, W> {
         !state.has_ended
     }
 
+    /// Reads from the suspended handler, if there is one.
+    pub(crate) fn inspect_waiting<T>(&self, read: impl FnOnce(&W) -> Option<T>) -> Option<T> {
+        self.state().waiting.as_ref().and_then(read)
+    }
+
     /// Records that the suspended handler has completed. None if the actor has ended.
     pub(crate) fn end_wait(&self) -> Option<W> {
         self.state().waiting.take()
