@@ -52,6 +52,10 @@ impl PathMonitor {
     pub(crate) fn check(&mut self) {
         let (hub, links) = (&self.hub, self.hub.links());
         let silence = hub.config.silence;
+        // A late check pings too, so that the answers can arrive before the next check.
+        for link in links.iter().filter(|link| link.silence() > silence / 2) {
+            hub.ask_for_time(link);
+        }
         let since = std::mem::replace(&mut self.last, Instant::now()).elapsed();
         let was_late = std::mem::replace(&mut self.is_late, since > CHECK_GAP_MAX.max(silence / 2));
         if self.is_late && !was_late {
@@ -61,9 +65,6 @@ impl PathMonitor {
         let mut others = links.iter().filter(|link| hub.hears_directly(link));
         let hears_others = others.next().is_some();
         for link in links {
-            if link.silence() > silence / 2 {
-                hub.ask_for_time(&link);
-            }
             let is_due = match link.is_relayed {
                 true => link.age() > RELAY_MIN,
                 false => hears_others && link.silence() > silence,
@@ -91,6 +92,10 @@ async fn search(hub: Arc<Hub>, link: Arc<Link>) {
         let Some((socket, purpose)) = path.await else {
             return;
         };
+        // After a stall of this node, the peer may only now have answered a ping.
+        if hub.hears_directly(&link) {
+            return;
+        }
         let name = Some(member.id.name.as_str());
         let agreed = agree(&hub, name, &member.addr, socket, purpose, Some(link.id)).await;
         if let Err(error) = agreed {

@@ -113,6 +113,12 @@ async fn two_that_dial_each_other_at_once_have_one_link() {
         let mut b = Node::start("b@links", &partitions).await;
         let (one, other) = tokio::join!(a.dial(&b), b.dial(&a));
         assert_eq!((one, other), (Ok(b.me.clone()), Ok(a.me.clone())));
+        let only = |node: &Node| match &node.net.hub.links()[..] {
+            [link] if link.stage() == Stage::Up => Some(link.id),
+            _ => None,
+        };
+        let is_settled = || only(&a).is_some_and(|id| only(&b) == Some(id));
+        until("both have the same link", is_settled).await;
         let (one, other) = (a.me.clone(), b.me.clone());
         for (node, peer) in [(&mut a, other), (&mut b, one)] {
             // One of the two links may have been up for a moment.
@@ -179,8 +185,8 @@ async fn a_third_node_relays_when_there_is_no_direct_path() {
         one.dial(other).await.unwrap();
     }
     // A newcomer that cannot be reached directly.
-    let dialled = a.net.dial(Some("b@links"), &b.me.addr).await;
-    assert_eq!(dialled, Ok(b.me.clone()));
+    let dialled = retried(async || a.net.dial(Some("b@links"), &b.me.addr).await).await;
+    assert_eq!(dialled, b.me);
     until("b knows of it as well", || is_relayed(&b, &a)).await;
     assert!(is_relayed(&a, &b));
     // A proxied request and its response are relayed, too.
@@ -190,8 +196,8 @@ async fn a_third_node_relays_when_there_is_no_direct_path() {
     });
     b.net.answer_with(&echo);
     let mut answer = Vec::new();
-    let asked = a.net.ask(&b.me.id.name, b"hello", &mut answer).await;
-    assert!(asked.is_ok() && answer == b"hello", "{asked:?}");
+    retried(async || a.net.ask(&b.me.id.name, b"hello", &mut answer).await).await;
+    assert_eq!(answer, b"hello");
     // The direct path recovers, breaks again, and recovers again.
     for is_partitioned in [false, true, false] {
         set(is_partitioned);
@@ -219,6 +225,16 @@ async fn a_third_node_relays_when_there_is_no_direct_path() {
     }
 }
 
+/// Makes up to three attempts. Each asks for a relay once, and a stalled node does not relay.
+async fn retried<T, E: std::fmt::Debug>(mut attempt: impl AsyncFnMut() -> Result<T, E>) -> T {
+    for _ in 0..2 {
+        if let Ok(value) = attempt().await {
+            return value;
+        }
+    }
+    attempt().await.unwrap()
+}
+
 /// Makes two nodes exchange frames all the time, as members of a cluster do.
 fn talk(one: &Node, other: &Node) {
     for (net, to) in [(&one.net, &other.me.id), (&other.net, &one.me.id)] {
@@ -231,8 +247,8 @@ fn talk(one: &Node, other: &Node) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn peers_that_have_nothing_to_say_keep_their_links() {
+#[tokio::test]
+async fn peers_that_have_nothing_to_say_keep_their_links_also_after_a_stall() {
     let partitions = Arc::default();
     let a = Node::start("a@links", &partitions).await;
     let b = Node::start("b@links", &partitions).await;
@@ -245,6 +261,8 @@ async fn peers_that_have_nothing_to_say_keep_their_links() {
     talk(&b, &c);
     let links = a.net.hub.links();
     let silence = a.net.hub.config.silence;
+    // All three nodes run on this thread.
+    std::thread::sleep(silence);
     until("they would have been replaced", || {
         links.iter().all(|link| link.age() > 4 * silence)
     })
