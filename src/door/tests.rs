@@ -238,9 +238,10 @@ async fn a_shell_reaches_the_nodes_of_other_machines_through_one_of_its_own() {
     }
     // More requests than permits, each with a response that spans many records.
     let shell = here.attach("b").await.unwrap();
-    let long = run("20000");
+    let line = format!("{:0>900}", 200);
+    let long = run(&line);
     for answer in join_all((0..40).map(|_| shell.ask(&long))).await {
-        assert_eq!(answer.unwrap().unwrap(), vec!["b: 20000"; 20_001]);
+        assert_eq!(answer.unwrap().unwrap(), vec![format!("b: {line}"); 201]);
     }
     // A long request.
     let question = run(&"x".repeat(1 << 20));

@@ -13,7 +13,8 @@ use statekeeper::{
     Version,
 };
 
-use crate::actors::counter::{self, Forgetful};
+use crate::actors::counter::Step::{Add, After, Arrive};
+use crate::actors::counter::{self, Counter, Forgetful};
 use crate::actors::{Res, solo};
 use crate::support::depth::at_depth;
 use crate::support::until;
@@ -348,14 +349,16 @@ async fn an_actor_gets_the_call_that_it_wanted_later_once() {
 
 #[tokio::test]
 async fn a_timer_activates_a_passivated_actor() {
-    let builder = with_short_idle().register(Desk);
+    let shared = Counter::default();
+    let builder = with_short_idle().register(shared.clone());
     let node = builder.start().await.expect("a node");
-    let desk = node.actor::<Desk>("one");
-    let remind = desk.call(|to| Call::Remind(1_000, Then::Nothing, to));
-    assert_eq!(remind.await, Ok(()));
-    until("it is passivated", async || !is_active(&node).await).await;
-    until("it is active again", async || is_active(&node).await).await;
-    has_notes(&desk, &["after 1000"]).await;
+    let one = node.actor::<Counter>("one");
+    let timer = After(Duration::from_secs(1), vec![Add(1), Arrive]);
+    assert_eq!(counter::run(&one, [timer]).await, Ok(0));
+    let is_passivated = async || node.local::<Counter>().await.expect("a list").is_empty();
+    until("it is passivated", is_passivated).await;
+    shared.gate.has(1).await;
+    assert_eq!(counter::add(&one, 0).await, Ok(1));
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 
 use std::env::temp_dir;
 use std::fs;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
@@ -78,6 +78,11 @@ async fn no_call_times_out_early() -> Res {
     Ok(())
 }
 
+/// A process that another test has just forked holds a copy of the socket until it execs.
+fn wait_until_closed(addr: SocketAddr) {
+    crate::support::wait_until("nobody listens", || TcpStream::connect(addr).is_err());
+}
+
 #[tokio::test]
 async fn what_was_answered_survives_each_node() -> Res {
     let cluster = counters(3).await?;
@@ -86,10 +91,7 @@ async fn what_was_answered_survives_each_node() -> Res {
     for node in 0..3 {
         let old = cluster.node(node);
         cluster.kill(node).await;
-        assert!(
-            TcpStream::connect(old.addr()).is_err(),
-            "its port is closed"
-        );
+        wait_until_closed(old.addr());
         assert!(matches!(
             add(&cluster, node, 1).await,
             Err(CallError::Leaving)
@@ -192,8 +194,7 @@ fn a_cluster_outlives_no_runtime_and_leaves_nothing_behind() -> Res {
         let addr = cluster.node(0).addr();
         assert_eq!(Runtime::new()?.block_on(add(&cluster, 0, 1))?, 1);
         drop(cluster);
-        // A process that another test has just forked holds a copy of the socket until it execs.
-        crate::support::wait_until("nobody listens", || TcpStream::connect(addr).is_err());
+        wait_until_closed(addr);
         let ip = addr.ip().to_string();
         let files = fs::read_dir(temp_dir())?.filter_map(Result::ok);
         let left = files.filter(|file| file.file_name().to_string_lossy().contains(&ip));

@@ -37,7 +37,7 @@ impl Cluster {
         Self::start_with(Sandbox::new(), count, |spec| spec)
     }
 
-    /// Like `start`, with long failure detection timeouts, for a test in which no node dies.
+    /// Like `start`, with long failure detection timeouts. Only guardians report a death quickly.
     pub(crate) fn lenient(count: u8) -> Self {
         Self::start_with(Sandbox::lenient(), count, |spec| spec)
     }

@@ -365,10 +365,10 @@ impl Node {
         memory::bytes(self.pid, "VmRSS").expect("it runs")
     }
 
-    /// The pid of the node's guardian.
+    /// Waits until the node's guardian has started, and returns its pid.
     #[track_caller]
     pub(crate) fn guardian(&self) -> Pid {
-        guardian_of(self.pid).expect("a guardian")
+        wait_guarded(self.pid)
     }
 
     /// For a node in a container: its process 1, and the child of that.
@@ -491,6 +491,17 @@ pub(crate) fn guardian_of(node: u32) -> Option<Pid> {
     let processes = fs::read_dir("/proc").expect("the processes").flatten();
     let mut pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     pids.find(is_guardian).map(Pid::from_raw)
+}
+
+/// Waits until the guardian of a node's process reads its input. Before that, it neither ignores
+/// signals nor reports a crash.
+#[track_caller]
+pub(crate) fn wait_guarded(node: u32) -> Pid {
+    let is_reading = |guardian: &Pid| {
+        let waits_in = fs::read_to_string(format!("/proc/{guardian}/wchan"));
+        waits_in.is_ok_and(|function| function.contains("pipe"))
+    };
+    wait_for("a guardian", || guardian_of(node).filter(is_reading))
 }
 
 pub(crate) fn short(name: &str) -> &str {

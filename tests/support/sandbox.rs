@@ -181,6 +181,12 @@ impl Sandbox {
         });
     }
 
+    /// Waits until a node without a shell has started. It may join its cluster before that.
+    #[track_caller]
+    pub(crate) fn wait_started(&self, name: &str) {
+        self.wait_logged(name, " listening on ");
+    }
+
     /// What the node called `name` logged so far.
     pub(crate) fn log(&self, name: &str) -> String {
         fs::read_to_string(self.log_file(name)).unwrap_or_default()

@@ -264,7 +264,8 @@ mod tests {
             sleep(2 * BIND_RETRY_INTERVAL).await;
             drop(last);
         };
-        let (bound, ()) = tokio::join!(bind_with_retry(addr), ends);
+        // If a stall makes both due at once, the address is freed first.
+        let ((), bound) = tokio::join!(biased; ends, bind_with_retry(addr));
         assert_eq!(bound.unwrap().local_addr().unwrap(), addr);
         assert!(
             bind_with_retry("192.0.2.1:1".parse().unwrap())

@@ -218,8 +218,11 @@ mod tests {
         groups
     }
 
+    /// The frames arrive without delay. By the real clock, a stall would make the peer distant.
     fn arrived(groups: &mut Groups, ack_flags: AckFlags, lanes: &[usize]) -> Lanes {
-        groups.arrived(lanes.iter().map(|lane| (*lane, ack_flags)), Instant::now())
+        let sent_at = groups.in_flight.front().map(|group| group.sent_at);
+        let frames = lanes.iter().map(|lane| (*lane, ack_flags));
+        groups.arrived(frames, sent_at.unwrap_or_else(Instant::now))
     }
 
     #[test]

@@ -48,8 +48,10 @@ async fn concurrent_durable_calls_share_their_fsyncs() -> Res {
     let node = cluster.node(0);
     let one = async |key: u64| add(&actor::<Counter>(&node, &key.to_string()).durable(), 1).await;
     let (mut in_a_row, mut together) = (Duration::MAX, Duration::MAX);
-    // Alternate the two, so that a busy machine slows both.
-    for _ in 0..3 {
+    // Alternate the two, so that a busy machine slows both. Each needs a round without a stall.
+    let mut rounds = 0;
+    while rounds < 3 || (rounds < 30 && 2 * together >= in_a_row) {
+        rounds += 1;
         let begun = Instant::now();
         for key in 0..ACTORS {
             one(key).await?;
@@ -61,7 +63,7 @@ async fn concurrent_durable_calls_share_their_fsyncs() -> Res {
     }
     assert!(2 * together < in_a_row, "{together:?} and {in_a_row:?}");
     power_cycle(&cluster).await?;
-    add_to_all::<Counter>(&cluster.node(1), 0, 6).await
+    add_to_all::<Counter>(&cluster.node(1), 0, 2 * rounds).await
 }
 
 #[tokio::test]

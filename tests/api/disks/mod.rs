@@ -22,7 +22,7 @@ use statekeeper::{Answer, CallError, Context, GenServer, Node, NodeBuilder, Vers
 
 use crate::actors::counter::Step::{Add, At, CastTo, Delete};
 use crate::actors::counter::{Call, Counter, add, run};
-use crate::actors::{Res, actor, locate, power_cycle};
+use crate::actors::{Res, actor, locate, power_cycle, steady};
 use crate::support::{WAIT_TIMEOUT, until};
 
 /// How many actors a test needs so that each node owns some, and is a keeper of others.
@@ -63,6 +63,11 @@ fn without_disk(config: Config) -> NodeBuilder {
 /// A node with a disk and counters.
 fn with_disk(config: Config) -> NodeBuilder {
     without_disk(config).disk()
+}
+
+/// Like [`with_disk`], for tests that expect exact errors or members, also on a busy machine.
+fn steady_with_disk(config: Config) -> NodeBuilder {
+    steady(config).register(Counter::default()).disk()
 }
 
 /// Starts three nodes. Returns their data directory, too.

@@ -9,10 +9,14 @@ use crate::actors::retried;
 
 #[tokio::test]
 async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomplete() -> Res {
-    let cluster = Cluster::start(5, |config| with_disk(config).register(Cache)).await?;
+    // A quarter of the keys have both copies on the isolated nodes, by chance.
+    const KEYS: u64 = 80;
+    let cluster = Cluster::start(5, |config| steady_with_disk(config).register(Cache)).await?;
     let node = cluster.node(0);
-    add_to_all::<Counter>(&cluster.node(3), 1, 1).await?;
-    add_to_all::<Cache>(&cluster.node(3), 1, 1).await?;
+    for key in (0..KEYS).map(|it| it.to_string()) {
+        add(&actor::<Counter>(&cluster.node(3), &key), 1).await?;
+        add(&actor::<Cache>(&cluster.node(3), &key), 1).await?;
+    }
     node.wait_safe(WAIT_TIMEOUT).await?;
     let missing = [3, 4].map(|it| cluster.node(it).name().clone());
     (0..3).for_each(|one| (3..5).for_each(|other| cluster.cut(one, other)));
@@ -22,7 +26,7 @@ async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomple
     .await;
 
     let (mut served, mut begun_anew) = (0, 0);
-    for key in (0..ACTORS).map(|it| it.to_string()) {
+    for key in (0..KEYS).map(|it| it.to_string()) {
         begun_anew += 1 - add(&actor::<Cache>(&node, &key), 0).await?;
         let (counter, mut answer) = (node.actor::<Counter>(&key), Err(CallError::Lost));
         // A busy machine may cost the node its lease for a moment.
@@ -40,7 +44,7 @@ async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomple
         }
     }
     assert!(
-        served > 0 && served < ACTORS && begun_anew > 0,
+        served > 0 && served < KEYS && begun_anew > 0,
         "{served} {begun_anew}"
     );
     let mut names: Vec<_> = node.keys::<Counter>().collect().await;
@@ -50,7 +54,7 @@ async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomple
     );
     assert_eq!(names.len() as u64, served);
     let caches = node.keys_with_prefix::<Cache>("");
-    assert_eq!(retried(async || caches.count().await).await, ACTORS);
+    assert_eq!(retried(async || caches.count().await).await, KEYS);
     let unsafe_now = node.wait_safe(Duration::ZERO).await.expect_err("keys wait");
     assert!(
         unsafe_now.to_string().contains(missing[0].as_str()),

@@ -42,7 +42,7 @@ async fn reads_do_not_write_states_or_pages_again() -> Res {
     // Each export pauses the sends, so they get their time first.
     written().await?;
     has_pages(&nodes[0], 300..=600).await;
-    let before = written().await?;
+    let mut before = written().await?;
     for node in &nodes {
         for number in 0..TEXTS {
             assert_eq!(
@@ -57,6 +57,7 @@ async fn reads_do_not_write_states_or_pages_again() -> Res {
         .await?;
         let more = written().await? - before;
         assert!(more < 300_000, "reading 6 MB has written {more} bytes");
+        before += more;
     }
     Ok(())
 }

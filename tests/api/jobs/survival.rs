@@ -96,7 +96,7 @@ async fn a_job_that_has_begun_survives_a_power_loss_and_full_shutdowns() -> Res 
 /// The job's node stops last, so it has no keeper to record the release of its attempt.
 #[tokio::test]
 async fn nodes_that_stop_one_after_the_other_do_not_count_as_lost() -> Res {
-    let (cluster, outside) = with_job(|config| Node::builder(config).disk()).await?;
+    let (cluster, outside) = with_job(|config| steady(config).disk()).await?;
     for begun in 1..=2 {
         outside.has(begun, 1).await;
         cluster.ready().await?;

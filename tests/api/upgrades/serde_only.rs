@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::{Deserialize, Serialize};
 use statekeeper::testing::Cluster;
-use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo};
+use statekeeper::{Answer, BoxError, CallError, Context, GenServer, ReplyTo};
+
+use crate::actors::steady;
 
 /// Adds to the balance, and replies with the new one, in the unit of the release.
 #[derive(Serialize, Deserialize)]
@@ -100,7 +102,7 @@ async fn a_state_is_converted_when_read_and_stored_anew_when_changed() -> Result
     let is_new = Arc::new(AtomicBool::new(false));
     let builds_new = is_new.clone();
     let cluster = Cluster::start(3, move |config| {
-        let builder = Node::builder(config).disk();
+        let builder = steady(config).disk();
         match builds_new.load(Ordering::Relaxed) {
             true => builder.register(Account),
             false => builder.register(OldAccount),

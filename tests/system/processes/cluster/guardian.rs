@@ -10,7 +10,7 @@ use statekeeper::guardian;
 use tokio::runtime::Runtime;
 
 use crate::support::cluster::Cluster;
-use crate::support::node::{Spec, can_contain};
+use crate::support::node::{Spec, can_contain, wait_guarded};
 use crate::support::sandbox::{Sandbox, is_running};
 use crate::support::skipped::skipped;
 use crate::support::{reexec, wait_until};
@@ -27,7 +27,11 @@ fn has_death_notice(cluster: &Cluster, names: [&str; 2]) -> bool {
 
 /// Nodes whose lease is longer than the call timeout.
 fn start_with_long_lease(count: u8) -> Cluster {
-    Cluster::start_with(Sandbox::new(), count, with_long_lease)
+    let cluster = Cluster::start_with(Sandbox::new(), count, with_long_lease);
+    for node in cluster.nodes() {
+        wait_guarded(node.pid());
+    }
+    cluster
 }
 
 fn with_long_lease(spec: Spec) -> Spec {
@@ -62,6 +66,7 @@ fn in_a_container_a_crash_is_reported_too_and_a_signal_reaches_the_node() {
     let player = cluster.player_on("a", "b");
     let a = cluster.take("a");
     let [_, node] = a.init_and_node();
+    wait_guarded(node.as_raw().unsigned_abs());
     signal::kill(node, Signal::SIGKILL).expect("a node to kill");
     assert_eq!(cluster.node("c").reward(&player, 1), "2");
     assert_eq!(a.wait_for_end().code(), Some(128 + 9));
@@ -121,13 +126,7 @@ fn a_lost_guardian_is_replaced_and_its_successor_reports_the_crash() {
     cluster
         .sandbox
         .wait_logged("a", "another one has taken its place");
-    let successor = a.guardian();
-    assert_ne!(successor, first);
-    // A guardian accepts no death notice from a parent that it has not seen yet.
-    wait_until("the successor reads its input", || {
-        let waits_in = std::fs::read_to_string(format!("/proc/{successor}/wchan"));
-        waits_in.is_ok_and(|function| function.contains("pipe"))
-    });
+    assert_ne!(a.guardian(), first);
     cluster.kill9("a");
     assert_eq!(cluster.node("c").reward(&player, 1), "2");
 }

@@ -164,8 +164,10 @@ fn two_users_in_browsers_see_only_their_own_notes_and_stay_signed_in_through_a_k
         ] {
             assert_eq!(status(&mut bob, verb, path).await?, 403, "{verb} {path}");
         }
-        ann.run("document.querySelector('li button').click()")
+        // The response clears the problem, and may arrive after the event.
+        ann.run("problem.textContent = 'pending'; document.querySelector('li button').click()")
             .await?;
+        ann.until("problem.textContent === ''").await?;
         wait_for_notes(&mut ann, &["ann: tea"]).await?;
         add(&mut ann, &"x".repeat(501)).await?;
         ann.until("problem.innerText === 'too long'").await?;

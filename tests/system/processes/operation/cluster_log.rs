@@ -22,6 +22,7 @@ fn the_log_of_a_service_has_its_release_and_options_first_and_the_handover_last(
     let joined = || a.view().members == ["a", "b", "s"];
     let service = cluster.add_as(service(&cluster, "s"));
     wait_until("it has joined", joined);
+    cluster.sandbox.wait_started("s");
     service.terminate();
     let text = log();
     let lines: Vec<&str> = text.lines().collect();
@@ -107,7 +108,7 @@ fn threads_that_a_handler_blocks_do_not_look_like_a_lost_network() {
     let start = |name| LoggingNode::start(&sandbox, name, &envs, to_file(&sandbox, name));
     let (mut a, _b) = (start("a"), start("b"));
     wait_until("they serve", || a.ask("key").starts_with("Ok"));
-    assert_eq!(a.ask("key 3000 block"), "it blocks");
+    assert_eq!(a.ask("key 7000 block"), "it blocks");
     for reported in [
         "the threads of this node do not run",
         "the threads of this node run again, after ",

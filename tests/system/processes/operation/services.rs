@@ -45,6 +45,7 @@ fn a_node_without_any_input_is_a_service() {
     });
     let a = cluster.node("a");
     wait_until("c has joined", || a.view().members == ["a", "b", "c"]);
+    cluster.sandbox.wait_started("c");
     assert_eq!(terminate(&mut service), Some(0));
     wait_until("c has left", || a.view().members == ["a", "b"]);
 }

@@ -538,11 +538,7 @@ fn options_come_from_the_environment_too() {
     let mut child = KillOnDrop::spawn(&mut command);
     let a = cluster.node("a");
     wait_until("c has joined", || a.view().members == ["a", "b", "c"]);
-    assert!(
-        sandbox.log("c").contains(&format!("listening on {addr}")),
-        "{}",
-        sandbox.log("c")
-    );
+    sandbox.wait_logged("c", &format!("listening on {addr}"));
     let threads = fs::read_dir(format!("/proc/{}/task", child.0.id())).expect("its threads");
     let threads = threads.count();
     assert!(threads > 50, "the first one, and 50: {threads}");

@@ -248,6 +248,7 @@ fn a_shell_that_is_attached_to_a_service_works_as_its_own_would_and_detaches() {
     let service = cluster.add_as(spec);
     let a = cluster.node("a");
     wait_until("c has joined", || a.view().members == ["a", "b", "c"]);
+    cluster.sandbox.wait_started("c");
 
     let mut terminal = Terminal::attach(&cluster.sandbox, "c");
     terminal.expect("the node keeps running");
