@@ -66,7 +66,7 @@ const UNIT_TESTS: &str = "#[cfg(test)]\nmod tests {";
 
 /// The source of the protocol, and its checks.
 const PROTOCOL: &str = "crates/protocol/src";
-const PROTOCOL_CHECKS: &str = "crates/protocol/tests";
+const PROTOCOL_CHECKS: &str = "crates/checks/tests";
 
 /// The root of the workspace.
 fn root() -> &'static Path {

@@ -1,6 +1,6 @@
 //! Performance regression tests: the budget of one reward in allocations and bytes on the wire.
 //! These are counts, not times, so a busy machine does not affect them. The protocol has its own
-//! budget: `protocol/tests/instructions.rs`.
+//! budget: `checks/tests/instructions.rs`.
 //!
 //! ```text
 //!   allocations   two node processes with a counting allocator; their idle allocations are
@@ -15,14 +15,14 @@
 //! budget. To record all figures again, run `TEST_DEPTH=merge cargo test --test budget`, and copy
 //! the output into [`BUDGET`] with a tenth added.
 
-#[path = "../../crates/protocol/tests/support/depth.rs"]
+#[path = "../../crates/harness/src/depth.rs"]
 mod depth;
 #[path = "../../benches/harness/mod.rs"]
 #[allow(dead_code, reason = "the benches use more of it")]
 mod harness;
 mod methods;
 mod node;
-#[path = "../../crates/protocol/tests/support/skipped.rs"]
+#[path = "../../crates/harness/src/skipped.rs"]
 mod skipped;
 
 use std::net::SocketAddr;

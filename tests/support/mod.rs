@@ -15,7 +15,7 @@ pub(crate) mod clients;
 pub(crate) mod cluster;
 #[allow(dead_code, reason = "the benches use more of it")]
 pub(crate) mod delay;
-#[path = "../../crates/protocol/tests/support/depth.rs"]
+#[path = "../../crates/harness/src/depth.rs"]
 pub(crate) mod depth;
 pub(crate) mod erlang;
 pub(crate) mod hosts;
@@ -28,11 +28,11 @@ pub(crate) mod node;
 #[allow(dead_code, reason = "the benches use more of it")]
 pub(crate) mod process;
 pub(crate) mod reexec;
-#[path = "../../crates/protocol/tests/support/rng.rs"]
+#[path = "../../crates/harness/src/rng.rs"]
 pub(crate) mod rng;
 pub(crate) mod sandbox;
 pub(crate) mod shell;
-#[path = "../../crates/protocol/tests/support/skipped.rs"]
+#[path = "../../crates/harness/src/skipped.rs"]
 pub(crate) mod skipped;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,0 +1,337 @@
+//! Durability, model-checked: what was durable comes back, what was deleted does not, versions
+//! grow, and the nodes can always serve again.
+//!
+//! There are three nodes, and one actor, x, with one backup. x lives on the first two members of a
+//! view. It changes once, or is deleted. Each disk may lag arbitrarily.
+//!
+//! | shipped | abstract |
+//! | --- | --- |
+//! | `Durability` on each node, with its checkpoints, sync rounds, GC and durable replies | the memory, the store and the writer: `node.rs` |
+//! | `Manifest`, `Checkpoint::written` | the agreement, the barrier, admission and tombstones: one step each in `views.rs` |
+//! | `RecoveryPlan`, with the view that it restores | `Losses::judge`, `Members::admit` and `ColdStart::next_view`, reimplemented in `views.rs` |
+//! | `View`, and the jumps of `Epoch` | pings, which arrive at once |
+//!
+//! A checkpoint is atomic. An operator forgets only nodes whose machines or stores are gone, and
+//! accepts a loss only if a store was harmed or a disk is full. In every other case the nodes must
+//! recover by themselves.
+//!
+//! Unless a loss is reported, x comes back as it was promised. After a loss, the latest version in
+//! any store of the members comes back, including previous and outdated stores. A node deletes a
+//! previous store only when the working disks have all copies.
+//!
+//! The model has no second backup, no fourth node, no sites, no nodes without stores, no compaction
+//! and no graceful shutdowns. It has no damaged stores, and three nodes cannot have an outage: see
+//! `model/outage/mod.rs`. Two views of three nodes cannot both serve, so it says nothing about two
+//! clusters. One of two members cannot know whether the other has continued with a newcomer; no
+//! search has enough faults for that scenario.
+
+mod fingerprint;
+mod node;
+mod promise;
+mod search;
+mod views;
+mod world;
+
+use statekeeper_protocol::defect::Planted;
+
+use search::{Order, search};
+use statekeeper_harness::depth::at_depth;
+use world::{Fault, Step};
+
+/// How many states of a search `TEST_DEPTH=quick` explores.
+const FIRST: usize = 1_000;
+
+/// The parameters of one search. In each search, all nodes may lose power.
+#[derive(Clone, Copy)]
+struct Config {
+    /// The maximum number of faults, including those of the opening.
+    faults: u8,
+    /// The search begins after these steps.
+    opening: &'static [Step],
+    /// The cluster begins without a. When a joins, x moves from c to a.
+    a_joins: bool,
+    changes: bool,
+    /// The change deletes x.
+    deletes: bool,
+    /// The change is a durable call.
+    is_durable: bool,
+    /// The durable call needs no sync round if its view is the base.
+    is_by_copies: bool,
+    kills: bool,
+    /// A running member may be evicted.
+    evicts: bool,
+    /// Stores may be lost, and one machine may be lost permanently.
+    loses: bool,
+    /// Disks may be full, and are marked failed.
+    fills: bool,
+    /// Such disks hang instead: they do not even record that a checkpoint has failed.
+    hangs: bool,
+    /// The store of a may be replaced by an old copy.
+    has_copies: bool,
+    /// A lagging disk may write other actors before x.
+    has_others: bool,
+    /// After a timeout, the nodes may continue without one member if they have enough stores.
+    has_timeout: bool,
+    /// A later jump of the epoch goes further than an earlier one, as it does when the clock
+    /// decides.
+    has_clock: bool,
+    /// The nodes refuse to continue after a possible loss.
+    refuses: bool,
+    planted: Planted,
+}
+
+const STILL: Config = Config {
+    faults: 2,
+    opening: &[],
+    a_joins: false,
+    changes: false,
+    deletes: false,
+    is_durable: false,
+    is_by_copies: false,
+    kills: false,
+    evicts: false,
+    loses: false,
+    fills: false,
+    hangs: false,
+    has_copies: false,
+    has_others: false,
+    has_timeout: false,
+    has_clock: false,
+    refuses: true,
+    planted: Planted::NONE,
+};
+
+const CHANGE: Config = Config {
+    changes: true,
+    ..STILL
+};
+const KILLS: Config = Config {
+    kills: true,
+    ..CHANGE
+};
+const CONTINUE: Config = Config {
+    refuses: false,
+    ..KILLS
+};
+const DELETION: Config = Config {
+    deletes: true,
+    ..KILLS
+};
+const MOVE: Config = Config {
+    a_joins: true,
+    ..CHANGE
+};
+const MOVE_AND_DELETION: Config = Config {
+    deletes: true,
+    ..MOVE
+};
+const MOVE_AND_LOSS: Config = Config {
+    loses: true,
+    has_timeout: true,
+    ..MOVE
+};
+const MOVE_AND_FULL_DISK: Config = Config {
+    fills: true,
+    ..MOVE
+};
+const MOVE_AND_HANGING_DISK: Config = Config {
+    hangs: true,
+    ..MOVE_AND_FULL_DISK
+};
+const LOSSES: Config = Config {
+    faults: 3,
+    loses: true,
+    ..CHANGE
+};
+const OLD_COPY: Config = Config {
+    has_copies: true,
+    ..LOSSES
+};
+/// The disk of a is full, and b stops. Both stores miss the view in which x changes.
+const GONE_ON: Config = Config {
+    faults: 3,
+    opening: &[
+        Step::Fault(Fault::FillDisk(0)),
+        Step::Fault(Fault::Kill(1)),
+        Step::VoteOutTheDead,
+        Step::Barrier,
+        Step::Change(0),
+        Step::WriteAll,
+        Step::Fault(Fault::PowerLoss),
+    ],
+    fills: true,
+    has_timeout: true,
+    ..KILLS
+};
+/// The GC epoch has passed a copy of the store of a. An operator puts the copy back after a power
+/// loss, and the store of b may be lost.
+const OUTDATED: Config = Config {
+    faults: 4,
+    opening: &[
+        Step::CopyStore,
+        Step::Fault(Fault::PowerLoss),
+        Step::Restore(world::ALL),
+        Step::Barrier,
+        Step::WriteAll,
+        Step::Fault(Fault::PowerLoss),
+        Step::Fault(Fault::PutCopyBack),
+    ],
+    changes: false,
+    refuses: false,
+    ..OLD_COPY
+};
+const DURABLE: Config = Config {
+    is_durable: true,
+    loses: true,
+    ..CHANGE
+};
+const BY_COPIES: Config = Config {
+    is_by_copies: true,
+    ..DURABLE
+};
+/// x has just moved to the newcomer a, and the disk of c has not recorded that view.
+const BY_COPIES_OF_A_NEWCOMER: Config = Config {
+    faults: 3,
+    a_joins: true,
+    opening: &[Step::Join(0), Step::Barrier],
+    ..BY_COPIES
+};
+
+/// Explores at most `states_max` states, and asserts that no promise is broken. Returns the number
+/// of states if the search was exhaustive.
+fn assert_holds(config: &Config, order: Order, states_max: usize) -> Option<usize> {
+    let outcome = search(config, order, states_max);
+    if let Some(found) = outcome.failure {
+        let shortest = search(config, Order::BreadthFirst, 100_000).failure;
+        let (wrong, trace) = shortest.unwrap_or(found);
+        panic!("{wrong:?}:\n{trace}");
+    }
+    outcome.is_complete.then_some(outcome.states)
+}
+
+/// Explores every state from `TEST_DEPTH=merge` on. Asserts their exact number, and that none
+/// breaks a promise.
+fn check(config: Config, states: usize) {
+    let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
+    if let Some(found) = assert_holds(&config, Order::DepthFirst, states_max) {
+        assert_eq!(found, states);
+    }
+}
+
+/// Explores every state at `TEST_DEPTH=nightly`. Asserts their minimum number, and that none breaks
+/// a promise.
+fn check_at_night(config: Config, states_min: usize) {
+    let states_max = at_depth(FIRST, 5 * FIRST, usize::MAX);
+    if let Some(found) = assert_holds(&config, Order::DepthFirst, states_max) {
+        assert!(found >= states_min, "only {found} states");
+    }
+}
+
+#[test]
+fn nothing_is_lost_when_nodes_are_killed_or_voted_out() {
+    check(
+        Config {
+            evicts: true,
+            ..KILLS
+        },
+        23_740,
+    );
+}
+
+#[test]
+fn survivors_that_are_no_majority_wait_for_the_stores_whatever_the_cluster_config_says() {
+    check(CONTINUE, 22_180);
+}
+
+#[test]
+fn nothing_is_lost_in_three_kills_or_power_losses() {
+    check_at_night(
+        Config {
+            faults: 3,
+            kills: true,
+            ..STILL
+        },
+        120_000,
+    );
+}
+
+#[test]
+fn a_node_that_was_away_does_not_bring_a_deleted_actor_back() {
+    check(DELETION, 108_397);
+}
+
+#[test]
+fn an_actor_that_has_moved_stays_deleted() {
+    check(MOVE_AND_DELETION, 217_173);
+}
+
+#[test]
+fn an_actor_that_moves_survives_the_loss_of_a_store() {
+    check(MOVE_AND_LOSS, 122_229);
+}
+
+#[test]
+fn an_actor_that_moves_survives_a_full_disk() {
+    check(MOVE_AND_FULL_DISK, 86_651);
+}
+
+#[test]
+fn an_actor_that_moves_survives_a_disk_that_hangs() {
+    check(MOVE_AND_HANGING_DISK, 85_964);
+}
+
+#[test]
+fn an_actor_that_has_moved_stays_deleted_though_disks_are_full() {
+    check_at_night(
+        Config {
+            faults: 3,
+            fills: true,
+            has_clock: true,
+            ..MOVE_AND_DELETION
+        },
+        2_500_000,
+    );
+}
+
+#[test]
+fn what_is_lost_with_stores_is_reported() {
+    check_at_night(
+        Config {
+            has_timeout: true,
+            ..LOSSES
+        },
+        400_000,
+    );
+}
+
+#[test]
+fn what_is_lost_with_an_old_copy_of_a_store_is_reported() {
+    check_at_night(OLD_COPY, 100_000);
+}
+
+#[test]
+fn a_durable_reply_survives_the_loss_of_a_store() {
+    check(DURABLE, 3_098);
+}
+
+#[test]
+fn a_reply_that_is_durable_by_copies_survives_a_lost_store_or_a_hung_disk() {
+    let (fills, hangs) = (true, true);
+    check(
+        Config {
+            fills,
+            hangs,
+            ..BY_COPIES
+        },
+        3_212,
+    );
+}
+
+#[test]
+fn a_reply_that_is_durable_by_copies_is_not_lost_in_silence_with_a_newcomer() {
+    check_at_night(BY_COPIES_OF_A_NEWCOMER, 10_000);
+}
+
+#[cfg(debug_assertions)]
+mod defects;
+mod scenarios;

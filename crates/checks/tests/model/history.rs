@@ -1,0 +1,371 @@
+//! Histories, model-checked: a reader gets each event once and in order, or is told why not; and no
+//! page outlives its segment.
+//!
+//! The [`StoredHistory`] and the [`HistoryReader`] are the shipped code. Sends are as their own
+//! model shows them: each is handled once, in order for one pair of actors, after it is durable;
+//! and it is settled after its effect is durable. Each step of the reader is one committed read.
+
+use std::collections::BTreeMap;
+
+use statekeeper_protocol::blob::Blob;
+use statekeeper_protocol::defect::Planted;
+use statekeeper_protocol::history::{
+    EditContext, HistoryEdit, HistoryGap, HistoryPage, HistoryReader, NewEvent, PageOrder,
+    Position, ReadProgress, Retention, StoredHistory,
+};
+use statekeeper_protocol::sends::QueuedSend;
+use statekeeper_protocol::types::Key;
+use stateright::{Model, Property};
+
+use super::search::check_within;
+use statekeeper_harness::depth::at_depth;
+
+const ORDERED: &str = "each event that is read follows the one before";
+const HONEST: &str = "a reader is told of a gap only if there is one";
+const RECREATED: &str = "the reader of a deleted actor is not sent on into its successor's history";
+const CLEAN: &str = "when all sends are settled, only the pages of segments exist";
+const COMPLETE: &str = "without further changes, a reader reaches the end";
+const RESUMES: &str = "a reader is told of a gap";
+
+/// The bytes of an event of this model in a page.
+const EVENT_BYTES: usize = 12;
+
+#[derive(Clone, Copy)]
+struct Histories {
+    events: u8,
+    events_per_page: usize,
+    retention: Retention,
+    /// How many events are emitted without a limit, before that retention applies.
+    unlimited: u8,
+    /// How many deletions, power losses and lost pages may happen.
+    faults: u8,
+    planted: Planted,
+}
+
+/// All records of the cluster.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct Records {
+    history: StoredHistory,
+    outbox: Vec<QueuedSend>,
+    /// The sends of the outbox that were handled.
+    handled: Vec<QueuedSend>,
+    /// The deletions that pages have passed on.
+    passed_on: Vec<QueuedSend>,
+    pages: BTreeMap<Key, StoredHistory>,
+    /// The ids of all events of this history, including the dropped ones.
+    lineage: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct State {
+    records: Records,
+    durable: Records,
+    reader: HistoryReader,
+    /// The id of the event at the reader's position, or 0 at the start.
+    seen: u8,
+    events: u8,
+    /// For each event, the id of the first event of its history.
+    firsts: Vec<u8>,
+    faults: u8,
+    has_lost_page: bool,
+    was_told: bool,
+    violated: Option<&'static str>,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Action {
+    Emit,
+    /// The actor takes a step of a split.
+    Split,
+    Read,
+    /// The disks catch up.
+    Sync,
+    /// The send with this index arrives, or is settled.
+    Deliver(usize),
+    Settle(usize),
+    DeliverPassedOn(usize),
+    Delete,
+    PowerLoss,
+    /// All copies of the page with this index are lost, and an operator accepts that.
+    LosePage(usize),
+}
+
+/// The id of the event at a position. It is the low byte of the nonce, which ends the text.
+fn id_at(position: Position) -> u8 {
+    let text = position.to_string();
+    u8::from_str_radix(&text[text.len().saturating_sub(2)..], 16).expect("hexadecimal digits")
+}
+
+fn page_of(position: Position) -> u64 {
+    let text = position.to_string();
+    let page = text.split('-').nth(1).and_then(|it| it.parse().ok());
+    page.expect("a page")
+}
+
+impl Records {
+    fn handle(&mut self, send: &QueuedSend) {
+        match PageOrder::of_call(&send.call).expect("an order") {
+            PageOrder::Store(.., page) => {
+                let record = StoredHistory::of_page(page);
+                self.pages.insert(send.to.clone(), record);
+            }
+            PageOrder::Delete(segment, pages) => {
+                self.pages.remove(&send.to);
+                self.passed_on.extend(segment.pass_on(pages));
+            }
+        }
+    }
+
+    fn has_only_the_pages_of_segments(&self) -> bool {
+        let is_wanted = |key: &Key| {
+            let mut segments = self.history.segments.iter();
+            segments
+                .any(|it| (it.first_page..=page_of(it.last)).any(|page| it.id.key(page) == *key))
+        };
+        !self.outbox.is_empty() || !self.passed_on.is_empty() || self.pages.keys().all(is_wanted)
+    }
+}
+
+impl State {
+    fn require(&mut self, holds: bool, property: &'static str) {
+        self.violated = self.violated.or((!holds).then_some(property));
+    }
+}
+
+impl Histories {
+    fn edit(&self, records: &mut Records, edit: HistoryEdit) {
+        let cx = EditContext {
+            actor: ("room", "a"),
+            is_on_disk: true,
+            outbox: &records.outbox,
+            now_ms: 0,
+            page_bytes: self.events_per_page * EVENT_BYTES,
+            planted: self.planted,
+        };
+        let sends = records.history.edit(edit, cx);
+        records.outbox.extend(sends);
+    }
+
+    /// Makes one query of the reader. Returns whether it is at the end.
+    fn read(&self, s: &mut State) -> bool {
+        let ((page, query), records) = (s.reader.query(), &s.records);
+        let reply = match page.map(|key| records.pages.get(&key)) {
+            None => (records.history).answer(query, || &records.outbox, self.planted),
+            Some(Some(page)) => page.answer(query, Vec::new, self.planted),
+            Some(None) => Default::default(),
+        };
+        let is_dropped = s.reader.position().number() < records.history.floor.number();
+        let is_taken_back = s.seen != 0 && !records.lineage.contains(&s.seen);
+        let (resume, is_honest) = match s.reader.advance(reply) {
+            Ok(ReadProgress::AtEnd) => return true,
+            Ok(ReadProgress::Continues) => return false,
+            Ok(ReadProgress::Events(pages)) => {
+                for event in pages.iter().flat_map(HistoryPage::events) {
+                    s.require(event.data[0] == s.seen, ORDERED);
+                    s.seen = event.data[1];
+                }
+                return false;
+            }
+            Err(HistoryGap::Diverged) => (Position::START, is_taken_back),
+            // A deletion may drop pages while the reader is among them.
+            Err(HistoryGap::Dropped(resume)) => {
+                let is_deleted = !records.lineage.contains(&(id_at(resume)));
+                let first_of = |id: u8| s.firsts[usize::from(id) - 1];
+                let is_sequel = s.seen == 0 || first_of(s.seen) == first_of(id_at(resume));
+                s.require(is_sequel, RECREATED);
+                (resume, is_dropped || s.has_lost_page || is_deleted)
+            }
+        };
+        s.require(is_honest, HONEST);
+        (s.reader, s.seen) = (HistoryReader::new(resume, self.planted), id_at(resume));
+        s.was_told = true;
+        false
+    }
+
+    fn reaches_the_end(&self, from: &State) -> bool {
+        let mut s = from.clone();
+        let is_at_end = (0..8 * self.events).any(|_| self.read(&mut s));
+        is_at_end && s.seen == s.records.lineage.last().copied().unwrap_or(0)
+    }
+}
+
+impl Model for Histories {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<State> {
+        vec![State {
+            records: Records::default(),
+            durable: Records::default(),
+            reader: HistoryReader::new(Position::START, self.planted),
+            seen: 0,
+            events: 0,
+            firsts: Vec::new(),
+            faults: 0,
+            has_lost_page: false,
+            was_told: false,
+            violated: None,
+        }]
+    }
+
+    fn actions(&self, s: &State, actions: &mut Vec<Action>) {
+        actions.extend([Action::Read, Action::Sync]);
+        actions.extend((s.events < self.events).then_some(Action::Emit));
+        actions.extend(s.records.history.oversized().map(|_| Action::Split));
+        for index in 0..s.records.outbox.len() {
+            actions.extend([Action::Deliver(index), Action::Settle(index)]);
+        }
+        actions.extend((0..s.records.passed_on.len()).map(Action::DeliverPassedOn));
+        if s.faults < self.faults && s.events > 0 {
+            actions.extend([Action::Delete, Action::PowerLoss]);
+            actions.extend((0..s.records.pages.len()).map(Action::LosePage));
+        }
+    }
+
+    fn next_state(&self, before: &State, action: Action) -> Option<State> {
+        let mut s = before.clone();
+        let records = &mut s.records;
+        match action {
+            Action::Emit => {
+                s.events += 1;
+                // The data is the id of the event before, and the event's own.
+                let data = Blob::from(vec![records.lineage.last().copied().unwrap_or(0), s.events]);
+                // The ids of segments are sums of a nonce and an index, and must not collide. Nor
+                // must the tags, which are the high bits.
+                let nonce = u64::from(s.events) * 0x0100_0000_0000_0101;
+                records.lineage.push(s.events);
+                s.firsts.push(records.lineage[0]);
+                let events = vec![NewEvent { nonce, data }];
+                let retention = match s.events > self.unlimited {
+                    true => self.retention,
+                    false => Retention::UNLIMITED,
+                };
+                self.edit(records, HistoryEdit::Append(events, retention));
+            }
+            Action::Split => {
+                let keys = records.history.pages_to_split();
+                let stored = keys.iter().filter_map(|key| records.pages.get(key));
+                let pages = stored.flat_map(|it| it.recent.clone()).collect();
+                self.edit(records, HistoryEdit::Trim(pages));
+            }
+            Action::Read => _ = self.read(&mut s),
+            Action::Sync => s.durable = records.clone(),
+            Action::Deliver(index) => {
+                let (earlier, send) = (&records.outbox[..index], records.outbox[index].clone());
+                let is_handled = |it: &QueuedSend| records.handled.contains(it);
+                let is_next = earlier.iter().all(|it| it.to != send.to || is_handled(it));
+                if !is_next || is_handled(&send) || !s.durable.outbox.contains(&send) {
+                    return None;
+                }
+                records.handle(&send);
+                records.handled.push(send);
+                records.handled.sort_by_key(|it| it.call.to_vec());
+            }
+            Action::Settle(index) => {
+                let send = records.outbox.remove(index);
+                let is_first = records.outbox[..index].iter().all(|it| it.to != send.to);
+                if !is_first || !s.durable.handled.contains(&send) {
+                    return None;
+                }
+                records.handled.retain(|it| *it != send);
+            }
+            Action::DeliverPassedOn(index) => {
+                let send = records.passed_on.remove(index);
+                records.handle(&send);
+            }
+            Action::Delete => {
+                records.lineage.clear();
+                self.edit(records, HistoryEdit::Replace(StoredHistory::default()));
+            }
+            Action::PowerLoss => *records = s.durable.clone(),
+            Action::LosePage(index) => {
+                let key = records.pages.keys().nth(index)?.clone();
+                records.pages.remove(&key);
+                s.durable.pages.remove(&key);
+                s.has_lost_page = true;
+            }
+        }
+        let is_fault = matches!(
+            action,
+            Action::Delete | Action::PowerLoss | Action::LosePage(_)
+        );
+        (s != *before).then(|| State {
+            faults: s.faults + u8::from(is_fault),
+            ..s
+        })
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always(ORDERED, |_, s: &State| s.violated != Some(ORDERED)),
+            Property::always(HONEST, |_, s: &State| s.violated != Some(HONEST)),
+            Property::always(RECREATED, |_, s: &State| s.violated != Some(RECREATED)),
+            Property::always(CLEAN, |_, s: &State| {
+                s.records.has_only_the_pages_of_segments()
+            }),
+            Property::always(COMPLETE, Self::reaches_the_end),
+            Property::sometimes(RESUMES, |_, s: &State| s.was_told),
+        ]
+    }
+}
+
+fn model(events: u8, events_per_page: usize, kept: Option<u64>, faults: u8) -> Histories {
+    Histories {
+        events,
+        events_per_page,
+        retention: kept.map_or(Retention::UNLIMITED, |it| Retention::UNLIMITED.count(it)),
+        unlimited: 0,
+        faults,
+        planted: Planted::NONE,
+    }
+}
+
+/// Two pages are in one segment, and the third event lowers the limit to two events.
+fn lowered(faults: u8) -> Histories {
+    Histories {
+        unlimited: 2,
+        ..model(3, 1, Some(2), faults)
+    }
+}
+
+/// Explores every state, and asserts their exact number and that none violates a property.
+fn check(model: Histories, states: usize) {
+    check_within(model, states, usize::MAX);
+}
+
+#[test]
+fn a_reader_gets_each_event_once_or_is_told_through_deletions_and_power_losses() {
+    check(model(3, 1, None, 1), 65_402);
+    check(model(4, 2, Some(2), 1), 10_460);
+    check(model(4, 4, Some(1), 1), 557);
+    if at_depth(false, true, true) {
+        check(model(3, 1, Some(1), 1), 163_288);
+        check(model(4, 2, None, 2), 35_287);
+    }
+}
+
+#[test]
+fn a_split_segment_is_read_and_deleted_like_any_other() {
+    let (faults, states) = at_depth((0, 7_887), (1, 129_840), (1, 129_840));
+    check(lowered(faults), states);
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn each_planted_defect_of_histories_is_found() {
+    use statekeeper_protocol::defect::Defect;
+
+    use super::search::assert_violates;
+
+    for (defect, model, property) in [
+        (Defect::PositionReused, model(3, 4, None, 1), ORDERED),
+        (Defect::PositionUnchecked, model(3, 4, None, 1), ORDERED),
+        (Defect::TagUnchecked, model(4, 4, Some(1), 1), RECREATED),
+        (Defect::OutboxUnread, model(3, 1, None, 1), HONEST),
+        (Defect::DeletionOvertakes, model(3, 1, None, 1), CLEAN),
+        (Defect::SplitRenamesPages, lowered(0), HONEST),
+    ] {
+        let planted = defect.into();
+        assert_violates(Histories { planted, ..model }, property);
+    }
+}

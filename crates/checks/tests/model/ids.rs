@@ -1,0 +1,469 @@
+//! I3, model-checked: deduplication. Of the requests that nodes forward under their own ids, none
+//! is applied twice, and none that may still be retried is evicted, however messages are delayed,
+//! duplicated or reordered. Requests with a client id are applied once within the retention time of
+//! ids: see [`clients`].
+//!
+//! The [`Issuer`]s and the [`DedupWindow`] are the real ones. A sent message can arrive at any
+//! later time, repeatedly, or never. The actor can crash, and then restarts from its backup. Only
+//! backed-up requests are answered. If the actor keeps fewer replies than there are requests in
+//! flight, it may refuse a request only if it has executed that one, or a later one of the same
+//! node before a restart.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::search::{FIRST, check};
+use statekeeper_harness::depth::at_depth;
+use statekeeper_protocol::codec;
+use statekeeper_protocol::dedup::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, Issuer};
+use statekeeper_protocol::defect::Planted;
+use statekeeper_protocol::types::{NodeId, RequestId};
+use stateright::{Checker, Model, Property};
+
+const ONCE: &str = "I3: no request is applied twice";
+const KNOWN: &str = "the reply of what may be asked for again is known";
+const FORGETS: &str = "replies that were heard are forgotten";
+
+#[derive(Clone, Copy)]
+struct Config {
+    issuers: usize,
+    /// How many requests each issuer makes.
+    requests: usize,
+    /// The total number of retransmissions.
+    resends: u8,
+    crashes: u8,
+    /// The total number of requests that are abandoned.
+    timeouts: u8,
+    /// The size of the dedup window.
+    dedup_len: usize,
+    planted: Planted,
+}
+
+/// An actor: its dedup window, and how often it applied each request.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct Actor {
+    dedup: DedupWindow,
+    applied: BTreeMap<RequestId, u8>,
+}
+
+impl Actor {
+    /// The actor as its backup stores it.
+    fn serialized(&self) -> Self {
+        let (dedup, applied) = (serialized(&self.dedup), self.applied.clone());
+        Self { dedup, applied }
+    }
+}
+
+/// A dedup window as a backup stores it.
+fn serialized(dedup: &DedupWindow) -> DedupWindow {
+    let mut bytes = Vec::new();
+    codec::write(dedup, &mut bytes).expect("it can be serialized");
+    codec::read(&bytes).expect("it can be deserialized")
+}
+
+/// A request in flight.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+struct Sent {
+    id: RequestId,
+    span: u16,
+    again: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct State {
+    issuers: Vec<Issuer>,
+    issued: Vec<usize>,
+    net: BTreeSet<Sent>,
+    actor: Actor,
+    backup: Actor,
+    resends: u8,
+    crashes: u8,
+    timeouts: u8,
+    /// A request that may still be retried was refused, since its outcome is unknown.
+    refused: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Action {
+    Issue(usize),
+    Resend(usize, RequestId),
+    Arrive(Sent),
+    Backup,
+    Crash,
+    ReceiveReply(usize, RequestId),
+    TimeOut(usize, RequestId),
+}
+
+impl State {
+    fn open(&self) -> impl Iterator<Item = (usize, RequestId)> {
+        let of = |(at, issuer): (usize, &Issuer)| {
+            let ids: Vec<RequestId> = issuer.open().collect();
+            ids.into_iter().map(move |id| (at, id))
+        };
+        self.issuers.iter().enumerate().flat_map(of)
+    }
+
+    fn send(&mut self, at: usize, id: RequestId, again: bool, planted: Planted) {
+        let span = self.issuers[at].span(id, planted);
+        self.net.insert(Sent { id, span, again });
+    }
+}
+
+impl Model for Config {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<State> {
+        let issuer = |n| Issuer::new(&NodeId::new(format!("{n}@h"), 1), 0);
+        vec![State {
+            issuers: (0..self.issuers).map(issuer).collect(),
+            issued: vec![0; self.issuers],
+            net: BTreeSet::new(),
+            actor: Actor::default(),
+            backup: Actor::default(),
+            resends: 0,
+            crashes: 0,
+            timeouts: 0,
+            refused: false,
+        }]
+    }
+
+    fn actions(&self, s: &State, actions: &mut Vec<Action>) {
+        let may_issue = (0..self.issuers).filter(|at| s.issued[*at] < self.requests);
+        actions.extend(may_issue.map(Action::Issue));
+        actions.extend(s.net.iter().copied().map(Action::Arrive));
+        if s.backup != s.actor {
+            actions.push(Action::Backup);
+            if s.crashes < self.crashes {
+                actions.push(Action::Crash);
+            }
+        }
+        for (at, id) in s.open() {
+            if s.resends < self.resends {
+                actions.push(Action::Resend(at, id));
+            }
+            if s.timeouts < self.timeouts {
+                actions.push(Action::TimeOut(at, id));
+            }
+            if s.backup.applied.contains_key(&id) {
+                actions.push(Action::ReceiveReply(at, id));
+            }
+        }
+    }
+
+    fn next_state(&self, before: &State, action: Action) -> Option<State> {
+        let mut s = before.clone();
+        match action {
+            Action::Issue(at) => {
+                s.issued[at] += 1;
+                let id = s.issuers[at].issue();
+                s.send(at, id, false, self.planted);
+            }
+            Action::Resend(at, id) => {
+                s.resends += 1;
+                s.send(at, id, true, self.planted);
+            }
+            Action::Arrive(Sent { id, span, again }) => {
+                let is_open = s.open().any(|(_, open)| open == id);
+                let ids = Ids {
+                    id: Some(id),
+                    span,
+                    again,
+                    ..Ids::default()
+                };
+                match s.actor.dedup.lookup(ids, self.planted) {
+                    DedupResult::New => {
+                        s.actor.dedup.remember(ids, b"reply", self.dedup_len);
+                        *s.actor.applied.entry(id).or_default() += 1;
+                    }
+                    DedupResult::Replied(_) => {}
+                    DedupResult::Forgotten => {
+                        let of_node = |other: &&RequestId| other.0 >> 100 == id.0 >> 100;
+                        let mut applied = s.actor.applied.keys().filter(of_node);
+                        let counts =
+                            |other: &RequestId| *other == id || s.crashes > 0 && *other > id;
+                        let may_refuse = self.forgets() && applied.any(counts);
+                        s.refused |= is_open && !may_refuse;
+                    }
+                }
+            }
+            Action::Backup => s.backup = s.actor.serialized(),
+            Action::Crash => {
+                s.crashes += 1;
+                s.actor = s.backup.clone();
+            }
+            Action::ReceiveReply(at, id) => s.issuers[at].close(id),
+            Action::TimeOut(at, id) => {
+                s.timeouts += 1;
+                s.issuers[at].close(id);
+            }
+        }
+        (s != *before).then_some(s)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always(ONCE, |_, s: &State| {
+                s.actor.applied.values().all(|times| *times <= 1)
+            }),
+            Property::always(KNOWN, |config: &Self, s: &State| {
+                let applied = |id: &RequestId| s.actor.applied.contains_key(id);
+                let mut open = s.open().map(|(_, id)| id).filter(applied);
+                let known = |id| s.actor.dedup.iter().any(|(known, _)| known == id);
+                !s.refused && (config.forgets() || open.all(known))
+            }),
+            Property::sometimes(FORGETS, |_, s: &State| {
+                s.actor.dedup.len() < s.actor.applied.len()
+            }),
+        ]
+    }
+}
+
+impl Config {
+    /// Whether the actor may evict replies that were never received.
+    fn forgets(&self) -> bool {
+        self.dedup_len < DEDUP_WINDOW_LEN
+    }
+}
+
+const ONE: Config = Config {
+    issuers: 1,
+    requests: 4,
+    resends: 2,
+    crashes: 1,
+    timeouts: 1,
+    dedup_len: DEDUP_WINDOW_LEN,
+    planted: Planted::NONE,
+};
+
+const TWO: Config = Config {
+    issuers: 2,
+    requests: 2,
+    resends: 2,
+    ..ONE
+};
+
+#[test]
+fn what_one_node_forwards_is_applied_once() {
+    check(ONE, 488_001);
+}
+
+#[test]
+fn what_two_nodes_forward_is_applied_once() {
+    check(TWO, 254_831);
+}
+
+#[test]
+fn what_is_forgotten_before_it_was_heard_is_not_applied_again() {
+    for (config, states) in [(TWO, 350_789), (ONE, 469_690)] {
+        let dedup_len = 1;
+        check(
+            Config {
+                dedup_len,
+                ..config
+            },
+            states,
+        );
+    }
+}
+
+/// Requests with client ids. Each attempt can arrive at any time, through any node, and looks like
+/// a new request there.
+mod clients {
+    use statekeeper_protocol::dedup::REMEMBERED_MS;
+
+    use super::*;
+
+    pub(super) const IN_TIME: &str = "I3: within the time, no request of a client is applied twice";
+    const LATER: &str = "an id is forgotten some time";
+
+    /// One pause is within the retention time, and two are not.
+    const PAUSE: u64 = REMEMBERED_MS / 4 * 3;
+
+    #[derive(Clone, Copy)]
+    pub(super) struct Clients {
+        pub requests: u128,
+        /// The total number of attempts.
+        pub tries: u8,
+        pub crashes: u8,
+        /// How many pauses may pass.
+        pub pauses: u64,
+        pub planted: Planted,
+    }
+
+    /// An actor: its dedup window, and when it applied each request.
+    #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+    struct Actor {
+        dedup: DedupWindow,
+        applied: BTreeMap<RequestId, u64>,
+    }
+
+    #[derive(Clone, PartialEq, Eq, Hash, Debug)]
+    pub(super) struct State {
+        node: Issuer,
+        actor: Actor,
+        backup: Actor,
+        tries: u8,
+        crashes: u8,
+        /// How many pauses have passed.
+        now: u64,
+        /// After how many pauses a request was applied again.
+        again_after: Option<u64>,
+    }
+
+    #[derive(Clone, Copy, PartialEq, Debug)]
+    pub(super) enum Action {
+        /// A client makes an attempt, on the actor's node or on another one, which gives the
+        /// attempt an id of its own.
+        Try {
+            once: RequestId,
+            is_forwarded: bool,
+        },
+        Backup,
+        Crash,
+        Pause,
+    }
+
+    impl Model for Clients {
+        type State = State;
+        type Action = Action;
+
+        fn init_states(&self) -> Vec<State> {
+            vec![State {
+                node: Issuer::new(&NodeId::new("a@h", 1), 0),
+                actor: Actor::default(),
+                backup: Actor::default(),
+                tries: 0,
+                crashes: 0,
+                now: 0,
+                again_after: None,
+            }]
+        }
+
+        fn actions(&self, s: &State, actions: &mut Vec<Action>) {
+            if s.tries < self.tries {
+                let ways = |id| [false, true].map(|is_forwarded| (RequestId(id), is_forwarded));
+                let tries = (1..=self.requests).flat_map(ways);
+                actions
+                    .extend(tries.map(|(once, is_forwarded)| Action::Try { once, is_forwarded }));
+            }
+            if s.backup != s.actor {
+                actions.push(Action::Backup);
+                if s.crashes < self.crashes {
+                    actions.push(Action::Crash);
+                }
+            }
+            if s.now < self.pauses {
+                actions.push(Action::Pause);
+            }
+        }
+
+        fn next_state(&self, before: &State, action: Action) -> Option<State> {
+            let mut s = before.clone();
+            match action {
+                Action::Try { once, is_forwarded } => {
+                    s.tries += 1;
+                    let id = is_forwarded.then(|| s.node.issue());
+                    let ids = Ids {
+                        once: Some(once),
+                        id,
+                        span: id.map_or(0, |id| s.node.span(id, self.planted)),
+                        again: false,
+                        ..Ids::default()
+                    };
+                    if s.actor.dedup.lookup(ids, self.planted) == DedupResult::New {
+                        s.actor.dedup.advance_clock(1 + s.now * PAUSE);
+                        // There is capacity for one reply, so the next attempt evicts it.
+                        s.actor.dedup.remember(ids, b"reply", 1);
+                        // No node retransmits here, so the anti-replay window only adds states.
+                        s.actor.dedup = serialized(&s.actor.dedup);
+                        if let Some(at) = s.actor.applied.insert(once, s.now) {
+                            let after = s.now - at;
+                            s.again_after = Some(s.again_after.map_or(after, |it| it.min(after)));
+                        }
+                    }
+                    id.inspect(|id| s.node.close(*id));
+                }
+                Action::Backup => s.backup = s.actor.clone(),
+                Action::Crash => {
+                    s.crashes += 1;
+                    s.actor = s.backup.clone();
+                }
+                Action::Pause => s.now += 1,
+            }
+            Some(s)
+        }
+
+        fn properties(&self) -> Vec<Property<Self>> {
+            vec![
+                Property::always(IN_TIME, |_, s: &State| {
+                    s.again_after.is_none_or(|pauses| pauses > 1)
+                }),
+                Property::sometimes(LATER, |_, s: &State| s.again_after.is_some()),
+            ]
+        }
+    }
+
+    pub(super) const FEW: Clients = Clients {
+        requests: 4,
+        tries: 5,
+        crashes: 1,
+        pauses: 2,
+        planted: Planted::NONE,
+    };
+
+    #[test]
+    fn what_clients_try_is_applied_once_within_the_time() {
+        let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
+        let checker = FEW.checker().threads(2).target_state_count(states_max);
+        let checker = checker.spawn_bfs().join();
+        if states_max == usize::MAX {
+            checker.assert_properties();
+            assert_eq!(checker.unique_state_count(), 430_501);
+        } else {
+            checker.assert_no_discovery(IN_TIME);
+        }
+    }
+}
+
+#[cfg(debug_assertions)]
+mod defects {
+    use statekeeper_protocol::defect::Defect;
+
+    use super::*;
+    use crate::search::assert_violates;
+
+    fn is_caught(defect: Defect, property: &'static str) {
+        let planted = defect.into();
+        assert_violates(Config { planted, ..ONE }, property);
+    }
+
+    #[test]
+    fn what_is_said_to_be_heard_and_is_not_gets_no_reply() {
+        is_caught(Defect::UnheardForgotten, KNOWN);
+    }
+
+    #[test]
+    fn a_request_that_comes_late_is_applied_twice() {
+        is_caught(Defect::LateRequest, ONCE);
+    }
+
+    #[test]
+    fn a_request_that_was_overtaken_is_refused() {
+        let config = Config {
+            planted: Defect::OvertakenForgotten.into(),
+            dedup_len: 1,
+            ..ONE
+        };
+        assert_violates(config, KNOWN);
+    }
+
+    #[test]
+    fn an_id_that_others_push_out_does_not_count() {
+        let planted = Defect::IdForgottenEarly.into();
+        let model = clients::Clients {
+            planted,
+            ..clients::FEW
+        };
+        assert_violates(model, clients::IN_TIME);
+    }
+}

@@ -1,0 +1,73 @@
+//! The disk of a node. It writes only the checkpoints that its shard asks for, so it lags as much
+//! as it may. A checkpoint takes the records when it begins, and becomes durable in a later step.
+
+use statekeeper_protocol::durability::{Checkpoint, Manifest};
+use statekeeper_protocol::engine::{RecordSink, WindowUpdate};
+use statekeeper_protocol::shard::{Input, Shard};
+use statekeeper_protocol::types::{ActorKind, Epoch};
+
+use super::values::ValueFile;
+use crate::data::harness::net::Val;
+
+/// The number of every checkpoint. A counter would distinguish states that differ only in their
+/// history.
+const NUMBER: u64 = 1;
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Disk {
+    /// Whether the shard wants the next checkpoint.
+    pub is_wanted: bool,
+    /// The state in the checkpoint in progress, if it has one.
+    in_progress: Option<Option<Val>>,
+}
+
+/// The record in a checkpoint, if its value was dirty.
+#[derive(Default)]
+struct Written(Option<Vec<u8>>);
+
+impl RecordSink for Written {
+    fn put(&mut self, _: ActorKind, _: &str, _: Epoch, _: u64, data: &[u8]) {
+        self.0 = Some(data.to_vec());
+    }
+
+    fn put_window(&mut self, _: ActorKind, _: &str, _: WindowUpdate<'_>) {}
+
+    fn remove(&mut self, _: ActorKind, _: &str) {
+        unreachable!("no checkpoint releases a record");
+    }
+
+    fn is_full(&self) -> bool {
+        false
+    }
+}
+
+impl Disk {
+    pub fn is_busy(&self) -> bool {
+        self.is_wanted || self.in_progress.is_some()
+    }
+
+    /// Begins a checkpoint, or ends the one in progress. Then it returns the state that has become
+    /// durable, and the input for the shard.
+    pub fn step(
+        &mut self,
+        shard: &mut Shard,
+        incarnation: u64,
+        values: &ValueFile,
+    ) -> Option<(Option<Val>, Input)> {
+        if let Some(state) = self.in_progress.take() {
+            return Some((state, Input::Written(NUMBER)));
+        }
+        let checkpoint = Checkpoint {
+            number: NUMBER,
+            incarnation,
+            released: 0,
+            manifest: Manifest::default(),
+        };
+        shard.begin_checkpoint(&checkpoint, None);
+        let mut written = Written::default();
+        while shard.copy_next(&mut written).is_none() {}
+        let state = written.0.and_then(|it| values.state_in(&it));
+        (self.is_wanted, self.in_progress) = (false, Some(state));
+        None
+    }
+}

@@ -1,0 +1,442 @@
+//! Model-checks the rules that a shard has around its engine: casts, timers, watchers and hints. It
+//! also checks those that need whole frames or disks: the window, offers, durable replies,
+//! schema versions and offloading.
+//!
+//! ```text
+//!   views ──────────Install──▶ ┌───────────┐ ──next_frame─────▶ links: whole frames, in order,
+//!   clients, watchers ─Call──▶ │ Shard × 3 │ ◀──receive_frame── each link at any speed
+//!   actor with a Backup ◀────▶ └───────────┘ ──Cast───────────▶ another actor, which only listens
+//! ```
+//!
+//! The shards run as in production: the model splits no frame, and clears none of their state. So
+//! it can afford only one key and one new view. `model/data/mod.rs` has more views, and messages
+//! that are lost, duplicated or reordered.
+//!
+//! Each configuration asserts how many states it has. `TEST_DEPTH=quick` visits only the first
+//! ones.
+
+#![allow(unreachable_pub, reason = "modules of one test")]
+
+mod actor;
+mod checks;
+mod disk;
+mod node;
+mod offloading;
+mod values;
+mod world;
+
+use std::time::Instant;
+
+use statekeeper_protocol::defect::Planted;
+use stateright::{Checker, HasDiscoveries, Model};
+
+use actor::Call::{Add, AddAndCast, AddAndSetTimer, AddAndSetTimers, Migrate, Tell};
+use checks::*;
+use statekeeper_harness::depth::at_depth;
+use world::Cfg;
+use world::Fate::{Crash, Evict, Join, Leave};
+
+/// Three members without faults.
+const NO_FAULTS: Cfg = Cfg {
+    calls: &[],
+    overlap: true,
+    fates: &[],
+    watchers: 0,
+    passivations: 0,
+    kills: 0,
+    lapses: 0,
+    ticks: 0,
+    is_upgraded: false,
+    is_durable: false,
+    readers: 0,
+    has_disks: false,
+    offloads: 0,
+    disk_faults: &[],
+    has_cache: false,
+    planted: Planted::NONE,
+};
+
+const CASTS: Cfg = Cfg {
+    calls: &[AddAndCast, AddAndCast],
+    ..NO_FAULTS
+};
+
+const HANDLER: Cfg = Cfg {
+    calls: &[Add, Tell],
+    ..NO_FAULTS
+};
+
+const TIMER: Cfg = Cfg {
+    calls: &[AddAndSetTimer],
+    ticks: 2,
+    ..NO_FAULTS
+};
+
+const TIMERS: Cfg = Cfg {
+    calls: &[AddAndSetTimers],
+    ..TIMER
+};
+
+const WATCHED: Cfg = Cfg {
+    calls: &[Add],
+    watchers: 1,
+    ..NO_FAULTS
+};
+
+/// The first call creates an owner, the second one leaves a hint, and the third one uses the hint.
+const HINTED: Cfg = Cfg {
+    calls: &[Add, Add, Add],
+    overlap: false,
+    ..NO_FAULTS
+};
+
+const UPGRADED: Cfg = Cfg {
+    calls: &[Add, Add],
+    is_upgraded: true,
+    ..NO_FAULTS
+};
+
+const DURABLE: Cfg = Cfg {
+    is_durable: true,
+    ..UPGRADED
+};
+
+/// One durable call, and a new view at any time.
+const DURABLE_IN_A_FAILOVER: Cfg = Cfg {
+    calls: &[Add],
+    fates: &[Crash],
+    ..DURABLE
+};
+
+/// The actor is passivated, and then a holder leaves.
+const OFFERS: Cfg = Cfg {
+    calls: &[Add],
+    passivations: 1,
+    fates: &[Leave],
+    ..UPGRADED
+};
+
+/// Only the last member in the ranking can read the state after the first call.
+const MIGRATED: Cfg = Cfg {
+    calls: &[Migrate, Add],
+    overlap: false,
+    passivations: 1,
+    readers: 0b100,
+    ..UPGRADED
+};
+
+/// At `TEST_DEPTH=quick`, a state is visited only if fewer steps lead to it.
+const STEPS: usize = 6;
+
+/// Visits the states within `steps_max`, or stops at the first violation of these invariants.
+fn explore(cfg: Cfg, steps_max: usize, invariants: &[&'static str]) -> impl Checker<Cfg> + use<> {
+    let start = Instant::now();
+    let checker = cfg
+        .checker()
+        .threads(1)
+        .target_max_depth(steps_max)
+        .finish_when(HasDiscoveries::AnyOf(invariants.iter().copied().collect()))
+        .spawn_dfs()
+        .join();
+    let (states, seconds) = (checker.unique_state_count(), start.elapsed().as_secs_f32());
+    println!("{states} states, {seconds:.1} s: {cfg:?}");
+    checker
+}
+
+/// Asserts that every state keeps every invariant, that these cases occur, and the exact number of
+/// states.
+fn holds(cfg: Cfg, cases: &[&'static str], states: usize) {
+    let invariants: Vec<_> = invariants().iter().map(|it| it.name).collect();
+    let steps_max = at_depth(STEPS, usize::MAX, usize::MAX);
+    let checker = explore(cfg, steps_max, &invariants);
+    let mut found = checker.discoveries();
+    for invariant in invariants {
+        if let Some(path) = found.remove(invariant) {
+            println!("{:?}", path.last_state());
+            panic!("violated: {invariant}, by {:?}", path.into_actions());
+        }
+    }
+    if steps_max < usize::MAX {
+        return;
+    }
+    for case in cases {
+        assert!(found.contains_key(case), "this never happens: {case}");
+    }
+    assert_eq!(
+        checker.unique_state_count(),
+        states,
+        "the number of states changed"
+    );
+}
+
+#[test]
+fn a_cast_tells_only_of_a_change_that_survives_its_node() {
+    let cases = [CAST_OUTLIVES, CAST_DROPPED];
+    let crash = Cfg {
+        fates: &[Crash],
+        ..CASTS
+    };
+    holds(crash, &cases, 19_636);
+    let alive = Cfg {
+        calls: &[AddAndCast],
+        fates: &[Evict, Leave],
+        ..NO_FAULTS
+    };
+    holds(alive, &cases, 3_957);
+}
+
+#[test]
+fn casts_leave_in_order_despite_a_passivation_a_kill_and_a_lapse_of_the_lease() {
+    let cfg = Cfg {
+        passivations: 1,
+        kills: 1,
+        lapses: 1,
+        ..CASTS
+    };
+    holds(cfg, &[], 9_906);
+}
+
+#[test]
+fn a_handler_calls_another_actor_only_with_a_state_that_survives() {
+    let crash = Cfg {
+        fates: &[Crash],
+        ..HANDLER
+    };
+    holds(crash, &[HANDLER_WAITS], 14_634);
+    let kill = Cfg {
+        kills: 1,
+        lapses: 1,
+        ..HANDLER
+    };
+    holds(kill, &[HANDLER_WAITS], 2_292);
+}
+
+#[test]
+fn a_handler_stops_waiting_when_its_actor_moves() {
+    let cfg = Cfg {
+        fates: &[Leave],
+        ..HANDLER
+    };
+    holds(cfg, &[HANDLER_LEAVES], 19_838);
+}
+
+#[test]
+fn a_timer_changes_the_state_once_beside_a_crash_or_a_new_home() {
+    let crash = Cfg {
+        fates: &[Crash],
+        ..TIMER
+    };
+    holds(crash, &[FIRES_TWICE, FIRES_ON_PROBATION], 15_326);
+    let join = Cfg {
+        fates: &[Join],
+        ticks: 1,
+        ..TIMER
+    };
+    holds(join, &[], 1_332);
+}
+
+#[test]
+fn a_timer_activates_an_actor_that_was_passivated_or_killed() {
+    let cfg = Cfg {
+        passivations: 1,
+        kills: 1,
+        ..TIMER
+    };
+    holds(cfg, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 1_026);
+}
+
+#[test]
+fn each_timer_of_an_actor_and_each_round_changes_the_state_once() {
+    let kill = Cfg {
+        passivations: 1,
+        kills: 1,
+        ..TIMERS
+    };
+    holds(kill, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 2_307);
+}
+
+#[test]
+fn the_round_after_a_failed_one_comes_also_after_a_crash() {
+    let crash = Cfg {
+        fates: &[Crash],
+        ticks: 1,
+        ..TIMERS
+    };
+    holds(crash, &[FIRES_TWICE], 5_784);
+}
+
+#[test]
+fn a_watcher_hears_of_the_last_change_without_polling() {
+    let two_changes = Cfg {
+        calls: &[Add, Add],
+        passivations: 1,
+        ..WATCHED
+    };
+    holds(two_changes, &[NOTIFIED_REMOTELY], 27_360);
+    let two_watchers = Cfg {
+        watchers: 2,
+        ..WATCHED
+    };
+    holds(two_watchers, &[NOTIFIED_REMOTELY], 3_212);
+}
+
+#[test]
+fn a_watcher_follows_its_actor_to_another_node() {
+    let cfg = Cfg {
+        fates: &[Crash],
+        ..WATCHED
+    };
+    holds(cfg, &[NOTIFIED_REMOTELY], 22_939);
+}
+
+#[test]
+fn a_call_is_answered_whatever_hint_its_node_has_learned() {
+    let crash = Cfg {
+        fates: &[Crash],
+        ..HINTED
+    };
+    holds(crash, &[HINT_RIGHT, HINT_GONE], 33_607);
+    let moved = Cfg {
+        calls: &[Add, Add, Add, Add],
+        passivations: 1,
+        ..HINTED
+    };
+    holds(moved, &[HINT_RIGHT, HINT_WRONG], 6_616);
+}
+
+#[test]
+fn no_write_is_lost_with_several_frames_in_flight() {
+    let fates = &[Crash];
+    holds(Cfg { fates, ..UPGRADED }, &[WINDOW_USED], 20_668);
+}
+
+#[test]
+fn offers_put_all_copies_in_place() {
+    holds(OFFERS, &[OFFERED_TWICE], 3_764);
+    let fates = &[Crash, Evict];
+    holds(Cfg { fates, ..OFFERS }, &[], 7_478);
+    let fates = &[Join];
+    holds(Cfg { fates, ..OFFERS }, &[OFFERED_TWICE], 1_009);
+}
+
+#[test]
+fn a_durable_reply_waits_for_the_disks_of_its_copies_and_no_other() {
+    holds(DURABLE, &[IS_DURABLE], 9_366);
+}
+
+#[test]
+fn a_durable_reply_is_on_two_disks_after_a_move() {
+    let cfg = Cfg {
+        overlap: false,
+        passivations: 1,
+        ..DURABLE
+    };
+    holds(cfg, &[IS_DURABLE], 7_396);
+}
+
+#[test]
+fn a_durable_reply_needs_a_sync_round_after_a_new_view() {
+    holds(DURABLE_IN_A_FAILOVER, &[], 8_066);
+    let fates = &[Evict, Leave];
+    let alive = Cfg {
+        fates,
+        ..DURABLE_IN_A_FAILOVER
+    };
+    holds(alive, &[], 36_153);
+}
+
+#[test]
+fn an_actor_starts_on_a_member_that_can_read_it_and_moves_to_one() {
+    let with = |fates, passivations, readers| Cfg {
+        fates,
+        passivations,
+        readers,
+        ..MIGRATED
+    };
+    holds(MIGRATED, &[MISPLACED], 620);
+    holds(with(&[Crash, Leave], 0, 0b100), &[MISPLACED], 18_916);
+    holds(with(&[Join], 0, 0b001), &[MISPLACED], 2_638);
+}
+
+/// Each planted defect of these rules violates a check.
+#[cfg(debug_assertions)]
+mod defects {
+    use statekeeper_protocol::defect::Defect;
+
+    use super::*;
+
+    pub(super) fn violates(invariant: &'static str, defect: Defect, cfg: Cfg) {
+        let planted = defect.into();
+        let checker = explore(Cfg { planted, ..cfg }, usize::MAX, &[invariant]);
+        checker.assert_any_discovery(invariant);
+    }
+
+    #[test]
+    fn an_offer_that_is_acknowledged_without_its_copy_leaves_one_copy() {
+        violates(REPAIRED, Defect::OfferAckedEarly, OFFERS);
+    }
+
+    #[test]
+    fn a_home_that_ignores_schema_versions_leaves_an_actor_where_it_cannot_be_read() {
+        violates(PLACED, Defect::VersionIgnored, MIGRATED);
+        violates(FOLLOWS, Defect::VersionIgnored, MIGRATED);
+    }
+
+    #[test]
+    fn a_durable_reply_that_skips_a_wait_is_on_too_few_disks() {
+        violates(ON_DISKS, Defect::DurableOnOwner, DURABLE);
+        violates(ON_DISKS, Defect::SyncedByEarlierCheckpoint, DURABLE);
+        violates(ON_DISKS, Defect::DelegatedEarly, DURABLE);
+        violates(ON_DISKS, Defect::DurableAcrossViews, DURABLE_IN_A_FAILOVER);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_cast_before_the_backup_tells_of_a_change_that_is_lost() {
+        let fates = &[Crash];
+        violates(HEARD_KEPT, Defect::CastBeforeBackup, Cfg { fates, ..CASTS });
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_call_before_the_backup_tells_of_a_change_that_is_lost() {
+        let fates = &[Crash];
+        violates(
+            HEARD_KEPT,
+            Defect::CastBeforeBackup,
+            Cfg { fates, ..HANDLER },
+        );
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_timer_that_stays_in_the_backup_changes_the_state_twice() {
+        violates(ONCE, Defect::TimerKept, TIMER);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_timer_that_ends_with_a_failed_round_never_does_its_work() {
+        violates(FIRES, Defect::FailureEndsRepeats, TIMERS);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_watched_actor_that_is_passivated_changes_unnoticed() {
+        violates(
+            NOTIFIED,
+            Defect::WatchedPassivates,
+            Cfg {
+                passivations: 1,
+                ..WATCHED
+            },
+        );
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_call_that_follows_a_hint_to_a_lost_node_is_never_answered() {
+        let fates = &[Crash];
+        violates(ANSWERED, Defect::HintUnchecked, Cfg { fates, ..HINTED });
+    }
+}

@@ -1,0 +1,500 @@
+//! The state of the model, its actions, and their transitions.
+
+use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use statekeeper_protocol::defect::Planted;
+use statekeeper_protocol::engine::{Msg, RecoveredRecords};
+use statekeeper_protocol::shard::{Input, Settings};
+use statekeeper_protocol::stub::Stub;
+use statekeeper_protocol::types::{ClusterId, Epoch, PROTOCOL_LEVEL, Schema, Schemas, StoreId};
+use statekeeper_protocol::view::View;
+
+use super::actor::{Call, DUE_MS};
+use super::node::{Frame, Node, Output, Waiter, Watcher};
+use super::values::DiskFault;
+use crate::data::harness::net::{KEY, MEMBERS, Membership, Set, Val, bit, has, index, iter};
+
+/// The three nodes. The number of a node is its rank for the key: 0 is the home.
+const ALL: Set = 0b111;
+
+/// What the second view does to one of the nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Fate {
+    /// The node crashes, and the frames that it sent are lost.
+    Crash,
+    /// The node is evicted, and keeps running without a lease.
+    Evict,
+    /// The node hands over its actors.
+    Leave,
+    /// The node joins the two others, and becomes the home.
+    Join,
+}
+
+/// One configuration. In a [`World`], the counts are the remaining budget.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Cfg {
+    /// Clients make these calls, in this order, each at any node.
+    pub calls: &'static [Call],
+    /// Whether a call may begin while frames are in flight.
+    pub overlap: bool,
+    /// One of these may happen, at any time.
+    pub fates: &'static [Fate],
+    /// How many nodes begin to watch the actor.
+    pub watchers: u8,
+    /// How often the actor is passivated.
+    pub passivations: u8,
+    /// How often the actor is killed while its node lives.
+    pub kills: u8,
+    /// How often the actor's node is without a lease for a while.
+    pub lapses: u8,
+    /// How many ticks the home gets at arbitrary times. Further ticks come only when nothing is in
+    /// flight.
+    pub ticks: u8,
+    /// Whether the members are of this release: they have a window of frames, and offer copies.
+    pub is_upgraded: bool,
+    /// Whether the members have disks, and the calls of the first view are durable by copies.
+    pub is_durable: bool,
+    /// The members whose release can read the schema version of [`Call::Migrate`].
+    pub readers: Set,
+    /// Whether the members have disks, even if no call is durable.
+    pub has_disks: bool,
+    /// How often a node offloads its record.
+    pub offloads: u8,
+    /// One of these may happen to a disk with a value file, at any time.
+    pub disk_faults: &'static [DiskFault],
+    /// Whether a joiner may have a previous store, with any version that a member once had.
+    pub has_cache: bool,
+    pub planted: Planted,
+}
+
+impl Cfg {
+    fn view(self, members: Membership, epoch: u8) -> View {
+        let mut view = members.view(epoch, 0, 0, 1);
+        for member in view.members.iter_mut().filter(|_| self.is_upgraded) {
+            member.level = PROTOCOL_LEVEL;
+            let schema = Schema {
+                kind: KEY.kind(),
+                version: has(self.readers, index(&member.id)).into(),
+                calls: 0,
+            };
+            member.schemas = Schemas::of(vec![schema]);
+            member.store = self.is_durable.then_some(StoreId(index(&member.id).into()));
+        }
+        view
+    }
+
+    fn settings(self) -> Settings {
+        Settings {
+            has_disk: self.is_durable || self.has_disks,
+            offered_from: Some(0),
+            planted: self.planted,
+            ..Settings::default()
+        }
+    }
+}
+
+/// What can happen, and to which node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Action {
+    /// The oldest frame of a link arrives.
+    Deliver {
+        from: u8,
+        to: u8,
+    },
+    /// All frames arrive, and all that they cause.
+    DeliverAll,
+    Call(u8),
+    Watch(u8),
+    Passivate(u8),
+    Kill(u8),
+    Lapse(u8),
+    Lease(u8),
+    Tick(u8),
+    /// A checkpoint that the shard wants begins, or the one in progress becomes durable.
+    Write(u8),
+    /// The shard chooses its record for a value file.
+    Offload(u8),
+    /// A write or a read of the value file ends.
+    EndIo(u8),
+    Fail(DiskFault, u8),
+    /// The previous store of the joiner has the copy that this member has now.
+    Cache(u8),
+    Decide(Fate, u8),
+    Install(u8),
+}
+
+/// A value that many states share, with its hash.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Shared<T>(u64, Arc<T>);
+
+impl<T: Hash> Shared<T> {
+    fn new(value: T) -> Self {
+        let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
+        value.hash(&mut hasher);
+        Self(hasher.finish(), Arc::new(value))
+    }
+}
+
+impl<T> Hash for Shared<T> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u64(self.0);
+    }
+}
+
+/// The ledger of what the nodes have made observable.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Ledger {
+    /// The changes in replies.
+    pub replied: Set,
+    /// The changes in replies that needed no sync round.
+    pub durable: Set,
+    /// The changes that the other actor has observed.
+    pub heard: Set,
+    /// The states in the casts, in the order in which they were sent.
+    pub casts: Vec<Val>,
+    /// Whether a node without a lease has sent something to the other actor.
+    pub is_unleased: bool,
+    /// Whether an actor has started on a member that cannot read it, although another can.
+    pub is_misplaced: bool,
+    /// Whether an actor has started with a lease, and without a change that was replied.
+    pub is_rolled_back: bool,
+    /// Whether a client was told that the actor is unavailable.
+    pub is_unavailable: bool,
+    /// Whether a damaged copy has replaced a readable one of the same state.
+    pub is_value_dropped: bool,
+    pub has_disk_failed: bool,
+    pub is_broken: bool,
+}
+
+/// A state of the model.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct World {
+    pub left: Cfg,
+    /// How many calls were made.
+    pub called: u8,
+    /// The last view that was decided.
+    pub view: Membership,
+    pub epoch: u8,
+    pub ledger: Ledger,
+    /// The durable state of each disk. It outlives its node.
+    pub disks: [Val; 3],
+    nodes: BTreeMap<u8, Shared<Node>>,
+    /// The frames in flight, sorted by sender and receiver. Those of one link are in the order of
+    /// sending.
+    wire: Vec<((u8, u8), Shared<Frame>)>,
+    now_ms: u64,
+}
+
+impl World {
+    pub fn first(cfg: Cfg) -> Self {
+        let members = if cfg.fates.contains(&Fate::Join) {
+            ALL & !bit(0)
+        } else {
+            ALL
+        };
+        let view = Membership {
+            members,
+            leaving: 0,
+        };
+        let node = |n: u8| {
+            let view = match has(members, n) {
+                true => cfg.view(view, 1),
+                false => View::alone(ClusterId(100), MEMBERS[usize::from(n)].clone()),
+            };
+            (n, Shared::new(Node::new(n, view, cfg.settings())))
+        };
+        Self {
+            left: cfg,
+            called: 0,
+            view,
+            epoch: 1,
+            ledger: Ledger::default(),
+            disks: Default::default(),
+            nodes: iter(ALL).map(node).collect(),
+            wire: Vec::new(),
+            now_ms: 0,
+        }
+    }
+
+    /// The live nodes of this set.
+    pub fn nodes(&self, set: Set) -> impl Iterator<Item = (u8, &Node)> {
+        iter(set).filter_map(|n| Some((n, &*self.nodes.get(&n)?.1)))
+    }
+
+    /// The newest state that any member has. The actor continues from it.
+    pub fn state(&self) -> Val {
+        let newest = self.copies(self.view.members).max_by_key(|it| (it.0, it.1));
+        newest.map_or(Val::default(), |(.., state)| state)
+    }
+
+    /// The generation, the version and the state that each of these nodes has.
+    pub fn copies(&self, nodes: Set) -> impl Iterator<Item = (Epoch, u64, Val)> {
+        self.nodes(nodes).filter_map(|(_, node)| {
+            let (gen_, ver, data) = node.copy()?;
+            Some((gen_, ver, node.values.state_in(data)?))
+        })
+    }
+
+    /// Whether some member can read a copy with all changes that were replied.
+    pub fn is_readable(&self) -> bool {
+        let mut readers = self.nodes(self.view.members).filter(|it| it.1.can_read());
+        readers.any(|(n, _)| {
+            self.copies(bit(n))
+                .any(|it| it.2.contains(self.ledger.replied))
+        })
+    }
+
+    /// The link of each frame in flight that has such a message, sorted.
+    pub fn links_with(&self, is_it: fn(&Msg) -> bool) -> impl Iterator<Item = (u8, u8)> {
+        let frames = self.wire.iter();
+        let frames = frames.filter(move |(_, frame)| frame.1.messages.iter().any(is_it));
+        frames.map(|(link, _)| *link)
+    }
+
+    /// Whether no frame is in flight, and every member has the last view and its lease.
+    pub fn is_quiet(&self) -> bool {
+        let is_ready = |(_, node): (u8, &Node)| node.epoch() == self.epoch && node.is_leased;
+        self.wire.is_empty() && self.nodes(self.view.members).all(is_ready)
+    }
+
+    /// Whether such a waiter waits at one of these nodes.
+    pub fn waits(&self, waiter: Waiter, nodes: Set) -> bool {
+        self.nodes(nodes).any(|(_, node)| node.has(waiter))
+    }
+
+    /// The enabled actions.
+    pub fn choices(&self, acts: &mut Vec<Action>) {
+        // A barrier of three nodes has too many interleavings. So its frames arrive all at once,
+        // between any two other events.
+        if self.epoch > 1 && self.view.members == ALL {
+            acts.extend(self.wire.first().map(|_| Action::DeliverAll));
+        } else {
+            acts.extend(
+                self.wire
+                    .iter()
+                    .map(|&((from, to), _)| Action::Deliver { from, to }),
+            );
+            acts.dedup();
+        }
+        let left = &self.left;
+        let may_begin = left.overlap || self.wire.is_empty();
+        let may_call = may_begin && usize::from(self.called) < left.calls.len();
+        for (n, node) in self.nodes(ALL) {
+            let is_member = has(self.view.members, n);
+            let serves = has(self.view.active(), n) && node.epoch() > 0;
+            let has_actor = is_member && node.actor.is_some();
+            let may_watch = left.watchers > 0 && node.watcher.is_none();
+            let is_home = self.view.home() == Some(n) && node.shard.engine().actors() > 0;
+            let offload = node.shard.engine().offload_counts();
+            let may_offload = offload.offloadable_bytes > 0 && !node.values.is_busy();
+            let may_cache = left.has_cache && self.epoch == 1 && node.copy().is_some();
+            let all = [
+                (Action::Offload(n), may_offload && left.offloads > 0),
+                (Action::EndIo(n), node.values.is_busy()),
+                (Action::Cache(n), may_cache),
+                (Action::Call(n), serves && may_call),
+                (Action::Watch(n), serves && may_begin && may_watch),
+                (Action::Passivate(n), has_actor && left.passivations > 0),
+                (Action::Kill(n), has_actor && left.kills > 0),
+                (Action::Lapse(n), has_actor && left.lapses > 0),
+                (Action::Lease(n), is_member && !node.is_leased),
+                (Action::Tick(n), is_home && left.ticks > 0),
+                (Action::Write(n), node.disk.is_busy()),
+                (Action::Install(n), is_member && node.epoch() < self.epoch),
+            ];
+            acts.extend(
+                all.into_iter()
+                    .filter_map(|(action, may)| may.then_some(action)),
+            );
+            let fates = left
+                .fates
+                .iter()
+                .filter(|fate| (**fate == Fate::Join) != is_member);
+            acts.extend(fates.map(|fate| Action::Decide(*fate, n)));
+            let faults = left.disk_faults.iter().filter(|_| !node.values.is_empty());
+            acts.extend(faults.map(|fault| Action::Fail(*fault, n)));
+        }
+    }
+
+    pub fn apply(&mut self, action: Action) {
+        match action {
+            Action::Deliver { from, to } => {
+                let at = self.wire.partition_point(|(link, _)| *link < (from, to));
+                let (_, frame) = self.wire.remove(at);
+                self.step(to, |node| node.receive_frame(from, &frame.1));
+            }
+            Action::DeliverAll => self.deliver_all(),
+            Action::Call(n) => {
+                let (op, is_durable) = (self.called, self.left.is_durable);
+                self.called += 1;
+                self.step(n, |node| node.call(op, is_durable));
+            }
+            Action::Watch(n) => {
+                self.left.watchers -= 1;
+                self.step(n, |node| node.watcher = Some(Watcher::default()));
+            }
+            Action::Passivate(n) => {
+                let passivations = |w: &Self| w.nodes[&n].1.shard.engine().passivations() as u8;
+                let before = passivations(self);
+                self.step(n, Node::passivate);
+                self.left.passivations -= passivations(self) - before;
+            }
+            Action::Kill(n) => {
+                self.left.kills -= 1;
+                self.step(n, Node::kill);
+            }
+            Action::Lapse(n) => {
+                self.left.lapses -= 1;
+                self.step(n, |node| node.is_leased = false);
+            }
+            Action::Lease(n) => self.step(n, |node| {
+                node.is_leased = true;
+                node.handle(Input::Leased);
+            }),
+            Action::Tick(n) => {
+                self.left.ticks -= 1;
+                self.tick(bit(n));
+            }
+            Action::Write(n) => {
+                let mut written = None;
+                self.step(n, |node| written = node.write());
+                let disk = &mut self.disks[usize::from(n)];
+                *disk = written.unwrap_or(*disk);
+            }
+            Action::Offload(n) => {
+                let mut has_begun = false;
+                self.step(n, |node| has_begun = node.values.begin(&mut node.shard));
+                self.left.offloads -= u8::from(has_begun);
+            }
+            Action::EndIo(n) => self.step(n, |node| {
+                let input = node.values.step();
+                input.into_iter().for_each(|it| node.handle(it));
+            }),
+            Action::Fail(fault, n) => {
+                (self.left.disk_faults, self.ledger.has_disk_failed) = (&[], true);
+                self.step(n, |node| node.values.fault = Some(fault));
+            }
+            Action::Cache(n) => {
+                let mut records = Box::<RecoveredRecords>::default();
+                let (gen_, ver, data) = self.nodes[&n].1.copy().expect("it has a copy");
+                records.put(&KEY, gen_, ver, data);
+                self.left.has_cache = false;
+                self.step(0, |node| {
+                    node.handle(Input::AwaitCache);
+                    node.handle(Input::Cache(records));
+                });
+            }
+            Action::Decide(fate, n) => self.decide(fate, n),
+            Action::Install(n) => {
+                let view = self.left.view(self.view, self.epoch);
+                self.step(n, |node| node.install(view));
+            }
+        }
+    }
+
+    /// The disks take a step, all members get a tick, and everything that they send arrives.
+    pub fn pass_time(&mut self) {
+        let busy = self.nodes(ALL).filter(|(_, node)| node.disk.is_busy());
+        for write in Vec::from_iter(busy.map(|(n, _)| Action::Write(n))) {
+            self.apply(write);
+        }
+        let busy = self.nodes(ALL).filter(|(_, node)| node.values.is_busy());
+        for end in Vec::from_iter(busy.map(|(n, _)| Action::EndIo(n))) {
+            self.apply(end);
+        }
+        self.tick(self.view.members);
+        self.deliver_all();
+    }
+
+    fn deliver_all(&mut self) {
+        for _ in 0..1_000 {
+            let Some(&((from, to), _)) = self.wire.first() else {
+                return;
+            };
+            self.apply(Action::Deliver { from, to });
+        }
+        panic!("the nodes never fall silent: {self:?}");
+    }
+
+    fn tick(&mut self, nodes: Set) {
+        self.now_ms += DUE_MS;
+        let now_ms = self.now_ms;
+        for n in iter(nodes) {
+            self.step(n, |node| {
+                node.handle(Input::Tick { now_ms });
+                node.move_to_reader();
+            });
+        }
+    }
+
+    fn decide(&mut self, fate: Fate, n: u8) {
+        self.left.fates = &[];
+        self.epoch += 1;
+        match fate {
+            Fate::Crash => {
+                self.view = self.view.without(bit(n));
+                self.nodes.remove(&n);
+                self.wire.retain(|((from, to), _)| *from != n && *to != n);
+            }
+            Fate::Evict => {
+                self.view = self.view.without(bit(n));
+                self.step(n, |node| node.is_leased = false);
+            }
+            Fate::Leave => self.view.leaving |= bit(n),
+            Fate::Join => self.view.members |= bit(n),
+        }
+    }
+
+    /// Applies an event at a node. The node does everything that follows from it, and sends its
+    /// frames.
+    fn step(&mut self, n: u8, event: impl FnOnce(&mut Node)) {
+        let mut node = Arc::unwrap_or_clone(self.nodes.remove(&n).expect("the node lives").1);
+        let copy = node
+            .copy()
+            .filter(|_| self.ledger.has_disk_failed && node.can_read());
+        let readable = copy.and_then(|it| node.values.state_in(it.2));
+        event(&mut node);
+        if let Some((gen_, ver, data)) = node.copy()
+            && node.is_damaged()
+            && Stub::read(data).is_none()
+            && let Some(state) = readable
+        {
+            let is_same = self.copies(ALL).any(|it| it == (gen_, ver, state));
+            self.ledger.is_value_dropped |= is_same;
+        }
+        for output in node.work(self.left.calls) {
+            self.ledger.record(output, node.is_leased);
+        }
+        while let Some((to, frame)) = node.next_frame() {
+            if self.nodes.contains_key(&to) {
+                let at = self.wire.partition_point(|(link, _)| *link <= (n, to));
+                self.wire.insert(at, ((n, to), Shared::new(frame)));
+            }
+        }
+        self.nodes.insert(n, Shared::new(node));
+    }
+}
+
+impl Ledger {
+    fn record(&mut self, output: Output, is_leased: bool) {
+        if let Output::Cast(state) = output {
+            self.casts.push(state);
+        }
+        match output {
+            Output::Reply(state) => self.replied |= state.operations(),
+            Output::Durable(state) => self.durable |= state.operations(),
+            Output::Cast(state) | Output::Call(state) => {
+                self.heard |= state.operations();
+                self.is_unleased |= !is_leased;
+            }
+            Output::Start(state) => {
+                self.is_rolled_back |= is_leased && !state.contains(self.replied)
+            }
+            Output::Unavailable => self.is_unavailable = true,
+            Output::Misplaced => self.is_misplaced = true,
+            Output::Broken => self.is_broken = true,
+        }
+    }
+}
