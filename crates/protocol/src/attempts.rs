@@ -188,7 +188,10 @@ impl AttemptLog {
         let known = self.0.iter().find(|it| it.0 == message.id);
         let known = known.map(|it| it.1.clone());
         let mut evidence = known.or_else(|| message.is_suspected.then(Evidence::default))?;
-        let ruling = evidence.judge(NODES_MAX - 1, conditions, now_ms, planted);
+        let mut ruling = evidence.judge(NODES_MAX - 1, conditions, now_ms, planted);
+        if planted.has(Defect::BlamedWithoutAttempt) {
+            ruling = Ruling::Quarantine;
+        }
         let waits = conditions.is_repairing
             && !message.has_waited
             && !planted.has(Defect::PoisonRetriedAtOnce);

@@ -19,8 +19,6 @@ pub struct ClusterConditions {
     pub is_repairing: bool,
     /// Whether every member has a disk.
     pub has_stores: bool,
-    /// The members of the previous release. The rules and formats of this one wait for them.
-    pub not_upgraded: Vec<NodeName>,
     /// When this node installed the view, as Unix time.
     pub installed_ms: u64,
     /// The last view that has lost a member or was restored from the stores, and when this node
@@ -51,7 +49,6 @@ impl ClusterConditions {
     pub fn next(&self, me: &NodeId, view: &View, left: &[NodeId], now_ms: u64) -> Self {
         let has_died = |id: &NodeId| !view.contains(id) && !left.contains(id);
         let members = view.members.iter();
-        let not_upgraded = members.clone().filter(|it| !it.is_upgraded());
         let just_left = self.members.iter().filter(|it| left.contains(it));
         let predecessors = members.clone().filter_map(|it| {
             let (name, incarnation) = (it.id.name.clone(), it.stopped_gracefully?);
@@ -76,7 +73,6 @@ impl ClusterConditions {
             epoch: view.epoch,
             is_repairing: view.members.len() > 1,
             has_stores: view.has_stores(),
-            not_upgraded: not_upgraded.map(|it| it.id.name.clone()).collect(),
             me: Some(me.clone()),
             installed_ms: now_ms,
             last_loss: match is_loss {

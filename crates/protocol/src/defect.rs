@@ -140,8 +140,7 @@ defects! {
     PoisonRetriedAtOnce,
     /// A poison message is never quarantined, however many nodes have died with it.
     PoisonRetriedForever,
-    /// The nodes that were lost while a request was sent to them, or while a timer was due, count
-    /// as evidence.
+    /// Suspicion counts as evidence: a message on probation is quarantined without an attempt.
     BlamedWithoutAttempt,
     /// One attempt whose node was lost quarantines a message.
     QuarantinedAtFirstLoss,

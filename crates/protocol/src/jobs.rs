@@ -45,7 +45,7 @@ pub const JOBS_MAX: usize = 100;
 pub const JOB_BYTES_MAX: usize = 1024 * 1024;
 
 /// The value of [`StoredJob::losses`] that marks a job as failed for its lost nodes. It is the
-/// limit of release 0.2.17, which reads that field.
+/// limit of release 0.2.17, whose stores may have such jobs.
 const LOSSES_OF_FAILED_JOB: u32 = 2;
 
 /// The value of [`StoredJob::failures`] that marks a job as failed by an operator.
@@ -95,8 +95,8 @@ pub struct StoredJob {
     pub runner: Option<(NodeId, Epoch)>,
     /// How many attempts have failed.
     pub failures: u32,
-    /// Whether the job has failed for its lost nodes: see [`Self::has_lost_nodes`]. Release 0.2.17
-    /// counts the lost attempts here.
+    /// Whether the job has failed for its lost nodes: see [`Self::has_lost_nodes`]. A job that
+    /// release 0.2.17 has stored has the number of its lost attempts here.
     pub losses: u32,
     /// The earliest time of the next attempt.
     pub retry_ms: u64,

@@ -41,7 +41,7 @@ pub struct Snapshot {
     /// The history.
     #[serde(default, skip_serializing_if = "is_default")]
     pub history: Option<Box<StoredHistory>>,
-    /// The attempts that have not ended. A node of release 0.2.17 preserves them, but adds none.
+    /// The attempts that have not ended.
     #[serde(default, skip_serializing_if = "is_default")]
     pub attempts: AttemptLog,
     /// Unknown fields of later releases. They belong to the state, and are deleted with it.
@@ -80,8 +80,7 @@ pub struct StoredTimer {
     /// By how many milliseconds `due` was postponed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub late: u64,
-    /// When this became the first timer of its actor, if it was already due then. No node had its
-    /// call before that.
+    /// No rule reads this. Releases up to 0.2.18 store when a due timer became the first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub first_since: u64,
     /// Unknown fields of later releases.
@@ -252,22 +251,9 @@ pub fn due(snapshot: &[u8]) -> Option<u64> {
 }
 
 /// The due time and the requested delay of the first timer in a serialized [`Snapshot`].
-pub fn timer(snapshot: &[u8]) -> Option<(u64, u64)> {
-    first(snapshot).map(|(times, _)| times)
-}
-
-/// The first timer of a serialized [`Snapshot`].
-pub fn first_timer(snapshot: &[u8]) -> Option<StoredTimer> {
-    codec::read(first(snapshot)?.1).ok()
-}
-
-/// The first two fields of the first timer, and all its bytes.
 #[inline]
-fn first<'a>(snapshot: &'a [u8]) -> Option<((u64, u64), &'a [u8])> {
-    let take = |bytes: &mut &'a [u8]| {
-        let timer = codec::take_prefixed(bytes)?;
-        Some((codec::read(timer).ok()?, timer))
-    };
+pub fn timer(snapshot: &[u8]) -> Option<(u64, u64)> {
+    let take = |bytes: &mut &[u8]| codec::read::<(u64, u64)>(codec::take_prefixed(bytes)?).ok();
     let (variant, mut remaining) = snapshot.split_first()?;
     let unnamed = match variant {
         1 => None,

@@ -134,12 +134,6 @@ impl View {
         self.active().any(|a| a == id)
     }
 
-    /// Whether all members have the protocol level of this release. This is the one gate for the
-    /// rules and formats that the previous release lacks.
-    pub fn is_upgraded(&self) -> bool {
-        self.members.iter().all(Member::is_upgraded)
-    }
-
     /// The cluster config that all active members were started with, if it differs from the one in
     /// force.
     pub fn wanted_config(&self) -> Option<ClusterConfig> {

@@ -8,8 +8,7 @@
 //!
 //! - *The reply was held.* All shards of all members have installed a base. A shard accepts a
 //!   reply only in its own epoch, and its node records a view before the shards get it. So the
-//!   owner has released the reply in the base, and not because of a new view. All members are of
-//!   this release, so the owner has obeyed the request.
+//!   owner has released the reply in the base, and not because of a new view.
 //! - *A failover loses nothing.* The version is then on `backups + 1` disks, as after a sync round.
 //!   These disks keep it until a later view has become the base (`gc.rs`).
 //! - *The recovery plan knows these disks.* Each working disk has recorded the base and its
@@ -30,7 +29,7 @@ impl DurableSince {
         let is_base = disks.iter().any(|it| it.has_all) || planted.has(Defect::DurableBeforeBase);
         Self {
             epoch: conditions.epoch,
-            is_by_copies: is_base && conditions.has_stores && conditions.not_upgraded.is_empty(),
+            is_by_copies: is_base && conditions.has_stores,
         }
     }
 

@@ -51,7 +51,6 @@ mod slots;
 mod tests;
 
 pub use calls::backpressure::key_max;
-pub use calls::timers::Due;
 pub(super) use containers::bases::Bases;
 pub use containers::offloaded::{FileUse, FileUses, OffloadCounts};
 pub use containers::queue::Queue;

@@ -7,14 +7,11 @@ use serde::{Deserialize, Serialize};
 use super::super::blob::Blob;
 use super::super::codec::is_default;
 use super::super::dedup::{Fingerprint, Ids};
-use super::super::types::{Key, NodeId, NodeName, RequestId};
+use super::super::types::{Key, NodeId, RequestId};
 
-/// The first byte of a quarantined call: see [`Request::quarantine`]. The layer above never starts
-/// a call with this byte.
+/// The first byte of a quarantined call: see [`Request::quarantined`]. The layer above never
+/// starts a call with this byte.
 const QUARANTINED: u8 = u8::MAX;
-
-/// The most bytes of node names in a quarantined call.
-const NAMES_MAX: usize = u8::MAX as usize;
 
 /// A request from a client to an actor.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
@@ -80,41 +77,13 @@ impl Request {
         self.payload.get(before..).unwrap_or_default()
     }
 
-    /// Quarantines the request as a poison message, since all of these nodes died while they had
-    /// it. Its handler must not get it again. The actor sends the reply from its dedup window, or
-    /// reports a crash.
-    pub(super) fn quarantine(&mut self, dead: &[NodeName]) {
-        let names: Vec<&str> = dead.iter().map(NodeName::as_str).collect();
-        let mut names = names.join(", ");
-        while names.len() > NAMES_MAX {
-            names.pop();
-        }
-        let marked = [&[QUARANTINED, names.len() as u8], names.as_bytes()].concat();
-        self.set_call(&[&marked, self.call()].concat());
-    }
-
-    /// Quarantines the request without the names and the call, which do not fit.
-    pub(super) fn quarantine_briefly(&mut self) {
-        self.set_call(&[QUARANTINED]);
-    }
-
-    fn set_call(&mut self, call: &[u8]) {
-        let before = self.payload.len() - self.call().len();
-        self.payload = [&self.payload[..before], call].concat().into();
-    }
-
-    /// Whether the request is quarantined: its handler must not get it.
-    pub(super) fn is_quarantined(&self) -> bool {
-        self.call().first() == Some(&QUARANTINED)
-    }
-
     /// If the request is quarantined: the names of the nodes that died while they had it, and the
-    /// call.
+    /// call. Its handler must not get it.
+    ///
+    /// Only release 0.2.18 marks a request in this way, in a view with an older member. It may
+    /// retransmit that request in a later view with this node.
     pub fn quarantined(&self) -> Option<(&str, &[u8])> {
-        let (_, tail) = self
-            .call()
-            .split_first()
-            .filter(|_| self.is_quarantined())?;
+        let tail = self.call().strip_prefix(&[QUARANTINED])?;
         let Some((len, tail)) = tail.split_first() else {
             return Some(("", &[]));
         };
@@ -155,8 +124,7 @@ pub enum CallAnswer {
     /// node sends the request there, and so always knows which node has it. No client gets this
     /// answer.
     Elsewhere(NodeId),
-    /// Not executed, now or later: this request for this actor is quarantined (see `poison.rs`),
-    /// and no other node is left that could report the crash.
+    /// No node sends this. It keeps the positions of the later variants on the wire.
     Quarantined(Box<(Key, Request)>),
     /// Not executed: a member that is missing in an outage may have the latest version.
     Unavailable,

@@ -7,9 +7,7 @@ use super::{
 };
 use crate::blob::Blob;
 use crate::placement::Placement;
-use crate::types::{
-    ActorKind, ClusterId, Epoch, Hosts, Key, Member, NodeId, PROTOCOL_LEVEL, RequestId,
-};
+use crate::types::{ActorKind, ClusterId, Epoch, Hosts, Key, Member, NodeId, RequestId};
 use crate::view::View;
 
 pub(super) const PENDING_MAX: usize = 4 * KEY_SHARE;
@@ -39,15 +37,6 @@ pub(super) fn leaving(epoch: u64, members: &[&str], leaving: &[&str]) -> View {
         cluster_config: Default::default(),
         later: Default::default(),
     }
-}
-
-/// A view whose members all have the current protocol level.
-pub(super) fn upgraded(epoch: u64, members: &[&str]) -> View {
-    let mut view = view(epoch, members);
-    for member in &mut view.members {
-        member.level = PROTOCOL_LEVEL;
-    }
-    view
 }
 
 /// A view of a, b and c, in which only `hosts` host an actor type.

@@ -91,7 +91,7 @@ impl Facts {
 
     /// Records that this process, or one of its handlers, has just hung.
     pub(super) fn record_hang(&mut self) {
-        self.hung_at = self.me.is_upgraded().then_some(self.now);
+        self.hung_at = Some(self.now);
     }
 
     /// Whether a hang may be the cause of an eviction that this node learns of now.

@@ -384,19 +384,27 @@ mod tests {
         refuses(node, Msg::Join { member, met }, reason);
     }
 
-    /// The node c, with the recorded bytes of a member of release 0.2.0, and of one of 0.2.16.
-    fn older_members() -> [Member; 2] {
+    /// The node c as a member of the releases 0.2.0 and 0.2.16, from recorded bytes, and of 0.2.17.
+    fn older_members() -> [Member; 3] {
         let recorded: [&[u8]; 2] = [
             b"\x0a\x03a@h\x80\xd0\x95\xff\xbc\x31\x0d10.0.0.1:4000\x01\x02\x06player\x04room\x06\xf4\x03\xbc\x05\x02\x01",
             b"\x05\x03a@h\x07\x0d10.0.0.1:4000\x00\x06\xe8\x07\xe2\x09\x01\x00\x00\x00\x00\x00\x00\x00\x01\x01\x06",
         ];
-        recorded.map(|bytes| Member {
+        let [first, flagged] = recorded.map(|bytes| Member {
             id: member(2, 1).id,
             ..crate::codec::read(bytes).expect("it is still readable")
-        })
+        });
+        [first, flagged, at_level(2, 0)]
     }
 
-    const TOO_OLD: &str = "c@h runs a release before 0.2.17, so this node enters no view with it: first upgrade c@h to 0.2.17";
+    fn at_level(place: usize, level: u8) -> Member {
+        Member {
+            level,
+            ..member(place, 1)
+        }
+    }
+
+    const TOO_OLD: &str = "c@h runs a release before 0.2.18, so this node enters no view with it: first upgrade c@h to 0.2.18";
 
     #[test]
     fn a_member_neither_admits_an_older_node_nor_accepts_a_view_with_it() {
@@ -435,10 +443,37 @@ mod tests {
         }
     }
 
+    /// The nodes also pass these members on, as the known nodes of their hellos.
+    #[test]
+    fn nodes_that_remember_older_members_form_their_cluster_again() {
+        let mut net = Net::cluster(3);
+        let cluster = net.sims[0].node.view().cluster;
+        (0..3).for_each(|place| net.kill(place));
+        for place in 0..3 {
+            let mut record = net.sims[place].memory.clone();
+            record.known = (0..3).map(|known| at_level(known, 0)).collect();
+            net.restart(place, 2);
+            net.sims[place].node = net.sims[place].node.clone().with_memory(&record);
+        }
+        net.until(8_000, "all are back", |net| net.serving(&[0, 1, 2]));
+        let view = net.sims[0].node.view();
+        assert_eq!(view.cluster, cluster);
+        assert!(view.members.iter().all(Member::is_supported));
+    }
+
+    /// Release 0.2.18 presents itself in this way after an eviction.
+    #[test]
+    fn a_node_whose_handshake_omits_its_level_may_join() {
+        let mut node = Net::cluster(2).sims[0].node.clone();
+        let joiner = at_level(2, 1);
+        let out = asks_to_join(&mut node, &at_level(2, 0), &joiner);
+        assert!(!out.contains(&interface::refused(&joiner.id, TOO_OLD.to_owned())));
+    }
+
     #[test]
     fn a_view_with_an_older_member_still_evicts_this_node() {
         let mut node = Net::cluster(2).sims[0].node.clone();
-        let ([older, _], asked) = (older_members(), node.view().epoch);
+        let ([.., older], asked) = (older_members(), node.view().epoch);
         let view = node.view().next(&[member(0, 1).id], Some(&older), &[]);
         let (from, msg) = (member(1, 1).id, Msg::ViewIs { view, asked });
         let out = step(&mut node, Input::Message { from, msg });

@@ -390,7 +390,6 @@ impl Courier {
                     pair.decided = Some((index, outcome));
                 }
             }
-            Ok(SendReply::Announced) if pair.open == 0 => (pair.begun, goes_on) = (index, true),
             Err(reason) if index == 0 => {
                 let backoff = pair.failure.take().map_or(0, |(_, ticks)| ticks);
                 pair.failure = Some((reason, backoff));

@@ -126,7 +126,7 @@ pub enum SendReply {
     /// The send was not handled: the previous one has not been accepted, or the receiver has no
     /// capacity for its mark yet. The courier retries it.
     OutOfOrder,
-    /// A receiver on release 0.2.17 has recorded that it will try the send. Deliver it again.
+    /// No node sends this. It keeps the positions of the later variants on the wire.
     Announced,
     /// The outbox still has the send.
     Unsettled,

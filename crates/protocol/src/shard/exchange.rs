@@ -268,10 +268,9 @@ mod tests {
     }
 
     #[test]
-    fn a_window_needs_a_link_that_allows_it_and_a_cluster_that_is_upgraded() {
-        assert_eq!(sent_in_a_row(Pair::upgraded(), OpenLinks), WINDOW_FRAMES);
-        assert_eq!(sent_in_a_row(Pair::upgraded(), StopAndWait), 1);
-        assert_eq!(sent_in_a_row(Pair::new(), OpenLinks), 1);
+    fn a_window_needs_a_link_that_allows_it() {
+        assert_eq!(sent_in_a_row(Pair::new(), OpenLinks), WINDOW_FRAMES);
+        assert_eq!(sent_in_a_row(Pair::new(), StopAndWait), 1);
     }
 
     #[test]

@@ -10,7 +10,7 @@
 //!
 //! - *The pause is in the backup*, as the flag of the send state. So it holds across passivations,
 //!   failovers and cold starts, and it outlives the importing node. Each imported job has the flag
-//!   too, since release 0.2.17 looks for it there.
+//!   too.
 //! - *Nothing runs.* No home fires the timers of a paused actor, and the actor ignores a firing
 //!   that was under way. Its courier gets no delivery, and its imported jobs begin no attempt.
 //! - *No send arrives.* Its sender may be an actor that the import is about to replace. Calls and
@@ -18,8 +18,7 @@
 //! - *No line can be lost once an actor runs.* The first actor is resumed when all lines are
 //!   durable, and only if the cluster has lost nothing since the import began.
 //!
-//! A member of release 0.2.17 would fire paused timers, so no timer is imported beside one. This
-//! file only reads a backup.
+//! This file only reads a backup.
 
 use super::super::sends::SendChange;
 use super::backup::{Backup, BackupChange};

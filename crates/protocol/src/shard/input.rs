@@ -35,7 +35,7 @@ impl Leased {
 
 /// An input of a shard.
 ///
-/// A `token` is the driver's id for a waiting caller. It is used once, and is less than 2^63. `key`
+/// A `token` is the driver's id for a waiting caller. It is used once. `key`
 /// and `gen_` identify an actor, as in [`Effect::Start`](super::Effect::Start). The driver drops
 /// inputs from an actor that has stopped since.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

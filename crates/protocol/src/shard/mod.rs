@@ -485,9 +485,7 @@ impl Shard {
             } else {
                 CallAnswer::NotServing
             };
-            if !previous.timers.answered(token) {
-                self.out.effects.push_back(Effect::Answer { token, answer });
-            }
+            self.out.effects.push_back(Effect::Answer { token, answer });
         }
     }
 
@@ -496,9 +494,6 @@ impl Shard {
         self.out.exchange.tick(&mut self.out.effects);
         self.out.hints.tick();
         self.watchers.tick();
-        for (token, key) in self.timers.take_overdue(self.settings.timeout_ticks) {
-            self.step(leased, engine::Input::Cancel { key, token });
-        }
         self.step(leased, engine::Input::Tick);
         if self.engine.wants_view() {
             self.out
@@ -550,7 +545,6 @@ impl Shard {
             Of::Load(load) => Effect::Load(load),
             Of::Lost(key) if self.engine.has_authority(&key) => Effect::Lost(key),
             Of::Lost(_) => return,
-            Of::Answer { token, .. } if self.timers.answered(token) => return,
             Of::Answer { token, answer } => Effect::Answer { token, answer },
             Of::Found { token, found } => Effect::Found { token, found },
             Of::Listed { token, page } => Effect::Listed { token, page },

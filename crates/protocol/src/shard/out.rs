@@ -8,9 +8,6 @@ use super::effect::Effect;
 use super::exchange::Exchange;
 use super::hints::Hints;
 
-/// The shard's own tokens begin here. Those of its driver are lower.
-pub(super) const OWN_TOKENS: u64 = 1 << 63;
-
 /// The output of a shard. A rule that is given it may send messages, and emit effects for the
 /// driver.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -79,10 +76,7 @@ impl Effects for Out {
     }
 
     fn answer(&mut self, token: u64, answer: CallAnswer) {
-        match token < OWN_TOKENS {
-            true => self.answers.push_back((token, answer)),
-            false => self.push(engine::Effect::Answer { token, answer }),
-        }
+        self.answers.push_back((token, answer));
     }
 
     fn copy(&mut self, to: &NodeId, key: &Key, awaited: bool) {

@@ -203,12 +203,10 @@ impl PeerQueue {
         !self.acks_owed.is_empty() || !self.answers.is_empty() || may_ask
     }
 
-    /// Whether requests or copies are queued, and the window has space for them. A node of the
-    /// previous release remembers too few frames for a window.
+    /// Whether requests or copies are queued, and the window has space for them.
     pub(super) fn would_ask(&self, engine: &Engine) -> bool {
         let has_work = self.is_awaited() || self.may_repair(engine);
-        let has_window = || engine.view().is_upgraded() && self.in_flight.has_capacity();
-        has_work && (self.in_flight.is_empty() || has_window())
+        has_work && self.in_flight.has_capacity()
     }
 
     /// Whether messages are queued that clients wait for.

@@ -13,10 +13,6 @@
 //! rounds starve no other timer. A new timer is never due in the past, since it would overtake the
 //! others.
 //!
-//! Beside release 0.2.17, the home treats the first timer as a possible cause of each node loss
-//! since it became due. A timer that has waited behind others records when it became the first, and
-//! so is not blamed for earlier losses.
-//!
 //! This file touches no other state. All times are Unix time in milliseconds.
 
 use std::collections::BTreeMap;
@@ -130,16 +126,6 @@ impl Schedule {
         new.into_iter().for_each(|timer| next.insert(timer));
         // Most actors have one timer, and should not keep capacity for four.
         next.0.shrink_to_fit();
-        if let Some(first) = next.0.first_mut().filter(|it| it.due <= now)
-            && self
-                .0
-                .iter()
-                .skip(1)
-                .any(|it| (&it.name, it.due) == (&first.name, first.due))
-        {
-            // The timer must not be blamed for a loss that was noticed in this same millisecond.
-            first.first_since = now.saturating_add(1);
-        }
         Ok(next)
     }
 
@@ -365,24 +351,10 @@ mod tests {
     }
 
     #[test]
-    fn a_poison_timer_ends_and_those_behind_it_are_not_blamed() {
+    fn a_poison_timer_ends_and_those_behind_it_stay() {
         let before = schedule([set("a", 10, 10), set("b", 20, 0), set("c", 9_000, 0)], 0);
         let after = fire(&before, TimerOutcome::Quarantined, 5_000);
         assert_eq!(dues(&after), [("b", 20), ("c", 9_000)]);
-        assert_eq!(after.0[0].first_since, 5_001);
-    }
-
-    #[test]
-    fn a_timer_stays_on_probation_while_it_is_the_first() {
-        let before = schedule([set("a", 10, 0), set("b", 20, 0)], 0);
-        let since = |change| {
-            let after = before
-                .after(None, vec![change], 5_000)
-                .expect("they are few");
-            after.0[0].first_since
-        };
-        assert_eq!(since(set("c", 10, 0)), 0);
-        assert_eq!(since(TimerChange::Cancel("a".into())), 5_001);
     }
 
     #[test]

@@ -25,8 +25,6 @@ pub struct Settings {
     pub actors_max: usize,
     /// The minimum retention time of a tombstone.
     pub tombstone_ticks: u64,
-    /// The timeout of the shard's own calls.
-    pub timeout_ticks: u32,
     /// Whether the node writes its records to a disk.
     pub has_disk: bool,
     /// For checks with few keys: how many slots one step of a sweep visits.
@@ -48,7 +46,6 @@ impl Default for Settings {
             bytes_max: usize::MAX,
             actors_max: usize::MAX,
             tombstone_ticks: 0,
-            timeout_ticks: u32::MAX,
             has_disk: false,
             swept_at_once: None,
             large_from: None,

@@ -57,7 +57,7 @@ impl Candidate {
 mod tests {
     use super::super::super::attempts::{AttemptLog, Ruling};
     use super::super::super::blob::Blob;
-    use super::super::super::defect::Planted;
+    use super::super::super::defect::{Defect, Planted, breaks};
     use super::super::super::types::{ActorKind, Key};
     use super::*;
 
@@ -93,6 +93,17 @@ mod tests {
             [of(11_000, true), of(11_001, true)],
             [Some(Ruling::Later), None]
         );
+    }
+
+    #[test]
+    fn suspicion_alone_quarantines_nothing() {
+        let conditions = after_loss(false);
+        let timer = StoredTimer::new(9_000, 0, Blob::EMPTY);
+        let message = Candidate::timer(&timer, &Request::default(), &conditions);
+        breaks(Defect::BlamedWithoutAttempt, |planted| {
+            let judged = AttemptLog::default().judge(&message, &conditions, 20_000, planted);
+            matches!(judged, Some((Ruling::Attempt, _)))
+        });
     }
 
     #[test]

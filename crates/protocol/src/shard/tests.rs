@@ -3,7 +3,7 @@
 
 use super::super::blob::Blob;
 use super::super::defect::breaks;
-use super::super::types::{ActorKind, ClusterId, Member, PROTOCOL_LEVEL};
+use super::super::types::{ActorKind, ClusterId, Member};
 use super::*;
 
 /// The generation of the actor.
@@ -48,21 +48,8 @@ pub(super) fn deliver(from: &mut Shard, to: &mut Shard, lease: Leased) -> bool {
 impl Pair {
     /// Both shards have version 1 of the actor.
     pub(super) fn new() -> Self {
-        Self::at_level(0)
-    }
-
-    /// Both shards have version 1 of the actor, and follow the rules of this release.
-    pub(super) fn upgraded() -> Self {
-        Self::at_level(PROTOCOL_LEVEL)
-    }
-
-    fn at_level(level: u8) -> Self {
-        let at_level = |name| Member {
-            level,
-            ..member(name)
-        };
         let view = View {
-            members: vec![at_level("a@h"), at_level("b@h")],
+            members: vec![member("a@h"), member("b@h")],
             ..View::alone(ClusterId(1), member("a@h"))
         };
         let shard = |name| Shard::new(member(name).id, view.clone(), Settings::default());

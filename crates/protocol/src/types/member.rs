@@ -13,12 +13,11 @@ use super::node::{NodeId, StoreId, TEXT_BYTES_MAX};
 use super::schema::Schemas;
 use super::time::Millis;
 
-/// The protocol level of this release. Release 0.2.17 has level 0. The rules and formats of a level
-/// start when all members have it: see `View::is_upgraded`.
+/// The protocol level of this release.
 pub const PROTOCOL_LEVEL: u8 = 1;
 
 /// The oldest release whose nodes may be in one cluster with this one.
-pub const OLDEST_RELEASE: &str = "0.2.17";
+pub const OLDEST_RELEASE: &str = "0.2.18";
 
 /// The most bytes of all actor type names of one node. Every view carries these names.
 const HOSTS_BYTES_MAX: usize = 4_096;
@@ -67,7 +66,7 @@ impl Default for ClusterConfig {
 /// its capabilities.
 ///
 /// Five *release flags* are true in every supported release. They stay on the wire, because release
-/// 0.2.17 turns rules off beside a member that lacks one. Only [`Self::is_supported`] reads them.
+/// 0.2.18 refuses a member that lacks one. Only [`Self::is_supported`] reads them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Member {
     /// Its identity.
@@ -126,8 +125,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// A node of level 0 at `addr`, with the default cluster config. Its actor types are unknown,
-    /// so it counts as a host of all.
+    /// A node of this release at `addr`, with the default cluster config. Its actor types are
+    /// unknown, so it counts as a host of all.
     pub fn new(id: NodeId, addr: impl Into<Arc<str>>) -> Self {
         Self {
             id,
@@ -144,7 +143,7 @@ impl Member {
             stopped_gracefully: None,
             knows_delegation: true,
             joins_in_groups: true,
-            level: 0,
+            level: PROTOCOL_LEVEL,
             responsive_since: None,
             schemas: Schemas::default(),
             later: UnknownFields::default(),
@@ -152,26 +151,21 @@ impl Member {
     }
 
     /// Whether it runs [`OLDEST_RELEASE`] or a later release. This holds only for a member in a
-    /// view or in a request to join: release 0.2.17 may omit the flags in handshakes and in the
-    /// known nodes of a hello.
+    /// view or in a request to join: release 0.2.18 may omit the level in handshakes and in the
+    /// known nodes of a hello. Neither a membership record nor a manifest stores it.
     pub fn is_supported(&self) -> bool {
-        self.reports_load
+        self.level >= 1
+            && self.reports_load
             && self.knows_sends
             && self.knows_jobs
             && self.knows_delegation
             && self.joins_in_groups
     }
 
-    /// Whether it hosts this actor type, and can read a state of this schema version. Release
-    /// 0.2.17 announces no versions, and so counts as a reader of all.
+    /// Whether it hosts this actor type, and can read a state of this schema version.
     pub fn reads(&self, kind: ActorKind, version: u32) -> bool {
         let latest = self.schemas.get(kind).map_or(0, |it| it.version);
-        self.hosts.has(kind) && (version <= latest || !self.is_upgraded())
-    }
-
-    /// Whether its release has the rules and formats of this one.
-    pub fn is_upgraded(&self) -> bool {
-        self.level >= PROTOCOL_LEVEL
+        self.hosts.has(kind) && version <= latest
     }
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::key::ActorKind;
 
-/// The most schemas of a member. They fit into the unknown fields that release 0.2.17 accepts.
+/// The most schemas of a member. Every view carries them.
 const SCHEMAS_MAX: usize = 250;
 
 /// One actor type, as one release of the application has it.
@@ -67,7 +67,7 @@ mod tests {
     use crate::codec;
 
     #[test]
-    fn the_most_schemas_fit_into_the_unknown_fields_of_the_previous_release() {
+    fn a_member_announces_the_highest_versions_that_fit_into_four_kib() {
         let schema = |at| Schema {
             kind: ActorKind(u32::MAX - at),
             version: u32::MAX - at,

@@ -158,8 +158,14 @@ mod tests {
         assert!(matches!(sent_to("b@h", &effects)[..], [Msg::Delegate(_)]));
         assert_eq!(shard.hear("c@h", forward.clone()), []);
         shard.acked("b@h", 1);
-        // The answer may have been lost. So the actor gets the duplicate, and recognises it.
-        assert_eq!(runs(&shard.hear("c@h", forward)), 1);
+        // The answer may have been lost. So the duplicate gets it from the reply cache.
+        let effects = shard.hear("c@h", forward);
+        let cached = Msg::CachedReply {
+            token: 5,
+            reply: data("five"),
+        };
+        assert_eq!(sent_to("c@h", &effects), [&cached]);
+        assert_eq!(runs(&effects), 0);
     }
 
     /// After a view change, a node retransmits a request that the owner is still handling. The

@@ -26,7 +26,7 @@ use crate::engine::messages::Msg;
 use crate::engine::queues::pending::{PendingRequest, PendingRequests};
 use crate::engine::request::CallAnswer;
 use crate::maps::Index;
-use crate::types::{Key, NodeId, NodeName, spread};
+use crate::types::{Key, NodeId, spread};
 use crate::view::View;
 
 /// The requests of this node's clients that other nodes handle.
@@ -74,8 +74,8 @@ pub(crate) struct Forwarded {
 pub(crate) struct Outbound {
     pub(crate) key: Key,
     pub(crate) pending: PendingRequest,
-    /// The nodes that died while they had this request: see `poison.rs`.
-    pub(crate) dead: Vec<NodeName>,
+    /// Whether a node died while it had this request: see `poison.rs`.
+    pub(crate) needs_trial: bool,
 }
 
 impl Forwards {
@@ -93,14 +93,12 @@ impl Forwards {
         if pending.is_from_peer() {
             return pending_requests.finish(pending, CallAnswer::Elsewhere(owner), out);
         }
-        let dead = Vec::new();
-        self.send(
-            cx,
-            pending_requests,
-            owner,
-            Outbound { key, pending, dead },
-            out,
-        );
+        let outbound = Outbound {
+            key,
+            pending,
+            needs_trial: false,
+        };
+        self.send(cx, pending_requests, owner, outbound, out);
     }
 
     /// Forwards the request of a local client, and returns its token. The request follows the route
@@ -122,7 +120,7 @@ impl Forwards {
         let route = self
             .routes
             .get_or_insert(spread(outbound.key.hash()), || Route::new(to.clone(), 0));
-        let follows = outbound.dead.is_empty() && !cx.planted.has(Defect::RouteIgnored);
+        let follows = !outbound.needs_trial && !cx.planted.has(Defect::RouteIgnored);
         let mut forwarded = Forwarded {
             to,
             outbound,
@@ -210,9 +208,9 @@ impl Forwards {
     /// void. A held request is addressed to the node that has the other requests of its key, since
     /// the first one that is sent again decides the route of all.
     pub(crate) fn recall(&mut self, view: &View) -> impl Iterator<Item = Forwarded> + use<> {
-        if view.is_upgraded() && self.routes.iter().any(|(_, it)| it.held.is_some()) {
+        if self.routes.iter().any(|(_, it)| it.held.is_some()) {
             let all = self.by_token.iter().map(|(_, it)| it);
-            let sent = all.filter(|it| it.sent_at.is_some() && it.outbound.dead.is_empty());
+            let sent = all.filter(|it| it.sent_at.is_some() && !it.outbound.needs_trial);
             let nodes = sent.map(|it| (it.outbound.key.hash(), it.to.clone()));
             let nodes = BTreeMap::from_iter(nodes);
             self.by_token.for_each_mut(|_, it| {
@@ -271,7 +269,7 @@ impl Forwards {
     pub(crate) fn is_ordered(&self) -> bool {
         let mut nodes = BTreeMap::new();
         let all = self.by_token.iter().map(|(_, it)| it);
-        all.filter(|it| it.sent_at.is_some() && it.outbound.dead.is_empty())
+        all.filter(|it| it.sent_at.is_some() && !it.outbound.needs_trial)
             .all(|it| *nodes.entry(&it.outbound.key).or_insert(&it.to) == &it.to)
     }
 

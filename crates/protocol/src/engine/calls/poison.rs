@@ -23,35 +23,22 @@
 //! - *Most requests on probation are harmless.* They are executed once, like any retransmitted
 //!   request: the actor deduplicates them by their ids.
 //!
-//! An actor on release 0.2.17 collects no evidence. While such a node is a member, the client's
-//! node itself [quarantines](Request::quarantine) a request after its second death, and so does the
-//! home of a timer. The actor still gets that request, since its dedup window may have the reply.
-//!
 //! Rule: **Probation of requests** (retries).
 //!
-//! [`Probation`] owns the requests that wait on probation, the current trial, and the latest member
-//! losses. [`TrialRunner`] sends those requests through the [`Router`].
+//! [`Probation`] owns the requests that wait on probation, and the current trial.
+//! [`TrialRunner`] sends those requests through the [`Router`].
 
 use std::collections::VecDeque;
 
 use super::forwards::{Forwarded, Forwards, Outbound, Returned};
 use super::routing::Router;
-use crate::codec;
-use crate::dedup::DedupResult;
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
-use crate::engine::epoch::context::StepContext;
 use crate::engine::epoch::layout::Layout;
 use crate::engine::epoch::readers::has_older_host;
-use crate::engine::queues::pending::{Origin, PendingRequest};
-use crate::engine::request::{CallAnswer, Request};
-use crate::engine::slots::Slots;
-use crate::snapshot::Snapshot;
-use crate::types::{Epoch, Key, NodeId, NodeName};
-
-/// Beside release 0.2.17, a request is quarantined when this many nodes have died while they had
-/// it.
-const DEATHS_MAX: usize = 2;
+use crate::engine::queues::pending::PendingRequest;
+use crate::engine::request::CallAnswer;
+use crate::types::{Epoch, Key, NodeId};
 
 /// The timeout of a trial, in ticks. The next request then follows, or all others would wait for a
 /// slow handler. Most calls that crash a process do so at once.
@@ -76,17 +63,6 @@ pub(crate) struct Probation {
     since: Option<u64>,
     /// The nodes that are missing from this view because they left gracefully.
     left: Vec<NodeId>,
-    /// The latest losses of members, the oldest first.
-    losses: VecDeque<MemberLoss>,
-}
-
-/// The loss of a member. Further losses before the barrier count as the same loss: no request on
-/// probation was sent in between.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct MemberLoss {
-    name: NodeName,
-    /// When `timers` noticed the loss, in milliseconds since 1970.
-    noticed: Option<u64>,
 }
 
 /// The request on probation that was sent last.
@@ -134,40 +110,9 @@ impl Probation {
         self.waiting.remove(at).map(|outbound| outbound.pending)
     }
 
-    /// Records `now` as the time of the losses that have no time yet.
-    pub(crate) fn date_losses(&mut self, now: u64) {
-        for loss in &mut self.losses {
-            loss.noticed.get_or_insert(now);
-        }
-    }
-
-    /// The members that were lost at this time or later. Without a time, all that are remembered.
-    pub(crate) fn lost_since(&self, time: Option<u64>) -> Vec<NodeName> {
-        let since = self.losses.iter().filter(|loss| time <= loss.noticed);
-        since.map(|loss| loss.name.clone()).collect()
-    }
-
-    pub(crate) fn forget_losses(&mut self) {
-        self.losses.clear();
-    }
-
     /// Records a new view, in which copies may be missing.
-    fn hold(&mut self, layout: &Layout) {
+    fn hold(&mut self) {
         (self.is_synced, self.trial, self.since) = (false, None, None);
-        let Some(lost) = layout.active_before().find(|id| self.has_died(layout, id)) else {
-            return;
-        };
-        let was_complete = layout.has_changed_once();
-        match self.losses.back_mut().filter(|_| !was_complete) {
-            Some(last) => last.noticed = None,
-            None => self.losses.push_back(MemberLoss {
-                name: lost.name.clone(),
-                noticed: None,
-            }),
-        }
-        if self.losses.len() > DEATHS_MAX {
-            self.losses.pop_front();
-        }
     }
 
     /// Whether this member of the previous view counts as dead. A member that left gracefully does
@@ -200,41 +145,10 @@ impl TrialRunner<'_> {
     /// until all copies are in place.
     pub(crate) fn install(&mut self, out: &mut dyn Effects) {
         let layout = &self.router.cx.layout;
-        self.probation.hold(layout);
-        // These losses are no evidence, so after a rollback at most the last one counts.
-        if !counts_deaths(self.router.cx) {
-            self.probation.forget_losses();
-        }
+        self.probation.hold();
         for forwarded in self.router.forwards.recall(layout.view()) {
             self.reconsider(forwarded, out);
         }
-    }
-
-    /// Accepts the call of a timer that may have crashed the nodes in `dead`.
-    pub(crate) fn accept(
-        &mut self,
-        token: u64,
-        key: Key,
-        dead: Vec<NodeName>,
-        request: Request,
-        out: &mut dyn Effects,
-    ) {
-        if self.router.leave.is_quiescing()
-            || !self.router.pending_requests.has_capacity_for(&request)
-        {
-            // The home fires the timer again a moment later.
-            return out.answer(token, CallAnswer::Overloaded);
-        }
-        let pending = self
-            .router
-            .pending_requests
-            .enter(Origin::Local(token), request);
-        let outbound = Outbound { key, pending, dead };
-        if self.is_poison(&outbound) {
-            return self.quarantine(outbound, out);
-        }
-        self.probation.waiting.push_back(outbound);
-        self.try_next(out);
     }
 
     /// Takes back forwarded requests, since this node was named as their owner.
@@ -245,7 +159,7 @@ impl TrialRunner<'_> {
             // for ever.
             let cx = self.router.cx;
             let gives_way = !cx.headroom.short.is_empty() || has_older_host(cx, &key);
-            if request.dead.is_empty() || gives_way || self.router.slots.is_owned(key) {
+            if !request.needs_trial || gives_way || self.router.slots.is_owned(key) {
                 self.router.retry(&key, request.pending, None, out);
                 self.end_trial(token, out);
             } else {
@@ -308,43 +222,19 @@ impl TrialRunner<'_> {
     fn reconsider(&mut self, forwarded: Forwarded, out: &mut dyn Effects) {
         let (cx, to, mut request) = (self.router.cx, forwarded.to, forwarded.outbound);
         request.pending.mark_as_retry();
-        // A quarantined request cannot crash a node.
-        let is_harmless = !forwarded.has_left || request.pending.request().is_quarantined();
-        if self.probation.has_died(&cx.layout, &to) && !is_harmless {
-            if !counts_deaths(cx) {
-                request.dead.clear();
-                request.pending.put_on_probation();
-            }
-            request.dead.push(to.name.clone());
+        if forwarded.has_left && self.probation.has_died(&cx.layout, &to) {
+            request.pending.put_on_probation();
+            request.needs_trial = true;
         }
-        if request.dead.is_empty() {
+        if !request.needs_trial {
             return self
                 .router
                 .retransmit(request.key, request.pending, to, out);
-        }
-        if self.is_poison(&request) {
-            return self.quarantine(request, out);
         }
         if cx.planted.has(Defect::PoisonRetriedAtOnce) {
             return self.send(request, out);
         }
         self.probation.waiting.push_back(request);
-    }
-
-    /// Whether a request has crashed so many nodes that no handler may get it any more.
-    fn is_poison(&self, outbound: &Outbound) -> bool {
-        outbound.dead.len() >= DEATHS_MAX
-            && counts_deaths(self.router.cx)
-            && !self.router.cx.planted.has(Defect::PoisonRetriedForever)
-    }
-
-    /// Quarantines a poison message, and routes it to its actor.
-    fn quarantine(&mut self, outbound: Outbound, out: &mut dyn Effects) {
-        let mut pending = outbound.pending;
-        self.router
-            .pending_requests
-            .quarantine(&mut pending, &outbound.dead);
-        self.router.retry(&outbound.key, pending, None, out);
     }
 
     /// Sends a request on probation to another node, which handles it or names the owner. The
@@ -364,32 +254,6 @@ impl TrialRunner<'_> {
     }
 }
 
-/// Whether deaths alone quarantine a request or a timer, since not all actors collect evidence.
-pub(crate) fn counts_deaths(cx: &StepContext) -> bool {
-    !cx.layout.view().is_upgraded() || cx.planted.has(Defect::BlamedWithoutAttempt)
-}
-
-/// The answer to a quarantined request if this node is the last one. It serves nobody, so the actor
-/// cannot report the crash. The local state is the only one left. If that state does not include
-/// the request, the request was never executed.
-pub(crate) fn final_answer(
-    cx: &StepContext,
-    slots: &Slots,
-    key: &Key,
-    request: &Request,
-) -> Option<CallAnswer> {
-    let is_last = cx.barrier.is_complete() && cx.layout.view().members.len() == 1;
-    if !is_last || !request.is_quarantined() {
-        return None;
-    }
-    let Snapshot { dedup, .. } = match slots.snapshot_or_stub(key) {
-        None | Some([]) => Snapshot::default(),
-        Some(data) => codec::read(data).ok()?,
-    };
-    let is_new = dedup.lookup(request.ids(), cx.planted) == DedupResult::New;
-    is_new.then(|| CallAnswer::Quarantined(Box::new((key.clone(), request.clone()))))
-}
-
 /// The first other node in the ranking of `key` that hosts its actor type.
 fn other_host(layout: &Layout, key: &Key) -> Option<NodeId> {
     let placement = layout.placement();
@@ -403,12 +267,11 @@ mod tests {
 
     use std::collections::BTreeSet;
 
-    use crate::defect::Planted;
     use crate::engine::tests::*;
     use crate::engine::{
-        BarrierProgress, CallAnswer, Effect, Engine, Headroom, Input, Msg, Report, Request,
+        BarrierProgress, CallAnswer, Effect, Engine, Headroom, Input, Msg, Request,
     };
-    use crate::types::{Epoch, NodeName, RequestId};
+    use crate::types::{Epoch, RequestId};
 
     const ALL: [&str; 5] = ["a@h", "b@h", "c@h", "d@h", "e@h"];
 
@@ -431,10 +294,6 @@ mod tests {
 
     fn install(shard: &mut Fixture, epoch: u64, members: &[&str]) -> Vec<Effect> {
         shard.step(Input::Install(view(epoch, members)))
-    }
-
-    fn install_upgraded(shard: &mut Fixture, epoch: u64, members: &[&str]) {
-        shard.step(Input::Install(upgraded(epoch, members)));
     }
 
     /// Completes the barrier of the view in all shards of the node.
@@ -534,68 +393,17 @@ mod tests {
     }
 
     #[test]
-    fn after_the_second_death_the_actor_answers_and_its_handler_never_gets_the_request() {
+    fn a_request_is_marked_and_no_death_quarantines_it() {
         let mut shard = with_requests_at_b(&[7]);
         install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
-        let effects = sync(&mut shard, &["a@h", "c@h", "d@h"]);
-        assert!(matches!(forwards(&effects)[..], [("a@h", ..)]));
-        // The request is quarantined now, and need not wait.
-        let effects = install(&mut shard, 3, &["c@h", "d@h", "e@h"]);
-        assert!(begins_with_claim("c@h", &effects));
-        let effects = shard.hear("c@h", shard.owner_is("d@h"));
-        let [("d@h", _, request)] = forwards(&effects)[..] else {
+        sync(&mut shard, &["a@h", "c@h", "d@h"]);
+        install(&mut shard, 3, &["c@h", "d@h", "e@h"]);
+        let effects = sync(&mut shard, &["c@h", "d@h"]);
+        let [("c@h", _, request)] = forwards(&effects)[..] else {
             panic!("{effects:?}");
         };
-        assert_eq!(request.quarantined(), Some(("b@h, a@h", &b"call"[..])));
-        assert!(request.again && request.id == Some(RequestId(7)));
-        // If one more node dies meanwhile, the request is not blamed.
-        let effects = install(&mut shard, 4, &["c@h", "e@h"]);
-        assert!(begins_with_claim("c@h", &effects));
-    }
-
-    #[test]
-    fn among_upgraded_members_a_request_is_marked_and_no_death_quarantines_it() {
-        let after_two_deaths = |planted: Planted| {
-            let mut shard = with_requests_at_b(&[7]);
-            shard.engine.plant(planted);
-            install_upgraded(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
-            sync(&mut shard, &["a@h", "c@h", "d@h"]);
-            install_upgraded(&mut shard, 3, &["c@h", "d@h", "e@h"]);
-            let effects = sync(&mut shard, &["c@h", "d@h"]);
-            let marked = forwards(&effects).into_iter().map(|it| it.2);
-            marked
-                .filter(|it| it.is_on_probation && !it.is_quarantined())
-                .count()
-        };
-        assert_eq!(after_two_deaths(Planted::NONE), 1);
-        #[cfg(debug_assertions)]
-        assert_eq!(
-            after_two_deaths(crate::defect::Defect::BlamedWithoutAttempt.into()),
-            0
-        );
-    }
-
-    #[test]
-    fn deaths_among_upgraded_members_quarantine_nothing_after_a_rollback() {
-        let mut shard = with_requests_at_b(&[7]);
-        install_upgraded(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
-        sync(&mut shard, &["a@h", "c@h", "d@h"]);
-        install_upgraded(&mut shard, 3, &["c@h", "d@h", "e@h"]);
-        sync(&mut shard, &["c@h", "d@h"]);
-        install(&mut shard, 4, &["c@h", "d@h", "e@h"]);
-        let effects = sync(&mut shard, &["c@h", "d@h"]);
-        assert!(matches!(forwards(&effects)[..], [(_, _, it)] if !it.is_quarantined()));
-
-        let mut shard = Fixture::in_view("c@h", view(1, &ALL), ranked(&ALL));
-        install_upgraded(&mut shard, 2, &ALL[1..]);
-        shard.done_by(&["b@h", "d@h", "e@h"]);
-        // The actor's timer is due at time 5.
-        shard.put("b@h", 2, 1, "\u{2}\u{3}\u{5}\0\0");
-        install_upgraded(&mut shard, 3, &ALL[2..]);
-        install(&mut shard, 4, &ALL[2..]);
-        let due = shard.engine.due_timers(5_000).pop();
-        // The barrier after the loss of b is incomplete, so that loss alone still counts.
-        assert_eq!(due.expect("the timer is due").dead, [NodeName::new("b@h")]);
+        assert!(request.is_on_probation);
+        assert_eq!(request.call(), b"call");
     }
 
     #[test]
@@ -662,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn the_death_of_the_second_node_quarantines_only_the_requests_that_it_had() {
+    fn a_request_whose_trial_ends_in_a_death_goes_behind_the_others() {
         let mut shard = with_requests_at_b(&[7, 8]);
         install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
         sync(&mut shard, &["a@h", "c@h", "d@h"]);
@@ -672,7 +480,7 @@ mod tests {
             panic!("{effects:?}");
         };
         assert_eq!(request.id, Some(RequestId(8)));
-        assert_eq!(request.quarantined(), None);
+        assert!(request.is_on_probation);
     }
 
     #[test]
@@ -687,7 +495,7 @@ mod tests {
         let [("a@h", _, request)] = forwards(&effects)[..] else {
             panic!("{effects:?}");
         };
-        assert_eq!(request.quarantined(), None);
+        assert!(request.is_on_probation);
     }
 
     #[test]
@@ -710,22 +518,7 @@ mod tests {
         let [("c@h", _, request)] = forwards(&effects)[..] else {
             panic!("{effects:?}");
         };
-        assert_eq!(request.quarantined(), None);
-    }
-
-    #[test]
-    fn a_timer_is_not_on_probation_after_graceful_leaves() {
-        let names = ["a@h", "b@h", "c@h", "d@h"];
-        let mut shard = Fixture::in_view("c@h", view(1, &names), ranked(&names));
-        for (epoch, gone) in [(2, 1), (3, 2)] {
-            shard.engine.record_leavers(vec![id(names[gone - 1])]);
-            install(&mut shard, epoch, &names[gone..]);
-            shard.done_by(&["b@h", "d@h"]);
-        }
-        // The actor's timer was due at time 5.
-        shard.put("d@h", 3, 1, "\u{2}\u{3}\u{5}\0\0");
-        let due = shard.engine.due_timers(5_000).pop();
-        assert_eq!(due.expect("the timer is due").dead, []);
+        assert!(request.is_on_probation);
     }
 
     #[test]
@@ -737,131 +530,43 @@ mod tests {
     }
 
     #[test]
-    fn a_quarantined_request_keeps_the_id_of_its_client() {
+    fn a_request_that_a_peer_has_quarantined_keeps_the_id_of_its_client() {
         let once = RequestId(5);
-        let payload = [&<[u8; 16]>::from(once)[..], b"call"].concat();
-        let request = || Request {
-            payload: payload.clone().into(),
+        let with_call = |call: &[u8]| Request {
+            payload: [&<[u8; 16]>::from(once)[..], call].concat().into(),
             once: true,
             ..request(1)
         };
-        let dead = ["a@h", "b@h"].map(NodeName::new);
-        let mut quarantined = request();
-        assert_eq!(quarantined.quarantined(), None);
-        quarantined.quarantine(&dead);
+        assert_eq!(with_call(b"call").quarantined(), None);
+        assert_eq!(with_call(b"\xff").quarantined(), Some(("", &b""[..])));
+        let quarantined = with_call(b"\xff\x08a@h, b@hcall");
         assert_eq!(quarantined.quarantined(), Some(("a@h, b@h", &b"call"[..])));
-        assert_eq!(quarantined.ids(), request().ids());
-        let mut brief = request();
-        brief.quarantine_briefly();
-        assert_eq!(brief.quarantined(), Some(("", &b""[..])));
-        assert_eq!(brief.ids(), request().ids());
-        let long = NodeName::new("ä".repeat(200));
-        let mut quarantined = request();
-        quarantined.quarantine(&[long]);
-        assert!(
-            quarantined
-                .quarantined()
-                .is_some_and(|(names, call)| names.len() == 254 && call == b"call")
-        );
+        assert_eq!(quarantined.ids().once, Some(once));
     }
 
-    /// The home of the key was its owner, and died when the actor's timer fired.
     #[test]
-    fn a_timer_that_crashed_its_home_is_on_probation_at_the_next_home() {
-        let mut shard = Fixture::of("b@h");
-        // The actor's timer is due at time 5.
-        shard.put("a@h", 1, 1, "\u{2}\u{3}\u{5}\0\0");
-        assert_eq!(shard.engine.due_timers(4), []);
-        install(&mut shard, 2, &["b@h", "c@h"]);
-        let [due] = &shard.engine.due_timers(6)[..] else {
-            panic!("the timer is due");
-        };
-        assert_eq!(due.dead, [NodeName::new("a@h")]);
-        let mut effects = Vec::new();
-        let timer_call = request(1);
-        shard
-            .engine
-            .ask_on_probation(7, due.clone(), timer_call, &mut effects);
-        assert_eq!(effects, []);
-        assert_eq!(shard.engine.due_timers(5_000), [], "it waits");
-        // c has acknowledged the copy that it lacked.
-        shard.held_by("c@h", 1);
-        let effects = sync(&mut shard, &["c@h"]);
-        assert!(
-            matches!(forwards(&effects)[..], [("c@h", ..)]),
-            "{effects:?}"
-        );
-        assert_eq!(shard.engine.due_timers(9_000), [], "it is there");
+    fn the_requests_of_a_node_that_has_left_gracefully_are_not_on_probation() {
+        let mut shard = with_requests_at_b(&[7]);
+        shard.engine.record_leavers(vec![id("b@h")]);
+        let effects = install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+        assert!(begins_with_claim("a@h", &effects));
+        assert!(!shard.engine.has_requests_on_probation());
     }
 
-    /// Two of three nodes have died. The last one has no backups, and serves nobody. But it knows
-    /// enough to answer the client.
+    /// Two of three nodes have died. The last one has no backups, and serves nobody.
     #[test]
-    fn the_last_node_tells_the_client_that_its_call_has_ended_two_others() {
-        let last = |state: &'static str| {
-            let mut shard = Fixture::of("c@h");
-            shard.ask_with(Some("b@h"), 7, request(7));
-            shard.ask_with(Some("b@h"), 8, request(8));
-            install(&mut shard, 2, &["a@h", "c@h"]);
-            shard.put("a@h", 1, 1, state);
-            let effects = sync(&mut shard, &["a@h"]);
-            assert!(
-                matches!(forwards(&effects)[..], [("a@h", ..)]),
-                "{effects:?}"
-            );
-            install(&mut shard, 3, &["c@h"]);
-            answers(&shard.step(Input::Refuse))
-        };
-        let answers = last("\u{0}\0\0");
-        let [
-            (8, CallAnswer::Unknown),
-            (7, CallAnswer::Quarantined(request)),
-        ] = &answers[..]
-        else {
-            panic!("{answers:?}");
-        };
-        assert_eq!(request.1.quarantined(), Some(("b@h, a@h", &b""[..])));
-        // A state that cannot be deserialized here may include the request.
-        let unread = last("?");
-        assert_eq!(unread, [(8, CallAnswer::Unknown), (7, CallAnswer::Unknown)]);
-    }
-
-    /// Each time, the actor runs on its home, so no surviving node counts the deaths.
-    #[test]
-    fn a_timer_that_is_still_there_after_two_losses_ends_without_its_call() {
-        let names = ["a@h", "b@h", "c@h", "d@h"];
-        let due = |is_repaired: bool| {
-            let mut shard = Fixture::in_view("c@h", view(1, &names), ranked(&names));
-            // The actor's timer is due at time 5.
-            let timed = "\u{2}\u{3}\u{5}\0\0";
-            install(&mut shard, 2, &names[1..]);
-            if is_repaired {
-                shard.done_by(&["b@h", "d@h"]);
-            }
-            shard.put("b@h", 2, 1, timed);
-            assert_eq!(shard.engine.due_timers(6), [], "b is the home");
-            install(&mut shard, 3, &names[2..]);
-            let due = shard.engine.due_timers(5_000).pop();
-            (shard, due.expect("the timer is due"))
-        };
-        let (mut shard, timer_call) = due(true);
-        assert_eq!(timer_call.dead, ["a@h", "b@h"].map(NodeName::new));
-        shard
-            .engine
-            .ask_on_probation(7, timer_call, request(1), &mut Vec::new());
-        // The new home asks all members what they have.
-        let effects = shard.reported("d@h", Report::Nothing);
-        let run = effects.iter().find_map(|effect| match effect {
-            Effect::Run { request, .. } => Some(request),
-            _ => None,
-        });
-        let run = run.expect("a quarantined request runs at once");
-        assert!(
-            run.quarantined()
-                .is_some_and(|(dead, _)| dead == "a@h, b@h")
+    fn the_last_node_reports_an_unknown_outcome_for_requests_on_probation() {
+        let mut shard = Fixture::of("c@h");
+        shard.ask_with(Some("b@h"), 7, request(7));
+        shard.ask_with(Some("b@h"), 8, request(8));
+        install(&mut shard, 2, &["a@h", "c@h"]);
+        assert_eq!(forwards(&sync(&mut shard, &["a@h"])).len(), 1);
+        install(&mut shard, 3, &["c@h"]);
+        let refused = answers(&shard.step(Input::Refuse));
+        assert_eq!(
+            refused,
+            [(8, CallAnswer::Unknown), (7, CallAnswer::Unknown)]
         );
-        // Before the barrier, no node has retried the call.
-        assert_eq!(due(false).1.dead, [NodeName::new("a@h")]);
     }
 
     #[test]

@@ -95,8 +95,7 @@ impl Router<'_> {
         out: &mut dyn Effects,
     ) {
         let layout = &self.cx.layout;
-        let may_have_reply = layout.view().is_upgraded() && layout.can_serve(&to);
-        if may_have_reply
+        if layout.can_serve(&to)
             && layout.serves()
             && to != *layout.me()
             && !self.cx.planted.has(Defect::RetransmittedElsewhere)
@@ -168,7 +167,7 @@ impl Router<'_> {
             && self
                 .passivations
                 .allow_grant(cx, self.unrouted, &key, passivations);
-        let hosts = owner_for(cx, &key, me) == Some(me);
+        let hosts = owner_for(cx, &key, me) == me;
         if !self.slots.is_owned(key) && cx.layout.serves() && timely && hosts {
             self.own(key, gen_, ver, data, out);
         }
@@ -290,9 +289,7 @@ impl Router<'_> {
         let Some(passivations) = self.unrouted.record_claim(&key, cx.tick) else {
             return;
         };
-        let Some(host) = owner_for(cx, &key, layout.me()) else {
-            return self.reject(&key, &CallAnswer::NotHosted, out);
-        };
+        let host = owner_for(cx, &key, layout.me());
         let Some(home) = layout.placement().home(&key) else {
             return;
         };

@@ -12,21 +12,19 @@
 //! ours was behind. The timer then fires once we have waited for the requested delay.
 //!
 //! A call that crashes its node must not crash one node after another. The actor sees to that: see
-//! `attempts.rs`. An actor on release 0.2.17 does not, so beside such a node the home counts the
-//! members that were lost since the timer was due: see `poison.rs`.
+//! `attempts.rs`.
 //!
 //! Rule: **Timers** (casts, timers, sends and jobs).
 //!
 //! The slots index the timer of every state that they store. This rule sets when to check a timer
-//! again, and timestamps the losses in [`Probation`]. It reads the context, the forwards and the
-//! snapshots.
+//! again. It reads the context, the requests on probation, the forwards and the snapshots.
 
 use super::forwards::Forwards;
-use super::poison::{Probation, counts_deaths};
+use super::poison::Probation;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::slots::Slots;
-use crate::types::{Key, NodeName};
-use crate::{snapshot, stub};
+use crate::stub;
+use crate::types::Key;
 
 /// The retry interval: after this many milliseconds, a node checks again whether a due timer has
 /// ended.
@@ -42,29 +40,14 @@ const LATER_MS: u64 = 60_000;
 /// How many timers a shard checks for clock skew at once.
 const LATER_MAX: usize = 50;
 
-/// The tolerated clock skew: by how much an owner's clock may be ahead of ours, and still count as
-/// correct.
-const AHEAD_MS: u64 = 100;
-
-/// An actor whose timer is due.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Due {
-    /// Its key.
-    pub key: Key,
-    /// The lost nodes that this call may have crashed. If there are any, the call goes to
-    /// [`Engine::ask_on_probation`](crate::engine::Engine::ask_on_probation).
-    pub dead: Vec<NodeName>,
-}
-
 /// The actors with a due timer whose home this node is. `now` is in milliseconds since 1970.
 pub(crate) fn due(
     cx: &StepContext,
     slots: &mut Slots,
-    probation: &mut Probation,
+    probation: &Probation,
     forwards: &Forwards,
     now: u64,
-) -> Vec<Due> {
-    probation.date_losses(now);
+) -> Vec<Key> {
     shorten(slots, now);
     let mut due = slots.timers().due(now, DUE_MAX);
     due.retain(|key| {
@@ -75,37 +58,13 @@ pub(crate) fn due(
     });
     due.retain(|key| cx.layout.is_home(key) && cx.layout.serves() && !probation.has(key, forwards));
     due.retain(|key| !slots.is_unavailable(cx, key));
-    let due = due.into_iter().map(|key| Due {
-        // The call may have crashed any member that was lost since the timer could first fire.
-        dead: match counts_deaths(cx) {
-            true => probation.lost_since(fires_since(slots, &key, now)),
-            false => Vec::new(),
-        },
-        key,
-    });
-    due.collect()
+    due
 }
 
 /// The due time of the timer that fires now. This is the time that the actor has stored, even if a
 /// wrong clock has set it.
 pub(crate) fn time_of(slots: &Slots, key: &Key, now: u64) -> u64 {
     timer_of(slots, key).map_or(now, |(due, _)| due)
-}
-
-/// The earliest time at which a node may have had the call of a timer: when the timer was both due
-/// and the first of its actor. The latter time is from the owner's clock. If that clock is ahead of
-/// ours, it must not hide the losses that the call causes.
-fn fires_since(slots: &Slots, key: &Key, now: u64) -> Option<u64> {
-    let Some(timer) = snapshot::first_timer(slots.snapshot_or_stub(key)?) else {
-        // A stub has only the due time.
-        return timer_of(slots, key).map(|(due, _)| due);
-    };
-    let is_ahead = timer.first_since > now.saturating_add(AHEAD_MS);
-    Some(if is_ahead {
-        timer.due
-    } else {
-        timer.due.max(timer.first_since)
-    })
 }
 
 /// The due time of the actor's timer, and its requested delay.
@@ -136,9 +95,8 @@ mod tests {
     //! Tests when the home fires the timer of an actor.
 
     use super::not_yet;
+    use crate::engine::Input;
     use crate::engine::tests::*;
-    use crate::engine::{Due, Input};
-    use crate::types::{Key, NodeName};
 
     #[test]
     fn the_home_fires_the_timer_of_an_actor_when_it_is_due() {
@@ -147,16 +105,12 @@ mod tests {
         let mut a = Fixture::of("a@h");
         a.ask(1, request(1));
         a.ran("1", Some(timed));
-        let key = a.key.clone();
-        let due = |key: &Key, dead: &[&str]| Due {
-            key: key.clone(),
-            dead: dead.iter().map(|name| NodeName::new(*name)).collect(),
-        };
+        let due = [a.key.clone()];
         assert_eq!(a.engine.due_timers(4), []);
-        assert_eq!(a.engine.due_timers(5), [due(&key, &[])]);
+        assert_eq!(a.engine.due_timers(5), due);
         // The call may have been lost.
         assert_eq!(a.engine.due_timers(6), []);
-        assert_eq!(a.engine.due_timers(5_000), [due(&key, &[])]);
+        assert_eq!(a.engine.due_timers(5_000), due);
         a.ask(2, request(2));
         a.ran("2", Some("\u{1}\0"));
         assert_eq!(a.engine.due_timers(u64::MAX), []);
@@ -166,24 +120,7 @@ mod tests {
         b.put("a@h", 1, 1, timed);
         assert_eq!(b.engine.due_timers(5), []);
         b.step(Input::Install(view(2, &["b@h", "c@h"])));
-        // The call may have crashed the first home.
-        assert_eq!(b.engine.due_timers(5_000), [due(&key, &["a@h"])]);
-    }
-
-    #[test]
-    fn a_timer_is_not_blamed_for_a_loss_from_before_it_was_the_first() {
-        // The timer was due at time 5. It has been the actor's first timer since time 21, 19, or
-        // 121 by a clock that is ahead.
-        for (timed, blamed_losses) in [
-            ("\u{2}\u{7}\u{5}\0\0\0\0\0\x15", 0),
-            ("\u{2}\u{7}\u{5}\0\0\0\0\0\x13", 1),
-            ("\u{2}\u{7}\u{5}\0\0\0\0\0\x79", 1),
-        ] {
-            let mut b = Fixture::of("b@h");
-            b.put("a@h", 1, 1, timed);
-            b.step(Input::Install(view(2, &["b@h", "c@h"])));
-            assert_eq!(b.engine.due_timers(20)[0].dead.len(), blamed_losses);
-        }
+        assert_eq!(b.engine.due_timers(5_000), due);
     }
 
     #[test]

@@ -188,17 +188,6 @@ impl Layout {
         self.is_home(key) && self.was_home_before(key)
     }
 
-    /// The active members of the previous placement, if the lineage has it.
-    pub(crate) fn active_before(&self) -> impl Iterator<Item = &NodeId> {
-        let before = self.lineage.iter().rev().nth(1);
-        before.into_iter().flat_map(Placement::active)
-    }
-
-    /// Whether the placement has changed exactly once since the last complete barrier.
-    pub(crate) fn has_changed_once(&self) -> bool {
-        self.lineage.len() == 2
-    }
-
     /// Whether the placement has changed more than once since the last complete barrier.
     pub(crate) fn has_changed_often(&self) -> bool {
         self.lineage.len() > 2

@@ -35,18 +35,13 @@ pub const SENDS: u8 = 9;
 pub const MAINTENANCE: u8 = 18;
 
 /// The node that may own `key` when `wants` claims it: `wants` itself if it hosts the actor type or
-/// no member does, otherwise the first host. None if no member may.
-pub(crate) fn owner_for<'a>(
-    cx: &'a StepContext,
-    key: &Key,
-    wants: &'a NodeId,
-) -> Option<&'a NodeId> {
+/// no member does, otherwise the first host.
+pub(crate) fn owner_for<'a>(cx: &'a StepContext, key: &Key, wants: &'a NodeId) -> &'a NodeId {
     let placement = cx.layout.placement();
     if placement.hosts(wants, key.kind()) || cx.planted.has(Defect::AnybodyHosts) {
-        return Some(wants);
+        return wants;
     }
-    let any_member = || cx.layout.view().is_upgraded().then_some(wants);
-    placement.first_host(key).or_else(any_member)
+    placement.first_host(key).unwrap_or(wants)
 }
 
 /// Whether a request is refused if no member hosts the type of its actor.
@@ -68,7 +63,7 @@ pub(crate) fn reader_instead_of<'a>(
     snapshot: &[u8],
 ) -> Option<&'a NodeId> {
     let (view, version) = (cx.layout.view(), stub::schema_version(snapshot));
-    let is_checked = version > 0 && view.is_upgraded() && !cx.planted.has(Defect::VersionIgnored);
+    let is_checked = !cx.planted.has(Defect::VersionIgnored);
     let version = if is_checked { version } else { 0 };
     let reads = |id: &NodeId| {
         let member = view.named(&id.name);
@@ -98,15 +93,7 @@ mod tests {
     use crate::engine::tests::*;
     use crate::engine::{CallAnswer, Input};
     use crate::shard::requests::plain;
-    use crate::types::{Epoch, PROTOCOL_LEVEL};
-    use crate::view::View;
-
-    fn upgraded(mut view: View) -> View {
-        for member in &mut view.members {
-            member.level = PROTOCOL_LEVEL;
-        }
-        view
-    }
+    use crate::types::Epoch;
 
     #[test]
     fn without_a_host_only_maintenance_gets_an_owner_which_then_yields_to_a_host() {
@@ -114,15 +101,12 @@ mod tests {
             ranked(&["a@h", "b@h", "c@h"]),
             plain([MAINTENANCE][..].into()),
         );
-        let mut older = Fixture::in_view("a@h", hosted_by(&[]), key.clone());
-        let refused = answers(&older.ask(1, maintenance.clone()));
-        assert_eq!(refused, [(1, CallAnswer::NotHosted)]);
-
-        let mut home = Fixture::in_view("a@h", upgraded(hosted_by(&[])), key.clone());
+        let refused = [(1, CallAnswer::NotHosted)];
+        let mut home = Fixture::in_view("a@h", hosted_by(&[]), key.clone());
         assert_eq!(answers(&home.ask(1, request(1))), refused);
         assert_eq!(runs(&home.ask(2, maintenance)), 1);
         assert_eq!(home.engine.reader_to_move_to(&key), None);
-        let mut next = upgraded(hosted_by(&["c@h"]));
+        let mut next = hosted_by(&["c@h"]);
         next.epoch = Epoch(2);
         home.step(Input::Install(next));
         assert_eq!(home.engine.reader_to_move_to(&key), Some(&id("c@h")));

@@ -96,15 +96,14 @@ impl Directory<'_> {
         // A member whose grant was lost gets the grant again, since the home names that member as
         // the owner to all others.
         let next = match live_owner(cx, slot) {
-            Some(_) => Some(from.clone()),
-            None => owner_for(cx, &key, from).map(|host| self.next_owner(key, host)),
+            Some(_) => from.clone(),
+            None => self.next_owner(key, owner_for(cx, &key, from)),
         };
-        match next {
-            Some(host) if host == *from => self.grant(from, key, passivations, out),
+        if next == *from {
+            self.grant(from, key, passivations, out);
+        } else {
             // That node claims the key when the requests of `from` reach it.
-            Some(host) => out.send(from, owner_is(&host)),
-            // `from` has the same view, so it knows that no member hosts the actor type.
-            None => {}
+            out.send(from, owner_is(&next));
         }
     }
 

@@ -234,10 +234,12 @@ pub(crate) fn answer(
             let damaged = stub::is_damaged(&rec.data).then(|| (*rec.data).into());
             let data = match slots.load(cx, &key, LoadFor::Answer, out) {
                 Ok(data) => data.into(),
-                Err(NotLoaded::Damaged | NotLoaded::Lost) if cx.layout.view().is_upgraded() => {
+                Err(NotLoaded::Damaged | NotLoaded::Lost) => {
                     damaged.unwrap_or_else(|| DAMAGED.into())
                 }
-                Err(_) => return slots.park(&swept, home, Msg::RecoverKey { key, has }),
+                Err(NotLoaded::Pending) => {
+                    return slots.park(&swept, home, Msg::RecoverKey { key, has });
+                }
             };
             Report::Copy { gen_, ver, data }
         }

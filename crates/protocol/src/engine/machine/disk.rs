@@ -13,7 +13,7 @@ impl Engine {
     /// Makes this shard track its dirty records.
     #[must_use]
     pub fn with_disk(mut self) -> Self {
-        self.slots.track_dirty(&self.cx);
+        self.slots.track_dirty();
         self
     }
 

@@ -154,9 +154,6 @@ impl Engine {
         if !may_lack_memory {
             self.cx.lost = Default::default();
         }
-        if self.slots.timers().is_empty() {
-            self.probation.forget_losses();
-        }
         self.slots.forget_history(&self.cx, key, may_lack_memory);
     }
 

@@ -72,7 +72,7 @@ pub struct Engine {
 impl Engine {
     /// Creates the shard with the index `shard`, for a node that is alone.
     pub fn new(me: NodeId, view: View, backups: usize, pending_max: usize, shard: u16) -> Self {
-        let (issuer, reply_cache) = (Issuer::new(&me, shard), ReplyCache::new(&view));
+        let (issuer, reply_cache) = (Issuer::new(&me, shard), ReplyCache::new());
         Self {
             pending_requests: PendingRequests::new(issuer, reply_cache, pending_max),
             cx: StepContext {

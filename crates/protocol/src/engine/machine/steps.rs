@@ -3,8 +3,7 @@
 use super::Engine;
 use crate::blob::Blob;
 use crate::defect::Defect;
-use crate::engine::calls::poison;
-use crate::engine::calls::timers::{self, Due};
+use crate::engine::calls::timers;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::headroom::Headroom;
 use crate::engine::input::{Input, Ran};
@@ -137,19 +136,6 @@ impl Engine {
         self.follow_up(out);
     }
 
-    /// Accepts, on probation, the call of a timer that may have crashed lost nodes. The driver
-    /// makes the call, as for any timer.
-    pub fn ask_on_probation(
-        &mut self,
-        token: u64,
-        Due { key, dead }: Due,
-        request: Request,
-        out: &mut dyn Effects,
-    ) {
-        self.trials().accept(token, key, dead, request, out);
-        self.follow_up(out);
-    }
-
     /// Handles the outcome of a request that a local client sent to the actor directly, bypassing
     /// this shard.
     pub fn served(
@@ -238,11 +224,11 @@ impl Engine {
     }
 
     /// The actors with a due timer whose home this node is. `now` is in milliseconds since 1970.
-    pub fn due_timers(&mut self, now: u64) -> Vec<Due> {
+    pub fn due_timers(&mut self, now: u64) -> Vec<Key> {
         timers::due(
             &self.cx,
             &mut self.slots,
-            &mut self.probation,
+            &self.probation,
             &self.forwards,
             now,
         )
@@ -357,10 +343,8 @@ impl Engine {
         self.router().drop_requests_of_peers();
         for key in self.unrouted.keys() {
             for pending in self.unrouted.take(&key) {
-                let final_answer =
-                    poison::final_answer(&self.cx, &self.slots, &key, pending.request());
-                let answer = final_answer.unwrap_or(CallAnswer::NotServing);
-                self.pending_requests.finish(pending, answer, out);
+                self.pending_requests
+                    .finish(pending, CallAnswer::NotServing, out);
             }
         }
         self.locator().refuse(out);

@@ -25,7 +25,7 @@ use crate::engine::containers::peer_requests::PeerRequests;
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::messages::Msg;
 use crate::engine::request::{CallAnswer, REQUEST_BYTES, Request};
-use crate::types::{Key, NodeId, NodeName, RequestId};
+use crate::types::{Key, NodeId, RequestId};
 
 /// The most refused requests that are remembered for deduplication. A duplicate arrives shortly
 /// after the original, so the latest are enough.
@@ -371,17 +371,6 @@ impl PendingRequests {
     /// The ids of the forwarded requests that this node may still retransmit.
     pub(crate) fn open_ids(&self) -> OpenIds {
         self.issuer.report()
-    }
-
-    /// [Quarantines](Request::quarantine) a request. The request carries the names of the dead
-    /// nodes if they fit into the quota.
-    pub(crate) fn quarantine(&mut self, pending: &mut PendingRequest, dead: &[NodeName]) {
-        let before = pending.request.weight();
-        pending.request.quarantine(dead);
-        if !self.has_capacity(pending.request.weight().saturating_sub(before)) {
-            pending.request.quarantine_briefly();
-        }
-        self.bytes = self.bytes + pending.request.weight() - before;
     }
 
     /// Whether a peer has forwarded this request before, and it is still pending.

@@ -33,8 +33,7 @@
 //! an `AskOpenIds` at once, or a view evicts its node. The calls that have begun may still add
 //! replies. Beyond [`OVERDRAFT`] they are not cached, and only the dedup window may have them.
 //!
-//! The rule starts when the view is upgraded. [`ReplyCache`] owns the replies, and touches nothing
-//! else.
+//! [`ReplyCache`] owns the replies, and touches nothing else.
 
 use std::collections::VecDeque;
 
@@ -66,7 +65,6 @@ pub(crate) struct ReplyCache {
     full_at: usize,
     /// The size at which it is full for lack of memory.
     short_at: usize,
-    is_enabled: bool,
     /// Whether this node waits for the acknowledgements, since it is about to leave.
     is_draining: bool,
 }
@@ -90,13 +88,12 @@ struct PeerReplies {
 }
 
 impl ReplyCache {
-    pub(crate) fn new(view: &View) -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             peers: Vec::new(),
             bytes: 0,
             full_at: usize::MAX,
             short_at: usize::MAX,
-            is_enabled: view.is_upgraded(),
             is_draining: false,
         }
     }
@@ -130,7 +127,7 @@ impl ReplyCache {
         out: &mut dyn Effects,
     ) {
         let bytes = weight(&reply);
-        if !self.is_enabled || self.bytes + bytes > self.full_at.saturating_mul(OVERDRAFT) {
+        if self.bytes + bytes > self.full_at.saturating_mul(OVERDRAFT) {
             return;
         }
         let at = self.peers.iter().position(|it| it.peer == *peer);
@@ -210,9 +207,7 @@ impl ReplyCache {
     /// Drops the replies to the nodes that are not in a new view. Drops all unless the view
     /// `continues` the states that they were computed from.
     pub(crate) fn install(&mut self, view: &View, continues: bool) {
-        self.is_enabled = view.is_upgraded();
-        let keeps = self.is_enabled && continues;
-        self.peers.retain(|it| keeps && view.contains(&it.peer));
+        self.peers.retain(|it| continues && view.contains(&it.peer));
         self.bytes = self.peers.iter().map(|it| it.bytes).sum();
     }
 
@@ -270,9 +265,9 @@ mod tests {
 
     const NAMES: [&str; 3] = ["a@h", "b@h", "c@h"];
 
-    /// A member of an upgraded view. a is the home of the key, and b is its keeper.
+    /// A member of the first view. a is the home of the key, and b is its keeper.
     fn member(me: &str, planted: Planted) -> Fixture {
-        let mut shard = Fixture::in_view(me, upgraded(1, &NAMES), ranked(&NAMES));
+        let mut shard = Fixture::in_view(me, view(1, &NAMES), ranked(&NAMES));
         shard.engine.plant(planted);
         shard
     }
@@ -316,7 +311,7 @@ mod tests {
             for n in (1..=200u8).map(|n| n ^ 2) {
                 handle(&mut owner, n.into(), &[n], n % 2 == 0);
             }
-            owner.step(Input::Install(upgraded(2, &["a@h", "c@h"])));
+            owner.step(Input::Install(view(2, &["a@h", "c@h"])));
             owner.leased = false;
             let mut all = (1..=200u8).map(|n| n ^ 2);
             all.all(|n| cached(&mut owner, n.into()) == Some(Blob::from(&[n])))
@@ -372,7 +367,7 @@ mod tests {
             caller.ask_with(Some("b@h"), 11, request(1));
             caller.ask(12, request(2));
             assert_eq!(runs(&caller.granted(1, "1", 0)), 1);
-            let effects = caller.step(Input::Install(upgraded(2, &NAMES)));
+            let effects = caller.step(Input::Install(view(2, &NAMES)));
             let is_forward = |msg: &&Msg| matches!(msg, Msg::Forward { .. });
             runs(&effects) == 0 && sent_to("b@h", &effects).iter().any(is_forward)
         });
@@ -385,7 +380,7 @@ mod tests {
         caller.ask_with(Some("a@h"), 12, request(2));
         let (token, answer) = (1, CallAnswer::Elsewhere(id("b@h")));
         caller.hear("a@h", Msg::Reply { token, answer });
-        let effects = caller.step(Input::Install(upgraded(2, &NAMES)));
+        let effects = caller.step(Input::Install(view(2, &NAMES)));
         let sent = sent_to("a@h", &effects).into_iter();
         assert_eq!(
             sent.filter(|it| matches!(it, Msg::Forward { .. })).count(),
@@ -435,11 +430,11 @@ mod tests {
     fn a_full_cache_has_capacity_again_when_the_caller_answers_or_is_evicted() {
         let answer = |owner: &mut Fixture| report(owner, 100, &[]);
         let evict = |owner: &mut Fixture| {
-            owner.step(Input::Install(upgraded(2, &["a@h", "b@h"])));
+            owner.step(Input::Install(view(2, &["a@h", "b@h"])));
         };
         for free in [answer as fn(&mut Fixture), evict] {
             let mut owner = member("a@h", Planted::NONE);
-            let engine = Engine::new(id("a@h"), upgraded(1, &NAMES), 1, PENDING_MAX, 0);
+            let engine = Engine::new(id("a@h"), view(1, &NAMES), 1, PENDING_MAX, 0);
             owner.engine = engine.with_bytes_max(8 * ASK_BYTES);
             let long = vec![7; ASK_BYTES];
             let mut is_asked = false;
@@ -467,15 +462,5 @@ mod tests {
             handle(&mut owner, n, &vec![7; ASK_BYTES], false);
         }
         assert!(cached(&mut owner, 20).is_some());
-    }
-
-    #[test]
-    fn beside_an_earlier_release_nothing_is_cached_or_asked() {
-        let mut owner = member("a@h", Planted::NONE);
-        handle(&mut owner, 1, b"one", true);
-        owner.step(Input::Install(view(2, &NAMES)));
-        handle(&mut owner, 2, b"two", true);
-        assert!(!asks(&owner.step(Input::Quiesce)) && owner.engine.is_quiet());
-        assert_eq!([1, 2].map(|n| cached(&mut owner, n)), [None, None]);
     }
 }

@@ -76,8 +76,7 @@ struct KeyWait {
 /// the members of this one may be unable to answer a `Sync`.
 #[inline]
 pub(crate) fn applies(cx: &StepContext, request: &Request) -> bool {
-    let view = cx.layout.view();
-    request.is_durable && view.is_upgraded() && view.has_stores()
+    request.is_durable && cx.layout.view().has_stores()
 }
 
 impl UnsyncedReplies {
@@ -298,7 +297,7 @@ mod tests {
     }
 
     fn with_stores(epoch: u64) -> View {
-        let mut view = upgraded(epoch, &NAMES);
+        let mut view = view(epoch, &NAMES);
         for (number, member) in (0..).zip(&mut view.members) {
             member.store = Some(StoreId(number));
         }

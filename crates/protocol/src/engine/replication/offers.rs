@@ -73,9 +73,6 @@ impl Offers {
         key: &Key,
         copy: impl FnOnce() -> Option<Copied<'a>>,
     ) -> Option<(Msg, usize)> {
-        if !cx.layout.view().is_upgraded() {
-            return None;
-        }
         let is_offered = |it: &Copied<'_>| match stub::is_stub(it.data) {
             true => !stub::is_damaged(it.data),
             false => {
@@ -163,7 +160,7 @@ mod tests {
 
     /// The home of the key, which has no record of it.
     fn receiver() -> Fixture {
-        Fixture::in_view("a@h", upgraded(1, &NAMES), ranked(&NAMES))
+        Fixture::in_view("a@h", view(1, &NAMES), ranked(&NAMES))
     }
 
     /// Offers a version to the node, and returns the node's answers.
@@ -215,16 +212,15 @@ mod tests {
     }
 
     #[test]
-    fn only_a_large_record_is_offered_and_only_in_an_upgraded_view() {
-        let is_offered = |bytes: usize, view| {
+    fn only_a_large_record_is_offered() {
+        let is_offered = |bytes: usize| {
             let mut shard = Fixture::of("b@h");
             let hold = Copied::hold(Epoch(1), 1, &[7; OFFERED_BYTES][..bytes]);
             shard.hear("a@h", hold.to_msg(shard.key.clone()));
-            shard.step(Input::Install(view));
+            shard.step(Input::Install(view(2, &NAMES[1..])));
             shard.engine.offer_of(&shard.key, &id("c@h")).is_some()
         };
-        assert!(is_offered(OFFERED_BYTES, upgraded(2, &NAMES[1..])));
-        assert!(!is_offered(OFFERED_BYTES - 1, upgraded(2, &NAMES[1..])));
-        assert!(!is_offered(OFFERED_BYTES, view(2, &NAMES[1..])));
+        assert!(is_offered(OFFERED_BYTES));
+        assert!(!is_offered(OFFERED_BYTES - 1));
     }
 }

@@ -115,8 +115,6 @@ pub(super) struct DirtyRecords {
     dirty: Vec<u64>,
     /// The hashes of the slots that were deferred in this view.
     deferred: BTreeSet<u64>,
-    /// Whether all members can read a [`WindowUpdate`].
-    has_window_updates: bool,
     /// The final versions of the slots that were dropped while dirty.
     final_versions: VecDeque<(Key, Epoch, u64, Blob)>,
     /// The keys that were dropped since the last checkpoint began.
@@ -180,7 +178,6 @@ impl DirtyRecords {
 
     /// Records a new view, and marks the deferred slots as dirty.
     pub(super) fn install(&mut self, cx: &StepContext, table: &mut SlotTable<Slot>) {
-        self.has_window_updates = cx.layout.view().is_upgraded();
         if cx.planted.has(Defect::DeferredAcrossViews) {
             return;
         }
@@ -344,7 +341,6 @@ impl DirtyRecords {
             };
             if let Some((key, slot)) = table.find_by_hash(hash, Slot::is_dirty) {
                 let is_update = std::mem::replace(slot.dirty_mut(), Dirty::No) == Dirty::Window
-                    && self.has_window_updates
                     && !off_disk.contains(&key.kind());
                 match is_update.then(|| window_update(slot)).flatten() {
                     Some(update) => to.put_window(key.kind(), key.name(), update),

@@ -453,8 +453,7 @@ impl Load {
         }
     }
 
-    /// Asks the peers for the bytes, once, if the disk has failed or `is_slow`. A node of release
-    /// 0.2.17 does not know the question. It may have the bytes, so the key is not lost.
+    /// Asks the peers for the bytes, once, if the disk has failed or `is_slow`.
     fn fetch_if_due(&mut self, cx: &StepContext, key: &Key, is_slow: bool, out: &mut dyn Effects) {
         let is_due = match self.stage {
             LoadStage::Queued | LoadStage::Reading => is_slow,
@@ -465,10 +464,9 @@ impl Load {
             return;
         }
         self.asked = Some(cx.layout.peers().cloned().collect());
-        let members = cx.layout.view().members.iter();
-        for to in members.filter(|it| it.is_upgraded() && it.id != *cx.layout.me()) {
+        for to in cx.layout.peers() {
             let (key, (gen_, ver)) = (key.clone(), self.version);
-            out.send(&to.id, Msg::Fetch(KeyVersion { key, gen_, ver }));
+            out.send(to, Msg::Fetch(KeyVersion { key, gen_, ver }));
         }
         self.ticks = 0;
         self.report_if_lost(key, out);

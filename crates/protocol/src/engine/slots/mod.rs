@@ -202,7 +202,6 @@ impl Slots {
     pub(super) fn insert_granted(&mut self, cx: &StepContext, key: Swept<'_>, own: Own) {
         let defers = own.data.len() >= OFFLOAD_BYTES_MIN
             && cx.barrier.is_complete()
-            && cx.layout.view().is_upgraded()
             && !cx.layout.belongs_here(&key);
         self.cache.forget(&key);
         self.inventory
@@ -281,7 +280,7 @@ impl Slots {
     pub(super) fn copy_of(&self, cx: &StepContext, key: &Key, to: &NodeId) -> Option<Copied<'_>> {
         let mut copied = self.missing_copy(cx, key, to)?;
         if stub::is_stub(copied.data) && !cx.planted.has(Defect::StubSent) {
-            let is_damaged = stub::is_damaged(copied.data) && cx.layout.view().is_upgraded();
+            let is_damaged = stub::is_damaged(copied.data);
             copied.data = self
                 .loaded_snapshot(key)
                 .ok()
@@ -325,9 +324,8 @@ impl Slots {
 /// Checkpoints and restore.
 impl Slots {
     /// Starts to track dirty records.
-    pub(super) fn track_dirty(&mut self, cx: &StepContext) {
+    pub(super) fn track_dirty(&mut self) {
         self.inventory.track_dirty();
-        self.end_deferrals(cx);
     }
 
     fn end_deferrals(&mut self, cx: &StepContext) {
@@ -717,7 +715,6 @@ impl Slots {
             cx,
             repair: &mut self.repair,
             inventory: &mut self.inventory,
-            loads: &mut self.loads,
         }
     }
 }

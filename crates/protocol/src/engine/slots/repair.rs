@@ -23,13 +23,12 @@
 use std::collections::VecDeque;
 
 use super::inventory::{Inventory, Stored};
-use super::loads::{LoadFor, Loader, Loads};
 use super::prefetch::{PREFETCHED, prefetch_keys};
 use super::slot::{Acks, Own, Slot};
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
-use crate::engine::messages::{Copied, Msg};
+use crate::engine::messages::Copied;
 use crate::stub;
 use crate::types::{Epoch, Key, NodeId};
 
@@ -113,7 +112,6 @@ pub(super) struct Repairer<'a> {
     pub(super) cx: &'a StepContext,
     pub(super) repair: &'a mut Repair,
     pub(super) inventory: &'a mut Inventory,
-    pub(super) loads: &'a mut Loads,
 }
 
 impl Repairer<'_> {
@@ -167,20 +165,7 @@ impl Repairer<'_> {
         if missing.peek().is_none() {
             return self.mark_replicated(key);
         }
-        // A node of release 0.2.17 gets no offer, so it never asks for the bytes of a stub.
-        let is_stub = rec.is_some_and(|rec| stub::is_stub(&rec.data));
-        let needs_load = is_stub && !self.cx.layout.view().is_upgraded();
         for to in missing {
-            if needs_load {
-                let (cx, loads, inventory) = (self.cx, &mut *self.loads, &mut *self.inventory);
-                Loader {
-                    cx,
-                    loads,
-                    inventory,
-                }
-                .request(key, LoadFor::Copy(to), out);
-                self.loads.park(key, to, Msg::Want { key: key.clone() });
-            }
             out.copy(to, key, false);
         }
         self.list_as_sent(key);

@@ -2,7 +2,7 @@
 //! shard and the simulation check its safety.
 
 use crate::blob::Blob;
-use crate::engine::tests::{Fixture, id, is_refusal, ranked, request, sent_to, upgraded};
+use crate::engine::tests::{Fixture, id, is_refusal, ranked, request, sent_to, view};
 use crate::engine::{
     Effect, Headroom, Input, Msg, Offloaded, RecordSink, RecoveredRecords, Selection, WindowUpdate,
 };
@@ -14,7 +14,7 @@ const NAMES: [&str; 2] = ["a@h", "b@h"];
 
 /// The shard of a, which has offloaded so many records whose home it is.
 fn with_stubs(count: usize, headroom: Headroom) -> Fixture {
-    let mut shard = Fixture::in_view("a@h", upgraded(1, &NAMES), ranked(&NAMES));
+    let mut shard = Fixture::in_view("a@h", view(1, &NAMES), ranked(&NAMES));
     let placement = crate::placement::Placement::of(shard.engine.view());
     let keys = (0..).map(|it| Key::new(ActorKind(1), format!("key{it}")));
     for key in keys
@@ -96,7 +96,7 @@ fn restore(shard: &mut Fixture) {
     records.put(&shard.key, Epoch(1), 1, &large(b'a'));
     shard
         .engine
-        .restore(true, upgraded(2, &NAMES), records, &mut Vec::new());
+        .restore(true, view(2, &NAMES), records, &mut Vec::new());
 }
 
 #[test]

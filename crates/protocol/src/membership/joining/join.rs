@@ -194,7 +194,7 @@ pub(crate) fn next_identity(facts: &Facts, known: u64) -> Member {
     let since = me.responsive_since.unwrap_or(me.id.incarnation);
     // A higher incarnation that a peer knows was that of another process.
     let has_lived = !facts.has_hung() && known <= me.id.incarnation;
-    me.responsive_since = (me.is_upgraded() && has_lived).then_some(since);
+    me.responsive_since = has_lived.then_some(since);
     if !facts.planted.has(Defect::Readmit) {
         me.id.incarnation = me.id.incarnation.max(known) + 1;
     }
@@ -267,10 +267,6 @@ mod tests {
     #[test]
     fn an_evicted_node_reports_that_it_has_lived_unless_it_has_hung() {
         let mut net = Net::new(3);
-        net.sims[2] = Net::boot(Member {
-            level: crate::types::PROTOCOL_LEVEL,
-            ..member(2, 1)
-        });
         for place in 1..3 {
             net.connect(place, 0, place as u64);
             net.until(4_000, "it joins", |net| net.serving(&[0, 1, 2][..=place]));
@@ -294,8 +290,7 @@ mod tests {
 
     #[test]
     fn a_node_reports_no_incarnation_of_another_process_as_its_own() {
-        let mut facts = Alone::listed(2, Planted::NONE).node.facts().clone();
-        facts.me.level = crate::types::PROTOCOL_LEVEL;
+        let facts = Alone::listed(2, Planted::NONE).node.facts().clone();
         let since = |known| super::next_identity(&facts, known).responsive_since;
         assert_eq!((since(1), since(2)), (Some(1), None));
     }
