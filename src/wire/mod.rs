@@ -34,8 +34,10 @@
 //!   it unread.
 //!
 //! **A new behaviour** that all nodes must support, such as a new rule for keepers, starts when all
-//! members support it. A release with such changes raises `PROTOCOL_LEVEL` once, and all of them
-//! wait for `View::is_upgraded`.
+//! members support it. A release with such changes raises `PROTOCOL_LEVEL` once, and each of them
+//! waits for `View::has_level` with that number, as in `has_level(2)`. Never compare with
+//! `PROTOCOL_LEVEL`: the next release raises it, and would turn the rule off beside nodes that
+//! still rely on it.
 //!
 //! **Anything else** (a field that is removed, or changes its type or meaning) needs a new
 //! [`VERSION`]. The release that introduces it still reads and writes the previous version, for
@@ -43,8 +45,9 @@
 //! following release may drop the old format. It then also raises the oldest version in
 //! `wire/versions.rs`, and deletes the recordings of the releases that it no longer understands.
 //!
-//! **Dropping a release** without a new version raises `OLDEST_RELEASE`. The handshake refuses an
-//! older node by the name of its release, and the membership refuses it by what its `Member` says.
+//! **Dropping a release** without a new version raises `OLDEST_RELEASE` and `OLDEST_LEVEL`. The
+//! handshake refuses an older node by the name of its release, and the membership refuses it by the
+//! level of its `Member`. Delete the gates up to `OLDEST_LEVEL`, and the rules that they replaced.
 //! The recordings of snapshots and manifests must stay in some release's directory, since stores
 //! have those bytes for ever.
 

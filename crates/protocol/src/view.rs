@@ -134,6 +134,15 @@ impl View {
         self.active().any(|a| a == id)
     }
 
+    /// Whether all members have this protocol level, or a later one. This is the gate for a rule
+    /// or a format that a supported release lacks.
+    ///
+    /// Pass the number of the level that introduced the rule, never `PROTOCOL_LEVEL`. That constant
+    /// differs between releases, so the members of one view would follow different rules.
+    pub fn has_level(&self, level: u8) -> bool {
+        self.members.iter().all(|member| member.level >= level)
+    }
+
     /// The cluster config that all active members were started with, if it differs from the one in
     /// force.
     pub fn wanted_config(&self) -> Option<ClusterConfig> {

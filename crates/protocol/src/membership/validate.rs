@@ -249,6 +249,7 @@ mod tests {
     //! Tests that invalid messages change nothing, and how they are logged.
 
     use crate::membership::tests::*;
+    use crate::types::{OLDEST_LEVEL, PROTOCOL_LEVEL};
 
     #[test]
     fn nonsense_from_peers_changes_nothing() {
@@ -443,6 +444,19 @@ mod tests {
         }
     }
 
+    #[test]
+    fn adjacent_levels_share_a_view_which_has_the_lowest_of_them() {
+        for level in OLDEST_LEVEL..=PROTOCOL_LEVEL + 1 {
+            let mut net = Net::new(2);
+            net.sims[1] = Net::boot(at_level(1, level));
+            net.connect(1, 0, 1);
+            net.until(4_000, "it joins", |net| net.serving(&[0, 1]));
+            let lowest = level.min(PROTOCOL_LEVEL);
+            let view = net.sims[0].node.view();
+            assert!(view.has_level(lowest) && !view.has_level(lowest + 1));
+        }
+    }
+
     /// The nodes also pass these members on, as the known nodes of their hellos.
     #[test]
     fn nodes_that_remember_older_members_form_their_cluster_again() {
@@ -465,7 +479,7 @@ mod tests {
     #[test]
     fn a_node_whose_handshake_omits_its_level_may_join() {
         let mut node = Net::cluster(2).sims[0].node.clone();
-        let joiner = at_level(2, 1);
+        let joiner = at_level(2, OLDEST_LEVEL);
         let out = asks_to_join(&mut node, &at_level(2, 0), &joiner);
         assert!(!out.contains(&interface::refused(&joiner.id, TOO_OLD.to_owned())));
     }

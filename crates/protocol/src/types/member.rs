@@ -13,8 +13,12 @@ use super::node::{NodeId, StoreId, TEXT_BYTES_MAX};
 use super::schema::Schemas;
 use super::time::Millis;
 
-/// The protocol level of this release.
-pub const PROTOCOL_LEVEL: u8 = 1;
+/// The protocol level of this release. The rules and formats of a level start when all members
+/// have it: see [`View::has_level`](crate::view::View::has_level).
+pub const PROTOCOL_LEVEL: u8 = 2;
+
+/// The protocol level of [`OLDEST_RELEASE`]. Every member has its rules, so they have no gate.
+pub const OLDEST_LEVEL: u8 = 1;
 
 /// The oldest release whose nodes may be in one cluster with this one.
 pub const OLDEST_RELEASE: &str = "0.2.18";
@@ -154,7 +158,7 @@ impl Member {
     /// view or in a request to join: release 0.2.18 may omit the level in handshakes and in the
     /// known nodes of a hello. Neither a membership record nor a manifest stores it.
     pub fn is_supported(&self) -> bool {
-        self.level >= 1
+        self.level >= OLDEST_LEVEL
             && self.reports_load
             && self.knows_sends
             && self.knows_jobs

@@ -11,7 +11,9 @@ mod time;
 pub(crate) use key::Unhashed;
 pub use key::{ActorKind, KEY_BYTES_MAX, Key, KeyHasher, KeyRef};
 pub use key::{FixedTables, set_table_secret, spread};
-pub use member::{ClusterConfig, Hosts, Member, OLDEST_RELEASE, OnPossibleLoss, PROTOCOL_LEVEL};
+pub use member::{
+    ClusterConfig, Hosts, Member, OLDEST_LEVEL, OLDEST_RELEASE, OnPossibleLoss, PROTOCOL_LEVEL,
+};
 pub use node::{ClusterId, NodeId, NodeName, StoreId};
 pub use page_types::{PAGE_TYPES, is_page};
 pub use request_id::RequestId;
