@@ -346,6 +346,11 @@ impl MemoryLedger {
         {
             self.peers[at].1.usage = Some(usage);
             self.peers[at].1 = self.renewed(usage);
+            debug_assert!(
+                self.peers[at].1.credit
+                    <= usage.hard_headroom() / 2 / (self.peers.len() as u64 + 1),
+                "the credits of all members take at most half of the headroom"
+            );
         }
     }
 
@@ -376,6 +381,10 @@ impl MemoryLedger {
         }
         let spend = |credit: u64| credit.saturating_sub(cost.adds);
         for account in accounts {
+            debug_assert!(
+                account.credit <= account.reserve_credit.unwrap_or(0),
+                "a write that frees memory has at least the credit of one that grows"
+            );
             account.credit = spend(account.credit);
             account.reserve_credit = account.reserve_credit.map(spend);
         }
@@ -469,6 +478,7 @@ impl MemoryLedger {
 
     /// The account of a member that has just reported.
     fn renewed(&self, usage: Usage) -> Account {
+        debug_assert!(usage.sample > 0, "only a sample grants a credit");
         let (mut headroom, mut is_full) = (usage.headroom(GROW), usage.is_full());
         if self.reserves_for_failover() {
             for (at, member) in self.reports() {
@@ -502,6 +512,10 @@ impl MemoryLedger {
     /// member. The survivors share the lost records evenly, unless they already have all records,
     /// or zones decide. An allocator rounds each size up by at most an eighth.
     fn needs_after_failover(&self, at: usize, member: &Usage) -> u64 {
+        debug_assert!(
+            self.heirs.is_empty() || self.heirs.len() == self.peers.len() + 1,
+            "the heirs belong to the installed view"
+        );
         let survivors = self.peers.len();
         // The lost member's records stay in memory, unless this one can offload them.
         let stored = |lost: Usage| match member.offloadable {

@@ -101,6 +101,10 @@ impl Issuer {
     /// A new id; it is open until it is [closed](Self::close).
     pub fn issue(&mut self) -> RequestId {
         self.last += 1;
+        debug_assert!(
+            self.last >> COUNT_BITS == 0,
+            "the counter stays out of the incarnation"
+        );
         self.open.push_back(self.last);
         self.id(self.last)
     }
@@ -142,6 +146,7 @@ impl Issuer {
 
     /// The open ids, for a peer that has cached replies.
     pub(crate) fn report(&self) -> OpenIds {
+        debug_assert!(self.open.iter().is_sorted(), "the open ids are ascending");
         OpenIds {
             latest: self.id(self.last),
             distances: self.open.iter().rev().map(|it| self.last - it).collect(),

@@ -60,6 +60,7 @@ impl HeldBytes {
         let has_headroom = self.by_receiver.get(to) <= Some(&(self.max / SHARES));
         let queue = self.queues.get_mut(to).filter(|_| has_headroom)?;
         let next = queue.pop_front();
+        debug_assert!(next.is_some(), "no queue is empty");
         if queue.is_empty() {
             self.queues.remove(to);
         }
@@ -72,6 +73,10 @@ impl HeldBytes {
             && let Some(held) = self.by_receiver.get_mut(to)
         {
             *held -= bytes;
+            debug_assert!(
+                *held <= self.total,
+                "the share of a receiver counts in the total"
+            );
             if *held == 0 {
                 self.by_receiver.remove(to);
             }

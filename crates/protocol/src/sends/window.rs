@@ -42,6 +42,7 @@ impl<T> SendWindow<T> {
     pub(super) fn push(&mut self, to: Key, request: T) {
         let (open, waiting) = self.actors.get_or_insert(to.hash(), Default::default);
         if *open < ACTOR_WINDOW {
+            debug_assert!(waiting.is_empty(), "requests to one actor keep their order");
             *open += 1;
             self.ready.push_back((to, request));
         } else {
@@ -63,6 +64,10 @@ impl<T> SendWindow<T> {
         let Some((open, waiting)) = self.actors.get_mut(to.hash()) else {
             return;
         };
+        debug_assert!(
+            (1..=ACTOR_WINDOW).contains(open),
+            "a listed actor has open requests, within its window"
+        );
         match waiting.pop_front() {
             Some(next) => self.ready.push_back(next),
             None if *open > 1 => *open -= 1,

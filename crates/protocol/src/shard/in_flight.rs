@@ -76,6 +76,10 @@ impl InFlight {
 
     /// Records that a frame was sent under this number.
     pub(super) fn sent(&mut self, number: u64, frame: UnackedFrame) {
+        debug_assert!(
+            self.frames.back().is_none_or(|last| last.number < number),
+            "the numbers of frames ascend"
+        );
         if self.frames.len() == FRAMES_MAX {
             self.frames.pop_front();
         }
@@ -99,6 +103,16 @@ impl InFlight {
     /// Counts a tick. Returns how many frames time out now, as when the peer has dropped them for
     /// lack of our view.
     pub(super) fn tick(&mut self) -> usize {
+        debug_assert!(
+            self.frames.len() <= FRAMES_MAX,
+            "the tracked frames are bounded"
+        );
+        debug_assert!(
+            self.frames
+                .iter()
+                .is_sorted_by(|older, newer| older.waited >= newer.waited),
+            "the oldest frames time out first"
+        );
         let mut timed_out = 0;
         for frame in &mut self.frames {
             timed_out += usize::from(frame.waited + 1 == ACK_TIMEOUT_TICKS);

@@ -158,6 +158,14 @@ impl PeerQueue {
     /// Counts a tick, and returns how many frames time out now. Also frees the memory of queues
     /// that were long and are empty now.
     pub(super) fn tick(&mut self) -> usize {
+        debug_assert!(
+            self.acks_owed.len() <= FRAMES_MAX,
+            "the owed acknowledgements are bounded"
+        );
+        debug_assert!(
+            self.asked.len() <= self.requests.len(),
+            "only a queued request suppresses its duplicates"
+        );
         if !self.is_awaited() && !self.has_repairs() && self.answers.is_empty() {
             *self = Self {
                 number: self.number,
@@ -252,6 +260,10 @@ impl PeerQueue {
             if sent.bytes > 0 {
                 self.number += 1;
                 number = self.number;
+                debug_assert!(
+                    self.in_flight.has_capacity(),
+                    "a frame is sent only within the window"
+                );
                 self.in_flight.sent(number, sent);
             }
         }
@@ -329,6 +341,10 @@ impl PeerQueue {
             let Some(key) = self.wanted.pop().or_else(unasked) else {
                 break;
             };
+            debug_assert!(
+                is_wanted || !self.puts.contains(&key),
+                "an awaited copy is not queued for repair too"
+            );
             match engine.offer_of(&key, peer).filter(|_| !is_wanted) {
                 Some((offer, bytes)) => {
                     frame.push(&offer);
@@ -372,6 +388,10 @@ impl PeerQueue {
     fn next_answer(&mut self) -> Option<Msg> {
         let answer = self.answers.pop_front()?;
         self.answers_bytes -= answer.weight();
+        debug_assert!(
+            !self.answers.is_empty() || self.answers_bytes == 0,
+            "sent answers count no bytes"
+        );
         Some(answer)
     }
 

@@ -126,6 +126,10 @@ impl Schedule {
         new.into_iter().for_each(|timer| next.insert(timer));
         // Most actors have one timer, and should not keep capacity for four.
         next.0.shrink_to_fit();
+        debug_assert!(
+            next.0.is_sorted_by_key(|timer| timer.due),
+            "timers are ordered by due time"
+        );
         Ok(next)
     }
 

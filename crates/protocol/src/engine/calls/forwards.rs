@@ -111,6 +111,10 @@ impl Forwards {
         mut outbound: Outbound,
         out: &mut dyn Effects,
     ) -> u64 {
+        debug_assert!(
+            !outbound.pending.is_from_peer(),
+            "the request of a peer is never forwarded"
+        );
         self.last_token += 1;
         let token = self.last_token;
         pending_requests.issue_id(&mut outbound.pending, cx.planted);
@@ -131,6 +135,10 @@ impl Forwards {
             forwarded.to = route.to.clone();
         }
         if let Some(held) = route.held.as_mut().filter(|_| follows) {
+            debug_assert!(
+                route.in_flight > 0,
+                "a request is held only behind one in flight"
+            );
             held.insert(token);
         } else {
             route.in_flight += 1;
@@ -311,6 +319,10 @@ impl Forwards {
         }
         for token in &held {
             if let Some(forwarded) = self.by_token.get_mut(*token) {
+                debug_assert!(
+                    forwarded.sent_at.is_none(),
+                    "a held request is not in flight"
+                );
                 forwarded.to = to.clone();
                 forwarded.send(*token, cx.tick, &self.unlinked, out);
             }

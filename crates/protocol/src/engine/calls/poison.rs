@@ -241,6 +241,14 @@ impl TrialRunner<'_> {
     /// client is on this node, which must survive to answer. The request runs here only if no other
     /// node can have the actor.
     fn send(&mut self, outbound: Outbound, out: &mut dyn Effects) {
+        debug_assert!(
+            outbound.needs_trial && outbound.pending.request().is_on_probation,
+            "a request on trial is marked for its actor"
+        );
+        debug_assert!(
+            self.probation.is_synced || self.router.cx.planted.has(Defect::PoisonRetriedAtOnce),
+            "a trial waits until all copies are in place"
+        );
         let (cx, router) = (self.router.cx, &mut self.router);
         let key = router.slots.touch(cx, &outbound.key, out);
         let Some(to) = other_host(&cx.layout, &key).filter(|_| !router.slots.is_owned(key)) else {

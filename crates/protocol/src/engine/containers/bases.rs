@@ -34,6 +34,10 @@ impl Bases {
     /// Records a version that is being sent, and returns the one that was sent before it.
     pub(crate) fn replace(&mut self, key: &Key, sent: VersionedState) -> Option<VersionedState> {
         let before = self.forget(key);
+        debug_assert!(
+            !self.of.is_empty() || self.bytes == 0,
+            "forgotten bases count no bytes"
+        );
         self.limit_to(BYTES_MAX.saturating_sub(sent.2.len()));
         self.bytes += sent.2.len();
         self.of.insert(key.clone(), sent);

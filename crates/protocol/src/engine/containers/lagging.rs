@@ -70,6 +70,7 @@ impl Lagging {
 
     /// Records that a key no longer lags.
     pub(crate) fn leave(&mut self, listed: &mut Listed) {
+        debug_assert!(listed.lags, "only a lagging key leaves its list");
         listed.lags = false;
         let mut lists = self.lists.iter_mut().rev();
         // The list is absent while the shard revisits its keys.
@@ -84,6 +85,10 @@ impl Lagging {
         let mut names = Vec::new();
         let due = self.lists.iter().take_while(|list| list.tick <= by).count();
         for list in self.lists.drain(..due) {
+            debug_assert!(
+                list.open <= list.names.len(),
+                "a list has each key that it counts"
+            );
             if list.open > 0 {
                 names.extend(list.names);
             }

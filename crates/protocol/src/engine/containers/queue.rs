@@ -35,6 +35,7 @@ impl<T> Queue<T> {
     /// Appends an item.
     pub fn push_back(&mut self, item: T) {
         if self.first.is_none() {
+            debug_assert!(self.tail.is_none(), "an empty queue has no tail");
             self.first = Some(item);
         } else {
             self.tail.get_or_insert_default().push_back(item);
@@ -83,6 +84,7 @@ impl<T> Queue<T> {
     /// Takes an item out of `tail`, if there is one, and frees `tail` when it becomes empty.
     fn take_from_tail(&mut self, take: impl FnOnce(&mut VecDeque<T>) -> Option<T>) -> Option<T> {
         let tail = self.tail.as_mut()?;
+        debug_assert!(!tail.is_empty(), "an empty tail is freed");
         let item = take(tail);
         if tail.is_empty() {
             self.tail = None;

@@ -63,6 +63,7 @@ impl Barrier {
 
     /// Sends `Done` to all members: the copies of this node are in place.
     pub(crate) fn send_done(&mut self, layout: &Layout, out: &mut dyn Effects) {
+        debug_assert!(!self.done_sent, "a shard is done once in each view");
         self.done_sent = true;
         self.done_from.insert(layout.me().clone());
         self.send_to_all(layout, out);

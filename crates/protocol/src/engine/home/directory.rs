@@ -174,6 +174,10 @@ impl Directory<'_> {
 
     /// Records `to` as the unconfirmed owner, and sends it the grant.
     fn grant(&mut self, to: &NodeId, key: Swept<'_>, passivations: u64, out: &mut dyn Effects) {
+        debug_assert!(
+            live_owner(self.cx, self.slots.get(key)).is_none_or(|owner| owner == to),
+            "a key with a live owner is granted to no other member"
+        );
         let Ok((ver, data)) = self.state_to_grant(key, out) else {
             let claim = Msg::Claim {
                 key: key.to_key(),
@@ -201,6 +205,10 @@ impl Directory<'_> {
         key: Swept<'_>,
         out: &mut dyn Effects,
     ) -> Result<(u64, Blob), NotLoaded> {
+        debug_assert!(
+            has_authority(self.cx, self.key_recoveries, &key, self.slots.get(key)),
+            "only a home with authority grants a key"
+        );
         let granted = match self.slots.get(key) {
             Some(Slot::Rec(Rec { ver, .. })) => (
                 *ver,

@@ -58,6 +58,10 @@ impl Parked {
 
     /// Removes and returns all messages.
     pub(crate) fn take(&mut self) -> Vec<(NodeId, Epoch, Msg)> {
+        debug_assert!(
+            self.is_consistent(),
+            "the parked messages are counted and bounded"
+        );
         self.bytes = 0;
         std::mem::take(&mut self.messages)
     }

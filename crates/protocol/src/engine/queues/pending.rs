@@ -276,6 +276,10 @@ impl PendingRequests {
         answer: CallAnswer,
         out: &mut dyn Effects,
     ) {
+        debug_assert!(
+            pending.is_from_peer() || !matches!(answer, CallAnswer::Elsewhere(_)),
+            "no client gets a redirect"
+        );
         self.release(&pending);
         let answer = pending.outcome(answer);
         pending.origin.answer(answer, out);
@@ -351,6 +355,10 @@ impl PendingRequests {
 
     /// Redirects the answer to a request to `origin`, instead of its former origin.
     pub(crate) fn readdress(&mut self, pending: &mut PendingRequest, origin: Origin) {
+        debug_assert!(
+            !self.is_known(&origin),
+            "the request of a peer is pending only once"
+        );
         self.forget_origin(pending);
         self.add_origin(&origin);
         pending.origin = origin;
@@ -436,6 +444,10 @@ impl PendingRequests {
     fn release(&mut self, pending: &PendingRequest) {
         self.pending -= 1;
         self.bytes -= pending.request.weight();
+        debug_assert!(
+            self.bytes >= self.pending * REQUEST_BYTES,
+            "each pending request counts against the quota"
+        );
         self.forget_origin(pending);
     }
 

@@ -162,6 +162,13 @@ impl ReplyCache {
         if id > of_peer.latest {
             return None;
         }
+        debug_assert!(
+            of_peer
+                .replies
+                .back()
+                .is_none_or(|(last, _)| *last <= of_peer.latest),
+            "no cached id is beyond the latest"
+        );
         let replies = &mut of_peer.replies;
         if !std::mem::replace(&mut of_peer.is_sorted, true) {
             replies.make_contiguous().sort_by_key(|(id, _)| *id);
@@ -188,6 +195,15 @@ impl ReplyCache {
     /// question that was lost.
     pub(crate) fn tick(&mut self, out: &mut dyn Effects) {
         let is_urgent = self.is_draining || self.is_full();
+        debug_assert!(
+            self.bytes
+                == self
+                    .peers
+                    .iter()
+                    .map(|of_peer| of_peer.bytes)
+                    .sum::<usize>(),
+            "the cache counts the bytes of all peers"
+        );
         self.peers.retain(|it| it.bytes > 0);
         for of_peer in &mut self.peers {
             of_peer.is_asked = false;
@@ -245,6 +261,10 @@ impl PeerReplies {
     }
 
     fn ask(&mut self, out: &mut dyn Effects) {
+        debug_assert!(
+            self.unasked_bytes <= self.bytes,
+            "only cached replies are asked about"
+        );
         (self.is_asked, self.unasked_bytes) = (true, 0);
         out.send(&self.peer, Msg::AskOpenIds);
     }

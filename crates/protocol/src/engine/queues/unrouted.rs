@@ -54,6 +54,10 @@ impl Unrouted {
     /// was `passivations`.
     pub(crate) fn renew(&mut self, key: &Key, passivations: u64) {
         if let Some(entry) = self.by_key.get_mut(key) {
+            debug_assert!(
+                entry.passivations <= passivations,
+                "the count of passivations never falls"
+            );
             entry.passivations = passivations;
         }
     }
@@ -62,6 +66,10 @@ impl Unrouted {
     /// for the claim; none if no request waits.
     pub(crate) fn record_claim(&mut self, key: &Key, tick: u64) -> Option<u64> {
         let entry = self.by_key.get_mut(key)?;
+        debug_assert!(
+            !entry.pending.is_empty(),
+            "a key is listed only while requests wait for it"
+        );
         entry.claimed_at = tick;
         Some(entry.passivations)
     }

@@ -30,6 +30,10 @@ pub(crate) fn run(
     out: &mut dyn Effects,
 ) {
     if own.status == ActorStatus::Down {
+        debug_assert!(
+            own.running.is_empty(),
+            "an actor with requests does not stay down"
+        );
         start(own, out);
     }
     if own.status == ActorStatus::Up {
@@ -77,6 +81,10 @@ pub(crate) fn withdraw(own: &mut OwnedSlot<'_>, token: u64) -> Option<PendingReq
 
 /// Passes a request to the actor, with the id by which the actor deduplicates retries.
 fn pass(own: &OwnedSlot<'_>, pending: &PendingRequest, planted: Planted, out: &mut dyn Effects) {
+    debug_assert!(
+        own.status == ActorStatus::Up,
+        "only a started actor gets requests"
+    );
     let mut request = pending.request().clone();
     if planted.has(Defect::NoDedup) {
         request.payload = Blob::from(request.call());

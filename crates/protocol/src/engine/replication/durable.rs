@@ -113,6 +113,10 @@ impl UnsyncedReplies {
         ver: u64,
         out: &mut dyn Effects,
     ) {
+        debug_assert!(
+            ver <= own.ver,
+            "disks are asked only for a version that exists"
+        );
         let wait = self.keys.get_or_insert(key, || {
             let awaits_keepers = !cx.planted.has(Defect::DurableOnOwner);
             let keepers = own.keeper_ids().filter(|_| awaits_keepers);
@@ -235,11 +239,19 @@ impl UnsyncedReplies {
         };
         // `None` sorts first, so that one disk without a report makes the minimum `None`.
         let durable = wait.disks.iter().map(|(_, ver)| *ver).min().flatten();
+        debug_assert!(
+            durable <= wait.asked,
+            "a disk counts only for what it was asked"
+        );
         for handled in wait.replies.extract_if(.., |it| Some(it.ver()) <= durable) {
             wait.stalled = 0;
             pending_requests.send_reply(handled, cx.planted, out);
         }
         if wait.asked <= durable {
+            debug_assert!(
+                wait.replies.is_empty(),
+                "no reply waits for a version that was not asked for"
+            );
             self.keys.remove(key);
         }
     }

@@ -81,6 +81,10 @@ impl Keeper<'_> {
                     );
                     return refuse(format!("none, since {why}"), out);
                 }
+                debug_assert!(
+                    self.slots.get(key).map(Slot::version) <= Some((gen_, ver)),
+                    "a Put never replaces a later version"
+                );
                 let rec = Rec::with_owner(gen_, ver, copied.data, layout.shared(from), true);
                 self.store(key, rec, None, out);
                 true
@@ -108,6 +112,10 @@ impl Keeper<'_> {
             .slots
             .has_headroom_for(self.cx, key.borrowed(), copied, is_awaited);
         if fits {
+            debug_assert!(
+                self.slots.get(key).map(Slot::version) <= Some((gen_, ver)),
+                "a Hold never replaces a later version"
+            );
             let rebuilt = self.rebuild(key, copied.data);
             // The peer lacks the bytes of a rebuilt record.
             let from = rebuilt.is_none().then_some(from);
@@ -192,6 +200,10 @@ impl Keeper<'_> {
             return;
         }
         let (gen_, ver) = (rec.gen_, rec.ver);
+        debug_assert!(
+            !self.slots.is_owned(key),
+            "a copy never replaces an owned key"
+        );
         let is_under_replicated =
             !self.cx.barrier.is_done_sent() && !rec.has_confirmed_owner(self.cx);
         rec.acks = is_under_replicated.then_some(0);

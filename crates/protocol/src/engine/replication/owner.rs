@@ -228,6 +228,13 @@ impl Owner<'_> {
             acked >= Some(handled.ver()) || self.cx.planted.has(Defect::ReplyBeforeAck)
         };
         while let Some(handled) = self.own.waiting_mut().pop_front_if(is_acked) {
+            debug_assert!(
+                self.own
+                    .waiting
+                    .front()
+                    .is_none_or(|next| handled.ver() <= next.ver()),
+                "replies wait in the order of their versions"
+            );
             self.send_reply(handled, out);
         }
         if !self.cx.headroom.refusing.is_empty() {
@@ -239,6 +246,10 @@ impl Owner<'_> {
     /// Sends a reply that waits for no keeper any more, unless it waits for disks.
     #[inline]
     fn send_reply(&mut self, handled: HeldReply, out: &mut dyn Effects) {
+        debug_assert!(
+            handled.ver() <= self.own.ver,
+            "a reply comes from a version that exists"
+        );
         let (cx, pending_requests) = (self.cx, &mut *self.pending_requests);
         if !durable::applies(cx, handled.pending().request()) {
             return pending_requests.send_reply(handled, cx.planted, out);
@@ -313,6 +324,12 @@ pub(crate) fn take_key(
     data: Blob,
     out: &mut dyn Effects,
 ) {
+    debug_assert!(cx.layout.serves(), "only a serving member takes a key");
+    debug_assert!(!slots.is_owned(key), "an owner does not take its key again");
+    debug_assert!(
+        gen_ == cx.layout.epoch() || cx.planted.has(Defect::LateGrant),
+        "the generation of an owner is the epoch of its grant"
+    );
     let acked = (cx.planted.has(Defect::GrantIsAck) && !cx.layout.is_home(&key)).then_some(ver);
     let keepers = cx.layout.keepers(&key, cx.layout.me());
     let keepers = keepers.map(|id| (id.clone(), acked)).collect();

@@ -94,6 +94,15 @@ impl Passivations {
         let Some(Slot::Own(own)) = slots.get(key) else {
             return;
         };
+        debug_assert!(
+            own.running.is_empty() && own.waiting.is_empty()
+                || cx.planted.has(Defect::MoveWithoutDrain),
+            "a passivated actor owes no answer"
+        );
+        debug_assert!(
+            !own.lags() || !cx.barrier.is_done_sent() || cx.planted.has(Defect::MoveWithoutDrain),
+            "the keepers have a passivated state, or the barrier waits for it"
+        );
         let gen_ = own.gen_;
         out.push(Effect::Stop {
             key: key.to_key(),

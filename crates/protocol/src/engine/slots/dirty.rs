@@ -172,6 +172,7 @@ impl DirtyRecords {
 
     /// Defers a new slot.
     pub(super) fn defer(&mut self, hash: u64, flag: &mut Dirty) {
+        debug_assert!(*flag == Dirty::No, "only a new slot is deferred");
         *flag = Dirty::Deferred;
         self.deferred.insert(hash);
     }
@@ -293,6 +294,10 @@ impl DirtyRecords {
         } else if self.checkpoint.steps > 0 && self.walked.1.is_some() {
             self.walk(table, to);
         } else {
+            debug_assert!(
+                self.dropped_bytes == 0 || !self.dropped.is_empty() || !self.held.is_empty(),
+                "released records count no bytes"
+            );
             // A burst of changes must not keep its memory for ever.
             self.checkpoint.dirty.shrink_to(AT_ONCE);
             self.dirty.shrink_to(2 * self.dirty.len() + AT_ONCE);

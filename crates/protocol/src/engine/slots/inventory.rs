@@ -125,6 +125,10 @@ impl Derived {
 
     /// Counts the data of a slot.
     fn add_data(&mut self, key: &Key, slot: &Slot) {
+        debug_assert!(
+            slot.as_ownerless().is_some() || !stub::is_stub(slot.data()),
+            "only an ownerless record is a stub"
+        );
         self.wake_ups.set(|| key.clone(), false);
         self.index(|| key.clone(), slot.data(), false);
         self.bytes += SLOT_BYTES + slot.data().len();
@@ -226,6 +230,10 @@ impl Inventory {
     /// As [`insert`](Self::insert). With `defers`, the log does not get the slot of a new key: see
     /// `dirty.rs`.
     pub(super) fn insert_with(&mut self, key: &Key, mut slot: Slot, defers: bool) -> Option<Slot> {
+        debug_assert!(
+            !defers || slot.as_own().is_some(),
+            "only an owner defers its record"
+        );
         let (derived, mut flag) = (&mut self.derived, Dirty::No);
         match (self.table.get(key), &mut derived.dirty) {
             (Some(before), _) => {
@@ -247,6 +255,10 @@ impl Inventory {
         let is_unacknowledged =
             slot.is_under_replicated() && slot.data().len() >= OFFLOAD_BYTES_MIN;
         let before = self.table.insert(key.clone(), slot);
+        debug_assert!(
+            derived.under_replicated <= self.table.len(),
+            "a slot counts as under-replicated at most once"
+        );
         // No other node may have this version: see `offload.rs`.
         if is_unacknowledged && matches!(before, Some(Slot::Own(_))) {
             derived.offloaded.exclude(key.hash());
@@ -258,6 +270,10 @@ impl Inventory {
     pub(super) fn set_data(&mut self, key: &Key, data: &[u8]) {
         let (derived, bucket) = (&mut self.derived, self.table.bucket_of(key.borrowed()));
         let set = |key: &Key, slot: &mut Slot| {
+            debug_assert!(
+                slot.as_ownerless().is_some(),
+                "only an ownerless record changes its form"
+            );
             derived.remove_data(key, slot);
             if let Slot::Rec(rec) = slot {
                 derived.compare(key.hash(), &mut rec.dirty, &rec.data, data);
@@ -287,6 +303,10 @@ impl Inventory {
         self.derived.wake_ups.set(|| key.clone(), false);
         self.derived.offloaded.set_backing(key.hash(), None);
         self.derived.leave(key, &slot);
+        debug_assert!(
+            self.derived.bytes >= self.table.len() * SLOT_BYTES,
+            "the bytes of each slot are counted"
+        );
         if let Some(dirty) = &mut self.derived.dirty {
             dirty.drop_slot(key, &slot);
         }
@@ -494,6 +514,7 @@ impl OwnedSlot<'_> {
 
     /// Records that `from` has this version. Returns false if `from` is not a keeper.
     pub(crate) fn record_ack(&mut self, from: &NodeId, ver: u64) -> bool {
+        debug_assert!(ver <= self.ver, "a keeper is never ahead of its owner");
         let own = &mut *self.own;
         let Some((_, acked)) = own.keepers.iter_mut().find(|(id, _)| id == from) else {
             return false;
@@ -508,6 +529,10 @@ impl OwnedSlot<'_> {
 
     /// Makes the barrier wait for this version of an under-replicated key, too.
     pub(crate) fn sync_up_to(&mut self, ver: u64) {
+        debug_assert!(
+            ver <= self.ver,
+            "the barrier waits only for a version that exists"
+        );
         self.own.sync_ver = self.own.sync_ver.max(ver);
     }
 
@@ -519,6 +544,10 @@ impl OwnedSlot<'_> {
 
     /// Takes an under-replicated key off the lagging list, and leaves its retransmission to repair.
     pub(crate) fn leave_to_repair(&mut self) {
+        debug_assert!(
+            self.under_replicated && self.waiting.is_empty(),
+            "repair takes over only missing copies that no client waits for"
+        );
         self.derived.lagging.leave(&mut self.own.listed);
         self.derived.has_unlisted = true;
     }
@@ -556,6 +585,11 @@ pub(crate) struct KeptRecord<'a> {
 impl KeptRecord<'_> {
     /// Stores a later version from the confirmed owner of the record.
     pub(crate) fn write(&mut self, ver: u64, data: &[u8]) {
+        debug_assert!(ver >= self.ver, "the version of a record never falls");
+        debug_assert!(
+            self.confirmed && self.owner.is_some(),
+            "only a confirmed owner updates a record in place"
+        );
         let needed_wake_ups = self.derived.needed_wake_ups(&self.rec.data);
         self.rec.ver = ver;
         self.derived
@@ -572,6 +606,10 @@ impl KeptRecord<'_> {
 
     /// Records which nodes have acknowledged the record. None: all copies are in place.
     pub(super) fn set_acks(&mut self, acks: Option<Acks>) {
+        debug_assert!(
+            self.acks.is_some(),
+            "only an under-replicated record collects acknowledgements"
+        );
         let (stamp, before) = (self.stamp, self.acks.is_some());
         self.derived.recount(stamp, before, acks.is_some());
         self.rec.acks = acks;

@@ -583,6 +583,10 @@ impl Slots {
     /// `retains`: whether all holders of a key may be new to it, so that none of their disks has
     /// the record yet.
     pub(super) fn drop_surplus(&mut self, cx: &StepContext, retains: bool, out: &mut dyn Effects) {
+        debug_assert!(
+            cx.barrier.is_complete(),
+            "no record is surplus before the barrier is complete"
+        );
         self.cache = StoreCache::Absent;
         self.sweep.drop_surplus(cx, &mut self.inventory, retains);
         self.tombstones.drop_old(cx, &mut self.inventory, out);

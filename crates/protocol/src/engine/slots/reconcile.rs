@@ -79,6 +79,10 @@ pub(super) fn reconcile(
 
 /// The record that a leaving node keeps of a key that it releases.
 pub(super) fn record_of_leaver(cx: &StepContext, own: &Own) -> Rec {
+    debug_assert!(
+        !cx.layout.is_active(cx.layout.me()),
+        "only a leaver hands its keys over"
+    );
     let passes_it_on =
         |(id, acked): &(NodeId, Option<u64>)| *acked == Some(own.ver) && cx.layout.is_active(id);
     let mut rec = Rec::without_owner(own.gen_, own.ver, &own.data);
@@ -108,6 +112,12 @@ fn reconcile_owned<'a>(cx: &'a StepContext, first: TopRanked<'a>, own: &mut Own)
             *acked = same.then_some(own.ver);
         }
     }
+    debug_assert!(
+        own.keepers
+            .iter()
+            .all(|(keeper, acked)| keeper != me && *acked <= Some(own.ver)),
+        "each keeper is another node, and not ahead of the owner"
+    );
     own.sync_ver = own.ver;
     own.put_at = cx.tick;
     own.under_replicated = !own.is_synced();

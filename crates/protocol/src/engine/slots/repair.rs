@@ -131,6 +131,10 @@ impl Repairer<'_> {
     /// Retransmits some unacknowledged copies; those of an owned key only if its last Put is `age`
     /// ticks old. `has_sent_all`: whether each copy was sent once.
     pub(super) fn resend(&mut self, age: u64, has_sent_all: bool, out: &mut dyn Effects) {
+        debug_assert!(
+            self.repair.sent.len() <= LISTED_MAX,
+            "the list of sent keys is bounded"
+        );
         let tick = self.cx.tick;
         if has_sent_all && (self.repair.sent.is_empty() || tick.is_multiple_of(WALK_TICKS)) {
             self.repair.begin_walk(self.inventory);
