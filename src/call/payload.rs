@@ -41,7 +41,7 @@ const STATE: u8 = 8;
 const _: () = assert!(COMMITTED_READ[0] == STATE);
 /// A [`JobRequest`] follows.
 const JOB: u8 = 16;
-/// Like [`CALL`], after the length and the name of its caller. Release 0.2.17 does not know it.
+/// Like [`CALL`], after the length and the name of its caller.
 const CALL_OF_CALLER: u8 = 19;
 
 /// See [`arrival`]. The second byte distinguishes it from a request for the timers.
@@ -287,14 +287,6 @@ pub(crate) fn request(
 #[inline]
 pub(crate) fn is_plain(request: &Request) -> bool {
     request.call().first() == Some(&CALL)
-}
-
-/// Whether the request is a call with the name of a caller.
-pub(crate) fn has_caller(request: &Request) -> bool {
-    matches!(
-        read_call_chain(request.call()),
-        Some((.., [CALL_OF_CALLER, ..]))
-    )
 }
 
 /// Checks that the actor will deserialize the same call.

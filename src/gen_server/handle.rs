@@ -146,7 +146,6 @@ impl<G: GenServer> Server<G> {
         let request = self
             .encode(self.id(), &[], &call)
             .map_err(CallError::Codec)?;
-        self.check_caller(&request)?;
         let cast = Cast {
             key: key.to_key(),
             request: self.stamped(request, None),
@@ -302,21 +301,11 @@ impl<G: GenServer> Server<G> {
     /// handlers read the name with [`Context::caller`](crate::Context::caller). The calls of a job
     /// to its own actor have no caller.
     ///
-    /// The name is not a part of a call's [id](Self::with_id), so put it there too. While a member
-    /// runs release 0.2.17, such calls fail with [`CallError::NotHosted`].
+    /// The name is not a part of a call's [id](Self::with_id), so put it there too.
     #[must_use]
     pub fn with_caller(self, name: &str) -> Self {
         let caller = Some(name.into());
         Self { caller, ..self }
-    }
-
-    /// Checks that every member can read the request, if it has the name of a caller.
-    fn check_caller(&self, request: &Request) -> Result<(), CallError> {
-        let is_new = self.caller.is_some() && call::has_caller(request);
-        match is_new && !self.transport.conditions().not_upgraded.is_empty() {
-            true => Err(CallError::NotHosted),
-            false => Ok(()),
-        }
     }
 
     /// Sets the timeout of calls through the returned handle, overriding
@@ -512,7 +501,6 @@ impl<G: GenServer> Server<G> {
     }
 
     async fn send(&self, key: KeyRef<'_>, request: Request) -> Result<Blob, CallError> {
-        self.check_caller(&request)?;
         if let Some(handler) = &self.handler {
             let backed_up = handler.backed_up(&*self.transport, self.call_timeout);
             Box::pin(backed_up).await?;

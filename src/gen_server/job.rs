@@ -190,11 +190,9 @@ impl<G: GenServer> NamedJob<'_, G> {
     /// repeat its effect. The attempts, the failures and the lost nodes are counted anew.
     ///
     /// # Errors
-    /// As for `start`, or `id` does not have 32 hexadecimal digits. While a member runs release
-    /// 0.2.17, the error is [`CallError::NotHosted`].
+    /// As for `start`, or `id` does not have 32 hexadecimal digits.
     #[doc(alias = "restart")]
     pub fn retry<J: Job<Actor = G>>(self, id: &str, job: J) -> Result<(), BoxError> {
-        self.cx.check_upgraded()?;
         self.put(job, Some(id.parse()?)).map(drop)
     }
 

@@ -456,12 +456,6 @@ impl<G: GenServer> Context<G> {
         self.transport.as_ref().expect("the handler runs")
     }
 
-    /// Checks that all members know the formats of this release.
-    fn check_upgraded(&self) -> Result<(), CallError> {
-        let is_upgraded = self.transport().conditions().not_upgraded.is_empty();
-        is_upgraded.then_some(()).ok_or(CallError::NotHosted)
-    }
-
     /// Takes the changes that the handler has made to the timers.
     pub(crate) fn take_timers(&self) -> Vec<TimerChange> {
         std::mem::take(&mut *lock(&self.timers))

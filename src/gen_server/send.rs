@@ -88,7 +88,6 @@ impl<G: GenServer> Context<G> {
     ///
     /// # Errors
     /// As for [`send`](Self::send) and [`Sent::or_else`], or the placeholder is not in the call.
-    /// While a member runs release 0.2.17, the error is [`CallError::NotHosted`]. Nothing is sent.
     #[doc(alias = "ask", alias = "request", alias = "on_result")]
     pub fn send_with_result<H: GenServer, T>(
         &self,
@@ -96,7 +95,6 @@ impl<G: GenServer> Context<G> {
         ask: impl FnOnce(ReplyTo<T>) -> H::Call,
         on_result: impl FnOnce(SendResult<T>) -> G::Call,
     ) -> Result<(), CallError> {
-        self.check_upgraded()?;
         let mut send = self.queued::<H>(key, &ask(ReplyTo::NOBODY))?;
         let taken = send.call.len() + RESULT_BYTES_MAX;
         let call = serialized(&on_result(SendResult::PLACEHOLDER), taken)?;

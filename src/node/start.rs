@@ -27,8 +27,8 @@ use crate::protocol::durability::StoreInfo;
 use crate::protocol::membership::{Members, MembershipRecord, Status};
 use crate::protocol::site::Site;
 use crate::protocol::types::{
-    ActorKind, ClusterId, Hosts, Member, Millis, NodeId, NodeName, PROTOCOL_LEVEL, Schemas,
-    is_page, set_table_secret,
+    ActorKind, ClusterId, Hosts, Member, Millis, NodeId, NodeName, Schemas, is_page,
+    set_table_secret,
 };
 use crate::protocol::view::View;
 use crate::runtime::actor::hosted::HostedType;
@@ -121,7 +121,6 @@ impl Node {
         let site = Some(Site::of(&boot::machine(), &platform.zone));
         let member = |addr: SocketAddr| Member {
             site,
-            level: PROTOCOL_LEVEL,
             ..Member::new(id.clone(), platform.address(&id.name, addr))
         };
         let net = Net::start(
@@ -205,7 +204,6 @@ impl Node {
             store: store_info.map(|store_info| store_info.id),
             off_disk: off_disk(&types),
             schemas: schemas_of(&types),
-            level: PROTOCOL_LEVEL,
             ..Member::new(id.clone(), addr.to_string())
         };
         me.cluster_config.backups = 0;

@@ -15,7 +15,6 @@ use crate::error::{CallError, names};
 use crate::gen_server::history::pages::PageOwner;
 use crate::log::info;
 use crate::protocol::blob::Blob;
-use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::{ListedBackup, Request, Selection};
 use crate::protocol::history::{HistoryQuery, HistorySlice};
 use crate::protocol::sends::pause::PAUSE_TIMEOUT;
@@ -218,11 +217,10 @@ impl Node {
     }
 
     async fn import_actor(&self, saved: Saved, replaces: bool) -> Imported {
-        let (mut content, conditions) = (saved.content, self.shared.members.conditions());
-        if let Err(reason) = check_content(&content, &conditions) {
+        let mut content = saved.content;
+        if let Err(reason) = check_content(&content) {
             return Imported::Refused(reason);
         }
-        content.keeps_unreadable &= conditions.not_upgraded.is_empty();
         let of_sends = self.convert_sends(&mut content);
         let request = call::import(replaces, &transfer::serialize(&content));
         let (actor_type, key) = (&saved.actor_type, &saved.key);
@@ -414,19 +412,12 @@ fn has_paused_work(listed: &ListedBackup) -> bool {
     Backup::read(&listed.data, listed.ver).is_ok_and(|it| import_pause::resumption(&it).is_some())
 }
 
-/// Checks that the shell and all members can handle the content of an imported actor.
-fn check_content(content: &SavedContent, conditions: &ClusterConditions) -> Result<(), String> {
+/// Checks the size of an imported actor, and that the shell has paused its timers.
+fn check_content(content: &SavedContent) -> Result<(), String> {
     if content.approx_bytes() > CONTENT_BYTES_MAX {
         return Err(format!("it has more than {CONTENT_BYTES_MAX} bytes"));
     } else if content.has_timers() && !content.is_paused {
         return Err("it has timers, which this shell cannot pause; import with the shell of a later release".to_owned());
-    } else if !conditions.not_upgraded.is_empty()
-        && (content.has_timers() || content.has_results_or_retries())
-    {
-        let older = names(&conditions.not_upgraded);
-        return Err(format!(
-            "it has timers, results of sends or retried jobs, so upgrade these nodes first: {older}"
-        ));
     }
     Ok(())
 }
@@ -456,22 +447,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timers_are_imported_only_if_the_shell_and_all_members_can_pause_them() {
-        let (mut content, mut conditions) = (SavedContent::default(), ClusterConditions::default());
-        conditions.not_upgraded.push(NodeName::new("old@h"));
-        assert_eq!(check_content(&content, &conditions), Ok(()));
+    fn timers_are_imported_only_if_the_shell_can_pause_them() {
+        let mut content = SavedContent::default();
+        assert_eq!(check_content(&content), Ok(()));
         content.timers.push(transfer::SavedTimer {
             name: String::new(),
             due_ms: 1,
             every_ms: 0,
             call: Blob::EMPTY,
         });
-        let error = check_content(&content, &conditions).expect_err("the shell is old");
+        let error = check_content(&content).expect_err("the shell is old");
         assert!(error.contains("the shell of a later release"), "{error}");
         content.is_paused = true;
-        let error = check_content(&content, &conditions).expect_err("a member is old");
-        assert!(error.ends_with("these nodes first: old@h"), "{error}");
-        conditions.not_upgraded.clear();
-        assert_eq!(check_content(&content, &conditions), Ok(()));
+        assert_eq!(check_content(&content), Ok(()));
     }
 }

@@ -101,7 +101,7 @@ impl Node {
             format!("this node does not host '{actor_type}'; run the command on one that does")
         })?;
         let conditions = self.shared.members.conditions();
-        if conditions.mixed.contains(&kind) || !conditions.not_upgraded.is_empty() {
+        if conditions.mixed.contains(&kind) {
             let reason = "the members have different releases; finish the upgrade first";
             return Err(format!("nothing was migrated, since {reason}"));
         }

@@ -151,7 +151,7 @@ impl SavedContent {
         })
     }
 
-    /// Whether it has results of sends or retried jobs, which release 0.2.17 would lose.
+    /// Whether it has results of sends or retried jobs, which a shell of 0.2.17 would lose.
     pub(crate) fn has_results_or_retries(&self) -> bool {
         let has_results = self.send_state.as_ref().is_some_and(|it| it.has_results());
         has_results || self.jobs.iter().any(|it| it.retry_of.is_some())

@@ -20,10 +20,6 @@ use super::super::retry;
 use super::super::stored::Decoder;
 use super::event::{Event, HistoryError};
 
-/// How often a query is repeated after it was taken for a poison message. It runs no code of the
-/// application, so only a cluster with a node of release 0.2.17 does that.
-const CRASH_RETRIES_MAX: u32 = 3;
-
 /// The history of one actor, with the options of a reader.
 #[derive(Clone)]
 pub(super) struct HistorySource {
@@ -80,7 +76,7 @@ impl HistorySource {
         &self,
         (page, query): (Option<Key>, HistoryQuery),
     ) -> Result<HistorySlice, CallError> {
-        let (transport, mut pauses, mut crashes) = (&self.transport, 0_u32, 0);
+        let (transport, mut pauses) = (&self.transport, 0_u32);
         Key::check(self.actor.name()).map_err(CallError::Key)?;
         let deadline_ms = transport
             .now_ms()
@@ -92,7 +88,6 @@ impl HistorySource {
                         return Err(CallError::Leaving);
                     }
                 }
-                Err(CallError::Crashed(_)) if crashes < CRASH_RETRIES_MAX => crashes += 1,
                 result => return result,
             }
             transport

@@ -424,7 +424,7 @@ mod tests {
 
     type Channel = noise::Channel<DuplexStream>;
 
-    /// A node without release flags, as release 0.2.17 presents itself after an eviction.
+    /// A node without release flags or a level. The handshake reads neither.
     fn identity(name: &str, boot: u64) -> NodeIdentity {
         let member = flagless(NodeId::new(name, boot), "127.0.0.1:21500");
         NodeIdentity {
@@ -745,14 +745,14 @@ mod tests {
     async fn a_release_before_the_oldest_is_refused_in_both_directions() {
         let (cookie, us) = (cookie(), alice());
         let bound = cookie.on(HERE);
-        for (name, is_refused) in [("0.2.0", true), ("0.2.16", true), ("0.2.17", false)] {
+        for (name, is_refused) in [("0.2.0", true), ("0.2.17", true), ("0.2.18", false)] {
             let release = [&[12, 12, name.len() as u8], name.as_bytes()].concat();
             let check = |ended: Option<HandshakeError>, node: &str| {
                 let advice = ended.map(|ended| match ended {
                     HandshakeError::OtherRelease(apart) => apart.advice,
                     other => panic!("{other}"),
                 });
-                let expected = format!("first upgrade {node} to 0.2.17");
+                let expected = format!("first upgrade {node} to 0.2.18, one release at a time");
                 assert_eq!(advice, is_refused.then_some(expected), "{name}");
             };
 

@@ -56,7 +56,7 @@ impl HistoryEditor<'_> {
     /// Adds the edit of the expiry timer. If the oldest segment must be split, this reads its last
     /// pages.
     pub(super) async fn trim<G: GenServer>(self, done: &mut Done) -> Result<(), CallFailure> {
-        let history = self.backup.history().filter(|_| self.may_split());
+        let history = self.backup.history();
         let keys = history.map_or(Vec::new(), StoredHistory::pages_to_split);
         let read = async |key: &Key| {
             let (transport, query) = (&self.this_node.transport, HistoryQuery::Recent);
@@ -72,15 +72,6 @@ impl HistoryEditor<'_> {
         let slices: Result<Vec<_>, _> = slices.into_iter().collect();
         let pages = slices.into_iter().flatten().flat_map(|it| it.pages);
         self.edit::<G>(done, HistoryEdit::Trim(pages.collect()))
-    }
-
-    /// Whether all members know segments that share an id.
-    fn may_split(self) -> bool {
-        self.this_node
-            .transport
-            .conditions()
-            .not_upgraded
-            .is_empty()
     }
 
     /// Adds the deletion of the history, if the request deletes the actor.
@@ -144,7 +135,7 @@ impl HistoryEditor<'_> {
         };
         let mut change = HistoryChange::of(self.backup, next, send_change, is_append);
         let next = &change.next;
-        let oversized = next.oversized().filter(|_| self.may_split());
+        let oversized = next.oversized();
         // The split of a segment frees it later. So its steps are admitted while memory is short,
         // and so is the event that brings the new limits.
         let is_split = is_trim || next.retention != before.retention;

@@ -17,9 +17,6 @@ use crate::util::clock;
 use crate::util::sync::lock;
 
 use super::activation::Instance;
-use crate::gen_server::HandlerTime;
-use crate::gen_server::job::{Job, JobContext, JobFailure};
-
 use super::active::{ActiveActor, of_retry};
 use super::hosting::Hosting;
 use crate::runtime::this_node::ThisNode;
@@ -189,50 +186,4 @@ async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
         next = served.casts.pop().map(|cast| cast.request);
     }
     assert_eq!(versions, [1, 2, 3]);
-}
-
-#[derive(serde::Serialize, serde::Deserialize)]
-struct Nothing;
-
-impl Job for Nothing {
-    const NAME: &'static str = "nothing";
-    type Actor = Asking;
-
-    async fn run(self, _: &Asking, _: &JobContext<Asking>) -> Result<(), BoxError> {
-        Ok(())
-    }
-
-    fn failed(self, _: JobFailure) {}
-}
-
-#[test]
-fn results_and_retries_wait_until_all_members_are_upgraded() {
-    let mut transport = StubTransport::at(0);
-    let conditions = Arc::make_mut(&mut transport.conditions);
-    conditions.not_upgraded.push(NodeName::new("old@h"));
-    let (key, due) = (Key::new(ActorKind(1), "ann"), Vec::new());
-    let (time, version) = (HandlerTime { now_ms: 0, due }, call::Version::default());
-    let cx = Context::<Asking>::new(&key, version, time, Arc::new(transport), Default::default());
-    let sent = cx.send_with_result::<Asking, ()>("bob", drop, drop);
-    assert_eq!(sent, Err(CallError::NotHosted));
-    let retried = cx.job("job").retry(&"0".repeat(32), Nothing).unwrap_err();
-    assert_eq!(retried.downcast_ref(), Some(&CallError::NotHosted));
-}
-
-#[test]
-fn a_call_with_a_caller_waits_until_all_members_are_upgraded() {
-    let mut transport = StubTransport::at(0);
-    transport.on_ask = Box::new(|_| Err(CallError::Overloaded));
-    let conditions = Arc::make_mut(&mut transport.conditions);
-    conditions.not_upgraded.push(NodeName::new("old@h"));
-    let actor = crate::Server::<Asking>::new(&(Arc::new(transport) as _), "ann");
-    let named = actor.clone().with_caller("ann");
-    for (actor, error) in [
-        (actor, CallError::Overloaded),
-        (named, CallError::NotHosted),
-    ] {
-        assert_eq!(actor.cast(()), Err(error.clone()));
-        let called = futures_util::FutureExt::now_or_never(actor.call::<()>(drop));
-        assert_eq!(called, Some(Err(error)));
-    }
 }

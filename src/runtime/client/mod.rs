@@ -33,7 +33,7 @@ use crate::call::{
     self, Calls, Changes, Commits, Confirmation, Executor, ExistenceProbe, StartedCall, Version,
 };
 use crate::encoding;
-use crate::error::{CallError, Crash};
+use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::{CallAnswer, Located, Page, Request, Selection};
@@ -44,7 +44,6 @@ use crate::util::clock;
 
 use self::pending_replies::{CallRejection, CallReply, ClientInfo, ReplyReceiver};
 use self::subscriptions::{POLL_INTERVAL, Subscription};
-use super::actor::poison::crash_report;
 use super::inbox::messages::ToShard;
 use super::shard::handle::{ShardHandle, shard_of};
 use super::shared::Shared;
@@ -128,22 +127,16 @@ impl Shared {
             CallAnswer::Leaving => CallError::Leaving,
             CallAnswer::NotHosted => CallError::NotHosted,
             CallAnswer::NotServing => self.not_serving(),
-            CallAnswer::Quarantined(request) => CallError::Crashed(self.crash_of(request)),
-            CallAnswer::Unknown | CallAnswer::Reply(_) | CallAnswer::Elsewhere(_) => {
-                CallError::Lost
-            }
+            CallAnswer::Unknown
+            | CallAnswer::Reply(_)
+            | CallAnswer::Elsewhere(_)
+            | CallAnswer::Quarantined(_) => CallError::Lost,
         }
     }
 
     /// The error for a key or a list that is unavailable until missing members return.
     pub(crate) fn unavailable(&self) -> CallError {
         CallError::PossibleLoss(self.members.info().missing_nodes())
-    }
-
-    /// The crash report for a quarantined poison message, if no other node is left to produce it.
-    fn crash_of(&self, (key, request): &(Key, Request)) -> Crash {
-        let quarantined = request.quarantined().unwrap_or_default();
-        crash_report::report(&self.name, self.type_name(key), key.name(), quarantined)
     }
 
     fn not_serving(&self) -> CallError {

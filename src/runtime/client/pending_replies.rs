@@ -49,7 +49,7 @@ impl ClientInfo {
 pub(crate) const TICK: Duration = Duration::from_millis(TICK_MS);
 
 /// Converts a duration to ticks, rounded up.
-pub(crate) fn in_ticks(time: Duration) -> u32 {
+fn in_ticks(time: Duration) -> u32 {
     let ticks = time.as_millis().div_ceil(TICK.as_millis());
     // Differences of ticks must stay comparable when the clock wraps around.
     u32::try_from(ticks).unwrap_or(u32::MAX).min(u32::MAX / 2)

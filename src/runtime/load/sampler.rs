@@ -112,8 +112,7 @@ impl Shared {
         })
     }
 
-    /// Whether this node has a working disk with capacity. Its first stub must wait for the upgrade
-    /// of all members, since release 0.2.17 cannot read such a store.
+    /// Whether this node has a working disk with capacity.
     fn can_offload(&self) -> bool {
         let has_capacity = self.disk.writer().is_some_and(|writer| {
             let status = writer.values();
@@ -121,10 +120,7 @@ impl Shared {
                 && status.error.is_none()
                 && writer.trouble().is_none()
         });
-        let is_upgraded = || self.members.conditions().not_upgraded.is_empty();
-        has_capacity
-            && !self.disk.failed().contains(&self.name)
-            && (self.offload_counts().records > 0 || is_upgraded())
+        has_capacity && !self.disk.failed().contains(&self.name)
     }
 
     /// The load that this node reports in a ping.

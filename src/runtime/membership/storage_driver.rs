@@ -100,7 +100,6 @@ impl StorageDriver {
                 if let Some(writer) = shared.disk.writer()
                     && !sets_aside
                     && self.loaded.is_none()
-                    && view.is_upgraded()
                 {
                     shared.for_all_shards(|| ToShard::AwaitCache);
                     writer.send(WriterCommand::LoadCache);

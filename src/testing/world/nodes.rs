@@ -15,12 +15,12 @@ use crate::protocol::engine::BarrierProgress;
 use crate::protocol::shard::{
     Deadline, Effect, Input, Leased, OpenLinks, Settings, Shard, ShardFrame, TICK_MS,
 };
-use crate::protocol::types::{ClusterId, Epoch, Key, Member, NodeId, PROTOCOL_LEVEL};
+use crate::protocol::types::{ClusterId, Epoch, Key, Member, NodeId};
 use crate::protocol::view::View;
 use crate::wire::{self, FrameBuffer};
 
 use super::event_queue::EventQueue;
-use super::port::{ActorOnNode, TIMEOUT_MS, WorldPort};
+use super::port::{ActorOnNode, WorldPort};
 
 /// The limit on the pending requests of a shard.
 const WAITING_MAX: usize = 10_000;
@@ -73,7 +73,6 @@ impl Nodes {
         let settings = Settings {
             waiting_max: WAITING_MAX,
             tombstone_ticks: REMEMBERED_MS / TICK_MS,
-            timeout_ticks: (TIMEOUT_MS / TICK_MS) as u32,
             planted,
             ..Settings::default()
         };
@@ -339,8 +338,5 @@ fn subject(effect: &Effect) -> (Option<u64>, Option<&Key>) {
 }
 
 fn member(name: &str, incarnation: u64) -> Member {
-    Member {
-        level: PROTOCOL_LEVEL,
-        ..Member::new(NodeId::new(name, incarnation), name)
-    }
+    Member::new(NodeId::new(name, incarnation), name)
 }

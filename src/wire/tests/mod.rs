@@ -26,7 +26,7 @@ use crate::protocol::types::{Member, NodeId};
 
 const CLUSTER: ClusterId = ClusterId(7);
 
-/// A member whose release flags are all false, as in most recordings.
+/// A member whose release flags are all false and whose level is 0, as in most recordings.
 pub(crate) fn flagless(id: NodeId, addr: &str) -> Member {
     Member {
         reports_load: false,
@@ -34,6 +34,7 @@ pub(crate) fn flagless(id: NodeId, addr: &str) -> Member {
         knows_jobs: false,
         knows_delegation: false,
         joins_in_groups: false,
+        level: 0,
         ..Member::new(id, addr)
     }
 }

@@ -186,27 +186,27 @@ mod tests {
         let good: fn(&u8) -> Vec<u8> = written;
         let bad: fn(&u8) -> Vec<u8> = |_| vec![9];
         assert_eq!(
-            judge("0.2.17", &text, &[("seven", 7), ("eight", 8)], good),
+            judge("0.2.18", &text, &[("seven", 7), ("eight", 8)], good),
             ""
         );
         for (release, text, samples, write, words) in [
             (
-                "0.2.17",
+                "0.2.18",
                 &*text,
                 &[("seven", 8)][..],
                 good,
                 "change the code, and not the file",
             ),
             (
-                "0.2.17",
+                "0.2.18",
                 &text,
                 &[("seven", 7)],
                 bad,
-                "written in another way. Nodes of release 0.2.17",
+                "written in another way. Nodes of release 0.2.18",
             ),
-            ("0.2.17", &text, &[], good, "has no sample"),
+            ("0.2.18", &text, &[], good, "has no sample"),
             (
-                "0.2.17",
+                "0.2.18",
                 &text.replace("07", "08"),
                 &[("seven", 8)],
                 good,

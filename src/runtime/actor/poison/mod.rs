@@ -8,5 +8,5 @@
 
 pub(crate) mod attempt_context;
 pub(crate) mod attempts;
-pub(crate) mod crash_report;
+pub(super) mod crash_report;
 pub(crate) mod probation;

@@ -51,7 +51,7 @@ use super::residents::Resident;
 use super::sizes::Sizes;
 use super::{casts, links};
 use crate::runtime::actor::activation::Instance;
-use crate::runtime::client::pending_replies::{PendingReplies, ReplySender, in_ticks};
+use crate::runtime::client::pending_replies::{PendingReplies, ReplySender};
 use crate::runtime::disk_writer::checkpoint_job::CheckpointJob;
 use crate::runtime::inbox::messages::{ToDisks, ToMembers, ToShard};
 use crate::runtime::shared::Shared;
@@ -679,7 +679,6 @@ fn settings(shared: &Shared, handle: &ShardHandle) -> Settings {
         bytes_max: handle.load.bytes_max(),
         actors_max: (config.actors_max / SHARDS).max(1),
         tombstone_ticks: REMEMBERED_MS / TICK_MS,
-        timeout_ticks: in_ticks(config.call_timeout),
         has_disk: shared.disk.writer().is_some(),
         planted: shared.planted,
         ..Settings::default()
