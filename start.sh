@@ -59,7 +59,8 @@ is_in_background() {
 # Whether a source file is newer than the last build. Cargo would detect that too, but more slowly.
 is_stale() {
     [ ! -e "$stamp" ] ||
-        [ -n "$(find "$home/src" "$home"/crates/*/src "$home"/crates/*/Cargo.toml "$home/Cargo.toml" "$home/Cargo.lock" -newer "$stamp")" ]
+        [ -n "$(find "$home/src" "$home/crates/macros/src" "$home/crates/protocol/src" \
+            "$home"/crates/*/Cargo.toml "$home/Cargo.toml" "$home/Cargo.lock" -newer "$stamp")" ]
 }
 
 # Replaces the binary, and nothing else. Cargo installs the new binary only when it is complete,

@@ -5,7 +5,8 @@
 //!
 //! `STATEKEEPER_BENCH_COUNTS=1 cargo bench -- allocations [OPTIONS]`
 
-use crate::harness::{Res, options};
+use statekeeper_harness::bench::{Res, options};
+
 use crate::{allocator, cluster};
 
 pub(crate) fn run() -> Res<()> {

@@ -1,7 +1,7 @@
 //! Measures the cost of durability: CPU time per reward, memory, and a cold start from a million
 //! records.
 //!
-//! The benchmark compares pairs of clusters, without disks and with them: see `harness/pairs.rs`.
+//! The benchmark compares pairs of clusters, without disks and with them: see `bench/pairs.rs`.
 //! The stores are in the directory for temporary files (`TMPDIR`), which should be on a real disk.
 //!
 //! With `--old`, the clusters without disks are of an earlier release. It takes the path that
@@ -18,11 +18,11 @@ use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::harness::Res;
-use crate::harness::fleet::{NODES, Role};
-use crate::harness::options::Options;
-use crate::harness::pairs::{self, CATCH_UP, filled};
-use crate::harness::player_node::Settings;
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::fleet::{NODES, Role};
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::pairs::{self, CATCH_UP, filled};
+use statekeeper_harness::bench::player_node::Settings;
 
 /// Each player has two records, so each node has a million.
 const PLAYERS_AT_START: usize = 1_500_000;

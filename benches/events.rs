@@ -18,14 +18,13 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use statekeeper::{
     Answer, BoxError, Context, GenServer, History, Node, Position, ReplyTo, Retention, Server,
 };
+use statekeeper_harness::bench::fleet::{Fleet, NODES, Role};
+use statekeeper_harness::bench::load::call_each;
+use statekeeper_harness::bench::node::{config, serve, unknown};
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::report::{median, verdict};
+use statekeeper_harness::bench::{Res, json};
 use tokio::task::JoinSet;
-
-use crate::harness::fleet::{Fleet, NODES, Role};
-use crate::harness::load::call_each;
-use crate::harness::node::{config, serve, unknown};
-use crate::harness::options::Options;
-use crate::harness::report::{median, verdict};
-use crate::harness::{Res, json};
 
 /// The length of an event's text. With its header, it is serialized to 100 bytes.
 const TEXT_BYTES: usize = 98;

@@ -13,30 +13,20 @@
 //! `cargo bench -- failover [--trials N] [--json]`. The containers and the network partition need
 //! root, for namespaces.
 
-// The nodes are processes of the binary, with the fault injection of the system tests.
-#[path = "../tests/support/mod.rs"]
-#[allow(dead_code, reason = "the tests use more of it")]
-#[allow(
-    clippy::duplicate_mod,
-    reason = "the harness includes two of its files"
-)]
-mod support;
-
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 use std::thread;
 use std::time::Instant;
 
 use nix::sys::signal::{Signal, kill};
-use support::cluster::Cluster;
-use support::load::{self, Outcome};
-use support::namespaces::Namespaces;
-use support::node::{Node, Spec, can_contain};
-use support::sandbox::Sandbox;
-
-use crate::harness::Res;
-use crate::harness::options::Options;
-use crate::harness::report::quantile;
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::report::quantile;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::load::{self, Outcome};
+use statekeeper_harness::namespaces::Namespaces;
+use statekeeper_harness::node::{Node, Spec, can_contain};
+use statekeeper_harness::sandbox::Sandbox;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 const PLAYERS: usize = 12;

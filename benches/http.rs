@@ -1,12 +1,12 @@
 //! Measures the overhead of the HTTP API on calls that do not use it. Each node counts and times
 //! its calls, and its metrics are scraped twice a second. One node is polled as often for the
-//! vitals of all members, as by an open dashboard. `harness/pairs.rs` describes the method.
+//! vitals of all members, as by an open dashboard. `bench/pairs.rs` describes the method.
 //!
 //! `cargo bench -- http [--pairs N] [--players N] [--in-flight N,N] [--seconds N] [--control]`
 
-use crate::harness::options::Options;
-use crate::harness::player_node::Settings;
-use crate::harness::{Res, pairs};
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::player_node::Settings;
+use statekeeper_harness::bench::{Res, pairs};
 
 pub(crate) fn run() -> Res<()> {
     let options = Options::parse(pairs::OPTIONS, "--control")?;

@@ -23,15 +23,14 @@ use statekeeper::{
     Answer, BoxError, CallError, Context, GenServer, Job, JobContext, JobFailure, JobType, Node,
     ReplyTo, Server,
 };
+use statekeeper_harness::bench::fleet::{Fleet, Role};
+use statekeeper_harness::bench::load::call_each;
+use statekeeper_harness::bench::node::{config, serve, unknown};
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::player::name;
+use statekeeper_harness::bench::report::{median, verdict};
+use statekeeper_harness::bench::{Res, json};
 use tokio::task::{JoinHandle, JoinSet};
-
-use crate::harness::fleet::{Fleet, Role};
-use crate::harness::load::call_each;
-use crate::harness::node::{config, serve, unknown};
-use crate::harness::options::Options;
-use crate::harness::player::name;
-use crate::harness::report::{median, verdict};
-use crate::harness::{Res, json};
 
 /// The node of the clients.
 const FRONT: &str = "n0";

@@ -8,13 +8,12 @@ use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo, Server};
-
-use crate::harness::fleet::{Fleet, NODES, Role};
-use crate::harness::load::{Sample, Workload, measure};
-use crate::harness::node::{serve, unknown};
-use crate::harness::options::Options;
-use crate::harness::process::wire_bytes;
-use crate::harness::{Res, json};
+use statekeeper_harness::bench::fleet::{Fleet, NODES, Role};
+use statekeeper_harness::bench::load::{Sample, Workload, measure};
+use statekeeper_harness::bench::node::{serve, unknown};
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::{Res, json};
+use statekeeper_harness::process::wire_bytes;
 
 /// The serialized size of an entry, with its key.
 const ENTRY_BYTES: usize = 100;

@@ -8,10 +8,10 @@
 
 use std::time::Instant;
 
-use crate::harness::Res;
-use crate::harness::fleet::{Fleet, NODES};
-use crate::harness::options::Options;
-use crate::harness::player_node::Settings;
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::fleet::{Fleet, NODES};
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::player_node::Settings;
 
 pub(crate) fn run() -> Res<()> {
     let options = Options::parse("--players", "--json")?;

@@ -10,7 +10,6 @@ mod cluster;
 mod disk;
 mod events;
 mod failover;
-mod harness;
 mod http;
 mod jobs;
 mod large;
@@ -28,7 +27,7 @@ mod zones;
 
 use std::process::ExitCode;
 
-use harness::{Res, options};
+use statekeeper_harness::bench::{Res, options};
 
 /// The name of a benchmark, its driver, and what it measures.
 type Benchmark = (&'static str, fn() -> Res<()>, &'static str);
@@ -60,7 +59,7 @@ const BENCHMARKS: &[Benchmark] = &[
 ];
 
 fn main() -> ExitCode {
-    harness::main(run_role, drive)
+    statekeeper_harness::bench::main(run_role, drive)
 }
 
 fn drive() -> Res<()> {
@@ -81,10 +80,12 @@ fn drive() -> Res<()> {
     }
 }
 
-/// Runs a process that a driver has started: see [`harness::fleet::Role`].
+/// Runs a process that a driver has started: see [`statekeeper_harness::bench::fleet::Role`].
 async fn run_role(role: &[&str]) -> Res<()> {
     match *role {
-        ["node", name, ref settings @ ..] => harness::player_node::run(name, settings).await,
+        ["node", name, ref settings @ ..] => {
+            statekeeper_harness::bench::player_node::run(name, settings).await
+        }
         ["balance", name, settings] => balance::node::run(name, settings).await,
         ["offload", name, settings] => offload::node::run(name, settings).await,
         ["capacity", name, settings] => capacity::node::run(name, settings).await,

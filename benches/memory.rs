@@ -39,14 +39,13 @@ use std::time::Duration;
 
 use ractor::message::{BoxedMessage, SerializedMessage};
 use ractor::{Actor, SupervisionEvent};
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::fleet::{Fleet, NODES, Role};
+use statekeeper_harness::bench::node::answer_lines;
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::player::Plain;
+use statekeeper_harness::bench::player_node::Settings;
 use tokio::sync::{Notify, mpsc, oneshot};
-
-use crate::harness::Res;
-use crate::harness::fleet::{Fleet, NODES, Role};
-use crate::harness::node::answer_lines;
-use crate::harness::options::Options;
-use crate::harness::player::Plain;
-use crate::harness::player_node::Settings;
 
 /// This many are created before the measurement, so that fixed costs are not counted.
 const FIRST: usize = 2_000;

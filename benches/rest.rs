@@ -6,10 +6,10 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::harness::Res;
-use crate::harness::fleet::Fleet;
-use crate::harness::options::Options;
-use crate::harness::player_node::Settings;
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::fleet::Fleet;
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::player_node::Settings;
 
 pub(crate) fn run() -> Res<()> {
     let options = Options::parse("--nodes --seconds", "--json")?;

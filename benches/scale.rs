@@ -51,15 +51,14 @@ use std::thread;
 use std::time::Duration;
 
 use serde::Serialize;
-
-use crate::harness::fleet::Fleet;
-use crate::harness::options::Options;
-use crate::harness::player_node::Settings;
-use crate::harness::plot::{self, Chart, Line};
-use crate::harness::process::wire_bytes;
-use crate::harness::report::print_table;
-use crate::harness::timeline::Window;
-use crate::harness::{Res, json, now_us};
+use statekeeper_harness::bench::fleet::Fleet;
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::player_node::Settings;
+use statekeeper_harness::bench::plot::{self, Chart, Line};
+use statekeeper_harness::bench::report::print_table;
+use statekeeper_harness::bench::timeline::Window;
+use statekeeper_harness::bench::{Res, json, now_us};
+use statekeeper_harness::process::wire_bytes;
 
 /// How long after a change stalls are still counted.
 const AFTERMATH: Duration = Duration::from_secs(2);

@@ -26,14 +26,13 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Server};
-
-use crate::harness::fleet::{Fleet, NODES, Role};
-use crate::harness::load::{self, BACKOFF, PLAYERS as ACCOUNTS, Workload, call_each};
-use crate::harness::node::{config, serve, unknown};
-use crate::harness::options::Options;
-use crate::harness::player::name;
-use crate::harness::report::{median, verdict};
-use crate::harness::{Res, json};
+use statekeeper_harness::bench::fleet::{Fleet, NODES, Role};
+use statekeeper_harness::bench::load::{self, BACKOFF, PLAYERS as ACCOUNTS, Workload, call_each};
+use statekeeper_harness::bench::node::{config, serve, unknown};
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::player::name;
+use statekeeper_harness::bench::report::{median, verdict};
+use statekeeper_harness::bench::{Res, json};
 
 /// The workloads, each with its title. The first is the baseline.
 const WORKLOADS: [(&str, &str); 4] = [

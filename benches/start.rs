@@ -17,13 +17,12 @@ use std::time::{Duration, Instant};
 
 use rexpect::reader::Options as Reading;
 use rexpect::session::spawn_with_options;
-
-use crate::harness::fleet::{Fleet, NODES};
-use crate::harness::options::Options;
-use crate::harness::player_node::Settings;
-use crate::harness::process::KillOnDrop;
-use crate::harness::report::quantile;
-use crate::harness::{Res, now_us};
+use statekeeper_harness::bench::fleet::{Fleet, NODES};
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::player_node::Settings;
+use statekeeper_harness::bench::report::quantile;
+use statekeeper_harness::bench::{Res, now_us};
+use statekeeper_harness::process::KillOnDrop;
 
 const START_TIMEOUT_MS: u64 = 600_000;
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(120);

@@ -7,15 +7,14 @@
 use std::time::Instant;
 
 use statekeeper::{CallLayer, Node};
+use statekeeper_harness::bench::fleet::{Fleet, Role};
+use statekeeper_harness::bench::node::answer_lines;
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::player::{Call, Player};
+use statekeeper_harness::bench::report::median;
+use statekeeper_harness::bench::{Res, json};
 use tracing::{Instrument, info_span};
 use tracing_subscriber::prelude::*;
-
-use crate::harness::fleet::{Fleet, Role};
-use crate::harness::node::answer_lines;
-use crate::harness::options::Options;
-use crate::harness::player::{Call, Player};
-use crate::harness::report::median;
-use crate::harness::{Res, json};
 
 const SUBSCRIBERS: [&str; 3] = ["no subscriber", "a log", "a log and CallLayer"];
 const CALLS: u32 = 100_000;

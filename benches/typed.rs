@@ -11,11 +11,10 @@ use axum::http::Request;
 use serde::{Deserialize, Serialize};
 use statekeeper::Node;
 use statekeeper::http::{Grant, Http, Service, Token, TypedApi};
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::report::median;
 use tower::ServiceExt;
-
-use crate::harness::Res;
-use crate::harness::options::Options;
-use crate::harness::report::median;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Wallet(u64);

@@ -14,5 +14,4 @@ mod api;
 mod architecture;
 mod endpoints;
 mod examples;
-mod support;
 mod system;

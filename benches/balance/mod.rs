@@ -28,13 +28,13 @@ use std::ops::Range;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
+use statekeeper_harness::bench::fleet::{Fleet, NODES, Role, share};
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::report::verdict;
+use statekeeper_harness::bench::{Res, json};
+
 use node::{Settings, Tally};
 use watch::{Goal, Span, watch};
-
-use crate::harness::fleet::{Fleet, NODES, Role, share};
-use crate::harness::options::Options;
-use crate::harness::report::verdict;
-use crate::harness::{Res, json};
 
 #[derive(Clone, Copy)]
 struct Plan {

@@ -17,11 +17,10 @@ use serde::{Deserialize, Serialize};
 use statekeeper::{
     Answer, BoxError, CallError, Context, GenServer, Node, Outcome, ReplyTo, Server,
 };
-
-use crate::harness::load::{BACKOFF, Clients, Stop, call_each};
-use crate::harness::node::{config, serve, unknown};
-use crate::harness::player::name;
-use crate::harness::{Res, json};
+use statekeeper_harness::bench::load::{BACKOFF, Clients, Stop, call_each};
+use statekeeper_harness::bench::node::{config, serve, unknown};
+use statekeeper_harness::bench::player::name;
+use statekeeper_harness::bench::{Res, json};
 
 const SUMMED_AT_A_TIME: usize = 256;
 /// Each call adds a random number of points, up to this limit. So a lost call and a duplicated one

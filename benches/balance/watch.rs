@@ -3,10 +3,11 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::fleet::Fleet;
+use statekeeper_harness::bench::report::verdict;
+
 use super::node::Tally;
-use crate::harness::Res;
-use crate::harness::fleet::Fleet;
-use crate::harness::report::verdict;
 
 const TARGET: Duration = Duration::from_secs(60);
 const SHARE_TOLERANCE: f64 = 0.2;

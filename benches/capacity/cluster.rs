@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
+use statekeeper_harness::bench::fleet::{Fleet, NODES, Role};
+use statekeeper_harness::bench::{Res, json, now_us};
+use statekeeper_harness::memory;
+
 use super::node::{Progress, Reads, Settings};
-use crate::harness::fleet::{Fleet, NODES, Role};
-use crate::harness::{Res, json, memory, now_us};
 
 /// The clients of each node have their own range of keys, of this length.
 pub(crate) const KEYS_PER_NODE: usize = 1_000_000_000;

@@ -25,13 +25,13 @@ mod sizing;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::fleet::NODES;
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::report::{print_table, verdict};
+
 use cluster::{Cluster, KEYS_PER_NODE};
 use node::{MIB, Settings};
-
-use crate::harness::Res;
-use crate::harness::fleet::NODES;
-use crate::harness::options::Options;
-use crate::harness::report::{print_table, verdict};
 
 const SIZES: [usize; 4] = [100, 10_000, 200_000, 3_000_000];
 /// The clients of a node have about this many bytes in flight, unless `--clients` is given.

@@ -22,13 +22,12 @@ use serde::{Deserialize, Serialize};
 use statekeeper::{
     Answer, BoxError, CallError, Context, GenServer, Node, Outcome, ReplyTo, Server,
 };
+use statekeeper_harness::bench::load::{Clients, Stop};
+use statekeeper_harness::bench::node::{config, serve, unknown};
+use statekeeper_harness::bench::player::name;
+use statekeeper_harness::bench::{Res, json, now_us};
 use tokio::time::sleep;
 use xxhash_rust::xxh3::xxh3_64;
-
-use crate::harness::load::{Clients, Stop};
-use crate::harness::node::{config, serve, unknown};
-use crate::harness::player::name;
-use crate::harness::{Res, json, now_us};
 
 pub(crate) const MIB: u64 = 1 << 20;
 /// The alarm that should come before the first refusal.

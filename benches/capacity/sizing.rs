@@ -11,11 +11,13 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::fleet::NODES;
+use statekeeper_harness::bench::report::verdict;
+use statekeeper_harness::memory;
+
 use super::cluster::Cluster;
 use super::node::{MIB, Settings, mib};
-use crate::harness::fleet::NODES;
-use crate::harness::report::verdict;
-use crate::harness::{Res, memory};
 
 const BASE_BYTES: u64 = 20 * MIB;
 const BUFFERS: u64 = 12;

@@ -54,13 +54,14 @@ mod system;
 
 use std::process::Stdio;
 
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::plot::{self, Chart};
+use statekeeper_harness::bench::{Res, is_installed};
+
 use path::Path;
 use report::Report;
 
 use crate::allocator;
-use crate::harness::options::Options;
-use crate::harness::plot::{self, Chart};
-use crate::harness::{Res, is_installed};
 
 const IN_FLIGHT: [usize; 4] = [1, 64, 1_024, 8_192];
 

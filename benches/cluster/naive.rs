@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, pg};
 use ractor_cluster::{IncomingEncryptionMode, NodeServer, RactorClusterMessage, client_connect};
+use statekeeper_harness::bench::load::{PLAYERS, Workload, measure};
+use statekeeper_harness::bench::node::{answer_lines, unknown};
+use statekeeper_harness::bench::player::{Reward, name};
+use statekeeper_harness::bench::{Res, json};
 
 use crate::allocator;
-use crate::harness::load::{PLAYERS, Workload, measure};
-use crate::harness::node::{answer_lines, unknown};
-use crate::harness::player::{Reward, name};
-use crate::harness::{Res, json};
 
 /// The number of keepers on the other node. Each player uses one of them.
 const KEEPERS: usize = 16;
@@ -136,7 +136,10 @@ pub(crate) async fn owner(port: u16) -> Res<()> {
         players.push(Actor::spawn(None, player, ()).await?.0);
     }
     let given = (0..PLAYERS).map(|_| AtomicI64::new(0)).collect();
-    let players = Arc::new(Players { players, given });
+    let players = Players {
+        players: players.into(),
+        given,
+    };
     answer_lines(async |words| match *words {
         ["measure", _, in_flight, ms] => {
             json(&measure(in_flight.parse()?, ms.parse()?, players.clone()).await?)
@@ -148,13 +151,14 @@ pub(crate) async fn owner(port: u16) -> Res<()> {
     .await
 }
 
+#[derive(Clone)]
 struct Players {
-    players: Vec<ActorRef<Reward>>,
+    players: Arc<[ActorRef<Reward>]>,
     /// How many rewards of 1 each player got.
-    given: Vec<AtomicI64>,
+    given: Arc<[AtomicI64]>,
 }
 
-impl Workload for Arc<Players> {
+impl Workload for Players {
     async fn request(&self, at: usize) -> Res<()> {
         ractor::call!(self.players[at], |port| Reward(1, port))?;
         self.given[at].fetch_add(1, Ordering::Relaxed);

@@ -16,15 +16,15 @@ use ractor::{Actor, ActorRef};
 use smol_str::SmolStr;
 use statekeeper::config::Config;
 use statekeeper::{GenServer, Node};
+use statekeeper_harness::bench::fleet::NODES;
+use statekeeper_harness::bench::load::{PLAYERS, Workload, measure};
+use statekeeper_harness::bench::node::{serve, unknown};
+use statekeeper_harness::bench::player::{Call, Guest, Plain, Player, Reward, name};
+use statekeeper_harness::bench::{Res, json};
 
 use super::path::Path;
 use super::profile::Profiles;
 use crate::allocator;
-use crate::harness::fleet::NODES;
-use crate::harness::load::{PLAYERS, Workload, measure};
-use crate::harness::node::{serve, unknown};
-use crate::harness::player::{Call, Guest, Plain, Player, Reward, name};
-use crate::harness::{Res, json};
 
 struct Bench {
     node: Node,

@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, Context, GenServer};
-
-use crate::harness::player::Call;
+use statekeeper_harness::bench::player::Call;
 
 pub(crate) struct Profiles;
 

@@ -6,15 +6,14 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use statekeeper_harness::bench::load::{PLAYERS, Sample, Workload, measure};
+use statekeeper_harness::bench::node::{answer_lines, unknown};
+use statekeeper_harness::bench::player::name;
+use statekeeper_harness::bench::{Res, json};
+use statekeeper_harness::process::KillOnDrop;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
-
-use crate::harness::load::{PLAYERS, Sample, Workload, measure};
-use crate::harness::node::{answer_lines, unknown};
-use crate::harness::player::name;
-use crate::harness::process::KillOnDrop;
-use crate::harness::{Res, json};
 
 pub(crate) const PROGRAM: &str = "redis-server";
 /// The most increments for one `WAIT`.

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use statekeeper_harness::bench::plot::Line;
+use statekeeper_harness::bench::report::{median, print_table};
+use statekeeper_harness::bench::{Res, json};
 
 use super::path::Path;
 use super::system::Figures;
-use crate::harness::plot::Line;
-use crate::harness::report::{median, print_table};
-use crate::harness::{Res, json};
 
 /// A row of a table.
 #[derive(Debug, Serialize, Deserialize)]

@@ -4,13 +4,14 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::fleet::{Fleet, NODES, Role};
+use statekeeper_harness::bench::load::Sample;
+use statekeeper_harness::process::{KillOnDrop, free_port, wire_bytes};
+
 use super::path::Path;
 use super::redis;
 use crate::allocator;
-use crate::harness::Res;
-use crate::harness::fleet::{Fleet, NODES, Role};
-use crate::harness::load::Sample;
-use crate::harness::process::{KillOnDrop, free_port, wire_bytes};
 
 /// The paths that are measured on nodes with one backup.
 const ONE_BACKUP: &[Path] = &[

@@ -23,13 +23,14 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use statekeeper_harness::bench::fleet::{Fleet, NODES, Role, share};
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::report::{median, quantile, verdict};
+use statekeeper_harness::bench::{Res, json};
+use statekeeper_harness::memory;
+use statekeeper_harness::process::wire_bytes;
 
 use self::node::Settings;
-use crate::harness::fleet::{Fleet, NODES, Role, share};
-use crate::harness::options::Options;
-use crate::harness::process::wire_bytes;
-use crate::harness::report::{median, quantile, verdict};
-use crate::harness::{Res, json, memory};
 
 /// The empty image of the containers, which borrow this machine's libraries.
 const IMAGE: &str = "statekeeper-bench-offload";

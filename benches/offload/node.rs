@@ -22,14 +22,13 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Server};
+use statekeeper_harness::bench::load::{BACKOFF, Clients, Stop};
+use statekeeper_harness::bench::node::{config, serve, unknown};
+use statekeeper_harness::bench::player::name;
+use statekeeper_harness::bench::{Res, json};
 use tokio::fs::File;
 use tokio::time::sleep;
 use xxhash_rust::xxh3::xxh3_64;
-
-use crate::harness::load::{BACKOFF, Clients, Stop};
-use crate::harness::node::{config, serve, unknown};
-use crate::harness::player::name;
-use crate::harness::{Res, json};
 
 /// How many writes each node has in flight.
 const WRITERS: usize = 16;

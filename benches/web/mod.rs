@@ -21,12 +21,12 @@ mod wrk;
 
 use std::collections::BTreeMap;
 
-use servers::System;
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::plot::{self, Chart};
+use statekeeper_harness::bench::report::median;
+use statekeeper_harness::bench::{Res, is_installed};
 
-use crate::harness::options::Options;
-use crate::harness::plot::{self, Chart};
-use crate::harness::report::median;
-use crate::harness::{Res, is_installed};
+use servers::System;
 
 /// The rates of the rounds, by system, whether the clients are spread, and connections.
 type Rates = BTreeMap<(System, bool), BTreeMap<usize, Vec<f64>>>;

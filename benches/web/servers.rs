@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::harness::process::{KillOnDrop, free_port};
-use crate::harness::{Res, is_installed};
+use statekeeper_harness::bench::{Res, is_installed};
+use statekeeper_harness::process::{KillOnDrop, free_port};
 
 pub(crate) const TOKEN: &str = "the-token-of-the-benchmark";
 /// Debian does not have this directory in the path of ordinary users.

@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::load::PLAYERS;
+
 use super::servers::{Servers, TOKEN};
-use crate::harness::Res;
-use crate::harness::load::PLAYERS;
 
 /// The requests of one group of clients.
 pub(crate) struct Load {

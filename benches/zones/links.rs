@@ -4,10 +4,10 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::harness::Res;
-use crate::harness::delay::{DelayProxy, LinkDelay};
-use crate::harness::fleet::{Fleet, Role};
-use crate::harness::process::free_port;
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::fleet::{Fleet, Role};
+use statekeeper_harness::delay::{DelayProxy, LinkDelay};
+use statekeeper_harness::process::free_port;
 
 /// How long the last send may take after the clients have stopped.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);

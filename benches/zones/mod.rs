@@ -25,11 +25,12 @@ pub(crate) mod restart;
 
 use std::time::Duration;
 
-use crate::harness::Res;
-use crate::harness::delay::LinkDelay;
-use crate::harness::fleet::NODES;
-use crate::harness::options::Options;
-use crate::harness::report::{median, print_table, quantile, verdict};
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::fleet::NODES;
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::report::{median, print_table, quantile, verdict};
+use statekeeper_harness::delay::LinkDelay;
+
 use links::Zones;
 use open_loop::OpenLoop;
 

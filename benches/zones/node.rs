@@ -17,12 +17,12 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo, Server};
+use statekeeper_harness::bench::load::{Clients, call_each};
+use statekeeper_harness::bench::node::{config, serve, unknown};
+use statekeeper_harness::bench::player::name;
+use statekeeper_harness::bench::{Res, json, now_us};
 
 use super::open_loop::{KEYS, OpenLoop};
-use crate::harness::load::{Clients, call_each};
-use crate::harness::node::{config, serve, unknown};
-use crate::harness::player::name;
-use crate::harness::{Res, json, now_us};
 
 /// The size of a large state.
 pub(super) const STATE_BYTES: usize = 16_000;

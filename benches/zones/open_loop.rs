@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use statekeeper_harness::bench::Res;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
-
-use crate::harness::Res;
 
 /// How many keys the clients call.
 pub(super) const KEYS: usize = 120;

@@ -8,6 +8,9 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
+use statekeeper_harness::bench::{Res, is_installed};
+use statekeeper_harness::delay::LinkDelay;
+use statekeeper_harness::process::{KillOnDrop, free_port};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
@@ -15,9 +18,6 @@ use tokio::sync::Mutex;
 use super::links::proxied_port;
 use super::open_loop::{KEYS, OpenLoop};
 use crate::cluster::redis;
-use crate::harness::delay::LinkDelay;
-use crate::harness::process::{KillOnDrop, free_port};
-use crate::harness::{Res, is_installed};
 
 const ETCD: &str = "etcd";
 

@@ -13,13 +13,14 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use statekeeper_harness::bench::Res;
+use statekeeper_harness::bench::fleet::NODES;
+use statekeeper_harness::bench::options::Options;
+use statekeeper_harness::bench::report::{median, print_table, quantile, verdict};
+use statekeeper_harness::delay::LinkDelay;
+
 use super::links::Zones;
 use super::node::STATE_BYTES;
-use crate::harness::Res;
-use crate::harness::delay::LinkDelay;
-use crate::harness::fleet::NODES;
-use crate::harness::options::Options;
-use crate::harness::report::{median, print_table, quantile, verdict};
 
 const IDLE: Duration = Duration::from_secs(1);
 

@@ -2,9 +2,8 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
+use statekeeper_harness::until;
 use tokio::sync::watch;
-
-use crate::support::until;
 
 /// A new gate is closed.
 #[derive(Default)]

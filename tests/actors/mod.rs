@@ -9,16 +9,14 @@ pub(crate) mod exports;
 pub(crate) mod gate;
 pub(crate) mod own_process;
 pub(crate) mod text;
-pub(crate) mod wallet;
 
 use std::time::Duration;
 
 use statekeeper::config::{Config, Millis, Timings};
 use statekeeper::testing::Cluster;
 use statekeeper::{BoxError, CallError, GenServer, Node, NodeBuilder, Server, Whereis};
+use statekeeper_harness::WAIT_TIMEOUT;
 use tokio::time::{Instant, sleep};
-
-use crate::support::WAIT_TIMEOUT;
 
 pub(crate) type Res<T = ()> = Result<T, BoxError>;
 

@@ -1,24 +1,16 @@
 //! Tests that need a process of their own: for a global subscriber, a panic hook, or a node that is
 //! neither solo nor in a test cluster.
 
+use std::env;
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
-use std::{env, thread};
 
+use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::{WAIT_TIMEOUT, lock, reexec};
 use tokio::runtime;
-
-use crate::support::sandbox::{Sandbox, run};
-use crate::support::{WAIT_TIMEOUT, lock, reexec};
 
 /// The variable that tells a child process to run the body of the test.
 const INSIDE: &str = "STATEKEEPER_TEST_INSIDE";
-
-/// The path of the calling test, for [`reexec`]. The harness names each thread after its test.
-pub(crate) fn this_test() -> String {
-    let thread = thread::current();
-    let name = thread.name().expect("the thread of a test");
-    format!("{}::{name}", env!("CARGO_CRATE_NAME"))
-}
 
 /// Re-executes the calling test in a sandbox, and runs `body` there, with one worker thread.
 #[track_caller]
@@ -31,7 +23,7 @@ pub(crate) fn alone(body: impl Future<Output = ()>) {
         return in_time.expect("the test takes too long");
     }
     let sandbox = Sandbox::new();
-    let mut inside = sandbox.isolate(reexec::again(&this_test()));
+    let mut inside = sandbox.isolate(reexec::again(&reexec::this_test()));
     inside.env(INSIDE, "1");
     let ended = run(inside, "");
     // The exit code is not enough: it is also zero if no test has this name.

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, CallError, Context, GenServer, Outcome, ReplyTo, Server};
+use statekeeper_harness::WAIT_TIMEOUT;
 use tokio::time::sleep;
 
 use super::Res;
-use crate::support::WAIT_TIMEOUT;
 
 #[derive(Clone)]
 pub(crate) struct Text;

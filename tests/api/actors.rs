@@ -12,12 +12,12 @@ use statekeeper::{
     Answer, CallError, Context, GenServer, Node, NodeBuilder, ReplyTo, Server, VALUE_BYTES_MAX,
     Version,
 };
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::until;
 
 use crate::actors::counter::Step::{Add, After, Arrive};
 use crate::actors::counter::{self, Counter, Forgetful};
 use crate::actors::{Res, solo};
-use crate::support::depth::at_depth;
-use crate::support::until;
 
 /// The example actor: a desk with a pile of notes.
 struct Desk;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, CallError, Context, GenServer, Node, ReplyTo, Server};
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use crate::actors::counter::Step::{Add, Fail, Wait};
 use crate::actors::counter::{Counter, run};
 use crate::actors::gate::Gate;
 use crate::actors::{Res, actor};
-use crate::support::{WAIT_TIMEOUT, until};
 
 /// How many seats the purse can pay for.
 const AFFORDABLE: u64 = 4;

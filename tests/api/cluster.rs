@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use futures_util::future::try_join_all;
 use statekeeper::testing::Cluster;
 use statekeeper::{CallError, GenServer, Node};
+use statekeeper_harness::depth::at_depth;
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
 use crate::actors::counter::Step::{Add, Arrive, CallTo, Wait};
 use crate::actors::counter::{self, Call, Counter, Forgetful, run};
 use crate::actors::{Res, actor, cluster};
-use crate::support::depth::at_depth;
 
 async fn counters(nodes: usize) -> Res<Cluster> {
     cluster(nodes, &Counter::default(), Node::builder).await
@@ -80,7 +80,7 @@ async fn no_call_times_out_early() -> Res {
 
 /// A process that another test has just forked holds a copy of the socket until it execs.
 fn wait_until_closed(addr: SocketAddr) {
-    crate::support::wait_until("nobody listens", || TcpStream::connect(addr).is_err());
+    statekeeper_harness::wait_until("nobody listens", || TcpStream::connect(addr).is_err());
 }
 
 #[tokio::test]

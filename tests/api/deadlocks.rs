@@ -11,10 +11,10 @@ use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize};
 use statekeeper::testing::{Simulation, sleep};
 use statekeeper::{Answer, CallError, Context, GenServer, Node, ReplyTo, Server};
+use statekeeper_harness::until;
 use tokio::sync::Barrier;
 
 use crate::actors::{Res, cluster, owner, solo, steady};
-use crate::support::until;
 
 /// A call that is not answered by then fails with another error.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);

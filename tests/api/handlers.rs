@@ -8,13 +8,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use statekeeper::testing::Cluster;
 use statekeeper::{CallError, Node};
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::actors::counter::Step::{Add, CallTo, Wait};
 use crate::actors::counter::{Counter, add, run};
 use crate::actors::{Res, STEADY, locate};
-use crate::support::{WAIT_TIMEOUT, until};
 
 /// The idle timeout for passivation.
 const IDLE: Duration = Duration::from_millis(200);

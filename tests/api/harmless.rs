@@ -7,12 +7,12 @@ use std::time::Duration;
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
 use statekeeper::{CallError, Node, NodeBuilder, Server};
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use crate::actors::counter::Step::{self, Add, After, SendTo, TryToPass, Wait};
 use crate::actors::counter::{Counter, add, run};
 use crate::actors::gate::Gate;
 use crate::actors::{self, Res, number_of, power_cycle};
-use crate::support::{WAIT_TIMEOUT, until};
 
 /// A node whose calls do not time out, and whose failover is quick.
 fn with_long_timeout(mut config: Config) -> NodeBuilder {

@@ -4,10 +4,10 @@ use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, Context, GenServer, ReplyTo, Server, VALUE_BYTES_MAX};
+use statekeeper_harness::depth::at_depth;
 
 use crate::actors::text::{Call, Text};
 use crate::actors::{Res, cluster, steady};
-use crate::support::depth::at_depth;
 
 /// A text that fits into the longest call.
 const LEN: usize = VALUE_BYTES_MAX - 64;

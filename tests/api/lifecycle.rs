@@ -21,15 +21,15 @@ use statekeeper::config::Config;
 use statekeeper::{
     Answer, CallError, Context, GenServer, Node, NodeBuilder, ReplyTo, StartError, Status, Stopped,
 };
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::{until, wait_until};
 use tokio::runtime;
 
 use crate::actors::Res;
 use crate::actors::counter::Step::{Panic, Wait};
 use crate::actors::counter::{self, Counter, run};
 use crate::actors::own_process::alone;
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::PROGRAM;
-use crate::support::{until, wait_until};
 
 /// The variable for the data directory, where node names are claimed.
 const DATA_DIR: &str = "STATEKEEPER_DATA";
@@ -57,7 +57,7 @@ async fn start(name: &str) -> Node {
 
 /// Starts another process, which keeps the backups of this node's actors.
 async fn with_keeper(node: &Node) -> KillOnDrop {
-    let mut keeper = Command::new(PROGRAM);
+    let mut keeper = Command::new(binary());
     keeper.args(["keeper", "--no-shell"]).stdin(Stdio::null());
     let keeper = KillOnDrop::spawn(&mut keeper);
     until("it connects", async || node.connect("keeper").await.is_ok()).await;

@@ -18,14 +18,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{from_str, to_string};
 use statekeeper::config::{Config, Millis, WAITING_BYTES_MIN};
 use statekeeper::{CallError, Node, Status};
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::process::{Process, lines};
+use statekeeper_harness::{memory, reexec};
 
 use crate::actors::counter::Step::{Add, Ballast};
 use crate::actors::counter::{Counter, add, run};
-use crate::actors::own_process::this_test;
 use crate::actors::{Res, actor};
-use crate::support::depth::at_depth;
-use crate::support::process::{Process, lines};
-use crate::support::{memory, reexec};
 
 /// The variable with the failure detector's timeout, in milliseconds. Even a slow machine must be
 /// able to overload a node within that time.
@@ -149,7 +148,7 @@ async fn flood(node: &Node, count: usize) -> Tally {
 
 /// Starts this test again, as that node.
 fn start(dir: &Path, name: &str, suspicion: &str) -> Res<Process> {
-    let mut command = reexec::role(&this_test(), name, dir);
+    let mut command = reexec::role(&reexec::this_test(), name, dir);
     command.env(SUSPICION, suspicion);
     let mut process = Process::start(command)?;
     process.timeout = WAIT_TIMEOUT;

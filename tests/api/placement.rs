@@ -8,12 +8,12 @@ use futures_util::future::try_join_all;
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
 use statekeeper::{RebalanceError, Server};
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 use tokio::time::{sleep, timeout};
 
 use crate::actors::counter::Step::{self, Add, Arrive, CastTo, Every, Wait};
 use crate::actors::counter::{Call, Counter, add, run};
 use crate::actors::{Res, cluster, owner, steady};
-use crate::support::{WAIT_TIMEOUT, until};
 
 const COUNTERS: usize = 60;
 

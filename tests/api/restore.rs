@@ -4,12 +4,12 @@ use serde_json::{Value, json};
 use statekeeper::testing::Cluster;
 use statekeeper::transfer::{Imported, TransferReply, TransferRequest};
 use statekeeper::{AlarmKind, Node};
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 use tokio::io::{AsyncWriteExt, duplex};
 
 use crate::actors::account::{Account, Call, add};
 use crate::actors::exports::{ask, command, export};
 use crate::actors::{Res, actor, cluster, power_cycle, solo, steady};
-use crate::support::{WAIT_TIMEOUT, until};
 
 async fn three() -> Res<Cluster> {
     cluster(3, &Account, |config| steady(config).disk()).await

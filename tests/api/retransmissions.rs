@@ -8,10 +8,10 @@ use futures_util::future::try_join_all;
 use statekeeper::Node;
 use statekeeper::config::{Config, Millis, WAITING_BYTES_MIN};
 use statekeeper::testing::Cluster;
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use crate::actors::counter::{Call, Counter, add};
 use crate::actors::{Res, STEADY, cluster};
-use crate::support::{WAIT_TIMEOUT, until};
 
 const KEY: &str = "hot";
 

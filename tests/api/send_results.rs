@@ -5,11 +5,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use statekeeper::testing::Simulation;
 use statekeeper::{Answer, Context, GenServer, Node, ReplyTo, SendResult, Server};
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::until;
 
 use crate::actors::exports::{export, pages};
 use crate::actors::{Res, actor, cluster, retried, solo, steady};
-use crate::support::depth::at_depth;
-use crate::support::until;
 
 /// An actor that logs the requests that it has accepted, and the results that it has got.
 #[derive(Clone)]

@@ -11,11 +11,11 @@ use statekeeper::testing::{Cluster, Simulation};
 use statekeeper::{
     Answer, CallError, Context, GenServer, Node, NodeBuilder, Outcome, ReplyTo, Server,
 };
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 use tokio::time::sleep;
 
 use crate::actors::{self, Res, locate, number_of, owner, power_cycle, solo, steady};
-use crate::support::depth::at_depth;
-use crate::support::{WAIT_TIMEOUT, until};
 
 use Step::{
     Delete, Fail, FanOut, Flood, Log, LogTime, Panic, Refuse, SendLate, SendOr, SendTo, Sleep,

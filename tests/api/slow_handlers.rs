@@ -8,12 +8,12 @@ use futures_util::future::{try_join, try_join_all};
 use statekeeper::config::Config;
 use statekeeper::testing::Simulation;
 use statekeeper::{AlarmKind, CallError, Node};
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use crate::actors::counter::Step::{self, Add, After, AwaitActor, Ballast, Wait};
 use crate::actors::counter::{self, Counter, run, script};
 use crate::actors::own_process::{Log, alone};
 use crate::actors::{Res, cluster, steady};
-use crate::support::{WAIT_TIMEOUT, until};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use statekeeper::Node;
+use statekeeper_harness::WAIT_TIMEOUT;
 use tokio::io::duplex;
 use tokio::time::{sleep, timeout};
 
 use crate::actors::account::{self, Account, Call};
 use crate::actors::exports::{export, page, pages};
 use crate::actors::{Res, cluster, solo, steady};
-use crate::support::WAIT_TIMEOUT;
 
 /// More actors than one request of an import has.
 const ACTORS: u64 = 1_200;

@@ -15,25 +15,18 @@
 //! budget. To record all figures again, run `TEST_DEPTH=merge cargo test --test budget`, and copy
 //! the output into [`BUDGET`] with a tenth added.
 
-#[path = "../../crates/harness/src/depth.rs"]
-mod depth;
-#[path = "../../benches/harness/mod.rs"]
-#[allow(dead_code, reason = "the benches use more of it")]
-mod harness;
 mod methods;
 mod node;
-#[path = "../../crates/harness/src/skipped.rs"]
-mod skipped;
 
 use std::net::SocketAddr;
 use std::process::{Command, ExitCode};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use depth::at_depth;
-use harness::fleet::{Fleet, Role};
-use harness::{Res, is_installed};
-use skipped::skipped;
+use statekeeper_harness::bench::fleet::{Fleet, Role};
+use statekeeper_harness::bench::{Res, is_installed};
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::skipped::skipped;
 
 /// The most that one reward may cost: the measured value plus a tenth.
 struct Budget {
@@ -59,7 +52,7 @@ const IDLE: Duration = Duration::from_secs(2);
 const HEADER_BYTES: u64 = 52;
 
 fn main() -> ExitCode {
-    harness::main(node::run, judge)
+    statekeeper_harness::bench::main(node::run, judge)
 }
 
 fn judge() -> Res<()> {

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
+use statekeeper_harness::bench::Res;
 
-use crate::harness::Res;
 use crate::node::allocations;
 
 const CALLS: u32 = 2_000;

@@ -14,12 +14,11 @@ use std::time::Duration;
 
 use statekeeper::Node;
 use statekeeper::config::{Config, Millis, Timings};
+use statekeeper_harness::bench::load::Clients;
+use statekeeper_harness::bench::node::{serve, unknown};
+use statekeeper_harness::bench::player::{Call, Player, name};
+use statekeeper_harness::bench::{Res, json};
 use stats_alloc::StatsAlloc;
-
-use crate::harness::load::Clients;
-use crate::harness::node::{serve, unknown};
-use crate::harness::player::{Call, Player, name};
-use crate::harness::{Res, json};
 
 #[global_allocator]
 static ALLOCATOR: StatsAlloc<System> = StatsAlloc::system();

@@ -8,10 +8,9 @@ mod web;
 
 use std::time::Duration;
 
+use statekeeper_harness::browser::Browser;
+use statekeeper_harness::process::Res;
 use tokio::net::TcpListener;
-
-use crate::support::browser::Browser;
-use crate::support::process::Res;
 
 #[tokio::test]
 async fn a_browser_gets_each_word_once_although_the_node_is_killed() -> Res<()> {

@@ -13,19 +13,16 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
-use crate::support::browser::Browser;
-use crate::support::process::{Process, Res, free_port, lines};
-use crate::support::reexec;
 use rooms::Room;
 use services::{Analytics, Log, Reporting};
 use statekeeper::{Node, Status};
+use statekeeper_harness::browser::Browser;
+use statekeeper_harness::process::{Process, Res, free_port, lines};
+use statekeeper_harness::reexec;
 use tokio::net::TcpListener;
 
 /// The path of this test.
-const TEST: &str = concat!(
-    module_path!(),
-    "::two_browsers_see_the_same_lines_while_nodes_are_killed"
-);
+const TEST: &str = "examples::chat::two_browsers_see_the_same_lines_while_nodes_are_killed";
 /// How many lines each person sends. Together they fill several pages of the history.
 const LINES: usize = 200;
 

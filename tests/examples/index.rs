@@ -8,10 +8,10 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use statekeeper::VALUE_BYTES_MAX;
 use statekeeper::testing::{Cluster, Simulation};
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use crate::actors::{Res, steady};
-use crate::support::depth::at_depth;
-use crate::support::{WAIT_TIMEOUT, until};
 
 #[allow(unreachable_pub, reason = "users copy it into a module of their own")]
 #[path = "../../examples/recipes/index.rs"]

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use statekeeper::testing::{Cluster, Sim, Simulation};
 use statekeeper::{CallError, Node};
+use statekeeper_harness::WAIT_TIMEOUT;
+use statekeeper_harness::depth::at_depth;
 use tempfile::TempDir;
 
 use crate::actors::{Res, number_of};
-use crate::support::WAIT_TIMEOUT;
-use crate::support::depth::at_depth;
 
 #[allow(unreachable_pub, reason = "users copy it into a module of their own")]
 #[path = "../../examples/recipes/exchange.rs"]
@@ -131,7 +131,7 @@ async fn pay_each_other(node: &Node, accounts: usize, goes_on: impl Fn(u64) -> b
         let due = 1_000 + received - sent;
         let account = node.actor::<Account>(name);
         let is_paid = async || matches!(account.state().await, Ok(Some(it)) if it.0 == due);
-        crate::support::until(&format!("{name} has {due}"), is_paid).await;
+        statekeeper_harness::until(&format!("{name} has {due}"), is_paid).await;
     }
 }
 
@@ -162,7 +162,7 @@ async fn whichever_node_is_killed_the_recipes_hold() -> Res {
                 let rounds = tea.state().await.ok().flatten().map_or(0, |it| it.rounds);
                 seen.fetch_max(rounds, SeqCst) < rounds
             };
-            crate::support::until("the price is polled again", has_polled).await;
+            statekeeper_harness::until("the price is polled again", has_polled).await;
         }
     };
     let reward = async {

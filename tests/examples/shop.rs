@@ -9,11 +9,11 @@ mod store;
 use std::time::Duration;
 
 use statekeeper::testing::Cluster;
+use statekeeper_harness::WAIT_TIMEOUT;
 use store::{STORE, Store, StoreActor, StoreClient};
 use tokio::time::{sleep, timeout};
 
 use crate::actors::{Res, number_of, owner, steady};
-use crate::support::WAIT_TIMEOUT;
 
 const BACKENDS: [usize; 2] = [0, 1];
 const FRONTENDS: [usize; 2] = [2, 3];

@@ -5,3 +5,12 @@ mod deploy;
 mod processes;
 mod releases;
 mod virtual_machines;
+
+/// CI runs this alone, before the other tests, so that no compiler runs beside them.
+#[test]
+#[ignore = "builds the previous release"]
+fn all_programs_build() {
+    for program in statekeeper_harness::programs::build_all() {
+        assert!(program.is_file(), "{}", program.display());
+    }
+}

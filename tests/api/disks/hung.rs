@@ -3,12 +3,12 @@
 use std::fs;
 
 use statekeeper::{CallError, Node};
+use statekeeper_harness::until;
 
 use super::{flush, steady_with_disk, three_with_data};
 use crate::actors::counter::Step::{Add, SendTo};
 use crate::actors::counter::{Counter, add, run};
 use crate::actors::{Res, actor, locate, power_cycle};
-use crate::support::until;
 
 /// Creates actors on this node, until it has two whose keeper is that node.
 async fn kept_by(owner: &Node, keeper: &Node) -> Res<[String; 2]> {

@@ -19,11 +19,11 @@ use futures_util::future::try_join_all;
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
 use statekeeper::{Answer, CallError, Context, GenServer, Node, NodeBuilder, Version};
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use crate::actors::counter::Step::{Add, At, CastTo, Delete};
 use crate::actors::counter::{Call, Counter, add, run};
 use crate::actors::{Res, actor, locate, power_cycle, steady};
-use crate::support::{WAIT_TIMEOUT, until};
 
 /// How many actors a test needs so that each node owns some, and is a keeper of others.
 const ACTORS: u64 = 30;

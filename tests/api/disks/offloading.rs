@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use statekeeper::config::Config;
 use statekeeper::{AlarmKind, CallError, Node, NodeBuilder, Server};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::until;
 use tokio::sync::Mutex;
 
 use super::{files_in, flush, records_in, start_with_data, three_with_data};
 use crate::actors::exports::{command, export};
 use crate::actors::text::{Call, Text, set, try_set};
 use crate::actors::{Res, actor, power_cycle, steady, stop_all};
-use crate::support::sandbox::Sandbox;
-use crate::support::until;
 
 const BUDGET: u64 = 64 << 20;
 

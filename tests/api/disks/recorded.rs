@@ -30,11 +30,11 @@ use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
 use statekeeper::{Answer, Context, GenServer, Node, NodeBuilder, ReplyTo, Server};
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 use tempfile::tempdir;
 
 use super::{files_in, records_in, solo, three_with_data};
 use crate::actors::{Res, actor, locate, stop_all};
-use crate::support::{WAIT_TIMEOUT, until};
 
 const PLAYERS: u64 = 12;
 

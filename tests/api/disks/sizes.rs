@@ -11,11 +11,11 @@ use statekeeper::testing::Cluster;
 use statekeeper::{
     Answer, CallError, Context, DiskError, GenServer, Node, ReplyTo, VALUE_BYTES_MAX,
 };
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use super::{add_to_all, flush, records_in, steady_with_disk, three_with_data, with_disk};
 use crate::actors::counter::{Counter, add};
 use crate::actors::{Res, actor, power_cycle};
-use crate::support::{WAIT_TIMEOUT, until};
 
 /// The smallest value that `disk_max` accepts.
 const LIMIT: u64 = 1 << 20;

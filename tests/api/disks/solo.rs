@@ -7,16 +7,16 @@ use futures_util::future::try_join_all;
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
 use statekeeper::{CallError, Node, StartError};
+use statekeeper_harness::advice::{advised, follow, shell};
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{WAIT_TIMEOUT, reexec, until, wait_until};
 use tempfile::tempdir;
 use tokio::runtime::Runtime;
 
 use super::{ACTORS, add_to_all, flush, records_in, three_with_data, with_disk, without_disk};
 use crate::actors::counter::{Counter, add};
-use crate::actors::own_process::this_test;
 use crate::actors::{Res, actor};
-use crate::support::advice::{advised, follow, shell};
-use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::{WAIT_TIMEOUT, reexec, until, wait_until};
 
 pub(super) fn config(name: &str, data: &Path) -> Config {
     Config {
@@ -101,7 +101,7 @@ fn a_solo_node_that_is_killed_keeps_its_durable_replies() -> Res {
         });
     }
     let sandbox = Sandbox::new();
-    let process = reexec::start(&sandbox, &this_test(), "solo");
+    let process = reexec::start(&sandbox, &reexec::this_test(), "solo");
     wait_until(ANSWERED, || sandbox.log("solo").contains(ANSWERED));
     drop(process);
     Runtime::new()?.block_on(run("solo", &sandbox.path("run"), 2))
@@ -174,7 +174,7 @@ async fn the_advice_for_a_damaged_solo_store_saves_the_intact_actors() -> Res {
     fs::write(&file, damaged)?;
 
     let error = refused("solo", &data).await;
-    let command = advised(&error, "--export-stores").replacen("statekeeper", PROGRAM, 1);
+    let command = advised(&error, "--export-stores").replacen("statekeeper", binary(), 1);
     shell(&command.replace("> FILE", &format!("> {}", export.display())));
     follow(&error, "mv ");
     let node = start("solo", &data).await?;

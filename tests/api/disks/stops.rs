@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 use futures_util::future::{join_all, try_join_all};
 use statekeeper::testing::Cluster;
 use statekeeper::{DiskError, Stopped};
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use super::{add_to_all, records_in, three_with_data, with_disk, without_disk};
 use crate::actors::counter::Step::{Add, CastTo, Sleep};
 use crate::actors::counter::{Counter, add, run};
 use crate::actors::{Res, actor, number_of, power_cycle};
-use crate::support::{WAIT_TIMEOUT, until};
 
 #[tokio::test]
 async fn stop_all_ends_each_node_and_loses_nothing() -> Res {

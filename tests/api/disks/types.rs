@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use serde_json::Value;
 use statekeeper::testing::Cluster;
 use statekeeper::{CallError, Node, NodeBuilder};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::until;
 
 use super::{
     ACTORS, Account, Cache, CacheOnDisk, add_to_all, flush, records_in, three_with_data, with_disk,
 };
 use crate::actors::counter::{Counter, add};
 use crate::actors::{Res, actor, number_of, power_cycle, stop_all};
-use crate::support::sandbox::Sandbox;
-use crate::support::until;
 
 /// A key that a search in the files can find.
 const SECRET: &str = "a name that no disk has";

@@ -17,11 +17,11 @@ use statekeeper::{
     Answer, CallError, Context, EVENT_BYTES_MAX, Event, EventPage, GenServer, History,
     HistoryError, Node, Position, ReplyTo, Retention, Server,
 };
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use crate::actors::exports::export;
 use crate::actors::{self, Res, actor};
-use crate::support::depth::at_depth;
-use crate::support::{WAIT_TIMEOUT, until};
 
 type Lines = BoxStream<'static, Result<Event<Line>, HistoryError>>;
 

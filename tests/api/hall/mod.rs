@@ -17,12 +17,12 @@ use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
 use statekeeper::{Answer, Context, GenServer, Node, NodeBuilder, ReplyTo, Server};
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 use tokio::time::{sleep, timeout};
 
 use crate::actors::counter::{Counter, add};
 use crate::actors::gate::Gate;
 use crate::actors::{Res, actor, cluster, solo, steady};
-use crate::support::{WAIT_TIMEOUT, until};
 
 const MOMENT: Duration = Duration::from_millis(20);
 const HOUR: Duration = Duration::from_secs(3_600);

@@ -3,10 +3,10 @@
 use futures_util::future::try_join_all;
 use futures_util::stream;
 use statekeeper::CallError;
+use statekeeper_harness::depth::at_depth;
 
 use super::*;
 use crate::actors::retried;
-use crate::support::depth::at_depth;
 
 async fn create(node: &Node, prefix: &str, count: u64) -> Result<Vec<String>, CallError> {
     let names: Vec<String> = (0..count).map(|n| format!("{prefix}{n:05}")).collect();

@@ -10,11 +10,11 @@ use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SdkTracerProvider, Span, SpanData, SpanProcessor};
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, CallError, Context, GenServer, Node, ReplyTo};
+use statekeeper_harness::{lock, until};
 use tracing::{Instrument, info, info_span};
 
 use crate::actors::own_process::{Log, alone};
 use crate::actors::{Res, actor, cluster};
-use crate::support::{lock, until};
 
 #[allow(unreachable_pub, reason = "users copy it into a module of their own")]
 #[path = "../../../examples/recipes/traces.rs"]

@@ -16,10 +16,10 @@ use statekeeper::{
     Answer, Context, GenServer, JOBS_MAX, Job, JobContext, JobFailure, JobType, Node, NodeBuilder,
     ReplyTo, Server,
 };
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::until;
 
 use crate::actors::{self, Res};
-use crate::support::depth::at_depth;
-use crate::support::until;
 
 /// An actor that logs what its jobs tell it. With `HAS_JOBS` false, it is a release without them.
 #[derive(Clone, Default)]

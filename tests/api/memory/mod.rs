@@ -12,11 +12,11 @@ use futures_util::{StreamExt, stream};
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
 use statekeeper::{AlarmKind, CallError, Node, NodeBuilder, Outcome, Server};
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use super::disks::{files_in, start_with_data};
 use crate::actors::text::{Call, Text, set, try_set};
 use crate::actors::{Res, STEADY, number_of};
-use crate::support::{WAIT_TIMEOUT, until};
 
 const BUDGET: u64 = 64 << 20;
 /// The size of a state.

@@ -8,9 +8,9 @@ use futures_util::{FutureExt, StreamExt};
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::{BoxError, Context, Node, testing};
+use statekeeper_harness::until;
 
 use crate::actors::Res;
-use crate::support::until;
 
 /// The callers of its calls.
 #[derive(Default, Serialize, Deserialize)]

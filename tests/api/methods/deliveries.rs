@@ -9,9 +9,9 @@ use statekeeper::{
     Answer, BoxError, CallError, Context, GenServer, Job, JobContext, JobFailure, ReplyTo,
     SendResult,
 };
+use statekeeper_harness::depth::at_depth;
 
 use crate::actors::Res;
-use crate::support::depth::at_depth;
 
 const MINUTE: Duration = Duration::from_secs(60);
 

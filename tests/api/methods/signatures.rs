@@ -182,7 +182,7 @@ async fn a_refusal_and_a_failure_both_roll_back_each_kind_of_change() -> Res {
     assert_eq!(ann.state().await?, Some(Wallet { cents, owner }));
     assert_eq!(ann.events().last(9).await?.events.len(), 1);
     assert_eq!(ann.timers().await?.len(), 1);
-    crate::support::until("the send has arrived", async || {
+    statekeeper_harness::until("the send has arrived", async || {
         node.waiting_sends().is_empty() && bank.deposit(0, 0).await != Ok(Ok(0))
     })
     .await;

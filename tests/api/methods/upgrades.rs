@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::testing::{self, Cluster};
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, History, ReplyTo, StoredValue};
+use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use crate::actors::exports::export;
 use crate::actors::{Res, actor, steady};
-use crate::support::{WAIT_TIMEOUT, until};
 
 /// The release on the trait.
 struct Written;

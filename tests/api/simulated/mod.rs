@@ -10,8 +10,9 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use statekeeper_harness::depth::at_depth;
+
 use crate::actors::Res;
-use crate::support::depth::at_depth;
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);

@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use statekeeper::testing::Cluster;
 use statekeeper::{Answer, CallError, Context, GenServer, Node, ReplyTo, Server, Version};
+use statekeeper_harness::WAIT_TIMEOUT;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::actors::{Res, steady};
-use crate::support::WAIT_TIMEOUT;
 
 /// How many clients a node has. Each adds to its own actor.
 const CLIENTS: usize = 8;

@@ -16,10 +16,10 @@ mod versions;
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
 use statekeeper::{AlarmKind, Node, NodeBuilder, Unreadable, UnreadableKind};
+use statekeeper_harness::until;
+use statekeeper_harness::wallet::{Counts, first, later};
 
-use crate::actors::wallet::{Counts, first, later};
 use crate::actors::{Res, actor, retried, steady};
-use crate::support::until;
 
 type First = first::Wallet;
 type Second = later::Wallet<2>;

@@ -5,13 +5,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use statekeeper::testing::Cluster;
 use statekeeper::{Answer, Context, GenServer, Node, ReplyTo, UnreadableKind};
+use statekeeper_harness::until;
+use statekeeper_harness::wallet::Counts;
+use statekeeper_harness::wallet::first::Call;
 
 use super::{First, alarms_end, deploy, deposit, read, release, reported};
 use crate::actors::exports::{command, export};
-use crate::actors::wallet::Counts;
-use crate::actors::wallet::first::Call;
 use crate::actors::{Res, actor, number_of, solo, steady};
-use crate::support::until;
 
 async fn call(node: &Node, key: &str, ask: impl FnOnce(ReplyTo<u64>) -> Call) -> Res {
     Ok(actor::<First>(node, key).call(ask).await.map(drop)?)
@@ -131,7 +131,7 @@ async fn unreadable_work_survives_an_export_and_continues_under_a_release_that_r
     has(&node, "bob", |cents, it| (cents, it.reminded) == (100, 2)).await;
     assert_eq!(read(&node, "payer").await.1.refunded, 0);
     // Ann's state is migrated. The release that imports it cannot read it either.
-    let other = solo(crate::actors::wallet::first::Wallet).await?;
+    let other = solo(statekeeper_harness::wallet::first::Wallet).await?;
     let counts = other.import(export(&node).await?.as_bytes()).await?;
     assert_eq!((counts.unreadable, read(&other, "ann").await.0), (2, 200));
     Ok(())
@@ -248,7 +248,7 @@ impl GenServer for Renamed {
 
 #[tokio::test]
 async fn each_typed_value_of_a_line_is_converted_and_a_mistake_is_named() -> Res {
-    let node = solo(crate::actors::wallet::later::Wallet::<3>).await?;
+    let node = solo(statekeeper_harness::wallet::later::Wallet::<3>).await?;
     let lines = old_work()
         .replace(r#""euros":1"#, r#""euros":"1""#)
         .replace(r#""input":true"#, r#""input":"true""#)

@@ -4,12 +4,12 @@ use statekeeper::testing::Cluster;
 use statekeeper::{
     Answer, CallError, Context, GenServer, HistoryError, Position, StoredValue, UnreadableKind,
 };
+use statekeeper_harness::until;
+use statekeeper_harness::wallet::{first, later};
 
 use super::{First, Second, alarms_end, deploy, deposit, read, release, reported};
 use crate::actors::exports::command;
-use crate::actors::wallet::{first, later};
 use crate::actors::{Res, actor, owner, steady};
-use crate::support::until;
 
 #[tokio::test]
 async fn a_migrated_actor_runs_only_on_nodes_that_can_read_it_and_no_call_fails() -> Res {

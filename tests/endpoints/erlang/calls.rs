@@ -4,11 +4,11 @@ use std::thread;
 
 use statekeeper::erlang::Erlang;
 use statekeeper::testing::Cluster;
+use statekeeper_harness::erlang::{Epmd, has};
+use statekeeper_harness::sandbox::run;
 
 use super::{Call, Cart, Scene, with_shell};
 use crate::actors::steady;
-use crate::support::erlang::{Epmd, has};
-use crate::support::sandbox::run;
 
 #[test]
 fn erlang_terms_become_the_calls_of_an_actor_and_its_replies_become_erlang_terms() {

@@ -7,10 +7,10 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 
 use statekeeper::erlang::{Door, Exception};
+use statekeeper_harness::erlang::write_cookie;
+use statekeeper_harness::{WAIT_TIMEOUT, wait_for};
 
 use super::{COOKIE, Cart, Scene, with_shell};
-use crate::support::erlang::write_cookie;
-use crate::support::{WAIT_TIMEOUT, wait_for};
 
 /// The first packet of a node called `a@b`.
 const HELLO: &[u8] = b"N\0\0\0\x0d\x07\xdf\x7f\xbd\0\0\0\x09\0\x03a@b";

@@ -1,10 +1,10 @@
 //! How Erlang discovers the node, monitors its processes, and sees it shut down.
 
 use futures_util::FutureExt;
+use statekeeper_harness::erlang::Epmd;
+use statekeeper_harness::wait_until;
 
 use super::{Cart, Scene, with_shell};
-use crate::support::erlang::Epmd;
-use crate::support::wait_until;
 
 #[test]
 fn monitors_and_links_of_a_name_outlast_a_crash_and_end_with_the_listener() {

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use statekeeper::erlang::{Door, Erlang, Exception, Term};
 use statekeeper::{Answer, Context, GenServer, Node, ReplyTo};
+use statekeeper_harness::erlang::{Epmd, Shell, write_cookie};
+use statekeeper_harness::sandbox::Sandbox;
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 
 use crate::actors::Res;
-use crate::support::erlang::{Epmd, Shell, write_cookie};
-use crate::support::sandbox::Sandbox;
 
 const COOKIE: &str = "A COOKIE OF ERLANG";
 

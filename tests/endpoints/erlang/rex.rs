@@ -1,8 +1,9 @@
 //! Calls through `rex`, the RPC server: from `erl_call`, and from some functions of `rpc`.
 
+use statekeeper_harness::erlang::{Epmd, has};
+use statekeeper_harness::sandbox::run;
+
 use super::{Scene, with_shell};
-use crate::support::erlang::{Epmd, has};
-use crate::support::sandbox::run;
 
 #[test]
 fn erl_call_gets_its_answer_or_an_error_that_it_can_print() {

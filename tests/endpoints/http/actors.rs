@@ -5,11 +5,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use statekeeper::Node;
 use statekeeper::config::Config;
+use statekeeper_harness::http::{Request, Response};
+use statekeeper_harness::{wait_for, wait_until};
 
 use super::{Api, Three, problem, solo, start_solo};
 use crate::actors::steady;
-use crate::support::http::{Request, Response};
-use crate::support::{wait_for, wait_until};
 
 fn total(total: i64) -> (u16, Value) {
     (200, json!({"total": total, "by_year": {}}))

@@ -9,14 +9,13 @@ use axum::extract::ws::{WebSocket, WebSocketUpgrade};
 use axum::routing::get;
 use futures_util::{SinkExt, StreamExt};
 use statekeeper::app::HttpServer;
+use statekeeper_harness::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 use tokio_tungstenite::connect_async;
 use tokio_tungstenite::tungstenite::Error;
-
-use crate::support::until;
 
 /// Serves with 8 slots, until the sender is dropped.
 async fn serve(routes: Router) -> (SocketAddr, oneshot::Sender<()>, JoinHandle<()>) {

@@ -3,11 +3,11 @@
 
 use serde_json::{Value, json};
 use statekeeper::Node;
+use statekeeper_harness::http::Request;
+use statekeeper_harness::wait_until;
 
 use super::{Api, Three, metric, problem, solo, start_solo};
 use crate::actors::steady;
-use crate::support::http::Request;
-use crate::support::wait_until;
 
 const REUSED: &str = "statekeeper_idempotency_keys_reused_total";
 

@@ -9,12 +9,12 @@ use axum::Router;
 use axum::routing::get;
 use statekeeper::Node;
 use statekeeper::app::HttpServer;
+use statekeeper_harness::http::{Request, Response};
+use statekeeper_harness::{WAIT_TIMEOUT, wait_until};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
 use super::{Api, MOUNT, metric, solo, start_solo};
-use crate::support::http::{Request, Response};
-use crate::support::{WAIT_TIMEOUT, wait_until};
 
 fn post(path: &str, body: &str) -> Request {
     Request::new(&format!("POST {MOUNT}{path}")).json(body)

@@ -5,9 +5,9 @@
 use std::sync::LazyLock;
 
 use serde_json::{Value, json};
+use statekeeper_harness::http::{Request, Response};
 
 use super::solo;
-use crate::support::http::{Request, Response};
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
     serde_json::from_str(include_str!("../../../src/http/openapi.json")).expect("it is JSON")

@@ -12,16 +12,16 @@ use axum::routing::{get, post};
 use futures_util::StreamExt;
 use serde_json::{Value, json};
 use statekeeper::{Answer, Context, GenServer, History, Node, ReplyTo, Retention};
+use statekeeper_harness::browser::{self, Browser};
+use statekeeper_harness::http::{Request, Response, TOKEN};
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{WAIT_TIMEOUT, has};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
 use super::{Api, MOUNT, Three, described, problem, start_solo};
 use crate::actors::{Res, steady};
-use crate::support::browser::{self, Browser};
-use crate::support::http::{Request, Response, TOKEN};
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::Sandbox;
-use crate::support::{WAIT_TIMEOUT, has};
 
 /// Emits the numbers of a call, and keeps five events.
 struct Feed;

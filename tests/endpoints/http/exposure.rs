@@ -7,10 +7,10 @@ use serde_json::json;
 use statekeeper::erlang::{self, Term};
 use statekeeper::http::Token;
 use statekeeper::{Answer, CallFilter, Context, GenServer, Node, ReplyTo};
+use statekeeper_harness::http::{Request, write_token};
 
 use super::{Account, Api, Call, problem, solo, start_solo};
 use crate::actors::Res;
-use crate::support::http::{Request, write_token};
 
 struct Purse;
 

@@ -5,10 +5,10 @@ use std::os::unix::fs::PermissionsExt;
 
 use statekeeper::Node;
 use statekeeper::http::Token;
+use statekeeper_harness::http::{Request, TOKEN, write_token};
+use statekeeper_harness::wait_until;
 
 use super::{Api, problem, solo, start_solo};
-use crate::support::http::{Request, TOKEN, write_token};
-use crate::support::wait_until;
 
 fn add() -> Request {
     Request::new("POST /servers/account/a").json(r#"{"Add": [1]}"#)

@@ -26,11 +26,11 @@ use statekeeper::config::Config;
 use statekeeper::http::{Http, Token};
 use statekeeper::testing::Cluster;
 use statekeeper::{Answer, Context, GenServer, Node, NodeBuilder, ReplyTo};
+use statekeeper_harness::http::{Request, Response, sample, write_token};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
 use crate::actors::{Res, cluster};
-use crate::support::http::{Request, Response, sample, write_token};
 
 /// Where the application has mounted the HTTP API.
 const MOUNT: &str = "/admin/keeper";

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use serde::{Deserialize, Serialize};
 use statekeeper::testing::Cluster;
 use statekeeper::{Answer, Context, GenServer, Node, ReplyTo};
+use statekeeper_harness::{wait_for, wait_until};
 use tokio::runtime::Runtime;
 
 use super::{Account, Api, Call, metric, start_solo};
 use crate::actors::{Res, steady};
-use crate::support::{wait_for, wait_until};
 
 struct Till;
 

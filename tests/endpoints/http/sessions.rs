@@ -7,11 +7,11 @@ use std::process::Command;
 
 use statekeeper::Node;
 use statekeeper::testing::Cluster;
+use statekeeper_harness::http::write_token;
+use statekeeper_harness::skipped::skipped;
 use tokio::runtime::Runtime;
 
 use super::{Api, MOUNT};
-use crate::support::http::write_token;
-use crate::support::skipped::skipped;
 use store::Session;
 
 #[test]

@@ -9,11 +9,11 @@ use prometheus_client::registry::Registry;
 use serde_json::json;
 use statekeeper::testing::Cluster;
 use statekeeper::{AlarmKind, Node};
+use statekeeper_harness::http::Request;
+use statekeeper_harness::{WAIT_TIMEOUT, wait_until};
 use tokio::runtime::Runtime;
 
 use super::{Account, Api, Call, Three, metric, problem, solo, start_solo};
-use crate::support::http::Request;
-use crate::support::{WAIT_TIMEOUT, wait_until};
 
 fn alarms(node: &Node) -> Vec<AlarmKind> {
     node.alarms().iter().map(|alarm| alarm.kind).collect()

@@ -12,12 +12,13 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel}
 use std::thread;
 use std::time::{Duration, Instant};
 
+use statekeeper_harness::clients::ClientLoop;
+use statekeeper_harness::rng::Rng;
+use statekeeper_harness::shell::Reply;
+use statekeeper_harness::{load, lock};
+
 use super::fleet::Fleet;
 use super::history::{Call, Outcome};
-use crate::support::clients::ClientLoop;
-use crate::support::rng::Rng;
-use crate::support::shell::Reply;
-use crate::support::{load, lock};
 
 /// How many players are in use at a time. Now and then a new player replaces one of them.
 const PLAYERS: usize = 24;

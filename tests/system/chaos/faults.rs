@@ -5,8 +5,9 @@
 use std::thread;
 use std::time::Duration;
 
+use statekeeper_harness::rng::Rng;
+
 use super::fleet::Fleet;
-use crate::support::rng::Rng;
 
 /// Longer than the failure detector's timeout (`--suspicion`): a node that is silent so long is
 /// evicted.

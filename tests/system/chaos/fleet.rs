@@ -11,13 +11,12 @@ use std::time::{Duration, Instant};
 
 use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::Signal;
-
-use crate::support::cluster::{Cluster, PORT, spec_on};
-use crate::support::delay::{DelayProxy, LinkDelay};
-use crate::support::namespaces::Namespaces;
-use crate::support::node::View;
-use crate::support::sandbox::Sandbox;
-use crate::support::{WAIT_TIMEOUT, lock};
+use statekeeper_harness::cluster::{Cluster, PORT, spec_on};
+use statekeeper_harness::delay::{DelayProxy, LinkDelay};
+use statekeeper_harness::namespaces::Namespaces;
+use statekeeper_harness::node::View;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{WAIT_TIMEOUT, lock};
 
 /// The timeout of a quick query to a node's shell.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(500);

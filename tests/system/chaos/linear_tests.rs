@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use statekeeper_harness::rng::Rng;
+
 use super::linear::{Answered, Lost, Unknown, check};
-use crate::support::rng::Rng;
 
 fn reward(amount: i64, total: i64, invoked: u64, returned: u64) -> Answered {
     Answered {

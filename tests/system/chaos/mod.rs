@@ -24,10 +24,11 @@ mod witness;
 
 use std::time::{Duration, Instant};
 
-use crate::support::delay::LinkDelay;
-use crate::support::depth::at_depth;
-use crate::support::seed;
-use crate::support::skipped::{say, skipped};
+use statekeeper_harness::delay::LinkDelay;
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::seed;
+use statekeeper_harness::skipped::{say, skipped};
+
 use faults::Fault;
 use fleet::Plan;
 use run::{Report, Setup};

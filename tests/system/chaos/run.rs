@@ -11,13 +11,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{fmt, fs, mem, thread};
 
+use statekeeper_harness::WAIT_TIMEOUT;
+use statekeeper_harness::rng::Rng;
+
 use super::clients::{Clients, WrongReply};
 use super::faults::Fault;
 use super::fleet::{Fleet, Plan};
 use super::history::{self, Call, Loss, Outcome};
 use super::witness::Observer;
-use crate::support::WAIT_TIMEOUT;
-use crate::support::rng::Rng;
 
 /// The pause between two faults, in milliseconds: time for calls on a healthy cluster.
 const FAULT_PAUSE_MS: (u64, u64) = (600, 1_500);

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use statekeeper_harness::node::Node;
+use statekeeper_harness::node::{View, short};
+use statekeeper_harness::rng::Rng;
+
 use super::clients::Clients;
 use super::fleet::Fleet;
-use crate::support::node::Node;
-use crate::support::node::{View, short};
-use crate::support::rng::Rng;
 
 /// The pause between two polling rounds.
 const PAUSE: Duration = Duration::from_millis(100);

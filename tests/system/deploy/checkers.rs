@@ -5,9 +5,11 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Ended, Sandbox, run};
+use statekeeper_harness::skipped::skipped;
+
 use super::files::{self, Container, UNIT};
-use crate::support::sandbox::{Ended, PROGRAM, Sandbox, run};
-use crate::support::skipped::skipped;
 
 /// How long a node may take to stop after its drain, as the guide promises.
 const LEAVE_MAX: Duration = Duration::from_secs(9);
@@ -38,7 +40,7 @@ fn systemd_knows_every_setting_of_the_unit() {
     // The validator checks that the binary exists.
     let sandbox = Sandbox::new();
     let unit = sandbox.path("statekeeper.service");
-    fs::write(&unit, UNIT.replace("/usr/local/bin/statekeeper", PROGRAM)).expect("a file");
+    fs::write(&unit, UNIT.replace("/usr/local/bin/statekeeper", binary())).expect("a file");
     let unit = unit.to_string_lossy();
     let checker = ["systemd-analyze", "verify", "--man=no", &unit];
     check(

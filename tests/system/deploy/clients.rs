@@ -6,12 +6,13 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use statekeeper_harness::clients::ClientLoop;
+use statekeeper_harness::load::{Outcome, outcome_of};
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::shell::Shell;
+use statekeeper_harness::{WAIT_TIMEOUT, wait_until};
+
 use super::Platform;
-use crate::support::clients::ClientLoop;
-use crate::support::load::{Outcome, outcome_of};
-use crate::support::process::KillOnDrop;
-use crate::support::shell::Shell;
-use crate::support::{WAIT_TIMEOUT, wait_until};
 
 /// How many clients there are.
 const CLIENTS: usize = 3;

@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-
-use crate::support::cluster::Cluster;
-use crate::support::http::{Request, http_addr, with_http};
-use crate::support::sandbox::Sandbox;
-use crate::support::wait_for;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::http::{Request, http_addr, with_http};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::wait_for;
 
 const DASHBOARD: &str = include_str!("../../../examples/deploy/grafana.json");
 

@@ -12,12 +12,12 @@ use std::sync::Mutex;
 
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
-
-use crate::support::namespaces::{Namespaces, enter};
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::skipped::skipped;
-use crate::support::{lock, wait_for, wait_until};
+use statekeeper_harness::namespaces::{Namespaces, enter};
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::skipped::skipped;
+use statekeeper_harness::{lock, wait_for, wait_until};
 
 /// The script that makes a directory the root of a machine.
 const MACHINE: &str = include_str!("machine.sh");
@@ -58,7 +58,7 @@ impl Machines {
         let skip = |reason: &String| skipped("machines of a platform, which need root", reason);
         Some(Self {
             sandbox: Sandbox::new(),
-            program: Path::new(PROGRAM),
+            program: Path::new(binary()),
             network: Namespaces::new(&cables).inspect_err(skip).ok()?,
             machines: Mutex::default(),
             entry: None,

@@ -26,13 +26,14 @@ mod systemd;
 use std::process::{Command, Stdio};
 use std::thread;
 
+use statekeeper_harness::programs::bank;
+use statekeeper_harness::{wait_for, wait_until};
+
 use self::clients::Clients;
 use self::containers::Containers;
 use self::machine::Machines;
 use self::pods::Pods;
 use self::systemd::Systemd;
-use crate::support::sandbox::bank;
-use crate::support::{wait_for, wait_until};
 
 /// A deployment platform that runs the nodes.
 trait Platform: Sync {

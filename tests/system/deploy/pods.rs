@@ -4,10 +4,11 @@ use std::fs;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use statekeeper_harness::http::TOKEN;
+
 use super::Platform;
 use super::files::{self, Container};
 use super::machine::{COOKIE, Machines, give, write, write_names};
-use crate::support::http::TOKEN;
 
 /// How many pods are started in a test, at most.
 const STARTS_MAX: usize = 13;

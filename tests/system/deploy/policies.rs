@@ -4,9 +4,9 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use statekeeper_harness::sandbox::{Sandbox, run};
 
 use super::files::{self, Container, IMAGE, UNIT};
-use crate::support::sandbox::{Sandbox, run};
 
 #[test]
 fn pods_request_all_the_memory_that_they_may_use() {

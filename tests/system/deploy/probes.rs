@@ -1,14 +1,15 @@
 //! Tests each platform's liveness and readiness probes, as the files define them, and client access
 //! to the HTTP API.
 
+use statekeeper_harness::http::TOKEN;
+use statekeeper_harness::sandbox::run;
+use statekeeper_harness::{has, wait_until};
+
 use super::containers::Containers;
 use super::files::{self, UNIT};
 use super::pods::{self, Pods};
 use super::systemd::Systemd;
 use super::{Platform, all_serve, answer};
-use crate::support::http::TOKEN;
-use crate::support::sandbox::run;
-use crate::support::{has, wait_until};
 
 /// The commands that probe the first node, on its machine.
 struct Probes {

@@ -7,14 +7,14 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::http::{Request, http_addr, with_http, write_token};
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{has, wait_until};
 
 use super::files::{self, Container};
 use super::machine::write;
-use crate::support::cluster::Cluster;
-use crate::support::http::{Request, http_addr, with_http, write_token};
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::Sandbox;
-use crate::support::{has, wait_until};
 
 const PORT: u16 = 9090;
 const TOKENS: [&str; 2] = ["the-old-token-of-prometheus", "the-new-token-of-prometheus"];

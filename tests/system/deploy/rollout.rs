@@ -3,8 +3,9 @@
 
 use std::fs;
 
+use statekeeper_harness::sandbox::{Ended, Sandbox, run};
+
 use super::files;
-use crate::support::sandbox::{Ended, Sandbox, run};
 
 const ROLLOUT: &str = include_str!("../../../examples/deploy/rollout.sh");
 const KUBECTL: &str = include_str!("kubectl.sh");

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
 
+use statekeeper_harness::http::TOKEN;
+use statekeeper_harness::skipped::skipped;
+use statekeeper_harness::{lock, wait_until};
+
 use super::Platform;
 use super::files::{NO_DRAIN, UNIT, as_user};
 use super::machine::{COOKIE, Machines, give, write, write_names};
-use crate::support::http::TOKEN;
-use crate::support::skipped::skipped;
-use crate::support::{lock, wait_until};
 
 /// The names that the unit lists, and two more.
 const MACHINES: [&str; 5] = ["host1", "host2", "host3", "host4", "host5"];

@@ -6,14 +6,14 @@ use std::process::Stdio;
 
 use nix::sys::signal::Signal;
 use statekeeper::{Node, Stopped};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::http::{Request, http_addr, with_http, write_token};
+use statekeeper_harness::node::Spec;
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::bank;
+use statekeeper_harness::sandbox::{Ended, Sandbox, run};
+use statekeeper_harness::{reexec, wait_for};
 use tokio::runtime::Runtime;
-
-use crate::support::cluster::Cluster;
-use crate::support::http::{Request, http_addr, with_http, write_token};
-use crate::support::node::Spec;
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{Ended, Sandbox, bank, run};
-use crate::support::{reexec, wait_for};
 
 fn start(count: u8, options: impl Fn(&Sandbox, Spec) -> Spec) -> Cluster {
     let cluster = Cluster::empty(Sandbox::lenient());
@@ -145,7 +145,7 @@ fn the_binary_is_its_own_guardian_and_has_all_tools() {
             .ask(r#"call account ann {"deposit": {"amount": 5}}"#),
         "5"
     );
-    crate::support::node::wait_guarded(cluster.node("a").pid());
+    statekeeper_harness::node::wait_guarded(cluster.node("a").pid());
     cluster.kill9("a");
     assert_eq!(eval("read account ann").stdout, "5\n");
     cluster.wait_serving();

@@ -1,6 +1,6 @@
 //! Three virtual machines, each with a node and a drive, on a network that has nothing else.
 //!
-//! To the other test code a guest is a [`Node`](crate::support::node::Node) whose program is
+//! To the other test code a guest is a [`Node`](statekeeper_harness::node::Node) whose program is
 //! `boot.sh`. Killing that process is a power loss of the guest.
 
 use std::env;
@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use crate::support::cluster::Cluster;
-use crate::support::node::Spec;
-use crate::support::sandbox::{PROGRAM, Sandbox, run};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::node::Spec;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Sandbox, run};
 
 pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -68,7 +69,7 @@ impl Guests {
         image
             .current_dir(sandbox.path(""))
             .env("PATH", search_path())
-            .args([&script("image.sh"), Path::new(PROGRAM)])
+            .args([&script("image.sh"), Path::new(binary())])
             .args([&kernel.modules, &script("init.sh")])
             .args(NAMES);
         let built = run(image, "");

@@ -21,13 +21,14 @@ mod requests;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use crate::support::clients::ClientLoop;
-use crate::support::cluster::without;
-use crate::support::ledger::{Fate, export_of};
-use crate::support::load::{Outcome, outcome_of};
-use crate::support::node::Node;
-use crate::support::skipped::{say, skipped};
-use crate::support::{lock, wait_for, wait_until};
+use statekeeper_harness::clients::ClientLoop;
+use statekeeper_harness::cluster::without;
+use statekeeper_harness::ledger::{Fate, export_of};
+use statekeeper_harness::load::{Outcome, outcome_of};
+use statekeeper_harness::node::Node;
+use statekeeper_harness::skipped::{say, skipped};
+use statekeeper_harness::{lock, wait_for, wait_until};
+
 use guests::{DURABLE, Guests, NAMES};
 use requests::Requests;
 

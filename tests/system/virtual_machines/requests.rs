@@ -1,8 +1,8 @@
 //! The requests of the clients. A player has one request at a time, which is retried with its id
 //! until it is answered.
 
-use crate::support::ledger::{Fate, Ledger};
-use crate::support::rng::Rng;
+use statekeeper_harness::ledger::{Fate, Ledger};
+use statekeeper_harness::rng::Rng;
 
 /// The clients choose among so many players, and replace those that are deleted or full.
 const ACTIVE: usize = 30;

@@ -8,11 +8,11 @@ use axum::http::{HeaderValue, Method};
 use serde_json::json;
 use statekeeper::config::Config;
 use statekeeper::http::Action;
+use statekeeper_harness::http::TOKEN;
+use statekeeper_harness::wait_until;
 use tower_http::cors::CorsLayer;
 
 use super::*;
-use crate::support::http::TOKEN;
-use crate::support::wait_until;
 
 /// Lets each user reach only the actors under their own name.
 async fn only_own(access: Access) -> Result<Grant, Denial> {

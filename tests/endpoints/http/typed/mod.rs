@@ -15,11 +15,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use statekeeper::http::{Access, Denial, Grant, HasInterface, Interface, PublicMethod, TypedApi};
 use statekeeper::{BoxError, Context, Node, NodeBuilder, Refusal, Reply};
+use statekeeper_harness::http::{Request, Response};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
 use super::{Account, problem, start_solo};
-use crate::support::http::{Request, Response};
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 struct Wallet {

@@ -6,9 +6,9 @@ use axum::http::request::Parts;
 use axum::routing::get;
 use serde_json::json;
 use statekeeper::http::mapped_event_stream;
+use statekeeper_harness::{wait_for, wait_until};
 
 use super::*;
-use crate::support::{wait_for, wait_until};
 
 /// Hides the small deposits of others, and the names of the others.
 async fn with_privacy(access: Access) -> Result<Grant, Denial> {

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::support::skipped::skipped;
+use statekeeper_harness::skipped::skipped;
 
 /// A unique name for what a test creates in the engine. None if `docker` fails with these
 /// arguments: the test is then reported as skipped.

@@ -7,9 +7,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use crate::support::clients::ClientLoop;
-use crate::support::http::Request;
-use crate::support::{wait_for, wait_until};
+use statekeeper_harness::clients::ClientLoop;
+use statekeeper_harness::http::Request;
+use statekeeper_harness::{wait_for, wait_until};
 
 /// How many clients there are. With so many, each node owns some of their players.
 const CLIENTS: usize = 12;

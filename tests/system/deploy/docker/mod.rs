@@ -6,10 +6,11 @@ mod engine;
 mod ledger;
 mod project;
 
+use statekeeper_harness::http::sample;
+use statekeeper_harness::wait_until;
+
 use self::ledger::HttpLedger;
 use self::project::Project;
-use crate::support::http::sample;
-use crate::support::wait_until;
 
 #[test]
 #[ignore = "needs Docker with Compose"]

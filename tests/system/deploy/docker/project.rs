@@ -7,10 +7,11 @@ use std::process::{Command, Stdio};
 use std::{env, fs, thread};
 
 use serde_json::json;
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::Sandbox;
 
 use super::engine::unique_name;
-use crate::support::depth::at_depth;
-use crate::support::sandbox::{PROGRAM, Sandbox};
 
 const MANUAL: &str = include_str!("../../../../docs/deploy.md");
 
@@ -59,7 +60,7 @@ impl Project {
             "tar -c -C '{clone}' --exclude ./target --exclude ./.git . | tar -x -C ../.."
         ));
         // Only the nightly depth compiles in the container.
-        let binary = at_depth(PROGRAM, PROGRAM, "");
+        let binary = at_depth(binary(), binary(), "");
         project.sh(&format!(
             "cd ../.. && tests/system/deploy/docker/base_images.sh {name} '{binary}'"
         ));

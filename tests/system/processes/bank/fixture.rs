@@ -6,15 +6,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde::de::DeserializeOwned;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::node::Spec;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::shell::Reply;
+use statekeeper_harness::{WAIT_TIMEOUT, reexec, wait_until};
 
 use super::account::{Book, Totals, audit};
 use super::network::Network;
 use super::node::{self, NODES, SETTINGS, Settings};
-use crate::support::cluster::Cluster;
-use crate::support::node::Spec;
-use crate::support::sandbox::Sandbox;
-use crate::support::shell::Reply;
-use crate::support::{WAIT_TIMEOUT, reexec, wait_until};
 
 const NAMES: [&str; NODES] = ["n0", "n1", "n2"];
 

@@ -13,12 +13,12 @@ mod fixture;
 mod network;
 mod node;
 
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::wait_until;
+
 use account::ACCOUNTS;
 use fixture::Bank;
 use node::NODES;
-
-use crate::support::depth::at_depth;
-use crate::support::wait_until;
 
 #[test]
 fn power_losses_do_not_change_the_sum() {

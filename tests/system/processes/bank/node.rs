@@ -24,12 +24,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use statekeeper::config::{Config, Millis};
 use statekeeper::{Node, Server, Status};
+use statekeeper_harness::process::{Res, lines};
+use statekeeper_harness::{WAIT_TIMEOUT, reexec};
 use tokio::fs::File;
 use tokio::task::JoinSet;
 
 use super::account::{ACCOUNTS, Account, Book, Call, DELIVERIES, any_account};
-use crate::support::process::{Res, lines};
-use crate::support::{WAIT_TIMEOUT, reexec};
 
 /// The variable with the [`Settings`] of a node, in JSON.
 pub(super) const SETTINGS: &str = "STATEKEEPER_TEST_BANK";

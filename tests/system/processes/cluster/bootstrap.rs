@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread;
 
-use crate::support::cluster::Cluster;
-use crate::support::depth::at_depth;
-use crate::support::node::Node;
-use crate::support::sandbox::Sandbox;
-use crate::support::{wait_for, wait_until};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::node::Node;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{wait_for, wait_until};
 
 /// How often nodes are started, or restarted, at the same instant.
 fn rounds() -> usize {

@@ -2,10 +2,10 @@
 
 use std::thread;
 
-use crate::support::cluster::Cluster;
-use crate::support::node::{Node, Spec};
-use crate::support::sandbox::Sandbox;
-use crate::support::wait_for;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::node::{Node, Spec};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::wait_for;
 
 /// Runs a drill as soon as the cluster permits one. A busy machine may have raised an alarm.
 fn drill(node: &Node, line: &str) -> Vec<String> {

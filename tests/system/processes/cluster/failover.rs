@@ -2,13 +2,14 @@
 
 use std::fs;
 
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::load::{self, Load, check_totals};
+use statekeeper_harness::node::Spec;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::wait_until;
+
 use super::ids::advance_incarnation;
-use crate::support::cluster::Cluster;
-use crate::support::depth::at_depth;
-use crate::support::load::{self, Load, check_totals};
-use crate::support::node::Spec;
-use crate::support::sandbox::Sandbox;
-use crate::support::wait_until;
 
 #[test]
 fn a_node_alone_refuses_and_says_what_to_do() {
@@ -194,7 +195,7 @@ fn thousands_of_players_survive_their_node() {
     for player in load::players("player", count) {
         assert_eq!(a.reward(&player, 3), "3");
     }
-    crate::support::node::wait_guarded(a.pid());
+    statekeeper_harness::node::wait_guarded(a.pid());
     cluster.kill9("a");
     let (b, c) = (cluster.node("b"), cluster.node("c"));
     for (number, player) in load::players("player", count).iter().enumerate() {

@@ -1,7 +1,7 @@
 //! `forget`: an operator declares a node permanently dead.
 
-use crate::support::cluster::Cluster;
-use crate::support::wait_until;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::wait_until;
 
 #[test]
 fn after_the_loss_of_the_majority_the_last_node_goes_on_with_a_new_one() {

@@ -1,7 +1,7 @@
 //! Frontends: nodes that host no players, and forward requests.
 
-use crate::support::cluster::Cluster;
-use crate::support::sandbox::Sandbox;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::sandbox::Sandbox;
 
 #[test]
 fn a_node_without_players_passes_requests_on_and_keeps_backups() {

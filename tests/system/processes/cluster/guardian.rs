@@ -7,13 +7,12 @@ use std::process::Stdio;
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
 use statekeeper::guardian;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::node::{Spec, can_contain, wait_guarded};
+use statekeeper_harness::sandbox::{Sandbox, is_running};
+use statekeeper_harness::skipped::skipped;
+use statekeeper_harness::{reexec, wait_until};
 use tokio::runtime::Runtime;
-
-use crate::support::cluster::Cluster;
-use crate::support::node::{Spec, can_contain, wait_guarded};
-use crate::support::sandbox::{Sandbox, is_running};
-use crate::support::skipped::skipped;
-use crate::support::{reexec, wait_until};
 
 fn is_alive(pid: Pid) -> bool {
     is_running(pid.as_raw().unsigned_abs())

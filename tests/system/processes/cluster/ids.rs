@@ -5,10 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::thread;
 
-use crate::support::cluster::Cluster;
-use crate::support::depth::at_depth;
-use crate::support::node::Spec;
-use crate::support::sandbox::Sandbox;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::node::Spec;
+use statekeeper_harness::sandbox::Sandbox;
 
 /// The answer to a late attempt whose reply has left the dedup window.
 const LATE: &str =

@@ -2,9 +2,9 @@
 
 use std::thread;
 
-use crate::support::cluster::Cluster;
-use crate::support::node::Spec;
-use crate::support::sandbox::Sandbox;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::node::Spec;
+use statekeeper_harness::sandbox::Sandbox;
 
 #[test]
 fn a_first_try_to_delete_that_arrives_late_takes_nothing_that_was_written_since() {

@@ -6,14 +6,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-
-use crate::support::cluster::Cluster;
-use crate::support::depth::at_depth;
-use crate::support::load::{self, Load, check_totals, failures};
-use crate::support::node::{Node, Spec};
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::wait_until;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::load::{self, Load, check_totals, failures};
+use statekeeper_harness::node::{Node, Spec};
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::wait_until;
 
 /// `docker stop` kills a process this long after SIGTERM.
 const STOP_MAX: Duration = Duration::from_secs(10);
@@ -204,7 +204,7 @@ fn a_node_that_leaves_does_not_end_its_players_before_it_has_left() {
         .map(|number| format!("reward_player player{number} 5\n"))
         .collect();
     input.push_str("quit\n");
-    let mut node = cluster.sandbox.command(PROGRAM);
+    let mut node = cluster.sandbox.command(binary());
     node.args(["c", "--connect", "a"])
         .env("RUST_LOG", "ractor=trace,statekeeper::net=info");
     let ended = run(node, &input);
@@ -242,7 +242,7 @@ fn requests_typed_before_the_end_of_the_input_are_all_answered() {
 fn a_node_whose_inside_fails_ends_with_a_reason_and_exit_code_1() {
     for options in [&["a"][..], &["a", "--no-shell"]] {
         let sandbox = Sandbox::lenient();
-        let mut command = sandbox.command(PROGRAM);
+        let mut command = sandbox.command(binary());
         command
             .args(options)
             .env("STATEKEEPER_BREAKS_DOWN", "1")

@@ -1,9 +1,9 @@
 //! Injects one random fault after another under load. In the end every total must be right.
 
-use crate::support::cluster::{Cluster, without};
-use crate::support::depth::at_depth;
-use crate::support::load::{self, Load};
-use crate::support::seeded_rng;
+use statekeeper_harness::cluster::{Cluster, without};
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::load::{self, Load};
+use statekeeper_harness::seeded_rng;
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {

@@ -3,13 +3,13 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::support::cluster::{Cluster, without};
-use crate::support::load::{self, Load, Outcome, check_totals};
-use crate::support::namespaces::Namespaces;
-use crate::support::node::Spec;
-use crate::support::sandbox::Sandbox;
-use crate::support::skipped::skipped;
-use crate::support::wait_until;
+use statekeeper_harness::cluster::{Cluster, without};
+use statekeeper_harness::load::{self, Load, Outcome, check_totals};
+use statekeeper_harness::namespaces::Namespaces;
+use statekeeper_harness::node::Spec;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::skipped::skipped;
+use statekeeper_harness::wait_until;
 
 /// The failure detector's timeout, the lease, and a margin for a busy machine. After this time, a
 /// partitioned node has stopped answering.

@@ -1,9 +1,9 @@
 //! Passivation: an idle player is passivated, and activated again on the node that calls it next.
 
-use crate::support::cluster::Cluster;
-use crate::support::node::{Node, short};
-use crate::support::sandbox::Sandbox;
-use crate::support::{wait_for, wait_until};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::node::{Node, short};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{wait_for, wait_until};
 
 /// Three nodes with a short idle timeout.
 fn start_with_short_idle(sandbox: Sandbox) -> Cluster {

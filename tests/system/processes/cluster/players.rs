@@ -4,10 +4,10 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use crate::support::cluster::Cluster;
-use crate::support::load::{self, Load, check_totals, failures};
-use crate::support::sandbox::Sandbox;
-use crate::support::{wait_for, wait_until};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::load::{self, Load, check_totals, failures};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{wait_for, wait_until};
 
 #[test]
 fn a_killed_player_goes_on_from_its_backup() {

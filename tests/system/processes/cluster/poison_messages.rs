@@ -17,11 +17,10 @@ use statekeeper::{
     AlarmKind, Answer, BoxError, CallError, Context, GenServer, Job, JobContext, JobFailure,
     JobType, Node, ReplyTo, Status,
 };
-
-use crate::support::depth::at_depth;
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::Sandbox;
-use crate::support::{WAIT_TIMEOUT, reexec, until, wait_until};
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{WAIT_TIMEOUT, reexec, until, wait_until};
 
 const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
 /// The node of the clients. It hosts no actors.

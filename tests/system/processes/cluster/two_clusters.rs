@@ -1,10 +1,10 @@
 //! Two clusters that meet do not merge, and a node that some members cannot reach does not block
 //! the cluster.
 
-use crate::support::cluster::{Cluster, without};
-use crate::support::sandbox::Sandbox;
-use crate::support::skipped::skipped;
-use crate::support::wait_until;
+use statekeeper_harness::cluster::{Cluster, without};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::skipped::skipped;
+use statekeeper_harness::wait_until;
 
 const OURS: [&str; 3] = ["a", "b", "c"];
 const THEIRS: [&str; 2] = ["d", "e"];

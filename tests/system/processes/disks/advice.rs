@@ -3,11 +3,13 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 
+use statekeeper_harness::advice::{advised, follow, shell};
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::skipped::skipped;
+use statekeeper_harness::wait_for;
+
 use super::stage::{ABC, Stage, copy, files};
-use crate::support::advice::{advised, follow, shell};
-use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::skipped::skipped;
-use crate::support::wait_for;
 
 /// Gives a player 5 points in a cluster with disks that then ends. Returns the total, or the error.
 fn reward(sandbox: &Sandbox) -> Result<String, String> {
@@ -22,7 +24,7 @@ fn reward(sandbox: &Sandbox) -> Result<String, String> {
 fn the_records_that_a_new_cluster_does_not_use_come_back_with_the_binary_of_the_application() {
     let links = Sandbox::new();
     let program = links.path("my game");
-    symlink(PROGRAM, &program).expect("a link");
+    symlink(binary(), &program).expect("a link");
     let stage = Stage::with(&["a", "b"], move |spec| spec.program(&program));
     stage.fill("imported", 30);
     stage.wait_safe("a");

@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use crate::support::ledger::{Fate, Ledger};
-use crate::support::load::{Outcome, outcome_of};
-use crate::support::node::Node;
-use crate::support::rng::Rng;
+use statekeeper_harness::ledger::{Fate, Ledger};
+use statekeeper_harness::load::{Outcome, outcome_of};
+use statekeeper_harness::node::Node;
+use statekeeper_harness::rng::Rng;
 
 /// Sends one random request to a node, and records its outcome.
 ///

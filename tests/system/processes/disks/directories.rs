@@ -4,9 +4,10 @@
 use std::fs;
 use std::path::PathBuf;
 
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::wait_until;
+
 use super::stage::{ABC, Stage, copy, files};
-use crate::support::sandbox::Sandbox;
-use crate::support::wait_until;
 
 #[test]
 fn an_old_copy_of_a_store_counts_as_missing() {

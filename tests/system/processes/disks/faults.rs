@@ -4,10 +4,10 @@ use std::fs;
 use std::path::PathBuf;
 
 use nix::sys::signal::Signal;
+use statekeeper_harness::node::Spec;
+use statekeeper_harness::wait_until;
 
 use super::stage::{ABC, Stage, awaited_by, disk_line};
-use crate::support::node::Spec;
-use crate::support::wait_until;
 
 #[test]
 #[ignore = "slow"]

@@ -4,10 +4,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use statekeeper_harness::node::{Node, Spec};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{wait_for, wait_until};
+
 use super::stage::{ABC, POWER_CUTS, Stage, copy};
-use crate::support::node::{Node, Spec};
-use crate::support::sandbox::Sandbox;
-use crate::support::{wait_for, wait_until};
 
 const PORT: u16 = 21_500;
 

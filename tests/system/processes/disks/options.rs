@@ -1,7 +1,8 @@
 //! Which nodes have a disk: `--no-disk`, `--cluster`, `--keep`.
 
+use statekeeper_harness::sandbox::Sandbox;
+
 use super::stage::{ABC, Stage, disk_line};
-use crate::support::sandbox::Sandbox;
 
 /// Gives a player 5 points in a cluster of three that then ends, and returns the total.
 #[track_caller]

@@ -4,11 +4,11 @@
 use std::fs;
 
 use nix::sys::signal::Signal;
+use statekeeper_harness::load::players;
+use statekeeper_harness::node::Spec;
+use statekeeper_harness::{wait_for, wait_until};
 
 use super::stage::{ABC, FIVE, POWER_CUTS, Stage, awaited_by};
-use crate::support::load::players;
-use crate::support::node::Spec;
-use crate::support::{wait_for, wait_until};
 
 const REFUSED: &str = "error: refused, something may be lost";
 

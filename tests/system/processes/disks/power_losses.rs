@@ -2,12 +2,14 @@
 
 use std::fs;
 
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::ledger::Version;
+use statekeeper_harness::load::{Outcome, reward};
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::run;
+use statekeeper_harness::{wait_for, wait_until};
+
 use super::stage::{ABC, FIVE, POWER_CUTS, Stage, awaited_by, disk_line};
-use crate::support::depth::at_depth;
-use crate::support::ledger::Version;
-use crate::support::load::{Outcome, reward};
-use crate::support::sandbox::{PROGRAM, run};
-use crate::support::{wait_for, wait_until};
 
 const BY_ITSELF: &str = "this wait ends by itself";
 
@@ -248,7 +250,7 @@ fn a_script_gets_an_error_with_the_command_that_ends_the_wait() {
     stage.lose_power();
     stage.start(&["b", "c"]);
     let eval = |line: &str| {
-        let mut command = stage.cluster.sandbox.command(PROGRAM);
+        let mut command = stage.cluster.sandbox.command(binary());
         command.env("STATEKEEPER_DATA", stage.data("b"));
         command.args(["--remsh", "b", "--eval", line]);
         run(command, "")

@@ -3,10 +3,11 @@
 
 use std::time::{Duration, Instant};
 
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::rng::Rng;
+use statekeeper_harness::seeded_rng;
+
 use super::stage::{ABC, Stage};
-use crate::support::depth::at_depth;
-use crate::support::rng::Rng;
-use crate::support::seeded_rng;
 
 #[derive(Clone, Copy, Debug)]
 enum Stop {

@@ -3,9 +3,10 @@
 
 use std::fs;
 
+use statekeeper_harness::load::players;
+use statekeeper_harness::{wait_for, wait_until};
+
 use super::stage::{ABC, POWER_CUTS, Stage, copy, disk_line, files};
-use crate::support::load::players;
-use crate::support::{wait_for, wait_until};
 
 const COUNT: usize = 120;
 
@@ -264,8 +265,9 @@ fn two_nodes_that_have_everything_need_no_operator_for_one_that_died_before() {
 
 #[test]
 fn nodes_that_begin_by_number_do_not_abandon_the_disks_of_replaced_ones() {
-    let options =
-        |spec: crate::support::node::Spec| spec.option("--begin-with", "3").env(POWER_CUTS, "1");
+    let options = |spec: statekeeper_harness::node::Spec| {
+        spec.option("--begin-with", "3").env(POWER_CUTS, "1")
+    };
     with_players(Stage::with(&ABC, options), |stage| {
         stage.kill(&ABC);
         let all = ["a", "b", "c", "d", "e"];

@@ -10,16 +10,16 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
+use statekeeper_harness::clients::ClientLoop;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::ledger::{Export, Ledger, export_of};
+use statekeeper_harness::load::players;
+use statekeeper_harness::node::{Node, Spec, short};
+use statekeeper_harness::rng::Rng;
+use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::{lock, wait_for, wait_until};
 
 use super::client::request;
-use crate::support::clients::ClientLoop;
-use crate::support::cluster::Cluster;
-use crate::support::ledger::{Export, Ledger, export_of};
-use crate::support::load::players;
-use crate::support::node::{Node, Spec, short};
-use crate::support::rng::Rng;
-use crate::support::sandbox::{Sandbox, run};
-use crate::support::{lock, wait_for, wait_until};
 use crate::system::processes::export::player;
 
 pub(super) const ABC: [&str; 3] = ["a", "b", "c"];

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use statekeeper_harness::programs::{binary, previous_release};
+use statekeeper_harness::seeded_rng;
+
 use super::stage::{ABC, Stage, files};
-use crate::support::sandbox::PROGRAM;
-use crate::support::seeded_rng;
-use crate::system::releases::previous_release;
 
 /// Three nodes have stopped one after the other: c, b, and a as the last one.
 fn stopped_in_turn() -> Stage {
@@ -136,7 +136,7 @@ fn the_next_release_recovers_from_the_stores_of_the_one_before() {
     stage.check("a");
     stage.stop_all();
     stage.start_as(
-        ABC.map(|name| stage.spec(name).program(Path::new(PROGRAM)))
+        ABC.map(|name| stage.spec(name).program(Path::new(binary())))
             .into(),
     );
     stage.check_all();

@@ -3,9 +3,10 @@
 
 use std::fs;
 
+use statekeeper_harness::advice::follow;
+use statekeeper_harness::wait_until;
+
 use super::stage::{ABC, Stage, copy, files};
-use crate::support::advice::follow;
-use crate::support::wait_until;
 
 #[test]
 fn a_joiner_with_a_full_disk_keeps_its_store_until_the_new_one_has_everything() {

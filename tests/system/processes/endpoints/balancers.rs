@@ -12,16 +12,15 @@ use std::time::Duration;
 
 use nix::unistd::geteuid;
 use serde_json::json;
-
-use crate::support::clients::ClientLoop;
-use crate::support::cluster::Cluster;
-use crate::support::http::{
+use statekeeper_harness::clients::ClientLoop;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::http::{
     Request, Response, SITE, TOKEN, http_addr, make_certificate, with_http,
 };
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{Sandbox, run};
-use crate::support::skipped::skipped;
-use crate::support::{lock, wait_until};
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::skipped::skipped;
+use statekeeper_harness::{lock, wait_until};
 
 const NGINX: &str = include_str!("../../../../examples/deploy/nginx.conf");
 const HAPROXY: &str = include_str!("../../../../examples/deploy/haproxy.cfg");

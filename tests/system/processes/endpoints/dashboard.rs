@@ -8,14 +8,14 @@ use std::thread;
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
+use statekeeper_harness::browser::headless;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::http::{Request, TOKEN, http_addr, with_http};
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::{WAIT_TIMEOUT, has, wait_for, wait_until};
 use tokio_tungstenite::tungstenite::{WebSocket, client};
-
-use crate::support::browser::headless;
-use crate::support::cluster::Cluster;
-use crate::support::http::{Request, TOKEN, http_addr, with_http};
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::{WAIT_TIMEOUT, has, wait_for, wait_until};
 
 /// A key with characters that are special in HTML, in a URL and in a shell.
 const ODD_KEY: &str = r#"<img src=x onerror=alert(1)> it's "$(exit)" a/b?c#d%"#;
@@ -86,7 +86,7 @@ fn an_event_source_follows_an_actor_through_an_outage_of_the_cluster() {
 /// Starts three nodes, and returns the address of their dashboard.
 fn start_cluster(sandbox: &Sandbox) -> (KillOnDrop, String) {
     let log = sandbox.open_log("cluster");
-    let mut command = sandbox.command(PROGRAM);
+    let mut command = sandbox.command(binary());
     command.args(["--cluster", "3", "--http", &sandbox.addr(0).to_string()]);
     command.args(["--memory-max", "2G", "--rebalance-after", "never"]);
     command.stdin(Stdio::piped()).stdout(Stdio::null());

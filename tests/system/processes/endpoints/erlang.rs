@@ -4,14 +4,14 @@ use std::fs;
 use std::process::Stdio;
 
 use nix::sys::signal::Signal;
-
-use crate::support::cluster::Cluster;
-use crate::support::erlang::{Epmd, Shell, has, write_cookie};
-use crate::support::node::Spec;
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::skipped::skipped;
-use crate::support::{namespaces, wait_for, wait_until};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::erlang::{Epmd, Shell, has, write_cookie};
+use statekeeper_harness::node::Spec;
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::skipped::skipped;
+use statekeeper_harness::{namespaces, wait_for, wait_until};
 
 const MANUAL: &str = include_str!("../../../../docs/erlang.md");
 
@@ -31,7 +31,7 @@ fn shell(epmd: &Epmd, sandbox: &Sandbox) -> Shell {
 /// Starts `--cluster 3 --erlang`, and returns the Erlang line that it suggests.
 fn start_cluster(epmd: &Epmd, sandbox: &Sandbox, options: &[&str]) -> (KillOnDrop, String) {
     let log = sandbox.open_log("cluster");
-    let mut command = epmd.command(sandbox, PROGRAM);
+    let mut command = epmd.command(sandbox, binary());
     command
         .args(["--cluster", "3", "--erlang", "--no-http"])
         .args(options);
@@ -223,7 +223,7 @@ fn an_unknown_outcome_is_a_timeout_and_what_was_not_carried_out_says_so() {
 fn there_is_no_listener_unless_it_is_wanted_and_none_with_the_cookie_of_the_cluster() {
     let sandbox = Sandbox::lenient();
     let start = |options: &[&str]| {
-        let mut command = sandbox.command(PROGRAM);
+        let mut command = sandbox.command(binary());
         command.args(["a", "--log", "info"]).args(options);
         command.env("ERL_EPMD_PORT", "0");
         run(command, "")

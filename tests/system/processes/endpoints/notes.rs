@@ -2,23 +2,17 @@
 //! and under a fuzzer.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::path::Path;
 
 use serde_json::json;
+use statekeeper_harness::browser::Browser;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::has;
+use statekeeper_harness::http::{Request, http_addr, sample, with_http};
+use statekeeper_harness::process::Res;
+use statekeeper_harness::programs::notes;
+use statekeeper_harness::sandbox::{Sandbox, run};
 use tokio::runtime::Runtime;
-
-use crate::support::browser::Browser;
-use crate::support::cluster::Cluster;
-use crate::support::has;
-use crate::support::http::{Request, http_addr, sample, with_http};
-use crate::support::process::Res;
-use crate::support::sandbox::{Sandbox, example, run};
-
-fn notes() -> &'static Path {
-    static NOTES: OnceLock<PathBuf> = OnceLock::new();
-    NOTES.get_or_init(|| example("notes", "examples/notes"))
-}
 
 fn start() -> Cluster {
     let cluster = Cluster::empty(Sandbox::lenient());

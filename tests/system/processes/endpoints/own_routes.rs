@@ -12,14 +12,14 @@ use axum::response::Html;
 use axum::response::sse::{Event, Sse};
 use axum::routing::{get, post};
 use futures_util::{StreamExt, stream};
+use statekeeper_harness::http::Request;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{WAIT_TIMEOUT, browser, has, wait_until};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio_tungstenite::tungstenite::client;
 
 use super::balancers::{Balancer, Kind, TLS_PORT, lose_answers};
-use crate::support::http::Request;
-use crate::support::sandbox::Sandbox;
-use crate::support::{WAIT_TIMEOUT, browser, has, wait_until};
 
 /// A page that reports how it has fared. It needs the first event of eight streams, and an echo.
 const PAGE: &str = "<script>

@@ -7,15 +7,15 @@ use std::process::{Command, Stdio};
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
-
-use crate::support::cluster::Cluster;
-use crate::support::http::{
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::http::{
     Request, SITE, TOKEN, http_addr, make_certificate, sample, with_http, write_token,
 };
-use crate::support::node::{Node, Spec};
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::{has, wait_for, wait_until};
+use statekeeper_harness::node::{Node, Spec};
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{has, wait_for, wait_until};
 
 /// Waits for a line with this text in the node's log, and returns what follows the text in the
 /// first such line.
@@ -108,7 +108,7 @@ fn a_service_logs_only_the_file_of_its_token() {
     let piped = sandbox.run(&["a", "--http", &addr], "nodes\n");
     assert!(piped.stderr.contains("?token=TOKEN") && !piped.stderr.contains("AAAA"));
 
-    let mut service = sandbox.command(PROGRAM);
+    let mut service = sandbox.command(binary());
     service.args(["b", "--http", &addr]).stdin(Stdio::null());
     let _service = KillOnDrop::spawn(service.stderr(sandbox.open_log("b")));
     let reward = logged(&sandbox, "b", "a reward: ");
@@ -258,8 +258,9 @@ fn an_expired_certificate_is_reported_and_a_renewed_one_is_used_without_a_restar
 fn with_ulimit(sandbox: &Sandbox, spec: Spec, arguments: &str) -> Spec {
     let script = sandbox.path("few-files");
     sh(&format!(
-        "printf '#!/bin/sh\\nulimit {arguments}\\nexec {PROGRAM} \"$@\"\\n' > {0}; chmod +x {0}",
-        script.display()
+        "printf '#!/bin/sh\\nulimit {arguments}\\nexec {program} \"$@\"\\n' > {0}; chmod +x {0}",
+        script.display(),
+        program = binary()
     ));
     spec.program(&script)
 }

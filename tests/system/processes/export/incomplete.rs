@@ -6,10 +6,10 @@ use std::fs;
 use statekeeper::door::Question;
 use statekeeper::transfer::{self, TransferReply, TransferRequest};
 use statekeeper::{BoxError, Node};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::sandbox::Sandbox;
 
 use super::{RECORDED, Safe, actors, eval, import, player, program};
-use crate::support::cluster::Cluster;
-use crate::support::sandbox::Sandbox;
 
 type Res = Result<(), BoxError>;
 

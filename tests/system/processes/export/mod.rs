@@ -20,13 +20,13 @@ use statekeeper::door::Question;
 use statekeeper::{
     Answer, BoxError, Context, GenServer, Node, NodeBuilder, ReplyTo, Status, VALUE_BYTES_MAX,
 };
-
-use crate::support::cluster::Cluster;
-use crate::support::erlang::write_cookie;
-use crate::support::load::{self, Load, Outcome};
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::{WAIT_TIMEOUT, wait_until};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::erlang::write_cookie;
+use statekeeper_harness::load::{self, Load, Outcome};
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{WAIT_TIMEOUT, wait_until};
 
 type Res = Result<(), BoxError>;
 
@@ -35,11 +35,11 @@ pub(super) const RECORDED: &str = include_str!("../../../exports/1.jsonl");
 
 /// Runs a command in the sandbox's directory. Returns its output, or its error.
 pub(super) fn eval(sandbox: &Sandbox, node: &str, line: &str) -> Result<String, String> {
-    let mut command = sandbox.command(PROGRAM);
+    let mut command = sandbox.command(binary());
     command
         .current_dir(sandbox.path(""))
         .args(["--remsh", node, "--eval", line]);
-    let ended = crate::support::sandbox::run(command, "");
+    let ended = statekeeper_harness::sandbox::run(command, "");
     match ended.code {
         Some(0) => Ok(ended.stdout.trim_end().to_owned()),
         _ => Err(ended.stderr.trim_end().to_owned()),
@@ -122,7 +122,7 @@ fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> R
     let (mut lines, mut begun) = (String::new(), None);
     let history = Load::run(&cluster, &["a", "b"], &busy, |_| {
         begun = Some(std::time::Instant::now());
-        let mut command = cluster.sandbox.command(PROGRAM);
+        let mut command = cluster.sandbox.command(binary());
         command
             .args(["--remsh", "a", "--eval", "export -"])
             .stdout(Stdio::piped());
@@ -210,7 +210,7 @@ fn an_export_that_fails_or_is_interrupted_leaves_no_file() -> Res {
     // An export waits some seconds for a cluster. On a busy machine it may time out before the
     // signal arrives.
     let interrupted = || -> Result<bool, BoxError> {
-        let mut command = cluster.sandbox.command(PROGRAM);
+        let mut command = cluster.sandbox.command(binary());
         let mut shell = KillOnDrop(
             command
                 .args(["--remsh", "a", "--eval", "export ~/all.jsonl"])

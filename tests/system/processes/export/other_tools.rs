@@ -6,10 +6,10 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 
 use serde_json::Value;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::programs::binary;
 
 use super::{actors, eval, import, player};
-use crate::support::cluster::Cluster;
-use crate::support::sandbox::PROGRAM;
 
 #[test]
 fn an_export_that_another_tool_has_saved_gives_the_same_actors() {
@@ -68,7 +68,7 @@ fn standard_input_may_be_a_socket() {
     let (mut ours, theirs) = UnixStream::pair().expect("sockets");
     ours.write_all(player("ann", 5).as_bytes()).expect("a line");
     drop(ours);
-    let mut command = cluster.sandbox.command(PROGRAM);
+    let mut command = cluster.sandbox.command(binary());
     command.args(["--remsh", "a", "--eval", "import -"]);
     let ended = command.stdin(OwnedFd::from(theirs)).output();
     assert!(

@@ -4,11 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use statekeeper::BoxError;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Ended, Sandbox};
 
 use super::{actors, eval, import, player};
 use crate::api::disks::files_in;
-use crate::support::cluster::Cluster;
-use crate::support::sandbox::{Ended, PROGRAM, Sandbox};
 
 type Res = Result<(), BoxError>;
 
@@ -128,7 +129,7 @@ fn what_cannot_be_exported_is_refused_with_its_cause() -> Res {
 
     let (reader, writer) = std::io::pipe()?;
     drop(reader);
-    let mut command = sandbox.command(PROGRAM);
+    let mut command = sandbox.command(binary());
     let ended = command
         .arg("--export-stores")
         .arg(solo)

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use crate::support::cluster::Cluster;
-use crate::support::namespaces::Namespaces;
-use crate::support::node::{Node, Spec};
-use crate::support::sandbox::Sandbox;
-use crate::support::skipped::skipped;
-use crate::support::{wait_for, wait_until};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::namespaces::Namespaces;
+use statekeeper_harness::node::{Node, Spec};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::skipped::skipped;
+use statekeeper_harness::{wait_for, wait_until};
 
 /// Adds a node whose host name no other node can resolve.
 fn add(cluster: &Cluster, machines: &Namespaces, name: &str, list: &str) -> Arc<Node> {

@@ -5,12 +5,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::support::sandbox::Sandbox;
-use crate::support::wait_until;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::wait_until;
+
 use crate::system::processes::operation::logging::{LoggingNode, is_node, to_file};
 
 /// The source of the library.
-const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/support/clock.c");
+const SOURCE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/system/processes/network/clock.c"
+);
 const HOUR: i64 = 3_600;
 const YEAR: i64 = 365 * 24 * HOUR;
 

@@ -3,14 +3,15 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use crate::support::erlang::{Epmd, has, write_cookie};
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::{hosts, wait_until};
+use statekeeper_harness::erlang::{Epmd, has, write_cookie};
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::{hosts, wait_until};
 
 fn start(sandbox: &Sandbox, name: &str, epmd_port: u16, options: &[&str]) -> KillOnDrop {
     let mut command = hosts::command(sandbox);
-    command.args([PROGRAM, name, "--no-shell", "--log", "info"]);
+    command.args([binary(), name, "--no-shell", "--log", "info"]);
     command.args(["--listen", &sandbox.addr(21_500).to_string()]);
     command.env("ERL_EPMD_PORT", epmd_port.to_string());
     command.args(options).stdin(Stdio::null());

@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::support::erlang::write_cookie;
-use crate::support::node::{Node, Spec};
-use crate::support::sandbox::Sandbox;
-use crate::support::wait_until;
+use statekeeper_harness::erlang::write_cookie;
+use statekeeper_harness::node::{Node, Spec};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::wait_until;
 
 /// Starts three nodes, each with its own address and data directory. `name` gives a node's name,
 /// and `suffix` ends each entry of their list.

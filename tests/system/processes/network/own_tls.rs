@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::wait_until;
 
-use crate::support::sandbox::Sandbox;
-use crate::support::wait_until;
 use crate::system::processes::operation::logging::{LoggingNode, NAME, is_node, to_file};
 
 /// Creates a TLS client in the usual way, without naming a provider. Returns the first byte of its

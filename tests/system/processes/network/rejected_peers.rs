@@ -7,11 +7,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::support::cluster::{Cluster, without};
-use crate::support::load::{self, Load, check_totals, failures};
-use crate::support::node::Node;
-use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::wait_until;
+use statekeeper_harness::cluster::{Cluster, without};
+use statekeeper_harness::load::{self, Load, check_totals, failures};
+use statekeeper_harness::node::Node;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::wait_until;
 
 /// A connection attempt times out within 5 s. The remainder is a margin for a busy machine.
 const REFUSED_WITHIN: Duration = Duration::from_secs(8);
@@ -303,7 +304,7 @@ fn a_second_node_of_the_same_name_is_not_taken_in() {
     let sandbox = &cluster.sandbox;
     // The registry prevents duplicate names on one machine, so this node gets another data
     // directory.
-    let mut command = sandbox.command(PROGRAM);
+    let mut command = sandbox.command(binary());
     let addr = sandbox.addr(21_800);
     command.args([
         "b",

@@ -5,11 +5,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{hosts, wait_for, wait_until};
 use tempfile::{NamedTempFile, TempPath};
-
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::{hosts, wait_for, wait_until};
 
 /// Each replica resolves the addresses of the service in a different order.
 const ORDERS: [[usize; 4]; 4] = [[1, 0, 2, 3], [0, 1, 2, 3], [3, 2, 1, 0], [2, 3, 0, 1]];
@@ -44,7 +44,7 @@ impl Replica {
         let log = self.machine.open_log("app");
         let mut command = hosts::command(&self.machine);
         command
-            .args([PROGRAM, &self.name, "--no-shell", "--log", "info"])
+            .args([binary(), &self.name, "--no-shell", "--log", "info"])
             .args(["--connect", "app@tasks"])
             .args(options)
             .args(["--listen", &self.machine.addr(21_500).to_string()])

@@ -4,11 +4,12 @@
 use std::fs;
 use std::net::TcpListener;
 
-use crate::support::cluster::Cluster;
-use crate::support::erlang::write_cookie;
-use crate::support::node::Node;
-use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::{wait_for, wait_until};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::erlang::write_cookie;
+use statekeeper_harness::node::Node;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::{wait_for, wait_until};
 
 /// Waits until the node refuses with an error that contains this text, and returns the error.
 fn refused(node: &Node, text: &str) -> String {
@@ -81,7 +82,7 @@ fn a_mistyped_host_is_called_by_its_name() {
         return;
     }
     let mut command = sandbox.with_mounts(&mount);
-    command.args([PROGRAM, "a", "--listen", &sandbox.addr(21_500).to_string()]);
+    command.args([binary(), "a", "--listen", &sandbox.addr(21_500).to_string()]);
     command.args(["--connect", "b@hots2"]);
     let ended = run(command, "reward_player player1 5\n");
     let answer = ended.stderr.lines().find(|line| line.contains("error: "));
@@ -111,7 +112,7 @@ fn refusals(node: &Node) -> u64 {
 
 #[test]
 fn a_stranger_on_the_port_of_a_stopped_node_is_told_once_with_the_name_of_that_node() {
-    let listed = |spec: crate::support::node::Spec| spec.option("--connect", "a,b,c");
+    let listed = |spec: statekeeper_harness::node::Spec| spec.option("--connect", "a,b,c");
     let cluster = Cluster::start_with(Sandbox::lenient(), 3, listed);
     let a = cluster.terminate("a");
     let cookie = cluster.sandbox.path("cookie");

@@ -3,9 +3,10 @@
 use std::ffi::OsStr;
 use std::io::{PipeReader, pipe};
 
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::wait_until;
+
 use super::logging::{LoggingNode, is_node, to_file};
-use crate::support::sandbox::Sandbox;
-use crate::support::wait_until;
 
 /// Breaks the logs of a cluster. The cluster keeps serving and admits another node, which every
 /// member logs.

@@ -4,13 +4,12 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-
-use crate::support::cluster::Cluster;
-use crate::support::depth::at_depth;
-use crate::support::load::{self, Load, check_totals, failures};
-use crate::support::node::{Node, Spec};
-use crate::support::sandbox::Sandbox;
-use crate::support::{wait_for, wait_until};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::load::{self, Load, check_totals, failures};
+use statekeeper_harness::node::{Node, Spec};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{wait_for, wait_until};
 
 fn counter(lines: &[String], name: &str) -> u64 {
     let value = |line: &String| line.strip_prefix(name)?.strip_prefix(": ")?.parse().ok();

@@ -2,11 +2,12 @@
 
 use std::ffi::OsStr;
 
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::node::Spec;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::wait_until;
+
 use super::logging::{LoggingNode, is_node, to_file};
-use crate::support::cluster::Cluster;
-use crate::support::node::Spec;
-use crate::support::sandbox::Sandbox;
-use crate::support::wait_until;
 
 /// A service, whose only output is its log.
 fn service(cluster: &Cluster, name: &str) -> Spec {

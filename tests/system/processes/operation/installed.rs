@@ -5,9 +5,10 @@ use std::io::Write;
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{Ended, PROGRAM, Sandbox, run};
-use crate::support::wait_for;
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Ended, Sandbox, run};
+use statekeeper_harness::wait_for;
 
 /// The options that let the allocators reuse the memory of other threads.
 const MIMALLOC: &str = "MIMALLOC_PAGE_RECLAIM_ON_FREE";
@@ -18,7 +19,7 @@ fn typed(sandbox: &Sandbox, line: &str, input: &str) -> Ended {
     let bin = sandbox.path("bin");
     if !bin.exists() {
         fs::create_dir(&bin).expect("a directory");
-        symlink(PROGRAM, bin.join("statekeeper")).expect("a link");
+        symlink(binary(), bin.join("statekeeper")).expect("a link");
     }
     let path = std::env::var("PATH").unwrap_or_default();
     let mut shell = Command::new("sh");
@@ -56,7 +57,7 @@ fn a_node_gives_its_allocator_the_option_that_it_needs_and_stays_the_same_proces
         (GLIBC, None, "1"),
         (GLIBC, Some("4"), "4"),
     ] {
-        let mut node = sandbox.command(PROGRAM);
+        let mut node = sandbox.command(binary());
         node.args(["a", "--no-shell"])
             .envs(given.map(|value| (option, value)))
             .stderr(Stdio::null());
@@ -72,7 +73,10 @@ fn a_node_gives_its_allocator_the_option_that_it_needs_and_stays_the_same_proces
             variables.contains(&format!("{option}={used}\0")),
             "{variables}"
         );
-        assert_eq!(of_node("cmdline"), format!("{PROGRAM}\0a\0--no-shell\0"));
+        assert_eq!(
+            of_node("cmdline"),
+            format!("{program}\0a\0--no-shell\0", program = binary())
+        );
         assert_eq!(of_node("comm"), "statekeeper\n");
     }
 }
@@ -82,8 +86,9 @@ fn a_node_whose_file_is_gone_starts_all_the_same_and_outlives_its_reader() {
     let sandbox = Sandbox::lenient();
     let copy = sandbox.path("copy");
     let line = format!(
-        "cp {PROGRAM} {0}; exec 3<{0}; rm {0}; exec /proc/self/fd/3 a",
-        copy.display()
+        "cp {program} {0}; exec 3<{0}; rm {0}; exec /proc/self/fd/3 a",
+        copy.display(),
+        program = binary()
     );
     let mut node = sandbox.command("sh");
     node.args(["-c", &line])

@@ -3,9 +3,10 @@
 use std::fs;
 use std::process::Command;
 
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::wait_until;
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::wait_until;
 
 #[test]
 fn the_defaults_fit_into_a_container_and_options_still_win() {
@@ -25,7 +26,7 @@ fn the_defaults_fit_into_a_container_and_options_still_win() {
         return;
     }
     let mut node = sandbox.with_mounts(&mount);
-    node.args([PROGRAM, "a", "--players-max", "5000000"]);
+    node.args([binary(), "a", "--players-max", "5000000"]);
     let ended = run(node, "");
     let first = ended.stderr.lines().next().unwrap_or_default();
     for option in [
@@ -57,7 +58,7 @@ fn the_budget_follows_the_limit_of_the_container() {
     }
     let _nodes = [("a", None), ("b", Some("--memory-max=2G"))].map(|(name, budget)| {
         let mut node = sandbox.with_mounts(&mount);
-        node.args([PROGRAM, name, "--no-shell"]).args(budget);
+        node.args([binary(), name, "--no-shell"]).args(budget);
         KillOnDrop::spawn(node.stderr(sandbox.open_log(name)))
     });
     sandbox.wait_logged("b", "2048 MiB is above the 512 MiB of this container");
@@ -78,7 +79,7 @@ fn the_budget_follows_the_limit_of_the_container() {
 fn a_node_that_may_open_too_few_files_says_so_and_does_not_start() {
     let sandbox = Sandbox::lenient();
     let mut command = sandbox.isolate(Command::new("sh"));
-    command.args(["-c", "ulimit -n 16 && exec \"$0\" \"$@\"", PROGRAM, "a"]);
+    command.args(["-c", "ulimit -n 16 && exec \"$0\" \"$@\"", binary(), "a"]);
     let ended = run(command, "");
     ended.assert_stderr(1, "ulimit -n");
     let files = fs::read_dir(sandbox.path("run")).expect("its data").count();

@@ -12,12 +12,12 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{reexec, wait_for};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::FmtSpan;
 
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::Sandbox;
-use crate::support::{reexec, wait_for};
 use crate::system::processes::network::own_tls;
 
 /// The variable that names the node that a process is to run.

@@ -1,10 +1,10 @@
 //! A rolling restart changes the cluster config: the options that all nodes share.
 
-use crate::support::cluster::Cluster;
-use crate::support::load::{self, Load, check_totals, failures};
-use crate::support::node::Spec;
-use crate::support::sandbox::Sandbox;
-use crate::support::wait_until;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::load::{self, Load, check_totals, failures};
+use statekeeper_harness::node::Spec;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::wait_until;
 
 /// Restarts three nodes under load, one after the other, with one more option.
 fn change_by_a_rolling_restart(option: &str, value: &str) -> Cluster {

@@ -8,11 +8,10 @@ use axum::Router;
 use axum::routing::get;
 use serde_json::Value;
 use statekeeper::app::{self, App, Options};
-
-use crate::support::http::Request;
-use crate::support::process::KillOnDrop;
-use crate::support::reexec;
-use crate::support::sandbox::Sandbox;
+use statekeeper_harness::http::Request;
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::reexec;
+use statekeeper_harness::sandbox::Sandbox;
 
 /// The variable that makes this process the program. With `hook`, it has a panic hook of its own.
 const PROGRAM: &str = "STATEKEEPER_TEST_PANICS";

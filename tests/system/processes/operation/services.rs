@@ -7,15 +7,15 @@ use std::process::{Command, Stdio};
 use std::str;
 
 use nix::sys::signal::Signal;
-
-use crate::support::cluster::Cluster;
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::{WAIT_TIMEOUT, wait_for, wait_until};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{WAIT_TIMEOUT, wait_for, wait_until};
 
 /// Starts a node that logs like a service, and has no input.
 fn start(sandbox: &Sandbox, name: &str, prepare: impl FnOnce(&mut Command)) -> KillOnDrop {
-    let mut command = sandbox.command(PROGRAM);
+    let mut command = sandbox.command(binary());
     command
         .arg(name)
         .stdin(Stdio::null())

@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Sandbox, is_running};
+use statekeeper_harness::{wait_for, wait_until};
 
 use super::starting::{built, start_sh};
-use crate::support::cluster::Cluster;
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox, is_running};
-use crate::support::{wait_for, wait_until};
 
 /// A terminal emulator that runs a shell.
 struct Window {
@@ -108,7 +109,7 @@ fn nodes_whose_windows_are_closed_at_once_hand_everything_over() {
     let names = ["w1", "w2", "w3", "w4"];
     let mut windows = names.map(|name| {
         let mut window = Window::open(&cluster.sandbox, name);
-        window.line(&format!("{PROGRAM} {name} --connect a"));
+        window.line(&format!("{program} {name} --connect a", program = binary()));
         window
     });
     wait_until("all have joined", || {
@@ -139,7 +140,7 @@ fn nodes_whose_windows_are_closed_at_once_hand_everything_over() {
 #[test]
 fn only_a_second_sigterm_some_time_later_ends_a_node_that_still_leaves() {
     let cluster = Cluster::lenient(2);
-    let mut command = with_default_signals(&cluster.sandbox, PROGRAM);
+    let mut command = with_default_signals(&cluster.sandbox, binary());
     command
         .args(["c", "--connect", "a", "--no-shell"])
         .stderr(cluster.sandbox.open_log("c"));
@@ -170,7 +171,7 @@ fn what_is_ignored_at_the_start_stays_ignored_by_all_processes_of_a_cluster() {
     let mut command = sandbox.command("sh");
     let script = r#"trap "" HUP INT; exec "$0" --cluster 3 --no-shell"#;
     command
-        .args(["-c", script, PROGRAM])
+        .args(["-c", script, binary()])
         .stderr(sandbox.open_log("cluster"));
     let mut cluster = KillOnDrop::spawn(&mut command);
     sandbox.wait_logged("cluster", "serve as one cluster");
@@ -221,7 +222,7 @@ fn a_node_in_the_background_of_a_terminal_is_a_service() {
         start_sh().display()
     );
     let a = cluster.node("a");
-    for (node, program) in [("t", &*script), ("u", PROGRAM)] {
+    for (node, program) in [("t", &*script), ("u", binary())] {
         window.line(&format!("{program} {node} --connect a &"));
         wait_until("it has joined", || a.view().members == ["a", "b", node]);
         sandbox.wait_logged("window", &format!("--remsh {node}@"));
@@ -245,7 +246,7 @@ fn a_node_that_is_put_into_the_background_goes_on_and_its_shell_waits() {
     let sandbox = &cluster.sandbox;
     let mut window = Window::open(sandbox, "window");
     let shown = |text: &str| sandbox.wait_logged("window", text);
-    window.line(&format!("{PROGRAM} t --connect a"));
+    window.line(&format!("{program} t --connect a", program = binary()));
     shown(")1> ");
     window
         .keys
@@ -269,8 +270,9 @@ fn a_node_under_nohup_outlives_its_window() {
     let mut window = Window::open(sandbox, "window");
     let log = sandbox.path("nohup");
     window.line(&format!(
-        "nohup {PROGRAM} t --connect a >{} 2>&1 &",
-        log.display()
+        "nohup {program} t --connect a >{} 2>&1 &",
+        log.display(),
+        program = binary()
     ));
     let a = cluster.node("a");
     wait_until("t has joined", || a.view().members == ["a", "b", "t"]);

@@ -10,11 +10,11 @@ use std::time::{Duration, SystemTime};
 
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
-
-use crate::support::node::guardian_of;
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{Ended, PROGRAM, Sandbox, is_running, run};
-use crate::support::{cluster::Cluster, wait_for, wait_until};
+use statekeeper_harness::node::guardian_of;
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Ended, Sandbox, is_running, run};
+use statekeeper_harness::{cluster::Cluster, wait_for, wait_until};
 
 /// Sets the time of the last build, to make it older or newer than all sources.
 fn date_build(target: &Path, time: SystemTime) {
@@ -26,7 +26,7 @@ fn date_build(target: &Path, time: SystemTime) {
 pub(crate) fn built(sandbox: &Sandbox) -> PathBuf {
     let target = sandbox.path("target");
     fs::create_dir_all(target.join("release")).expect("a directory");
-    symlink(PROGRAM, target.join("release/statekeeper")).expect("a link");
+    symlink(binary(), target.join("release/statekeeper")).expect("a link");
     date_build(&target, SystemTime::now());
     target
 }
@@ -229,7 +229,8 @@ fn a_change_to_a_source_of_either_crate_makes_the_program_stale() {
         ("crates/protocol/Cargo.toml", true),
         ("Cargo.toml", true),
         ("Cargo.lock", true),
-        ("crates/protocol/tests/main.rs", false),
+        ("crates/macros/src/lib.rs", true),
+        ("crates/harness/src/lib.rs", false),
     ];
     let project = starter.sandbox.path("project");
     let date = |file: &str, time| {
@@ -351,7 +352,7 @@ fn a_build_that_fails_or_is_interrupted_leaves_the_old_program() {
 fn a_running_node_keeps_its_own_program_when_another_one_takes_its_place() {
     let sandbox = Sandbox::lenient();
     let program = sandbox.path("statekeeper");
-    install(PROGRAM, &program);
+    install(binary(), &program);
     let mut node = sandbox.command(&program);
     node.args(["s", "--no-shell"]).stderr(Stdio::null());
     let node = KillOnDrop::spawn(&mut node);
@@ -414,7 +415,7 @@ fn a_reader_that_has_gone_changes_no_exit_code() {
         (&["status"], 1),
         (&["a", "--cookie-file", "/nothing"], 1),
     ] {
-        let mut command = sandbox.command(PROGRAM);
+        let mut command = sandbox.command(binary());
         let (stdout, stderr) = (writer.try_clone(), writer.try_clone());
         command
             .args(arguments)
@@ -474,7 +475,7 @@ fn a_cluster_with_piped_input_prints_results_alone_and_leaves_no_process() {
 #[test]
 fn the_nodes_of_a_cluster_end_with_a_parent_that_is_killed() {
     let sandbox = Sandbox::lenient();
-    let mut command = sandbox.command(PROGRAM);
+    let mut command = sandbox.command(binary());
     let log = sandbox.open_log("cluster");
     command
         .args(["--cluster", "3"])
@@ -525,7 +526,7 @@ fn options_come_from_the_environment_too() {
     let cluster = Cluster::lenient(2);
     let sandbox = &cluster.sandbox;
     let addr = sandbox.addr(21_700);
-    let mut command = sandbox.command(PROGRAM);
+    let mut command = sandbox.command(binary());
     command
         .arg("c")
         .env("STATEKEEPER_LISTEN", addr.to_string())
@@ -551,7 +552,7 @@ fn options_come_from_the_environment_too() {
 #[test]
 fn the_shell_of_a_cluster_goes_on_when_one_of_its_nodes_is_killed() {
     let sandbox = Sandbox::new();
-    let mut command = sandbox.command(PROGRAM);
+    let mut command = sandbox.command(binary());
     command
         .args(["--cluster", "3"])
         .stdin(Stdio::piped())

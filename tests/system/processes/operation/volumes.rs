@@ -4,7 +4,8 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use crate::support::sandbox::{PROGRAM, Sandbox, run};
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Sandbox, run};
 
 /// Makes a directory and its files accessible to the group, as Kubernetes does at each mount.
 fn mount(dir: &Path) {
@@ -52,7 +53,7 @@ fn a_secret_that_everybody_in_a_container_can_read_is_taken_and_any_other_such_f
     }
     let node = |rights| {
         let mut command = sandbox.with_mounts(&mounts(rights));
-        command.args([PROGRAM, "a", "--cookie-file"]);
+        command.args([binary(), "a", "--cookie-file"]);
         command.arg(secret.join("cookie"));
         run(command, "nodes\n")
     };

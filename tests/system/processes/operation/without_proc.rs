@@ -6,10 +6,10 @@ use std::process::{self, Command, Stdio};
 
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
-
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::wait_for;
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::wait_for;
 
 const HIDE_PROC: &str = "mount -t tmpfs none /proc";
 
@@ -43,7 +43,7 @@ impl NoProc {
     /// report a crash.
     fn start(&self, before: &str, arguments: &[&str], input: Stdio) -> KillOnDrop {
         let log = self.sandbox.open_log("nodes");
-        let mut command = self.command(before, PROGRAM);
+        let mut command = self.command(before, binary());
         command
             .args(arguments)
             .args([
@@ -68,7 +68,7 @@ impl NoProc {
     /// Retries the binary until it succeeds, and returns its output.
     fn run(&self, arguments: &[&str]) -> String {
         wait_for(&format!("{arguments:?} succeeds"), || {
-            let mut command = self.command("true", PROGRAM);
+            let mut command = self.command("true", binary());
             command.args(arguments);
             let ended = run(command, "");
             (ended.code == Some(0)).then(|| ended.stdout.trim().to_owned())

@@ -8,10 +8,9 @@ use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::door::{Answer, Question};
 use statekeeper::{BoxError, Context, GenServer, Node, ReplyTo};
-
-use crate::support::cluster::Cluster;
-use crate::support::sandbox::Sandbox;
-use crate::support::{reexec, wait_until};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{reexec, wait_until};
 
 fn sockets(sandbox: &Sandbox) -> Vec<PathBuf> {
     let files = fs::read_dir(sandbox.path("run")).expect("the runtime directory");

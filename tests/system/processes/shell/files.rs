@@ -4,8 +4,10 @@ use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
-use crate::support::cluster::Cluster;
-use crate::support::sandbox::{PROGRAM, Sandbox, run};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Sandbox, run};
+
 use crate::system::processes::operation::starting::start_sh;
 
 fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -26,7 +28,7 @@ fn a_script_that_windows_has_saved_gives_the_same_answers() {
     ] {
         let path = sandbox.path(name);
         fs::write(&path, script).expect("a script");
-        let mut node = sandbox.command(PROGRAM);
+        let mut node = sandbox.command(binary());
         node.args(["--remsh", "a"])
             .stdin(File::open(path).expect("the script"));
         let ended = node.output().expect("it runs");

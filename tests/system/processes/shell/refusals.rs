@@ -4,10 +4,11 @@ use std::fs;
 use std::io::Write;
 use std::process::Stdio;
 
-use crate::support::cluster::Cluster;
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::wait_until;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::wait_until;
 
 #[test]
 fn a_bad_name_is_refused() {
@@ -151,7 +152,7 @@ fn lines_may_end_as_elsewhere_and_what_is_no_text_is_skipped() {
     let cluster = Cluster::lenient(2);
     let a = cluster.node("a");
     assert_eq!(a.ask("reward_player player1 5\r"), "5");
-    let mut child = cluster.sandbox.command(PROGRAM);
+    let mut child = cluster.sandbox.command(binary());
     let input = cluster.sandbox.path("input");
     fs::write(
         &input,
@@ -174,7 +175,7 @@ fn lines_may_end_as_elsewhere_and_what_is_no_text_is_skipped() {
 #[test]
 fn a_node_whose_reader_has_gone_leaves() {
     let cluster = Cluster::lenient(2);
-    let mut command = cluster.sandbox.command(PROGRAM);
+    let mut command = cluster.sandbox.command(binary());
     command
         .args(["c", "--connect", "a"])
         .stdin(Stdio::piped())

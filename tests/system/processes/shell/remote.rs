@@ -5,9 +5,9 @@ use std::io::ErrorKind;
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 
-use crate::support::cluster::Cluster;
-use crate::support::sandbox::{Ended, Sandbox};
-use crate::support::{wait_for, wait_until};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::sandbox::{Ended, Sandbox};
+use statekeeper_harness::{wait_for, wait_until};
 
 /// Two nodes in one cluster. Each has its own data directory, as on two machines.
 fn machines(sandbox: Sandbox) -> Cluster {

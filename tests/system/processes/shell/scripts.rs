@@ -4,8 +4,9 @@
 use std::fs::{File, OpenOptions};
 use std::process::Stdio;
 
-use crate::support::cluster::Cluster;
-use crate::support::sandbox::{PROGRAM, Sandbox};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::Sandbox;
 
 #[test]
 fn a_command_that_fails_shows_on_stderr_and_in_the_exit_code() {
@@ -63,7 +64,7 @@ fn an_answer_that_does_not_fit_on_the_disk_is_a_failure() {
         .write(true)
         .open("/dev/full")
         .expect("a full disk");
-    let mut command = sandbox.command(PROGRAM);
+    let mut command = sandbox.command(binary());
     command
         .arg("a")
         .stdin(File::open(&input).expect("the input"))

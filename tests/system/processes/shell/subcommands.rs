@@ -3,8 +3,10 @@
 
 use std::process::Command;
 
-use crate::support::cluster::Cluster;
-use crate::support::sandbox::{Ended, PROGRAM, Sandbox, run};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::{Ended, Sandbox, run};
+
 use crate::system::processes::operation::starting::{built, start_sh};
 
 fn status(sandbox: &Sandbox, arguments: &[&str]) -> Ended {
@@ -121,7 +123,7 @@ fn a_node_that_is_called_like_a_command_starts_with_its_host() {
 fn the_texts_name_the_program_as_it_was_called() {
     let sandbox = Sandbox::lenient();
     let own = sandbox.run(&["--help"], "").stdout;
-    assert!(own.contains("Usage: statekeeper NODE_NAME") && own.contains(PROGRAM));
+    assert!(own.contains("Usage: statekeeper NODE_NAME") && own.contains(binary()));
     assert!(!own.contains("start.sh"), "{own}");
     let mut script = sandbox.command(start_sh());
     script
@@ -135,7 +137,7 @@ fn the_texts_name_the_program_as_it_was_called() {
 #[test]
 fn variables_that_are_set_but_empty_count_as_unset() {
     let sandbox = Sandbox::lenient();
-    let mut node = Command::new(PROGRAM);
+    let mut node = Command::new(binary());
     node.env_clear()
         .arg("a")
         .env("HOME", sandbox.path("home"))
@@ -183,7 +185,7 @@ fn a_pasted_command_line_is_understood() {
 #[test]
 fn a_node_whose_list_is_misspelt_tells_which_nodes_run() {
     let cluster = Cluster::lenient(2);
-    let mut node = cluster.sandbox.command(PROGRAM);
+    let mut node = cluster.sandbox.command(binary());
     node.args(["c", "--connect", "aa"]);
     let ended = run(node, "nodes\n");
     assert_eq!(ended.stdout, "(none)\n", "{ended:?}");

@@ -4,10 +4,10 @@ use std::process::Command;
 
 use rexpect::reader::Options;
 use rexpect::session::{PtySession, spawn_with_options};
-
-use crate::support::cluster::Cluster;
-use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::{WAIT_TIMEOUT, wait_until};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::programs::binary;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{WAIT_TIMEOUT, wait_until};
 
 /// A node in its own terminal.
 struct Terminal {
@@ -26,7 +26,7 @@ impl Terminal {
     }
 
     fn run(sandbox: &Sandbox, name: &str, arguments: &[&str]) -> Self {
-        let mut command: Command = sandbox.command(PROGRAM);
+        let mut command: Command = sandbox.command(binary());
         command
             .args(arguments)
             .env("TERM", "xterm")

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::thread;
 
-use crate::support::cluster::Cluster;
-use crate::support::node::{Node, Spec};
-use crate::support::sandbox::Sandbox;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::node::{Node, Spec};
+use statekeeper_harness::sandbox::Sandbox;
 
 /// Starts three nodes as `start.sh NAME` does, without options. Returns the first node, and the
 /// host in their names.

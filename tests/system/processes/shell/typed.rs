@@ -1,8 +1,8 @@
 //! Typed and pasted input rewards the intended player, or none.
 
-use crate::support::cluster::Cluster;
-use crate::support::load;
-use crate::support::sandbox::Sandbox;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::load;
+use statekeeper_harness::sandbox::Sandbox;
 
 #[test]
 fn a_pasted_line_rewards_no_player_that_nobody_meant() {

@@ -5,15 +5,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use statekeeper_harness::clients::ClientLoop;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::http::{Request, http_addr, sample, with_http};
+use statekeeper_harness::node::Spec;
+use statekeeper_harness::programs::{previous_wallets, wallets};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{lock, wait_for, wait_until};
 
 use super::endpoints::balancers::{Balancer, Kind};
-use crate::support::clients::ClientLoop;
-use crate::support::cluster::Cluster;
-use crate::support::http::{Request, http_addr, sample, with_http};
-use crate::support::node::Spec;
-use crate::support::sandbox::{Sandbox, example};
-use crate::support::{lock, wait_for, wait_until};
-use crate::system::releases::previous_wallets;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 
@@ -40,9 +40,9 @@ const OLD_LIBRARY: u8 = u8::MAX;
 fn spec(cluster: &Cluster, name: &str, release: u8) -> Spec {
     let program = match release {
         OLD_LIBRARY => previous_wallets(),
-        _ => example("wallets", "tests/system/processes/upgrades/program.rs"),
+        _ => wallets(),
     };
-    let spec = cluster.spec_among(name, &NODES).program(&program);
+    let spec = cluster.spec_among(name, &NODES).program(program);
     let spec = with_http(&cluster.sandbox, spec).flag("--http-proxy");
     spec.env("RELEASE", &release.to_string())
 }

@@ -3,10 +3,10 @@
 use std::fs;
 
 use serde_json::json;
+use statekeeper_harness::wait_until;
 
 use super::limited::{LimitedCluster, NODES};
 use super::within_limits;
-use crate::support::wait_until;
 
 #[test]
 #[ignore = "needs Docker"]

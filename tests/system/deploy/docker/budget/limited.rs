@@ -1,4 +1,4 @@
-//! Three nodes of `program.rs`, each in a container with a memory limit and without swap.
+//! Three nodes of `programs/ballast.rs`, each in a container with a memory limit and without swap.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,11 +8,12 @@ use std::sync::Mutex;
 use std::thread;
 
 use serde_json::{Value, json};
+use statekeeper_harness::http::{Request, Response, http_addr, sample, write_token};
+use statekeeper_harness::programs::ballast;
+use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::{lock, wait_for, wait_until};
 
 use super::super::engine::unique_name;
-use crate::support::http::{Request, Response, http_addr, sample, write_token};
-use crate::support::sandbox::{Sandbox, example, run};
-use crate::support::{lock, wait_for, wait_until};
 
 const FOLDER: &str = "tests/system/deploy/docker/budget";
 
@@ -63,7 +64,7 @@ impl LimitedCluster {
     /// machine's libraries.
     pub(super) fn run_nodes(&self, options: &str) {
         let (name, ip) = (&self.name, self.sandbox.addr(0).ip());
-        let program = example("ballast", &format!("{FOLDER}/program.rs"));
+        let program = ballast();
         let port = |at| 21_500 + at;
         let list = (0..3).map(|at| format!("{}@{ip}:{}", NODES[at], port(at)));
         let list = Vec::from_iter(list).join(",");

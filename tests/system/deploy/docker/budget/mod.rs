@@ -8,10 +8,10 @@ use std::sync::Mutex;
 use std::thread;
 
 use serde_json::json;
+use statekeeper_harness::http::{Request, Response};
+use statekeeper_harness::{lock, wait_until};
 
 use self::limited::{LIMIT, LimitedCluster, NODES};
-use crate::support::http::{Request, Response};
-use crate::support::{lock, wait_until};
 
 /// Runs a scenario, and checks that no node was killed and no state is lost. The scenarios take
 /// turns, since each keeps all cores busy.
