@@ -103,13 +103,13 @@ fn report(name: &str, times_ms: &[f64], json: bool) {
 /// Starts a cluster, in network namespaces if it is to be partitioned.
 fn start(loss: Loss) -> Result<(Option<Namespaces>, Cluster), String> {
     match loss {
-        Loss::Kill | Loss::Freeze => Ok((None, Cluster::start(3))),
+        Loss::Kill | Loss::Freeze => Ok((None, Cluster::with_short_leases(3))),
         Loss::KillWithoutGuardian => Ok((None, Cluster::unguarded(3))),
         Loss::CrashInContainer | Loss::KillContainer => {
             can_contain()?;
             Ok((
                 None,
-                Cluster::start_with(Sandbox::new(), 3, Spec::in_container),
+                Cluster::start_with(Sandbox::with_short_leases(), 3, Spec::in_container),
             ))
         }
         Loss::Partition => {
@@ -183,7 +183,7 @@ fn reward_all(node: &Node, players: &[String]) {
 
 /// Each node in turn leaves, restarts and rejoins.
 fn rolling_restart(json: bool) {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::with_short_leases(3);
     let players = load::players("player", 100);
     for (number, player) in players.iter().enumerate() {
         cluster.node(NODES[number % 3]).reward(player, 1);

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 pub(crate) type Res<T = ()> = Result<T, BoxError>;
 
 /// Timings under which a node keeps its lease on a busy machine. A failover takes five seconds or
-/// more, so tests with partitions or many kills keep the short timings of [`Cluster`], and retry.
+/// more.
 pub(crate) const STEADY: Timings = Timings {
     heartbeat: Millis(150),
     lease: Millis(4_000),
@@ -30,13 +30,20 @@ pub(crate) const STEADY: Timings = Timings {
     retry: Millis(100),
 };
 
-/// A node on which a plain call neither fails nor times out only because the machine is busy.
+/// The default node of a test cluster. A plain call on it neither fails nor times out only because
+/// the machine is busy.
 pub(crate) fn steady(config: Config) -> NodeBuilder {
     Node::builder(Config {
         timings: STEADY,
         call_timeout: WAIT_TIMEOUT,
         ..config
     })
+}
+
+/// A node for a test of failure detection, with the timings of [`Cluster`]. A busy machine may
+/// evict it, so the test must retry its calls.
+pub(crate) fn with_short_leases(config: Config) -> NodeBuilder {
+    Node::builder(config)
 }
 
 /// Starts a solo node that hosts this actor type.

@@ -8,17 +8,17 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use statekeeper::testing::Cluster;
-use statekeeper::{CallError, GenServer, Node};
+use statekeeper::{CallError, GenServer};
 use statekeeper_harness::depth::at_depth;
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
 use crate::actors::counter::Step::{Add, Arrive, CallTo, Wait};
 use crate::actors::counter::{self, Call, Counter, Forgetful, run};
-use crate::actors::{Res, actor, cluster};
+use crate::actors::{Res, actor, cluster, steady, with_short_leases};
 
 async fn counters(nodes: usize) -> Res<Cluster> {
-    cluster(nodes, &Counter::default(), Node::builder).await
+    cluster(nodes, &Counter::default(), steady).await
 }
 
 /// Adds to the counter "visits" through that node.
@@ -39,7 +39,7 @@ async fn add(cluster: &Cluster, node: usize, n: u64) -> Result<u64, CallError> {
 
 #[tokio::test]
 async fn a_node_between_two_that_are_partitioned_from_each_other_comes_back() -> Res {
-    let cluster = counters(3).await?;
+    let cluster = cluster(3, &Counter::default(), with_short_leases).await?;
     assert_eq!(add(&cluster, 0, 1).await?, 1);
     cluster.cut(0, 1);
     assert_eq!(add(&cluster, 1, 1).await?, 2);
@@ -58,7 +58,7 @@ async fn a_node_between_two_that_are_partitioned_from_each_other_comes_back() ->
 /// busy node.
 #[tokio::test]
 async fn no_call_times_out_early() -> Res {
-    let cluster = counters(2).await?;
+    let cluster = cluster(2, &Counter::default(), with_short_leases).await?;
     let call_timeout = Duration::from_millis(100);
     let mut timed_out = 0;
     for round in 0..8 {
@@ -108,7 +108,7 @@ async fn what_was_answered_survives_each_node() -> Res {
 
 #[tokio::test]
 async fn a_partitioned_node_answers_nobody_and_comes_back() -> Res {
-    let cluster = counters(3).await?;
+    let cluster = cluster(3, &Counter::default(), with_short_leases).await?;
     assert_eq!(add(&cluster, 0, 1).await?, 1);
     cluster.cut(0, 1);
     cluster.cut(0, 2);
@@ -127,7 +127,7 @@ async fn a_partitioned_node_answers_nobody_and_comes_back() -> Res {
 #[tokio::test]
 async fn what_ran_on_a_killed_node_has_no_effect() -> Res {
     let counter = Counter::default();
-    let cluster = cluster(3, &counter, Node::builder).await?;
+    let cluster = cluster(3, &counter, steady).await?;
     let slow = cluster.node(0).actor::<Counter>("slow");
     let steps = [Wait, CallTo("visits".into(), vec![Add(1)]), Arrive, Add(1)];
     let call = tokio::spawn(async move { run(&slow, steps).await });
@@ -145,7 +145,7 @@ async fn what_ran_on_a_killed_node_has_no_effect() -> Res {
 
 /// A test as a user would write it: the answers must not depend on a lost node.
 async fn counts_on<G: GenServer<Call = Call> + Default>() -> Res<bool> {
-    let cluster = Cluster::start(3, |config| Node::builder(config).register(G::default())).await?;
+    let cluster = Cluster::start(3, |config| steady(config).register(G::default())).await?;
     let add = async |node| counter::add(&actor::<G>(&cluster.node(node), "visits"), 1).await;
     assert_eq!(add(0).await?, 1);
     cluster.kill(0).await;

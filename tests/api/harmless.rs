@@ -12,12 +12,12 @@ use statekeeper_harness::{WAIT_TIMEOUT, until};
 use crate::actors::counter::Step::{self, Add, After, SendTo, TryToPass, Wait};
 use crate::actors::counter::{Counter, add, run};
 use crate::actors::gate::Gate;
-use crate::actors::{self, Res, number_of, power_cycle};
+use crate::actors::{self, Res, number_of, power_cycle, with_short_leases};
 
 /// A node whose calls do not time out, and whose failover is quick.
 fn with_long_timeout(mut config: Config) -> NodeBuilder {
     config.call_timeout = WAIT_TIMEOUT;
-    Node::builder(config)
+    with_short_leases(config)
 }
 
 async fn three(builder: fn(Config) -> NodeBuilder) -> Res<(Cluster, Arc<Gate>)> {

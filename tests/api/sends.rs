@@ -8,14 +8,14 @@ use futures_util::future::{join_all, try_join_all};
 use serde::{Deserialize, Serialize};
 use statekeeper::config::{Config, Millis};
 use statekeeper::testing::{Cluster, Simulation};
-use statekeeper::{
-    Answer, CallError, Context, GenServer, Node, NodeBuilder, Outcome, ReplyTo, Server,
-};
+use statekeeper::{Answer, CallError, Context, GenServer, NodeBuilder, Outcome, ReplyTo, Server};
 use statekeeper_harness::depth::at_depth;
 use statekeeper_harness::{WAIT_TIMEOUT, until};
 use tokio::time::sleep;
 
-use crate::actors::{self, Res, locate, number_of, owner, power_cycle, solo, steady};
+use crate::actors::{
+    self, Res, locate, number_of, owner, power_cycle, solo, steady, with_short_leases,
+};
 
 use Step::{
     Delete, Fail, FanOut, Flood, Log, LogTime, Panic, Refuse, SendLate, SendOr, SendTo, Sleep,
@@ -159,7 +159,7 @@ fn send(key: &str, number: i64) -> Step {
 }
 
 fn plain(config: Config) -> NodeBuilder {
-    Node::builder(config).register(Plain::default())
+    steady(config).register(Plain::default())
 }
 
 /// Three nodes, for a test without faults.
@@ -192,7 +192,7 @@ async fn list_with<G: GenServer<State = Vec<i64>>>(actor: &Server<G>, last: i64)
 #[tokio::test]
 async fn sends_arrive_once_and_in_order_whichever_node_is_killed() -> Res {
     let cluster = Cluster::start(4, |config| match number_of(&config.name) {
-        3 => Node::builder(config),
+        3 => steady(config),
         _ => plain(config),
     });
     let cluster = cluster.await?;
@@ -222,7 +222,7 @@ async fn a_send_whose_node_is_lost_while_its_keeper_hangs_has_no_effect_without_
     let cluster = Cluster::start(4, |mut config| {
         // The partitioned node must not be evicted.
         config.timings.suspicion = Millis(60_000);
-        plain(config)
+        with_short_leases(config).register(Plain::default())
     });
     let cluster = cluster.await?;
     let places = async |node, key: &str| -> Res<[usize; 2]> {
@@ -485,7 +485,7 @@ async fn no_cast_timer_or_call_of_a_durable_type_has_an_effect_before_its_cause_
     let cluster = Cluster::start(3, move |config| {
         let witnessed = || Arc::clone(&witnessed);
         let (plain, durable) = (witnessed(), witnessed());
-        let builder = Node::builder(config).register(Plain { witnessed: plain });
+        let builder = steady(config).register(Plain { witnessed: plain });
         builder.register(Durable { witnessed: durable }).disk()
     });
     let cluster = cluster.await?;

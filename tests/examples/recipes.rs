@@ -13,7 +13,7 @@ use statekeeper_harness::WAIT_TIMEOUT;
 use statekeeper_harness::depth::at_depth;
 use tempfile::TempDir;
 
-use crate::actors::{Res, number_of};
+use crate::actors::{Res, number_of, steady};
 
 #[allow(unreachable_pub, reason = "users copy it into a module of their own")]
 #[path = "../../examples/recipes/exchange.rs"]
@@ -82,7 +82,7 @@ async fn start() -> Res<(Cluster, TempDir)> {
     let table = dir.path().to_path_buf();
     let cluster = Cluster::start(BACKENDS + 1, move |config| {
         let is_front = number_of(&config.name) == FRONT;
-        let builder = Node::builder(config);
+        let builder = steady(config);
         match is_front {
             true => builder,
             false => builder

@@ -17,7 +17,7 @@ const NODES: [&str; 3] = ["a", "b", "c"];
 #[ignore = "builds the previous release"]
 fn a_cluster_goes_from_one_release_to_the_next_and_back() {
     let previous = previous_release();
-    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| {
+    let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| {
         spec.program(previous).option("--connect", "a,b,c")
     });
     let players = load::players("player", 30);
@@ -45,7 +45,7 @@ fn a_cluster_goes_from_one_release_to_the_next_and_back() {
 #[test]
 #[ignore = "builds the previous release"]
 fn nodes_of_two_releases_keep_backups_for_each_other() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     for (name, program) in [("a", previous_release()), ("b", Path::new(binary()))] {
         cluster.add_as(cluster.spec(name).program(program));
     }

@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 
 use super::lock;
 use super::namespaces::Namespaces;
-use super::node::{Node, Spec, Whereis};
+use super::node::{Node, Spec, Whereis, guardian_of};
 use super::sandbox::Sandbox;
 use super::{wait_for, wait_until};
 
@@ -37,14 +37,16 @@ impl Cluster {
         Self::start_with(Sandbox::new(), count, |spec| spec)
     }
 
-    /// Like `start`, with long failure detection timeouts. Only guardians report a death quickly.
-    pub fn lenient(count: u8) -> Self {
-        Self::start_with(Sandbox::lenient(), count, |spec| spec)
+    /// Like `start`, for a test of failure detection: see [`Sandbox::with_short_leases`].
+    pub fn with_short_leases(count: u8) -> Self {
+        Self::start_with(Sandbox::with_short_leases(), count, |spec| spec)
     }
 
-    /// Like `start`, without guardians: a killed node is indistinguishable from a lost machine.
+    /// The same without guardians: a killed node is indistinguishable from a lost machine.
     pub fn unguarded(count: u8) -> Self {
-        Self::start_with(Sandbox::new(), count, |spec| spec.flag("--no-guardian"))
+        Self::start_with(Sandbox::with_short_leases(), count, |spec| {
+            spec.flag("--no-guardian")
+        })
     }
 
     /// Like `start`, with further options for each node.
@@ -72,6 +74,7 @@ impl Cluster {
     }
 
     /// Like `start`, with each node in its own network namespace, so that nodes can be partitioned.
+    /// Their leases are short.
     ///
     /// # Errors
     /// This user or this system does not permit network namespaces.
@@ -80,7 +83,7 @@ impl Cluster {
         options: impl Fn(Spec) -> Spec,
     ) -> Result<(Namespaces, Self), String> {
         let machines = Namespaces::new(names)?;
-        let cluster = Self::empty(Sandbox::new());
+        let cluster = Self::empty(Sandbox::with_short_leases());
         let spec = |name: &&str| cluster.with_own_data(options(spec_on(&machines, name)));
         cluster.add_all(names.iter().map(spec));
         for name in &names[1..] {
@@ -137,6 +140,10 @@ impl Cluster {
         let nodes: Vec<Arc<Node>> = specs.into_iter().map(|spec| self.spawn(spec)).collect();
         for node in nodes.iter().filter(|node| node.has_shell()) {
             node.lines("help nodes");
+            // Until its guardian is ready, the kill of a node would cost a whole lease.
+            if guardian_of(node.pid()).is_some() {
+                node.guardian();
+            }
         }
         nodes
     }

@@ -36,11 +36,12 @@ fn claim_address() -> UdpSocket {
 pub struct Sandbox {
     dir: TempDir,
     claim: UdpSocket,
-    lenient: bool,
+    has_long_leases: bool,
 }
 
 impl Sandbox {
-    /// A sandbox whose nodes use the binary's default timings.
+    /// A sandbox whose nodes have long leases, so that a busy machine causes no eviction. Only
+    /// their guardians report a death quickly.
     pub fn new() -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         for sub in ["home", "run", "log"] {
@@ -53,15 +54,14 @@ impl Sandbox {
         Self {
             dir,
             claim: claim_address(),
-            lenient: false,
+            has_long_leases: true,
         }
     }
 
-    /// A sandbox with a long lease and failure detection timeout. In tests where no node dies, an
-    /// overloaded machine must not cause an eviction.
-    pub fn lenient() -> Self {
+    /// A sandbox for a test of failure detection. Its nodes have the binary's default timings.
+    pub fn with_short_leases() -> Self {
         let mut sandbox = Self::new();
-        sandbox.lenient = true;
+        sandbox.has_long_leases = false;
         sandbox
     }
 
@@ -86,7 +86,7 @@ impl Sandbox {
             .env("PATH", std::env::var_os("PATH").unwrap_or_default())
             .env("HOME", self.path("home"))
             .env("STATEKEEPER_DATA", self.path("run"));
-        if self.lenient {
+        if self.has_long_leases {
             command
                 .env("STATEKEEPER_LEASE", "10000")
                 .env("STATEKEEPER_SUSPICION", "15000");

@@ -5,7 +5,7 @@ use std::fs;
 use statekeeper::{CallError, Node};
 use statekeeper_harness::until;
 
-use super::{flush, steady_with_disk, three_with_data};
+use super::{flush, three_with_data, with_disk};
 use crate::actors::counter::Step::{Add, SendTo};
 use crate::actors::counter::{Counter, add, run};
 use crate::actors::{Res, actor, locate, power_cycle};
@@ -26,7 +26,7 @@ async fn kept_by(owner: &Node, keeper: &Node) -> Res<[String; 2]> {
 
 #[tokio::test]
 async fn a_hung_disk_delays_only_the_actors_with_a_copy_on_it() -> Res {
-    let (cluster, data) = three_with_data(steady_with_disk).await?;
+    let (cluster, data) = three_with_data(with_disk).await?;
     let [node, other, hung] = [0, 1, 2].map(|at| cluster.node(at));
     let [free, free_receiver] = kept_by(&node, &other).await?;
     let [held, held_receiver] = kept_by(&node, &hung).await?;

@@ -57,17 +57,12 @@ counter!(CacheOnDisk, "cache");
 
 /// A node with counters.
 fn without_disk(config: Config) -> NodeBuilder {
-    Node::builder(config).register(Counter::default())
+    steady(config).register(Counter::default())
 }
 
 /// A node with a disk and counters.
 fn with_disk(config: Config) -> NodeBuilder {
     without_disk(config).disk()
-}
-
-/// Like [`with_disk`], for tests that expect exact errors or members, also on a busy machine.
-fn steady_with_disk(config: Config) -> NodeBuilder {
-    steady(config).register(Counter::default()).disk()
 }
 
 /// Starts three nodes. Returns their data directory, too.
@@ -95,9 +90,19 @@ pub(crate) async fn start_with_data(
 
 /// Adds `number` to each of the many actors of that type, and checks that each then has `total`.
 async fn add_to_all<G: GenServer<Call = Call>>(node: &Node, number: u64, total: u64) -> Res {
+    add_to_first::<G>(ACTORS, node, number, total).await
+}
+
+/// The same for so many actors.
+async fn add_to_first<G: GenServer<Call = Call>>(
+    count: u64,
+    node: &Node,
+    number: u64,
+    total: u64,
+) -> Res {
     let one = async |key: u64| add(&actor::<G>(node, &key.to_string()), number).await;
-    let totals = try_join_all((0..ACTORS).map(one)).await?;
-    assert_eq!(totals, [total; ACTORS as usize], "{}", G::NAME);
+    let totals = try_join_all((0..count).map(one)).await?;
+    assert_eq!(totals, vec![total; count as usize], "{}", G::NAME);
     Ok(())
 }
 

@@ -11,12 +11,10 @@ use crate::actors::retried;
 async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomplete() -> Res {
     // A quarter of the keys have both copies on the isolated nodes, by chance.
     const KEYS: u64 = 80;
-    let cluster = Cluster::start(5, |config| steady_with_disk(config).register(Cache)).await?;
+    let cluster = Cluster::start(5, |config| with_disk(config).register(Cache)).await?;
     let node = cluster.node(0);
-    for key in (0..KEYS).map(|it| it.to_string()) {
-        add(&actor::<Counter>(&cluster.node(3), &key), 1).await?;
-        add(&actor::<Cache>(&cluster.node(3), &key), 1).await?;
-    }
+    add_to_first::<Counter>(KEYS, &cluster.node(3), 1, 1).await?;
+    add_to_first::<Cache>(KEYS, &cluster.node(3), 1, 1).await?;
     node.wait_safe(WAIT_TIMEOUT).await?;
     let missing = [3, 4].map(|it| cluster.node(it).name().clone());
     (0..3).for_each(|one| (3..5).for_each(|other| cluster.cut(one, other)));
@@ -62,7 +60,7 @@ async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomple
     );
 
     cluster.heal();
-    add_to_all::<Counter>(&node, 1, 2).await
+    add_to_first::<Counter>(KEYS, &node, 1, 2).await
 }
 
 #[tokio::test]

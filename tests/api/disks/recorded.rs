@@ -34,7 +34,7 @@ use statekeeper_harness::{WAIT_TIMEOUT, until};
 use tempfile::tempdir;
 
 use super::{files_in, records_in, solo, three_with_data};
-use crate::actors::{Res, actor, locate, stop_all};
+use crate::actors::{Res, actor, locate, steady, stop_all};
 
 const PLAYERS: u64 = 12;
 
@@ -91,7 +91,7 @@ impl GenServer for Player {
 }
 
 fn builder(config: Config) -> NodeBuilder {
-    Node::builder(config).register(Player).disk()
+    steady(config).register(Player).disk()
 }
 
 async fn start_solo(data: &Path) -> Res<Node> {

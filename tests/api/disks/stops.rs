@@ -10,7 +10,7 @@ use statekeeper_harness::{WAIT_TIMEOUT, until};
 use super::{add_to_all, records_in, three_with_data, with_disk, without_disk};
 use crate::actors::counter::Step::{Add, CastTo, Sleep};
 use crate::actors::counter::{Counter, add, run};
-use crate::actors::{Res, actor, number_of, power_cycle};
+use crate::actors::{Res, actor, number_of, power_cycle, with_short_leases};
 
 #[tokio::test]
 async fn stop_all_ends_each_node_and_loses_nothing() -> Res {
@@ -132,7 +132,12 @@ async fn after_wait_safe_the_copies_of_a_restarted_node_are_on_disk() -> Res {
 
 #[tokio::test]
 async fn wait_safe_says_for_whom_a_node_waits() -> Res {
-    let cluster = Cluster::start(3, with_disk).await?;
+    let cluster = Cluster::start(3, |config| {
+        with_short_leases(config)
+            .register(Counter::default())
+            .disk()
+    })
+    .await?;
     let node = cluster.node(0);
     node.wait_safe(WAIT_TIMEOUT).await?;
     cluster.cut(0, 1);

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use serde_json::Value;
 use statekeeper::testing::Cluster;
-use statekeeper::{CallError, Node, NodeBuilder};
+use statekeeper::{CallError, NodeBuilder};
 use statekeeper_harness::sandbox::Sandbox;
 use statekeeper_harness::until;
 
@@ -15,7 +15,7 @@ use super::{
     ACTORS, Account, Cache, CacheOnDisk, add_to_all, flush, records_in, three_with_data, with_disk,
 };
 use crate::actors::counter::{Counter, add};
-use crate::actors::{Res, actor, number_of, power_cycle, stop_all};
+use crate::actors::{Res, actor, number_of, power_cycle, steady, stop_all};
 
 /// A key that a search in the files can find.
 const SECRET: &str = "a name that no disk has";
@@ -73,7 +73,7 @@ async fn a_type_that_stays_off_the_disk_does_not_come_back() -> Res {
 async fn a_frontend_does_not_write_the_backups_of_a_type_that_stays_off_the_disk() -> Res {
     let (cluster, data) = three_with_data(|config| match number_of(&config.name) {
         0 => with_disk(config).register(Cache),
-        _ => Node::builder(config).disk(),
+        _ => steady(config).disk(),
     })
     .await?;
     only_the_counters_come_back(&cluster, &data).await

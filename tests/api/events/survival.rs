@@ -1,13 +1,11 @@
 //! Events through kills, rolling restarts, partitions, power losses and full memory.
 
-use statekeeper::config::Config;
-
 use super::*;
-use crate::actors::{STEADY, cluster, power_cycle, steady, stop_all};
+use crate::actors::{cluster, power_cycle, steady, stop_all, with_short_leases};
 
 #[tokio::test]
 async fn readers_get_each_event_once_through_kills_a_partition_and_a_rolling_restart() -> Res {
-    let cluster = cluster(4, &Room::<ALL>, Node::builder).await?;
+    let cluster = cluster(4, &Room::<ALL>, with_short_leases).await?;
     say(&room::<ALL>(&cluster.node(0)), 1).await?;
     let room = room::<ALL>(&cluster.node(3));
     let mut readers = [(); 20].map(|()| room.events().stream(Position::START));
@@ -54,7 +52,7 @@ async fn readers_get_each_event_once_through_kills_a_partition_and_a_rolling_res
 
 #[tokio::test]
 async fn the_readers_of_a_node_share_each_fetch() -> Res {
-    let cluster = cluster(3, &Room::<ALL>, Node::builder).await?;
+    let cluster = cluster(3, &Room::<ALL>, with_short_leases).await?;
     let (owner, node) = (room::<ALL>(&cluster.node(0)), cluster.node(1));
     say(&owner, 1).await?;
     let mut readers = [(); 500].map(|()| room::<ALL>(&node).events().stream(Position::START));
@@ -72,7 +70,7 @@ async fn the_readers_of_a_node_share_each_fetch() -> Res {
 
 #[tokio::test]
 async fn a_power_loss_keeps_what_a_durable_reader_saw_and_tells_the_others() -> Res {
-    let cluster = cluster(3, &Room::<ALL>, |it| Node::builder(it).disk()).await?;
+    let cluster = cluster(3, &Room::<ALL>, |it| steady(it).disk()).await?;
     let room = || room::<ALL>(&cluster.node(0));
     let mut has_diverged = false;
     // The last events must be lost, which the disks may prevent by chance.
@@ -101,8 +99,7 @@ async fn a_power_loss_keeps_what_a_durable_reader_saw_and_tells_the_others() -> 
 
 #[tokio::test]
 async fn a_history_that_has_filled_the_memory_can_be_read_and_deleted() -> Res {
-    let timings = STEADY;
-    let limited = move |config| Node::builder(Config { timings, ..config }).memory_max(64 << 20);
+    let limited = |config| steady(config).memory_max(64 << 20);
     let cluster = cluster(3, &Room::<ALL>, limited).await?;
     let (node, mut last) = (cluster.node(0), 0);
     let has_refused = |node| cluster.node(node).vitals().writes_refused > 0;

@@ -7,7 +7,7 @@ use super::*;
 
 #[tokio::test]
 async fn a_stream_follows_an_actor_from_before_its_birth_and_across_a_loss() -> Res {
-    let cluster = Hall::default().cluster(Node::builder).await?;
+    let cluster = Hall::default().cluster(steady).await?;
     let hall = |node| actor::<Hall>(&cluster.node(node), "new");
     let mut counts = hall(2).with_id("ignored").follow(Call::Taken);
     assert_eq!(counts.try_next().await?, Some(Err(Refusal::Empty)));

@@ -19,7 +19,7 @@ async fn create(node: &Node, prefix: &str, count: u64) -> Result<Vec<String>, Ca
 
 #[tokio::test]
 async fn pages_go_on_through_any_node_and_across_a_loss() -> Res {
-    let cluster = Hall::default().cluster(Node::builder).await?;
+    let cluster = Hall::default().cluster(steady).await?;
     let mut wanted = create(&cluster.node(0), "änn:", 36).await?;
     create(&cluster.node(1), "änne:", 10).await?;
     let deleted = actor::<Hall>(&cluster.node(2), &wanted.remove(3));

@@ -35,7 +35,7 @@ async fn a_refused_first_call_creates_no_actor() -> Res {
 
 #[tokio::test]
 async fn a_retry_hears_the_same_refusal_and_never_that_it_was_carried_out() -> Res {
-    let cluster = Hall::default().cluster(Node::builder).await?;
+    let cluster = Hall::default().cluster(steady).await?;
     let ask = async |node| {
         opera(&cluster.node(node))
             .with_id("asked")

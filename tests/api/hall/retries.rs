@@ -3,6 +3,7 @@
 use statekeeper::{CallError, Outcome};
 
 use super::*;
+use crate::actors::with_short_leases;
 
 #[tokio::test]
 async fn all_tries_of_a_call_count_once_and_each_call_counts() -> Res {
@@ -60,7 +61,7 @@ async fn when_the_tries_end_the_error_tells_the_outcome_of_all() -> Res {
 
 #[tokio::test]
 async fn a_call_waits_until_its_node_has_a_majority_again() -> Res {
-    let cluster = Hall::default().cluster(Node::builder).await?;
+    let cluster = Hall::default().cluster(with_short_leases).await?;
     let node = cluster.node(1);
     cluster.cut(1, 0);
     cluster.cut(1, 2);

@@ -19,7 +19,7 @@ async fn set<N: ToString>(
 #[tokio::test]
 async fn a_handler_that_runs_again_on_another_node_sees_the_same_time() -> Res {
     let hall = Hall::default();
-    let cluster = hall.cluster(Node::builder).await?;
+    let cluster = hall.cluster(steady).await?;
     let (actor, before) = (opera(&cluster.node(1)), SystemTime::now());
     let lose = async {
         hall.gate.has(1).await;
@@ -72,7 +72,7 @@ async fn timers_are_set_changed_and_cancelled_by_name_and_fire_in_order() -> Res
 #[tokio::test]
 async fn rounds_go_on_in_step_after_errors_panics_and_the_loss_of_their_node() -> Res {
     let hall = Hall::default();
-    let cluster = hall.cluster(Node::builder).await?;
+    let cluster = hall.cluster(steady).await?;
     let (actor, period) = (opera(&cluster.node(1)), 7 * MOMENT);
     let begin = set(&actor, [("rounds", Every(period))]).await?;
     notes(&actor, 1).await?;

@@ -14,7 +14,7 @@ use statekeeper_harness::{lock, until};
 use tracing::{Instrument, info, info_span};
 
 use crate::actors::own_process::{Log, alone};
-use crate::actors::{Res, actor, cluster};
+use crate::actors::{Res, actor, cluster, steady};
 
 #[allow(unreachable_pub, reason = "users copy it into a module of their own")]
 #[path = "../../../examples/recipes/traces.rs"]
@@ -140,7 +140,7 @@ async fn run_traced() -> Res {
         .with_level(false)
         .finish();
     tracing::subscriber::set_global_default(recipe::with_traces(log, &provider))?;
-    let cluster = cluster(3, &Desk, Node::builder).await?;
+    let cluster = cluster(3, &Desk, steady).await?;
     let at_opera =
         |name: &str, id: u32| span("opera", name, &format!(" caller=request{{id={id}}}"));
 

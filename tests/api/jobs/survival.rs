@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::actors::exports::export;
-use crate::actors::{steady, stop_all};
+use crate::actors::{steady, stop_all, with_short_leases};
 
 /// Starts three nodes, and a job that waits until the test lets it end.
 async fn with_job(builder: fn(Config) -> NodeBuilder) -> Res<(Cluster, Arc<Outside>)> {
@@ -58,7 +58,7 @@ async fn a_node_without_a_lease_stops_its_jobs() -> Res {
     let (cluster, outside) = with_job(|mut config| {
         // The partitioned node must not be evicted, so that nothing else stops its job.
         config.timings.suspicion = Millis(60_000);
-        Node::builder(config)
+        with_short_leases(config)
     })
     .await?;
     outside.has(1, 1).await;
@@ -77,7 +77,7 @@ async fn a_node_without_a_lease_stops_its_jobs() -> Res {
 /// The power fails as soon as the job has had an effect outside the nodes.
 #[tokio::test]
 async fn a_job_that_has_begun_survives_a_power_loss_and_full_shutdowns() -> Res {
-    let (cluster, outside) = with_job(|config| Node::builder(config).disk()).await?;
+    let (cluster, outside) = with_job(|config| steady(config).disk()).await?;
     for begun in 1..=3 {
         outside.has(begun, 1).await;
         match begun {

@@ -13,6 +13,7 @@ use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
 use tower::ServiceExt;
 
 use super::{Facts, assert_same, plain, read, rows};
+use crate::actors::steady;
 
 const PAGE: &str = "docs/metrics.md";
 
@@ -74,7 +75,7 @@ async fn each_metric_has_a_row_with_its_type_and_labels() -> Result<(), BoxError
     let token = Token::read_or_create(dir.path().join("token"))?;
     let builder = |mut config: Config| {
         config.release = "ours".to_owned();
-        Node::builder(config).register(Counter)
+        steady(config).register(Counter)
     };
     // A solo node has no lease, and the nodes of a test cluster do not measure their process.
     let cluster = Cluster::start(2, move |config| builder(config).disk()).await?;

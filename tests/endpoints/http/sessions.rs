@@ -5,7 +5,6 @@ mod store;
 
 use std::process::Command;
 
-use statekeeper::Node;
 use statekeeper::testing::Cluster;
 use statekeeper_harness::http::write_token;
 use statekeeper_harness::skipped::skipped;
@@ -14,12 +13,12 @@ use tokio::runtime::Runtime;
 use super::{Api, MOUNT};
 use store::Session;
 
+use crate::actors::steady;
+
 #[test]
 fn a_program_in_python_keeps_its_sessions_although_its_first_node_is_lost() {
     let runtime = Runtime::new().expect("a runtime");
-    let cluster = Cluster::start(3, |config| {
-        Node::builder(config).register_shared(Session::actor())
-    });
+    let cluster = Cluster::start(3, |config| steady(config).register_shared(Session::actor()));
     let cluster = runtime.block_on(cluster).expect("a cluster");
     let api = |node| Api::open(&runtime, &cluster.node(node), |it| it.expose::<Session>());
     let urls = [0, 1, 2].map(|node| format!("http://{}{MOUNT}", api(node).0));

@@ -14,6 +14,7 @@ use statekeeper_harness::{WAIT_TIMEOUT, wait_until};
 use tokio::runtime::Runtime;
 
 use super::{Account, Api, Call, Three, metric, problem, solo, start_solo};
+use crate::actors::{steady, with_short_leases};
 
 fn alarms(node: &Node) -> Vec<AlarmKind> {
     node.alarms().iter().map(|alarm| alarm.kind).collect()
@@ -197,7 +198,7 @@ fn a_node_without_a_majority_lives_is_not_ready_and_has_an_alarm_until_it_is_bac
         apis: [a, b, _],
         cluster,
         runtime: _runtime,
-    } = &Three::start(|it| Node::builder(it).disk());
+    } = &Three::start(|it| with_short_leases(it).disk());
     wait_until("all tell their vitals", || {
         let (_, overview) = a.ask("GET /cluster");
         (0..3).all(|node| overview["nodes"][node]["vitals"]["disk_bytes"].is_u64())
@@ -240,7 +241,7 @@ fn too_few_nodes_for_the_backups_are_an_alarm() {
     let runtime = Runtime::new().expect("a runtime");
     let cluster = Cluster::start(3, |mut config| {
         config.backups = 2;
-        Node::builder(config).register(Account)
+        steady(config).register(Account)
     });
     let cluster = runtime.block_on(cluster).expect("a cluster");
     let node = cluster.node(0);

@@ -75,7 +75,7 @@ impl Fleet {
         Ok(Self {
             _proxies: names.iter().filter_map(proxy).collect(),
             machines,
-            cluster: Cluster::empty(Sandbox::new()),
+            cluster: Cluster::empty(Sandbox::with_short_leases()),
             plan: plan.clone(),
             frozen: Mutex::default(),
             unplugged: Mutex::default(),

@@ -44,7 +44,7 @@ fn the_dashboard_shows_each_metric_and_label_of_a_node_and_no_other() {
 /// Scrapes a node that has a lease, a disk and a call, since a node omits the metrics of features
 /// that it does not use.
 fn metrics_of_a_node() -> String {
-    let cluster = Cluster::start_in(Sandbox::lenient(), 2, with_http);
+    let cluster = Cluster::start_in(Sandbox::new(), 2, with_http);
     assert_eq!(cluster.node("a").reward("player1", 1), "1");
     assert_eq!(cluster.node("a").ask("wait_safe"), "ok");
     wait_for("the node has measured its state", || {

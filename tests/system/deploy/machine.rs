@@ -57,7 +57,7 @@ impl Machines {
         let cables: Vec<&str> = cables.iter().map(String::as_str).collect();
         let skip = |reason: &String| skipped("machines of a platform, which need root", reason);
         Some(Self {
-            sandbox: Sandbox::new(),
+            sandbox: Sandbox::with_short_leases(),
             program: Path::new(binary()),
             network: Namespaces::new(&cables).inspect_err(skip).ok()?,
             machines: Mutex::default(),

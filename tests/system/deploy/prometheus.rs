@@ -131,7 +131,7 @@ fn prometheus_scrapes_through_a_rotation_and_alerts_on_a_lost_node() {
     if !has("prometheus") {
         return;
     }
-    let (sandbox, [old, new]) = (Sandbox::lenient(), TOKENS);
+    let (sandbox, [old, new]) = (Sandbox::new(), TOKENS);
     let (of_nodes, of_prometheus) = (key_of_nodes(), key_of_prometheus());
     set_secret(&sandbox, &of_nodes, old);
     set_secret(&sandbox, &of_prometheus, old);

@@ -16,7 +16,7 @@ use statekeeper_harness::{reexec, wait_for};
 use tokio::runtime::Runtime;
 
 fn start(count: u8, options: impl Fn(&Sandbox, Spec) -> Spec) -> Cluster {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let names = &["a", "b", "c"][..count.into()];
     let spec = |name: &&str| {
         cluster
@@ -189,17 +189,13 @@ fn the_binary_is_its_own_guardian_and_has_all_tools() {
     let export = sandbox.path("all.jsonl").display().to_string();
     assert_eq!(eval(&format!("export {export}")).code, Some(0));
     let script = format!("import {export}\nread account ann\n");
-    let restored = run_bank(
-        &Sandbox::lenient(),
-        &["--cluster", "2", "--no-http"],
-        &script,
-    );
+    let restored = run_bank(&Sandbox::new(), &["--cluster", "2", "--no-http"], &script);
     assert_eq!(restored.stdout, "imported 1 server\n5\n", "{restored:?}");
 }
 
 #[test]
 fn all_nodes_of_a_local_cluster_get_the_flags_of_the_application() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let mut command = sandbox.command(bank());
     command.args(["--bonus=9", "--cluster", "3", "--no-shell", "--no-http"]);
     let mut first = KillOnDrop::spawn(command.stderr(sandbox.open_log("first")));

@@ -83,7 +83,7 @@ impl Bank {
             advertise: self.public(node),
             seeds: (0..NODES).map(seed).collect(),
             data: self.cluster.sandbox.path(&data),
-            is_lenient: self.network.is_none(),
+            has_long_leases: self.network.is_none(),
         };
         let settings = serde_json::to_string(&settings).expect("it is JSON");
         let mut spec = Spec::new(&format!("n{node}@{}", self.public(node).ip()));

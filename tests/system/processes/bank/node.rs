@@ -52,7 +52,7 @@ pub(super) struct Settings {
     pub(super) seeds: Vec<String>,
     pub(super) data: PathBuf,
     /// Whether the failure detector is so slow that a busy machine causes no eviction.
-    pub(super) is_lenient: bool,
+    pub(super) has_long_leases: bool,
 }
 
 /// Runs the node of that name, and exits.
@@ -81,7 +81,7 @@ async fn start(name: &str, settings: Settings) -> Res<Node> {
         idle: IDLE,
         ..reexec::config(name, &[])
     };
-    if settings.is_lenient {
+    if settings.has_long_leases {
         config.timings.lease = Millis(10_000);
         config.timings.promise = Millis(12_500);
         config.timings.suspicion = Millis(15_000);

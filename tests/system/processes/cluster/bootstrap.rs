@@ -114,7 +114,8 @@ fn two_of_three_that_are_stopped_and_restarted_find_the_third() {
 #[test]
 fn a_node_that_waits_for_others_says_for_whom_and_goes_on_without_them_when_told() {
     let names = ["a", "b", "c"];
-    let cluster = Cluster::empty(Sandbox::new());
+    // The refusal comes after the suspicion timeout.
+    let cluster = Cluster::empty(Sandbox::with_short_leases());
     let two = cluster.add_all(["a", "b"].map(|name| cluster.spec_among(name, &names)));
     let advised = |node: &Arc<Node>| {
         let refused = node.reward("player1", 1);

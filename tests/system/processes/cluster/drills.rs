@@ -16,7 +16,7 @@ fn drill(node: &Node, line: &str) -> Vec<String> {
 
 #[test]
 fn a_drill_in_a_cluster_of_one_machine_loses_nothing_leaves_nothing_and_starts_its_node_again() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let node = Node::start(&cluster.sandbox, Spec::new("--cluster=3"));
     assert_eq!(node.reward("ann", 5), "5");
     for victim in ["app_node2", "app_node3"] {
@@ -50,7 +50,7 @@ fn a_drill_in_a_cluster_of_one_machine_loses_nothing_leaves_nothing_and_starts_i
 #[test]
 fn of_two_drills_at_once_one_kills_and_tells_the_line_that_starts_its_node_and_two_nodes_bear_none()
 {
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     let [a, b] = ["a", "b"].map(|name| cluster.node(name));
     let reports = wait_for("a drill", || {
         let reports = thread::scope(|scope| {
@@ -80,7 +80,7 @@ fn of_two_drills_at_once_one_kills_and_tells_the_line_that_starts_its_node_and_t
 /// nodes then hold all copies.
 #[test]
 fn a_drill_kills_nobody_if_a_node_is_lost_while_it_prepares() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::with_short_leases(3);
     let a = cluster.node("a");
     assert_eq!(a.ask("wait_safe"), "ok");
     cluster.stop("c");

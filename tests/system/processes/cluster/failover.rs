@@ -190,7 +190,7 @@ fn a_restarted_node_whose_port_was_taken_joins_by_connect() {
 #[test]
 fn thousands_of_players_survive_their_node() {
     let count = at_depth(200, 1_500, 1_500);
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     let a = cluster.node("a");
     for player in load::players("player", count) {
         assert_eq!(a.reward(&player, 3), "3");

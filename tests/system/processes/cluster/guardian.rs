@@ -26,11 +26,7 @@ fn has_death_notice(cluster: &Cluster, names: [&str; 2]) -> bool {
 
 /// Nodes whose lease is longer than the call timeout.
 fn start_with_long_lease(count: u8) -> Cluster {
-    let cluster = Cluster::start_with(Sandbox::new(), count, with_long_lease);
-    for node in cluster.nodes() {
-        wait_guarded(node.pid());
-    }
-    cluster
+    Cluster::start_with(Sandbox::new(), count, with_long_lease)
 }
 
 fn with_long_lease(spec: Spec) -> Spec {
@@ -81,7 +77,7 @@ fn a_container_ends_when_a_real_time_signal_has_killed_its_node() {
     if let Err(reason) = can_contain() {
         return skipped("a node as process 1, which needs root", &reason);
     }
-    let cluster = Cluster::start_with(Sandbox::lenient(), 2, Spec::in_container);
+    let cluster = Cluster::start_with(Sandbox::new(), 2, Spec::in_container);
     let a = cluster.take("a");
     let [_, node] = a.init_and_node();
     let mut kill = cluster.sandbox.command("sh");
@@ -104,7 +100,7 @@ fn the_survivor_of_two_is_alone_and_goes_on_with_any_other_node() {
 
 #[test]
 fn where_the_guardian_is_lost_as_well_the_lease_runs_out() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::with_short_leases(3);
     let player = cluster.player_on("a", "b");
     let guardian = cluster.node("a").guardian();
     // A frozen node cannot replace its guardian.
@@ -132,7 +128,7 @@ fn a_lost_guardian_is_replaced_and_its_successor_reports_the_crash() {
 
 #[test]
 fn a_guardian_says_nothing_of_a_node_that_leaves_or_is_frozen() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::with_short_leases(3);
     cluster.stop("b");
     cluster.wait_members(&["a", "c"]);
     cluster.cont("b");

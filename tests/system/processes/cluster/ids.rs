@@ -18,7 +18,7 @@ const LATE: &str =
 fn a_first_try_that_arrives_after_many_other_rewards_is_not_counted_again() {
     // The frozen node must not be evicted, so that its request really reaches the player.
     let long_suspicion = |spec: Spec| spec.option("--suspicion", "300000");
-    let cluster = Cluster::start_with(Sandbox::lenient(), 3, long_suspicion);
+    let cluster = Cluster::start_with(Sandbox::new(), 3, long_suspicion);
     let [a, b, c] = ["a", "b", "c"].map(|name| cluster.node(name));
     let player = cluster.player_on("a", "b");
     let (mut id, mut total) = (0, 1);

@@ -11,7 +11,7 @@ fn a_first_try_to_delete_that_arrives_late_takes_nothing_that_was_written_since(
     // The others evict the frozen node in the first case, and wait for it in the second.
     for suspicion in ["1500", "60000"] {
         let timings = |spec: Spec| spec.option("--suspicion", suspicion);
-        let cluster = Cluster::start_with(Sandbox::new(), 3, timings);
+        let cluster = Cluster::start_with(Sandbox::with_short_leases(), 3, timings);
         let [a, b, c] = ["a", "b", "c"].map(|name| cluster.node(name));
         let player = cluster.player_on("a", "b");
         for (id, others) in [(1, 1), (2, 100)] {

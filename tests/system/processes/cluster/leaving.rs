@@ -21,7 +21,7 @@ const STOP_MAX: Duration = Duration::from_secs(10);
 /// A node that owns many players leaves, while clients call them through the other nodes.
 #[track_caller]
 fn no_request_fails_when_a_node_leaves(leave: impl FnOnce(&Node)) {
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     let players = load::players("player", 40);
     cluster.node("a").create_players(&players, 0);
     assert_eq!(cluster.node("a").local_players().len(), players.len());
@@ -53,7 +53,7 @@ fn no_request_fails_when_a_nodes_input_ends() {
 
 #[test]
 fn a_node_that_left_comes_back_as_a_new_one() {
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     let players = load::players("player", 10);
     let history = Load::run(&cluster, &["b", "c"], &players, |load| {
         for _ in 0..2 {
@@ -119,7 +119,7 @@ fn nodes_that_are_all_restarted_at_once_lose_nothing() {
 
 #[test]
 fn one_of_two_leaves_and_the_other_goes_on_with_any_new_node() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let players = load::players("player", 20);
     cluster.node("b").create_players(&players, 5);
     cluster.leave("b");
@@ -133,7 +133,7 @@ fn one_of_two_leaves_and_the_other_goes_on_with_any_new_node() {
 
 #[test]
 fn a_node_alone_leaves_at_once() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
     assert_eq!(a.ask_to_exit("leave"), "left");
     assert_eq!(a.wait_for_end().code(), Some(0));
@@ -141,7 +141,7 @@ fn a_node_alone_leaves_at_once() {
 
 #[test]
 fn two_nodes_leave_at_the_same_time() {
-    let cluster = Cluster::lenient(4);
+    let cluster = Cluster::start(4);
     let players = load::players("player", 40);
     cluster.node("a").create_players(&players, 0);
     let history = Load::run(&cluster, &["b", "c"], &players, |_| {
@@ -160,7 +160,7 @@ fn two_nodes_leave_at_the_same_time() {
 
 #[test]
 fn a_leave_in_which_nobody_answers_ends_in_time_and_loses_nothing() {
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     let players = load::players("player", 20);
     cluster.node("a").create_players(&players, 5);
     let a = cluster.take("a");
@@ -183,7 +183,7 @@ fn a_leave_in_which_nobody_answers_ends_in_time_and_loses_nothing() {
 /// As on a busy machine, where every node is slow at times.
 #[test]
 fn a_node_that_others_do_not_answer_for_a_moment_still_hands_over() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::with_short_leases(3);
     assert_eq!(cluster.node("a").reward("player1", 5), "5");
     ["b", "c"].iter().for_each(|name| cluster.stop(name));
     cluster.wait_state("a", "suspended");
@@ -199,7 +199,7 @@ fn a_node_that_others_do_not_answer_for_a_moment_still_hands_over() {
 #[test]
 fn a_node_that_leaves_does_not_end_its_players_before_it_has_left() {
     let count = at_depth(200, 500, 500);
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let mut input: String = (0..count)
         .map(|number| format!("reward_player player{number} 5\n"))
         .collect();
@@ -220,7 +220,7 @@ fn a_node_that_leaves_does_not_end_its_players_before_it_has_left() {
 
 #[test]
 fn requests_typed_before_the_end_of_the_input_are_all_answered() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let mut input: String = (0..500).map(|_| "reward_player player1 2\n").collect();
     input.push_str("quit\nreward_player player1 2\n");
     let ended = cluster.sandbox.run(&["c", "--connect", "a"], &input);
@@ -241,7 +241,7 @@ fn requests_typed_before_the_end_of_the_input_are_all_answered() {
 #[cfg_attr(not(debug_assertions), ignore = "needs debug assertions")]
 fn a_node_whose_inside_fails_ends_with_a_reason_and_exit_code_1() {
     for options in [&["a"][..], &["a", "--no-shell"]] {
-        let sandbox = Sandbox::lenient();
+        let sandbox = Sandbox::new();
         let mut command = sandbox.command(binary());
         command
             .args(options)

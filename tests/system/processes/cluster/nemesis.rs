@@ -34,7 +34,7 @@ const KINDS: [Fault; 6] = [
 fn whatever_happens_to_one_node_after_the_other_every_total_stays_right() {
     let mut rng = seeded_rng();
     let names = ["a", "b", "c", "d"];
-    let cluster = Cluster::start(4);
+    let cluster = Cluster::with_short_leases(4);
     let players = load::players("player", 16);
     let history = Load::run(&cluster, &names, &players, |load| {
         for _ in 0..at_depth(4, 10, 10) {

@@ -17,7 +17,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(4);
 
 #[test]
 fn a_frozen_node_is_left_behind_and_comes_back_without_loss() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::with_short_leases(3);
     let players = load::players("player", 12);
     let history = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
         for name in ["a", "b"] {
@@ -34,7 +34,9 @@ fn a_frozen_node_is_left_behind_and_comes_back_without_loss() {
 
 #[test]
 fn a_node_that_is_frozen_only_for_a_moment_is_not_left_behind() {
-    let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| spec.option("--suspicion", "6000"));
+    let cluster = Cluster::start_with(Sandbox::with_short_leases(), 3, |spec| {
+        spec.option("--suspicion", "6000")
+    });
     let before = cluster.node("a").view();
     cluster.stop("b");
     // A deliberate sleep, shorter than the failure detector's timeout.

@@ -21,7 +21,7 @@ fn keepers_if_passivated(node: &Node, player: &str) -> Option<Vec<String>> {
 
 #[test]
 fn an_idle_player_is_passivated_into_two_records_and_activated_where_it_is_called() {
-    let cluster = start_with_short_idle(Sandbox::lenient());
+    let cluster = start_with_short_idle(Sandbox::new());
     let (a, c) = (cluster.node("a"), cluster.node("c"));
     for (number, player) in (0..12).map(|n| (n, format!("player{n}"))) {
         assert_eq!(a.reward(&player, 5 + number), (5 + number).to_string());
@@ -74,7 +74,7 @@ fn a_passivated_player_survives_the_loss_of_either_of_its_nodes() {
 
 #[test]
 fn the_active_limit_passivates_players_and_the_total_limit_refuses_new_ones() {
-    let cluster = Cluster::start_with(Sandbox::lenient(), 2, |spec| {
+    let cluster = Cluster::start_with(Sandbox::new(), 2, |spec| {
         let spec = spec.option("--awake-max", "40");
         spec.option("--players-max", "400")
     });
@@ -101,7 +101,7 @@ fn the_active_limit_passivates_players_and_the_total_limit_refuses_new_ones() {
 /// Each player leaves a record of its first request, which failed.
 #[test]
 fn players_that_only_ever_crashed_are_too_many_at_some_time_as_well() {
-    let cluster = Cluster::start_with(Sandbox::lenient(), 2, |spec| {
+    let cluster = Cluster::start_with(Sandbox::new(), 2, |spec| {
         spec.option("--players-max", "100")
     });
     let a = cluster.node("a");

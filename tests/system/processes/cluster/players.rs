@@ -11,7 +11,7 @@ use statekeeper_harness::{wait_for, wait_until};
 
 #[test]
 fn a_killed_player_goes_on_from_its_backup() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     for (here, there) in [("a", "b"), ("b", "a")] {
         let (node, other) = (cluster.node(here), cluster.node(there));
         let player = format!("player_{here}");
@@ -32,7 +32,7 @@ fn a_killed_player_goes_on_from_its_backup() {
 
 #[test]
 fn a_deleted_player_is_gone_everywhere_and_stays_so_after_a_loss() {
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     let [a, b] = ["a", "b"].map(|name| cluster.node(name));
     let is_gone = |player: &str| {
         let found = ["a", "b"].map(|name| cluster.node(name).ask(&format!("whereis {player}")));
@@ -64,7 +64,7 @@ fn a_deleted_player_is_gone_everywhere_and_stays_so_after_a_loss() {
 
 #[test]
 fn a_crash_can_happen_again() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let a = cluster.node("a");
     assert_eq!(a.reward("player1", 5), "5");
     assert!(a.ask("reward_player player1 x").starts_with("** CRASH "));
@@ -86,7 +86,7 @@ fn a_crash_can_happen_again() {
 
 #[test]
 fn a_crash_is_reported_to_the_node_that_asked() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     for (here, there) in [("a", "b"), ("b", "a")] {
         let (node, other) = (cluster.node(here), cluster.node(there));
         let [player, newborn] = ["player", "newborn"].map(|name| format!("{name}_{here}"));
@@ -109,7 +109,7 @@ fn a_crash_is_reported_to_the_node_that_asked() {
 
 #[test]
 fn a_player_that_crashes_again_and_again_disturbs_nobody() {
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     for here in ["a", "b"] {
         let node = cluster.node(here);
         let bad = format!("bad_{here}");
@@ -133,7 +133,7 @@ fn a_player_that_crashes_again_and_again_disturbs_nobody() {
 
 #[test]
 fn every_node_answers_the_same_whichever_is_asked() {
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     let names = ["a", "b", "c"];
     let players = load::players("player", 15);
     for (number, player) in players.iter().enumerate() {
@@ -179,7 +179,7 @@ fn every_node_answers_the_same_whichever_is_asked() {
 
 #[test]
 fn clients_of_all_nodes_at_once_see_one_order_of_rewards() {
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     let history = Load::run(
         &cluster,
         &["a", "b", "c", "a", "b", "c"],
@@ -210,7 +210,7 @@ fn with_two_backups_a_player_survives_two_nodes_at_once() {
 
 #[test]
 fn a_reward_that_is_asked_again_under_its_id_is_given_once() {
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     for node in cluster.nodes() {
         assert_eq!(node.ask("reward_player player1 5 --id 17"), "5");
     }
@@ -222,7 +222,7 @@ fn a_reward_that_is_asked_again_under_its_id_is_given_once() {
 
 #[test]
 fn lines_that_are_carried_out_side_by_side_get_numbered_answers() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let input = "reward_player player1 1\nreward_player player1 2\nhelp nodes\n";
     let ended = cluster
         .sandbox

@@ -93,7 +93,7 @@ fn a_node_leaves_its_store_alone_once_a_node_of_another_machine_has_taken_it() {
 
 #[test]
 fn a_data_directory_that_others_can_write_to_is_not_abandoned_for_a_new_one() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let data = sandbox.path("run");
     let open = |mode| fs::set_permissions(&data, Permissions::from_mode(mode)).expect("its mode");
     assert_eq!(reward(&sandbox).as_deref(), Ok("5"));
@@ -111,7 +111,7 @@ fn a_data_directory_that_others_can_write_to_is_not_abandoned_for_a_new_one() {
 
 #[test]
 fn a_data_directory_of_another_user_is_not_abandoned_for_a_new_one() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     assert_eq!(reward(&sandbox).as_deref(), Ok("5"));
     if let Err(error) = chown(sandbox.path("run"), Some(4_711), None) {
         return skipped("files of another user, which need root", &error.to_string());
@@ -122,7 +122,7 @@ fn a_data_directory_of_another_user_is_not_abandoned_for_a_new_one() {
 
 #[test]
 fn a_file_in_the_place_of_the_data_directory_is_kept() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     fs::remove_dir(sandbox.path("run")).expect("it is empty");
     fs::write(sandbox.path("run"), "a backup").expect("a file");
     follow(&reward(&sandbox).expect_err("it is refused"), "mv ");

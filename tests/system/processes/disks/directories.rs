@@ -151,7 +151,7 @@ fn a_later_format_is_refused_and_stays_untouched() {
 
 #[test]
 fn a_node_whose_store_cannot_be_used_does_not_start_and_says_what_to_do() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     assert_eq!(sandbox.run(&["a"], "nodes\n").code, Some(0));
     let records = sandbox.path("run/a.disk/records");
     if records.exists() {

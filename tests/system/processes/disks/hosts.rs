@@ -17,7 +17,7 @@ const PORT: u16 = 21_500;
 fn on_new_hosts(hosts: &mut Vec<Sandbox>, nodes: &[(&str, &Path)]) -> Vec<Spec> {
     let mut specs = Vec::new();
     for (name, data) in nodes {
-        let host = Sandbox::lenient();
+        let host = Sandbox::new();
         let addr = host.addr(PORT);
         hosts.push(host);
         let spec = Spec::new(&format!("{name}@{}", addr.ip())).listen(addr);
@@ -67,7 +67,7 @@ fn nodes_come_back_on_other_hosts_with_one_data_directory() {
 
 #[test]
 fn nodes_of_one_short_name_share_a_data_directory_and_come_back_on_other_hosts() {
-    let (sandbox, mut hosts) = (Arc::new(Sandbox::lenient()), Vec::new());
+    let (sandbox, mut hosts) = (Arc::new(Sandbox::new()), Vec::new());
     let data = sandbox.path("data");
     for run_number in 1..=3 {
         let specs = on_new_hosts(
@@ -104,7 +104,7 @@ fn nodes_of_one_short_name_share_a_data_directory_and_come_back_on_other_hosts()
 fn a_copy_of_a_store_that_runs_beside_its_original_is_not_admitted() {
     let stage = Stage::new();
     stage.wait_safe("a");
-    let (host, data) = (Sandbox::lenient(), stage.data("copy"));
+    let (host, data) = (Sandbox::new(), stage.data("copy"));
     copy(&stage.store_dir("a"), &data.join("a.disk"));
     stage.work();
     let spec = Spec::new(&format!("a@{}", host.addr(PORT).ip()))

@@ -15,7 +15,7 @@ fn total_in_cluster(sandbox: &Sandbox, options: &[&str]) -> String {
 
 #[test]
 fn a_cluster_of_one_command_begins_empty_unless_it_is_told_to_keep_its_players() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     assert_eq!(total_in_cluster(&sandbox, &[]), "5");
     assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "5");
     assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "10");
@@ -26,7 +26,7 @@ fn a_cluster_of_one_command_begins_empty_unless_it_is_told_to_keep_its_players()
 
 #[test]
 fn a_kept_cluster_that_is_started_with_fewer_nodes_says_how_many_it_had() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "5");
     let ended = sandbox.run(&["--cluster", "2", "--keep"], "");
     assert!(ended.stderr.contains("--cluster 3 --keep"), "{ended:?}");
@@ -47,7 +47,7 @@ fn nodes_without_disks_have_no_stores_and_begin_empty() {
 
 #[test]
 fn durable_replies_need_a_disk() {
-    let ended = Sandbox::lenient().run(&["a", "--no-disk", "--sure"], "");
+    let ended = Sandbox::new().run(&["a", "--no-disk", "--sure"], "");
     ended.assert_stderr(65, "need a disk");
 }
 

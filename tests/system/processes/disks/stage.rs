@@ -69,7 +69,7 @@ impl Stage {
 
     /// Starts these nodes, and waits until they serve and have acknowledged some requests.
     pub(super) fn with(names: &[&'static str], options: impl Fn(Spec) -> Spec + 'static) -> Self {
-        let cluster = Arc::new(Cluster::empty(Sandbox::lenient()));
+        let cluster = Arc::new(Cluster::empty(Sandbox::new()));
         let (ledger, calling) = (Arc::default(), Arc::default());
         let shared = (
             Arc::clone(&cluster),

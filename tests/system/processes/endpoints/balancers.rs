@@ -111,7 +111,7 @@ fn with_nodes(kind: Kind, scenario: fn(Kind, &Cluster)) {
     }
     // The guardian reports a killed node, so the nodes can have long timeouts for a busy machine.
     let options = |sandbox: &Sandbox, spec| with_http(sandbox, spec).flag("--http-proxy");
-    let cluster = Cluster::start_in(Sandbox::lenient(), 3, options);
+    let cluster = Cluster::start_in(Sandbox::new(), 3, options);
     scenario(kind, &cluster);
 }
 

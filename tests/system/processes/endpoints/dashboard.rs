@@ -36,7 +36,7 @@ fn the_dashboard_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player()
     if !has("chromium") {
         return;
     }
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let (cluster, address) = start_cluster(&sandbox);
     let mut browser = Browser::open(&sandbox, &address);
     browser.wait(STATES, json!(["serving", "serving", "serving"]));
@@ -57,7 +57,7 @@ fn an_event_source_follows_an_actor_through_an_outage_of_the_cluster() {
     if !has("chromium") {
         return;
     }
-    let cluster = Cluster::empty(Sandbox::new());
+    let cluster = Cluster::empty(Sandbox::with_short_leases());
     let sandbox = &cluster.sandbox;
     cluster.add_all([with_http(sandbox, cluster.spec("a")), cluster.spec("b")]);
     cluster.connect("a", "b");

@@ -48,7 +48,7 @@ fn start_cluster(epmd: &Epmd, sandbox: &Sandbox, options: &[&str]) -> (KillOnDro
 #[test]
 fn the_erlang_session_of_the_manual_holds_line_by_line() {
     let Some(epmd) = Epmd::start() else { return };
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     // There is no cookie yet: the shell creates it.
     let (_cluster, line) = start_cluster(&epmd, &sandbox, &[]);
     let host = line.split(['@', '\'']).nth(2).expect("a host");
@@ -78,7 +78,7 @@ fn the_erlang_session_of_the_manual_holds_line_by_line() {
 #[test]
 fn the_line_that_a_cluster_says_works_with_a_cookie_file_which_all_its_nodes_get() {
     let Some(epmd) = Epmd::start() else { return };
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     write_cookie(&sandbox.path("home/it's \"ä\""), "ANOTHER ONE \r\n");
     let (_cluster, line) = start_cluster(&epmd, &sandbox, &["--erlang-cookie-file", "it's \"ä\""]);
     assert!(!line.contains("ANOTHER"), "{line}");
@@ -96,7 +96,7 @@ fn the_line_that_a_cluster_says_works_with_a_cookie_file_which_all_its_nodes_get
 #[test]
 fn the_interface_answers_as_in_erlang_on_any_node() {
     let Some(epmd) = Epmd::start() else { return };
-    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| with_listener(&epmd, spec));
+    let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| with_listener(&epmd, spec));
     let mut shell = shell(&epmd, &cluster.sandbox);
     shell.check(&[
         ("I = fun(N, F, Args) -> rpc:call(N, interface, F, Args) end, I(A, cluster, []) =:= [A, B, C]", "true"),
@@ -137,7 +137,7 @@ fn elixir_names_the_error_of_a_bad_amount() {
     let Some(epmd) = Epmd::start().filter(|_| has("elixir")) else {
         return;
     };
-    let cluster = Cluster::start_with(Sandbox::lenient(), 2, |spec| with_listener(&epmd, spec));
+    let cluster = Cluster::start_with(Sandbox::new(), 2, |spec| with_listener(&epmd, spec));
     let script = r#"players = {:player, :"a@#{node() |> to_string() |> String.split("@") |> List.last()}"}
         IO.inspect(GenServer.call(players, {"player1", {:reward, 5}}, :infinity))
         GenServer.call(players, {"player1", {:reward, :a}}, :infinity)"#;
@@ -154,7 +154,7 @@ fn elixir_names_the_error_of_a_bad_amount() {
 #[test]
 fn a_shell_sees_a_node_die_finds_its_player_elsewhere_and_the_node_again_when_it_is_back() {
     let Some(epmd) = Epmd::start() else { return };
-    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| with_listener(&epmd, spec));
+    let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| with_listener(&epmd, spec));
     let mut shell = shell(&epmd, &cluster.sandbox);
     shell.check(&[
         ("rpc:call(B, interface, reward_player, [ann, 5])", "5"),
@@ -173,7 +173,7 @@ fn a_shell_sees_a_node_die_finds_its_player_elsewhere_and_the_node_again_when_it
 #[test]
 fn a_node_that_stops_carries_out_the_casts_that_it_has_read_or_says_how_many_it_has_not() {
     let Some(epmd) = Epmd::start() else { return };
-    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| with_listener(&epmd, spec));
+    let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| with_listener(&epmd, spec));
     let casts = "[gen_server:cast({player, A}, {ann, {reward, 1}}) || _ <- lists:seq(1, 500)], net_adm:ping(A)";
     assert_eq!(shell(&epmd, &cluster.sandbox).ask(casts), "pong");
     let a = cluster.take("a");
@@ -195,7 +195,7 @@ fn a_node_that_stops_carries_out_the_casts_that_it_has_read_or_says_how_many_it_
 fn an_unknown_outcome_is_a_timeout_and_what_was_not_carried_out_says_so() {
     let Some(epmd) = Epmd::start() else { return };
     let options = |spec| with_listener(&epmd, spec).option("--call-timeout", "500");
-    let cluster = Cluster::start_with(Sandbox::lenient(), 2, options);
+    let cluster = Cluster::start_with(Sandbox::new(), 2, options);
     let mut shell = shell(&epmd, &cluster.sandbox);
     let reward = "rpc:call(A, interface, reward_player, [ann, 5, first])";
     assert_eq!(shell.ask("net_adm:ping(A)"), "pong");
@@ -221,7 +221,7 @@ fn an_unknown_outcome_is_a_timeout_and_what_was_not_carried_out_says_so() {
 
 #[test]
 fn there_is_no_listener_unless_it_is_wanted_and_none_with_the_cookie_of_the_cluster() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let start = |options: &[&str]| {
         let mut command = sandbox.command(binary());
         command.args(["a", "--log", "info"]).args(options);

@@ -15,7 +15,7 @@ use statekeeper_harness::sandbox::{Sandbox, run};
 use tokio::runtime::Runtime;
 
 fn start() -> Cluster {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let spec = |name| {
         cluster
             .spec(name)

@@ -45,7 +45,7 @@ fn status(sandbox: &Sandbox, node: &str, line: &str) -> Option<u16> {
 
 /// Two serving nodes. The first one has the HTTP API.
 fn pair(options: impl Fn(&Sandbox, Spec) -> Spec) -> Cluster {
-    Cluster::start_in(Sandbox::lenient(), 2, |sandbox, spec| match spec.short() {
+    Cluster::start_in(Sandbox::new(), 2, |sandbox, spec| match spec.short() {
         "a" => options(sandbox, with_http(sandbox, spec)),
         _ => spec,
     })
@@ -53,7 +53,7 @@ fn pair(options: impl Fn(&Sandbox, Spec) -> Spec) -> Cluster {
 
 #[test]
 fn a_cluster_opens_the_http_api_by_itself_and_its_lines_work() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let sandbox = &cluster.sandbox;
     let node = Node::start(sandbox, Spec::new("--cluster=3"));
     let dashboard = logged(sandbox, node.name(), "the page: http://");
@@ -96,7 +96,7 @@ fn a_cluster_opens_the_http_api_by_itself_and_its_lines_work() {
 
 #[test]
 fn a_service_logs_only_the_file_of_its_token() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let (file, addr) = (
         sandbox.path("run/http-token"),
         sandbox.addr(21580).to_string(),

@@ -15,7 +15,7 @@ type Res = Result<(), BoxError>;
 
 /// The export of a cluster with three players.
 fn export_of_three() -> Result<String, BoxError> {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let lines = player("ann", 1) + &player("bob", 2) + &player("cy", 3);
     import(&cluster.sandbox, "a", &lines, "")?;
     Ok(eval(&cluster.sandbox, "a", "export -")? + "\n")
@@ -23,7 +23,7 @@ fn export_of_three() -> Result<String, BoxError> {
 
 #[test]
 fn a_truncated_export_is_an_error_unless_the_option_accepts_it() -> Res {
-    let (whole, cluster) = (export_of_three()?, Cluster::lenient(2));
+    let (whole, cluster) = (export_of_three()?, Cluster::start(2));
     let lines: Vec<&str> = whole.split_inclusive('\n').collect();
     let sandbox = &cluster.sandbox;
     for (text, why) in [

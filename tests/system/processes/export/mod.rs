@@ -74,7 +74,7 @@ pub(super) fn actors(lines: &str) -> BTreeMap<String, Value> {
 
 #[test]
 fn players_move_into_another_cluster_and_those_that_exist_there_stay() {
-    let (old, new) = (Cluster::lenient(3), Cluster::lenient(2));
+    let (old, new) = (Cluster::start(3), Cluster::start(2));
     for (node, player, amount) in [("a", "ann", 5), ("b", "bob", 7), ("c", "gone", 1)] {
         old.node(node).reward(player, amount);
     }
@@ -107,7 +107,7 @@ fn players_move_into_another_cluster_and_those_that_exist_there_stay() {
 
 #[test]
 fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> Res {
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     let (passivated, busy) = (load::players("resting", 5_000), load::players("busy", 12));
     let lines: String = passivated
         .iter()
@@ -160,7 +160,7 @@ fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> R
 
 #[test]
 fn bad_lines_are_named_and_keep_no_others_out_and_new_players_are_passivated() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let bad = [
         "{\"type\":\"player\",\"key\":\"bob\",\"state\":{\"points\":\"many\"}}\n",
         "{\"type\":\"robot\",\"key\":\"r\",\"state\":1}\n",
@@ -186,7 +186,7 @@ fn bad_lines_are_named_and_keep_no_others_out_and_new_players_are_passivated() {
 
 #[test]
 fn an_export_that_fails_or_is_interrupted_leaves_no_file() -> Res {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     cluster.add("a");
     cluster.wait_state("a", "alone");
     let files = || {
@@ -231,7 +231,7 @@ fn an_export_that_fails_or_is_interrupted_leaves_no_file() -> Res {
 
 #[test]
 fn an_import_reads_standard_input_unless_that_has_the_commands() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let script = cluster.sandbox.run(&["--remsh", "a"], "import -\n");
     assert!(
         script.stderr.contains("use --eval 'import -'"),

@@ -13,7 +13,7 @@ use super::{actors, eval, import, player};
 
 #[test]
 fn an_export_that_another_tool_has_saved_gives_the_same_actors() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;
     let clean = player("1001", 5) + &player("zoë 😀", 100_000_000_000_000_000);
     import(sandbox, "a", &clean, "").expect("it is imported");
@@ -46,7 +46,7 @@ fn an_export_that_another_tool_has_saved_gives_the_same_actors() {
 
 #[test]
 fn an_unclear_value_is_named_with_its_line_and_field() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let bad = |points| player("bad", 7).replace('7', points);
     let lines = player("ann", 5) + &bad("\"five\"") + &bad("2.5") + &bad("null");
     let error = import(&cluster.sandbox, "a", &lines, "").expect_err("it is refused");
@@ -64,7 +64,7 @@ fn an_unclear_value_is_named_with_its_line_and_field() {
 /// A socket cannot be opened as `/dev/stdin`. Neither can the pipe of another user.
 #[test]
 fn standard_input_may_be_a_socket() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let (mut ours, theirs) = UnixStream::pair().expect("sockets");
     ours.write_all(player("ann", 5).as_bytes()).expect("a line");
     drop(ours);

@@ -44,7 +44,7 @@ fn recorded(path: &str) -> PathBuf {
 
 #[test]
 fn the_stores_of_a_stopped_cluster_give_what_its_live_export_gave() -> Res {
-    let old = Cluster::lenient(3);
+    let old = Cluster::start(3);
     let lines: String = (0..200).map(|n| player(&format!("p{n}"), n)).collect();
     import(&old.sandbox, "a", &lines, "")?;
     old.node("b").reward("p1", 50);
@@ -89,7 +89,7 @@ fn the_stores_of_a_stopped_cluster_give_what_its_live_export_gave() -> Res {
     assert!(some.len() > 2 && unchanged.all(|(key, it)| live[key] == *it));
     assert!(contents(&data) == before, "a file has changed");
 
-    let new = Cluster::lenient(2);
+    let new = Cluster::start(2);
     let error = import(&new.sandbox, "a", &one.stdout, "").expect_err("it is incomplete");
     assert!(error.contains("exported without b@"), "{error}");
     assert_eq!(

@@ -64,7 +64,7 @@ fn a_node_whose_machine_gets_another_address_stays_in_its_cluster() {
         Ok(machines) => machines,
         Err(reason) => return skipped("network namespaces, which need root", &reason),
     };
-    let cluster = Cluster::empty(Sandbox::new());
+    let cluster = Cluster::empty(Sandbox::with_short_leases());
     let list = names.map(|name| format!("{name}@{}", machines.address(name)));
     for name in names {
         add(&cluster, &machines, name, &list.join(","));
@@ -116,7 +116,7 @@ fn publish(at: SocketAddr, inside: SocketAddr) -> Arc<AtomicUsize> {
 
 #[test]
 fn a_node_behind_a_published_port_is_reached_at_the_address_that_it_tells() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let outside = cluster.sandbox.addr(31_501);
     let a = cluster.spec("a");
     let connections = publish(outside, a.listen.expect("an address"));
@@ -135,7 +135,7 @@ fn a_node_behind_a_published_port_is_reached_at_the_address_that_it_tells() {
 /// Starts the members `a`, `b` and `c`, and the newcomer `d`, which dials `a`. `c` and `d`
 /// advertise addresses that do not lead to them, as behind published ports. Checks the reports.
 fn with_a_newcomer_that_is_kept_out(member_addr: impl Fn(&Cluster) -> SocketAddr) -> Cluster {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let (of_c, of_d) = (member_addr(&cluster), cluster.sandbox.addr(31_503));
     let a = cluster.add("a");
     cluster.add("b");

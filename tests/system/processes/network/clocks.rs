@@ -26,7 +26,7 @@ struct Clocks {
 
 impl Clocks {
     fn new() -> Self {
-        let sandbox = Sandbox::lenient();
+        let sandbox = Sandbox::new();
         let library = sandbox.path("clock.so");
         let mut compiler = Command::new("cc");
         compiler.args(["-shared", "-fPIC", "-o"]).arg(&library);

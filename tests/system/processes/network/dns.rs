@@ -38,7 +38,7 @@ fn lookups_that_hang_take_one_thread_for_each_name() {
 
 #[test]
 fn the_erlang_listener_waits_until_its_host_resolves_to_this_machine() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     hosts::write(&sandbox, "");
     let epmd = Epmd::start().filter(|_| has("erl_call") && hosts::is_permitted(&sandbox));
     let Some(epmd) = epmd else { return };

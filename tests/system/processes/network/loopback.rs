@@ -11,7 +11,7 @@ use statekeeper_harness::wait_until;
 /// Starts three nodes, each with its own address and data directory. `name` gives a node's name,
 /// and `suffix` ends each entry of their list.
 fn three_form_a_cluster(name: impl Fn(usize, IpAddr) -> String, port: u16, suffix: &str) {
-    let machines = [(); 3].map(|()| Arc::new(Sandbox::lenient()));
+    let machines = [(); 3].map(|()| Arc::new(Sandbox::new()));
     let cookie = machines[0].path("cookie");
     write_cookie(&cookie, "a secret of thirty-two characters");
     let entry = |it: &Arc<Sandbox>| format!("app@{}{suffix}", it.addr(port).ip());

@@ -30,7 +30,7 @@ pub(crate) fn hello() -> String {
 
 /// Asserts that both nodes of a serving cluster report `expected` for their own TLS.
 fn check(expected: &str) {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let envs = [("RUST_LOG", OsStr::new("info"))];
     let start = |name| LoggingNode::start(&sandbox, name, &envs, to_file(&sandbox, name));
     for node in &mut [start("a"), start("b")] {

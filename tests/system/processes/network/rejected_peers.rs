@@ -44,7 +44,7 @@ fn refused(node: &Node, peer: &str) -> String {
 
 #[test]
 fn the_name_of_a_living_node_is_in_use() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
     assert_eq!(a.view().state, "alone");
     let ended = cluster.sandbox.run(&["a"], "");
@@ -65,7 +65,7 @@ fn the_name_of_a_living_node_is_in_use() {
 
 #[test]
 fn a_port_in_use_is_refused() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let taken = TcpListener::bind(sandbox.addr(21_500)).expect("a free port");
     let addr = taken.local_addr().expect("its address").to_string();
     for addr in [addr.as_str(), "192.0.2.1:21500"] {
@@ -77,7 +77,7 @@ fn a_port_in_use_is_refused() {
 
 #[test]
 fn a_cookie_file_that_others_can_read_is_refused() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     for mode in [0o644, 0o604, 0o606] {
         let file = cookie(
             &sandbox,
@@ -98,7 +98,7 @@ fn a_cookie_file_that_others_can_read_is_refused() {
 
 #[test]
 fn the_cookie_is_made_at_the_first_start_for_its_user_alone() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let file = sandbox.path("home").join(".statekeeper.cookie");
     assert!(!file.exists());
     assert_eq!(sandbox.run(&["a"], "").code, Some(0));
@@ -115,7 +115,7 @@ fn the_cookie_is_made_at_the_first_start_for_its_user_alone() {
 
 #[test]
 fn a_peer_with_another_cookie_is_refused_with_the_reason_on_both_sides() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let other = cookie(
         &cluster.sandbox,
         "other",
@@ -169,7 +169,7 @@ fn a_cookie_is_replaced_node_by_node_and_no_request_fails() {
         "an old secret that somebody has seen",
         "a new secret that nobody has ever seen",
     );
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let file = |name: &str| cookie(&sandbox, &format!("cookie-{name}"), old, 0o600);
     let files = ["a", "b", "c"].map(file);
     let cluster = Cluster::start_with(sandbox, 3, |spec| {
@@ -204,7 +204,7 @@ fn a_cookie_is_replaced_node_by_node_and_no_request_fails() {
 /// The connections send nothing, half a TLS handshake, or garbage.
 #[test]
 fn a_flood_of_unauthenticated_connections_keeps_nobody_out_and_takes_no_memory() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let a = cluster.node("a");
     let before = a.memory();
     let messages: [&[u8]; 4] = [b"", &[0x16, 3, 1, 2, 0, 1], &[0x16; 600], &[0xff; 600]];
@@ -230,7 +230,7 @@ fn a_flood_of_unauthenticated_connections_keeps_nobody_out_and_takes_no_memory()
 
 #[test]
 fn a_peer_that_cannot_be_reached_is_refused_within_five_seconds() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
     assert!(refused(&a, "nobody").contains("no node nobody has run on this machine"));
     // Nothing listens there.
@@ -260,7 +260,7 @@ fn a_peer_that_cannot_be_reached_is_refused_within_five_seconds() {
 
 #[test]
 fn garbage_and_oversized_frames_do_not_disturb_a_node() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let (a, b) = (cluster.node("a"), cluster.node("b"));
     assert_eq!(a.reward("player1", 5), "5");
     let garbage: Vec<u8> = (0..1 << 20_u32)
@@ -300,7 +300,7 @@ fn garbage_and_oversized_frames_do_not_disturb_a_node() {
 #[test]
 #[ignore = "slow"]
 fn a_second_node_of_the_same_name_is_not_taken_in() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;
     // The registry prevents duplicate names on one machine, so this node gets another data
     // directory.

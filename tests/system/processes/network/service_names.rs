@@ -25,7 +25,7 @@ struct Replica {
 impl Replica {
     fn new(name: &str) -> Self {
         Self {
-            machine: Sandbox::new(),
+            machine: Sandbox::with_short_leases(),
             name: format!("app@{name}"),
             process: None,
         }

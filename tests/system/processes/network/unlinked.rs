@@ -74,7 +74,8 @@ fn each_reason_has_its_own_advice() {
 /// The test has its own `nsswitch.conf`, which resolves names from files only.
 #[test]
 fn a_mistyped_host_is_called_by_its_name() {
-    let sandbox = Sandbox::new();
+    // The refusal comes after the suspicion timeout.
+    let sandbox = Sandbox::with_short_leases();
     let names = sandbox.path("nsswitch.conf");
     fs::write(&names, "passwd: files\nhosts: files\n").expect("a file");
     let mount = format!("mount --bind '{}' /etc/nsswitch.conf", names.display());
@@ -113,7 +114,7 @@ fn refusals(node: &Node) -> u64 {
 #[test]
 fn a_stranger_on_the_port_of_a_stopped_node_is_told_once_with_the_name_of_that_node() {
     let listed = |spec: statekeeper_harness::node::Spec| spec.option("--connect", "a,b,c");
-    let cluster = Cluster::start_with(Sandbox::lenient(), 3, listed);
+    let cluster = Cluster::start_with(Sandbox::new(), 3, listed);
     let a = cluster.terminate("a");
     let cookie = cluster.sandbox.path("cookie");
     write_cookie(&cookie, "a secret of thirty-two characters");

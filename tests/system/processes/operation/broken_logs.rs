@@ -15,7 +15,7 @@ fn run_with_broken_logs(level: &str) {
         return;
     }
     let envs = [("RUST_LOG", OsStr::new(level))];
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let mut readers: Vec<PipeReader> = Vec::new();
     let mut nodes = ["a", "b", "c"].map(|name| {
         let (reader, log) = pipe().expect("a pipe");

@@ -20,7 +20,7 @@ fn counter(lines: &[String], name: &str) -> u64 {
 /// Creates all players on `a`, and calls them through all nodes while `watch` runs.
 fn with_one_busy_node(rebalance_after: &str, watch: impl FnOnce(&Cluster)) {
     let options = |spec: Spec| spec.option("--rebalance-after", rebalance_after);
-    let cluster = Cluster::start_with(Sandbox::lenient(), 3, options);
+    let cluster = Cluster::start_with(Sandbox::new(), 3, options);
     let (a, players) = (cluster.node("a"), load::players("busy", 60));
     a.create_players(&players, 0);
     let history = Load::run(&cluster, &["a", "b", "c"], &players, |_| watch(&cluster));
@@ -49,7 +49,7 @@ fn import_large(cluster: &Cluster, names: &[String], bytes: usize) {
 
 #[test]
 fn each_node_of_a_cluster_shows_the_budget_that_it_was_given_and_what_it_uses() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let spec = Spec::new("--cluster=2").option("--memory-max", "512M");
     let node = Node::start(&cluster.sandbox, spec);
     assert_eq!(node.reward("ann", 5), "5");
@@ -66,7 +66,7 @@ fn each_node_of_a_cluster_shows_the_budget_that_it_was_given_and_what_it_uses() 
 
 #[test]
 fn one_node_makes_the_cluster_refuse_growth_that_leaves_no_headroom_for_a_failover() {
-    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| {
+    let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| {
         let spec = spec.option("--memory-max", "64M").flag("--no-disk");
         match spec.short() {
             "c" => spec.flag("--reserve-for-failover"),
@@ -88,7 +88,7 @@ fn one_node_makes_the_cluster_refuse_growth_that_leaves_no_headroom_for_a_failov
 
 #[test]
 fn a_state_near_its_limit_is_an_alarm_that_forbids_no_drill() {
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     let a = cluster.node("a");
     import_large(&cluster, &["large".to_owned()], 3_500_000);
     let is_raised = |line: &String| line.starts_with("state_near_limit");

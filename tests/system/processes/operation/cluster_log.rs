@@ -101,7 +101,7 @@ fn threads_that_a_handler_blocks_do_not_look_like_a_lost_network() {
     if is_node() {
         return;
     }
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let envs = [
         ("RUST_LOG", OsStr::new("info")),
         ("TOKIO_WORKER_THREADS", OsStr::new("1")),
@@ -121,7 +121,7 @@ fn threads_that_a_handler_blocks_do_not_look_like_a_lost_network() {
 
 #[test]
 fn a_node_whose_process_did_not_run_says_so() {
-    let cluster = Cluster::start(2);
+    let cluster = Cluster::with_short_leases(2);
     cluster.stop("a");
     // This takes longer than the shortest stall that a node logs.
     cluster.wait_state("b", "suspended");

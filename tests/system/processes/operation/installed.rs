@@ -34,7 +34,7 @@ fn typed(sandbox: &Sandbox, line: &str, input: &str) -> Ended {
 
 #[test]
 fn an_installed_program_needs_no_variable_and_names_itself_as_it_is_typed() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let cluster = typed(
         &sandbox,
         "statekeeper --cluster 3",
@@ -50,7 +50,7 @@ fn an_installed_program_needs_no_variable_and_names_itself_as_it_is_typed() {
 
 #[test]
 fn a_node_gives_its_allocator_the_option_that_it_needs_and_stays_the_same_process() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     for (option, given, used) in [
         (MIMALLOC, None, "-1"),
         (MIMALLOC, Some("0"), "0"),
@@ -83,7 +83,7 @@ fn a_node_gives_its_allocator_the_option_that_it_needs_and_stays_the_same_proces
 
 #[test]
 fn a_node_whose_file_is_gone_starts_all_the_same_and_outlives_its_reader() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let copy = sandbox.path("copy");
     let line = format!(
         "cp {program} {0}; exec 3<{0}; rm {0}; exec /proc/self/fd/3 a",

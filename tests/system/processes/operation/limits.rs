@@ -10,7 +10,7 @@ use statekeeper_harness::wait_until;
 
 #[test]
 fn the_defaults_fit_into_a_container_and_options_still_win() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let (system, groups) = (sandbox.path("system"), sandbox.path("groups"));
     // The container's cgroup has no limit, but its parent has one.
     fs::create_dir_all(system.join("pod/app")).expect("a directory");
@@ -40,7 +40,7 @@ fn the_defaults_fit_into_a_container_and_options_still_win() {
 
 #[test]
 fn the_budget_follows_the_limit_of_the_container() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let (system, groups) = (sandbox.path("system"), sandbox.path("groups"));
     fs::create_dir(&system).expect("a directory");
     fs::write(&groups, "0::/\n").expect("its group");
@@ -77,7 +77,7 @@ fn the_budget_follows_the_limit_of_the_container() {
 
 #[test]
 fn a_node_that_may_open_too_few_files_says_so_and_does_not_start() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let mut command = sandbox.isolate(Command::new("sh"));
     command.args(["-c", "ulimit -n 16 && exec \"$0\" \"$@\"", binary(), "a"]);
     let ended = run(command, "");

@@ -9,7 +9,7 @@ use statekeeper_harness::wait_until;
 /// Restarts three nodes under load, one after the other, with one more option.
 fn change_by_a_rolling_restart(option: &str, value: &str) -> Cluster {
     let listed = |spec: Spec| spec.option("--connect", "a,b,c");
-    let cluster = Cluster::start_with(Sandbox::lenient(), 3, listed);
+    let cluster = Cluster::start_with(Sandbox::new(), 3, listed);
     let mut history = Vec::new();
     for (name, others) in [("a", ["b", "c"]), ("b", ["a", "c"]), ("c", ["a", "b"])] {
         let players = load::players(name, 10);

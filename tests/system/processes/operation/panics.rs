@@ -49,7 +49,7 @@ fn run_program(mode: &str) -> ! {
 
 /// Runs the program until its task and its route have panicked, and returns its log.
 fn log_of(mode: &str, variables: &[(&str, &str)]) -> String {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let mut program = sandbox.isolate(reexec::again(&reexec::this_test()));
     program
         .arg("a")

@@ -39,7 +39,7 @@ fn terminate(service: &mut KillOnDrop) -> Option<i32> {
 
 #[test]
 fn a_node_without_any_input_is_a_service() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let mut service = start(&cluster.sandbox, "c", |command| {
         command.args(["--connect", "a"]);
     });
@@ -52,7 +52,7 @@ fn a_node_without_any_input_is_a_service() {
 
 #[test]
 fn systemd_is_told_when_a_node_is_ready_what_it_does_and_when_it_stops() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let socket = cluster.sandbox.path("notify");
     let systemd = listen_as_systemd(&socket);
     let reported = |word: &str| {
@@ -77,7 +77,7 @@ fn systemd_is_told_when_a_node_is_ready_what_it_does_and_when_it_stops() {
 
 #[test]
 fn the_watchdog_of_systemd_hears_of_a_node_that_waits_for_others() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let socket = sandbox.path("notify");
     let systemd = listen_as_systemd(&socket);
     let nobody = format!("b@{}", sandbox.addr(9));
@@ -96,7 +96,7 @@ fn the_watchdog_of_systemd_hears_of_a_node_that_waits_for_others() {
 
 #[test]
 fn one_outage_can_be_told_from_the_log_alone() {
-    let cluster = Cluster::start(2);
+    let cluster = Cluster::with_short_leases(2);
     let mut service = start(&cluster.sandbox, "s", |command| {
         command.args(["--connect", "a"]);
     });

@@ -75,7 +75,7 @@ fn send(process: u32, signal: Signal) {
 
 #[test]
 fn signals_that_come_together_are_one_request_to_leave() {
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     let a = cluster.node("a");
     for (number, together) in [
         [Signal::SIGTERM, Signal::SIGHUP],
@@ -104,7 +104,7 @@ fn signals_that_come_together_are_one_request_to_leave() {
 
 #[test]
 fn nodes_whose_windows_are_closed_at_once_hand_everything_over() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
     let names = ["w1", "w2", "w3", "w4"];
     let mut windows = names.map(|name| {
@@ -139,7 +139,7 @@ fn nodes_whose_windows_are_closed_at_once_hand_everything_over() {
 
 #[test]
 fn only_a_second_sigterm_some_time_later_ends_a_node_that_still_leaves() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let mut command = with_default_signals(&cluster.sandbox, binary());
     command
         .args(["c", "--connect", "a", "--no-shell"])
@@ -167,7 +167,7 @@ fn only_a_second_sigterm_some_time_later_ends_a_node_that_still_leaves() {
 
 #[test]
 fn what_is_ignored_at_the_start_stays_ignored_by_all_processes_of_a_cluster() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let mut command = sandbox.command("sh");
     let script = r#"trap "" HUP INT; exec "$0" --cluster 3 --no-shell"#;
     command
@@ -211,7 +211,7 @@ fn a_guardian_outlives_the_signals_that_service_managers_send_to_all_processes()
 
 #[test]
 fn a_node_in_the_background_of_a_terminal_is_a_service() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;
     let mut window = Window::open(sandbox, "window");
     // Also stop background jobs that write to the terminal.
@@ -242,7 +242,7 @@ fn a_node_in_the_background_of_a_terminal_is_a_service() {
 
 #[test]
 fn a_node_that_is_put_into_the_background_goes_on_and_its_shell_waits() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;
     let mut window = Window::open(sandbox, "window");
     let shown = |text: &str| sandbox.wait_logged("window", text);
@@ -265,7 +265,7 @@ fn a_node_that_is_put_into_the_background_goes_on_and_its_shell_waits() {
 
 #[test]
 fn a_node_under_nohup_outlives_its_window() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;
     let mut window = Window::open(sandbox, "window");
     let log = sandbox.path("nohup");

@@ -111,7 +111,7 @@ fn assert_usage(ended: &Ended) {
 
 #[test]
 fn start_sh_without_arguments_prints_its_usage_and_exits_65() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let ended = run(sandbox.command(start_sh()), "");
     assert_usage(&ended);
     assert!(
@@ -122,7 +122,7 @@ fn start_sh_without_arguments_prints_its_usage_and_exits_65() {
 
 #[test]
 fn start_sh_passes_its_arguments_on() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let target = built(&sandbox);
     let call = |arguments: &[&str], input| {
         let mut command = sandbox.command(start_sh());
@@ -137,7 +137,7 @@ fn start_sh_passes_its_arguments_on() {
 
 #[test]
 fn services_that_are_all_restarted_after_a_change_of_the_sources_keep_their_players() {
-    let sandbox = Arc::new(Sandbox::lenient());
+    let sandbox = Arc::new(Sandbox::new());
     let starter = Starter::new(&sandbox, "exit 1");
     let names = ["s1", "s2", "s3"];
     let start = |name: &str| {
@@ -180,7 +180,7 @@ fn services_that_are_all_restarted_after_a_change_of_the_sources_keep_their_play
 
 #[test]
 fn only_services_start_a_stale_program() {
-    let starter = Starter::new(&Arc::new(Sandbox::lenient()), "");
+    let starter = Starter::new(&Arc::new(Sandbox::new()), "");
     starter.replace_program("started");
     let (null, closed, file, pipe) = ("</dev/null", "<&-", "<Cargo.toml", "<pipe");
     for (arguments, variable, input, is_service) in [
@@ -221,7 +221,7 @@ fn only_services_start_a_stale_program() {
 
 #[test]
 fn a_change_to_a_source_of_either_crate_makes_the_program_stale() {
-    let starter = Starter::new(&Arc::new(Sandbox::lenient()), "");
+    let starter = Starter::new(&Arc::new(Sandbox::new()), "");
     starter.replace_program("started");
     let files = [
         ("src/lib.rs", true),
@@ -262,7 +262,7 @@ fn a_change_to_a_source_of_either_crate_makes_the_program_stale() {
 
 #[test]
 fn who_waits_for_an_answer_gets_it_from_a_stale_program_without_a_word() {
-    let starter = Starter::new(&Arc::new(Sandbox::lenient()), "");
+    let starter = Starter::new(&Arc::new(Sandbox::new()), "");
     starter.replace_program("started");
     starter.make_stale();
     for arguments in [&["status"][..], &["status", "a"], &["completions", "bash"]] {
@@ -278,7 +278,7 @@ fn who_waits_for_an_answer_gets_it_from_a_stale_program_without_a_word() {
 #[test]
 fn a_service_without_a_program_builds_one() {
     let starter = Starter::new(
-        &Arc::new(Sandbox::lenient()),
+        &Arc::new(Sandbox::new()),
         "mv \"$CARGO_TARGET_DIR/new\" \"$CARGO_TARGET_DIR/release/statekeeper\"",
     );
     starter.script("target/new", "echo built");
@@ -291,7 +291,7 @@ fn a_service_without_a_program_builds_one() {
 
 #[test]
 fn the_command_that_a_stale_service_names_builds_what_its_next_start_takes_and_starts_nothing() {
-    let starter = Starter::new(&Arc::new(Sandbox::lenient()), "");
+    let starter = Starter::new(&Arc::new(Sandbox::new()), "");
     starter.replace_program("started");
     starter.make_stale();
     let service = || {
@@ -325,7 +325,7 @@ fn the_command_that_a_stale_service_names_builds_what_its_next_start_takes_and_s
 
 #[test]
 fn a_build_that_fails_or_is_interrupted_leaves_the_old_program() {
-    let starter = Starter::new(&Arc::new(Sandbox::lenient()), "exit 1");
+    let starter = Starter::new(&Arc::new(Sandbox::new()), "exit 1");
     starter.replace_program("started");
     for cargo in [
         "exit 1",
@@ -350,7 +350,7 @@ fn a_build_that_fails_or_is_interrupted_leaves_the_old_program() {
 
 #[test]
 fn a_running_node_keeps_its_own_program_when_another_one_takes_its_place() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let program = sandbox.path("statekeeper");
     install(binary(), &program);
     let mut node = sandbox.command(&program);
@@ -373,7 +373,7 @@ fn a_running_node_keeps_its_own_program_when_another_one_takes_its_place() {
 
 #[test]
 fn bad_arguments_print_the_usage_and_exit_65() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     for arguments in [
         &[][..],
         &["a", "b"],
@@ -403,7 +403,7 @@ fn bad_arguments_print_the_usage_and_exit_65() {
 /// As `start.sh --help | head -1` does.
 #[test]
 fn a_reader_that_has_gone_changes_no_exit_code() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     for (arguments, code) in [
@@ -429,7 +429,7 @@ fn a_reader_that_has_gone_changes_no_exit_code() {
 
 #[test]
 fn help_and_version_go_to_stdout_and_exit_0() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let help = sandbox.run(&["--help"], "");
     assert_eq!((help.code, help.stderr.as_str()), (Some(0), ""));
     for option in [
@@ -453,7 +453,7 @@ fn help_and_version_go_to_stdout_and_exit_0() {
 
 #[test]
 fn a_cluster_with_piped_input_prints_results_alone_and_leaves_no_process() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let input = "reward_player player1 5\nreward_player player1 a\nreward_player player1 2\n\n# done\nlocal_players";
     let ended = sandbox.run(&["--cluster", "3"], input);
     assert_eq!(ended.code, Some(1), "one command failed: {ended:?}");
@@ -474,7 +474,7 @@ fn a_cluster_with_piped_input_prints_results_alone_and_leaves_no_process() {
 
 #[test]
 fn the_nodes_of_a_cluster_end_with_a_parent_that_is_killed() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let mut command = sandbox.command(binary());
     let log = sandbox.open_log("cluster");
     command
@@ -501,7 +501,7 @@ fn the_nodes_of_a_cluster_end_with_a_parent_that_is_killed() {
 
 #[test]
 fn a_node_without_a_shell_runs_until_sigterm_and_leaves_gracefully() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let mut spec = cluster.spec("c").option("--connect", "a");
     spec.options.push("--no-shell".to_owned());
     let silent = cluster.add_as(spec);
@@ -523,7 +523,7 @@ fn a_node_without_a_shell_runs_until_sigterm_and_leaves_gracefully() {
 
 #[test]
 fn options_come_from_the_environment_too() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;
     let addr = sandbox.addr(21_700);
     let mut command = sandbox.command(binary());

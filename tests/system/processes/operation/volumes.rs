@@ -20,7 +20,7 @@ fn mount(dir: &Path) {
 
 #[test]
 fn a_node_starts_again_after_its_cookie_and_its_data_were_mounted_anew() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     for start in 1..=3 {
         let ended = sandbox.run(&["a"], "nodes\n");
         assert_eq!(ended.code, Some(0), "start {start}: {ended:?}");
@@ -37,7 +37,7 @@ fn a_node_starts_again_after_its_cookie_and_its_data_were_mounted_anew() {
 
 #[test]
 fn a_secret_that_everybody_in_a_container_can_read_is_taken_and_any_other_such_file_is_refused() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let secret = sandbox.path("secret");
     fs::create_dir(&secret).expect("a directory");
     // Kubernetes mounts a secret with such links.

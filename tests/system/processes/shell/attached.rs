@@ -27,7 +27,7 @@ fn sockets(sandbox: &Sandbox) -> Vec<PathBuf> {
 
 #[test]
 fn one_command_prints_its_answer_and_ends_with_its_status() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let reward = cluster.sandbox.eval("a", "reward_player player1 5");
     reward.assert_stdout(0, "5\n");
     assert_eq!(cluster.node("b").points("player1"), 5);
@@ -45,7 +45,7 @@ fn one_command_prints_its_answer_and_ends_with_its_status() {
 
 #[test]
 fn a_node_that_does_not_run_is_named_with_those_that_do() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     cluster.add("a");
     let nobody = cluster.sandbox.eval("nobody", "view");
     nobody.assert_stdout(1, "");
@@ -59,7 +59,7 @@ fn a_node_that_does_not_run_is_named_with_those_that_do() {
 
 #[test]
 fn the_socket_is_its_users_alone_and_goes_with_the_node() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
     let socket = sockets(&cluster.sandbox).pop().expect("a socket");
     let mode = fs::metadata(&socket)
@@ -80,7 +80,7 @@ fn the_socket_is_its_users_alone_and_goes_with_the_node() {
 
 #[test]
 fn a_suspended_node_can_be_asked_what_it_waits_for() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::with_short_leases(3);
     for name in ["a", "b"] {
         cluster.stop(name);
     }
@@ -101,7 +101,7 @@ fn a_suspended_node_can_be_asked_what_it_waits_for() {
 
 #[test]
 fn a_frozen_node_is_not_waited_for_and_does_nothing_later() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     assert_eq!(cluster.node("a").reward("player1", 5), "5");
     cluster.stop("a");
     let silent = cluster.sandbox.eval("a", "reward_player player1 1");

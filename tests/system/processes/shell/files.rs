@@ -17,7 +17,7 @@ fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
 
 #[test]
 fn a_script_that_windows_has_saved_gives_the_same_answers() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;
     let lines = "reward_player \"bücher 1\" 0  \r\n\r\n# x\r\nplayers\r\n\u{1a}";
     for (name, script) in [
@@ -44,7 +44,7 @@ fn a_script_that_windows_has_saved_gives_the_same_answers() {
 
 #[test]
 fn a_cookie_that_windows_has_saved_opens_the_same_cluster() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     cluster.add("a");
     let sandbox = &cluster.sandbox;
     let cookie = sandbox.path("home").join(".statekeeper.cookie");
@@ -66,7 +66,7 @@ fn a_cookie_that_windows_has_saved_opens_the_same_cluster() {
 
 #[test]
 fn start_sh_runs_in_a_clone_of_git_for_windows() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let (source, clone) = (sandbox.path("source"), sandbox.path("clone"));
     fs::create_dir(&source).expect("a directory");
     let attributes = start_sh().with_file_name(".gitattributes");

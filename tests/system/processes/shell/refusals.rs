@@ -12,7 +12,7 @@ use statekeeper_harness::wait_until;
 
 #[test]
 fn a_bad_name_is_refused() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let a = cluster.node("a");
     let longest = "x".repeat(255);
     for name in [
@@ -43,7 +43,7 @@ fn a_bad_name_is_refused() {
 
 #[test]
 fn a_total_out_of_range_is_refused_and_unchanged() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let (a, b) = (cluster.node("a"), cluster.node("b"));
     for beyond in [
         "9223372036854775808",
@@ -75,7 +75,7 @@ fn a_total_out_of_range_is_refused_and_unchanged() {
 
 #[test]
 fn a_command_that_cannot_be_understood_is_explained() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
     for (line, expected) in [
         ("rewrd_player player1 5", "'help' lists all"),
@@ -111,7 +111,7 @@ fn a_command_that_cannot_be_understood_is_explained() {
 
 #[test]
 fn two_established_clusters_refuse_each_other_and_go_on() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     cluster.add_all(["a", "b", "c", "d"].map(|name| cluster.spec(name)));
     assert_eq!(cluster.node("a").ask("connect b"), "true");
     assert_eq!(cluster.node("c").ask("connect d"), "true");
@@ -134,7 +134,7 @@ fn two_established_clusters_refuse_each_other_and_go_on() {
 
 #[test]
 fn a_node_cannot_be_connected_to_itself() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
     let addr = a.addr();
     for peer in ["a".to_owned(), format!("a@{addr}"), format!("b@{addr}")] {
@@ -149,7 +149,7 @@ fn a_node_cannot_be_connected_to_itself() {
 
 #[test]
 fn lines_may_end_as_elsewhere_and_what_is_no_text_is_skipped() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let a = cluster.node("a");
     assert_eq!(a.ask("reward_player player1 5\r"), "5");
     let mut child = cluster.sandbox.command(binary());
@@ -174,7 +174,7 @@ fn lines_may_end_as_elsewhere_and_what_is_no_text_is_skipped() {
 
 #[test]
 fn a_node_whose_reader_has_gone_leaves() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let mut command = cluster.sandbox.command(binary());
     command
         .args(["c", "--connect", "a"])

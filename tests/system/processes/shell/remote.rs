@@ -31,7 +31,7 @@ fn eval(cluster: &Cluster, node: &str, command: &str) -> Ended {
 
 #[test]
 fn a_shell_reaches_a_node_of_another_machine_and_its_answers_come_whole() {
-    let cluster = machines(Sandbox::lenient());
+    let cluster = machines(Sandbox::new());
     let b = cluster.node("b");
     // Only b lists the players on b. The full list of names needs several records.
     let player = |number: u32| format!("{}-{number:03}", "x".repeat(200));
@@ -102,7 +102,7 @@ fn wait_connected(silent: &TcpListener) -> TcpStream {
 
 #[test]
 fn an_answer_may_take_longer_than_a_handshake() {
-    let cluster = machines(Sandbox::lenient());
+    let cluster = machines(Sandbox::new());
     let silent = TcpListener::bind(cluster.sandbox.addr(21_700)).expect("a free port");
     let slow = eval(&cluster, "b", &slow_command(&silent));
     slow.assert_stderr(1, "no answer from");
@@ -129,7 +129,7 @@ fn the_outcome_is_unknown_if_the_node_is_lost_while_it_answers() {
 
 #[test]
 fn a_frozen_node_elsewhere_is_not_waited_for_and_does_nothing_later() {
-    let cluster = machines(Sandbox::lenient());
+    let cluster = machines(Sandbox::new());
     assert_eq!(cluster.node("a").reward("player1", 5), "5");
     cluster.stop("b");
     let silent = eval(&cluster, "b", "reward_player player1 1");

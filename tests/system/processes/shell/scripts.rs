@@ -10,7 +10,7 @@ use statekeeper_harness::sandbox::Sandbox;
 
 #[test]
 fn a_command_that_fails_shows_on_stderr_and_in_the_exit_code() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let script = |input: &str| cluster.sandbox.run(&["c", "--connect", "a"], input);
     let good = script("reward_player player1 5\n# a comment\n\nlocal_players\n");
     good.assert_stdout(0, "5\nplayer1 5\n");
@@ -32,7 +32,7 @@ fn a_command_that_fails_shows_on_stderr_and_in_the_exit_code() {
 
 #[test]
 fn an_error_names_its_line_and_side_by_side_it_has_the_same_number() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let lines = "\u{feff}reward_player a 1\n\n# x\nwhereis nobody\nreward_player c\n";
     let script = |option: &[&str]| {
         let arguments = [&["--remsh", "a"], option].concat();
@@ -57,7 +57,7 @@ fn an_error_names_its_line_and_side_by_side_it_has_the_same_number() {
 
 #[test]
 fn an_answer_that_does_not_fit_on_the_disk_is_a_failure() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let input = sandbox.path("input");
     std::fs::write(&input, "nodes\n").expect("an input");
     let full = OpenOptions::new()
@@ -77,7 +77,7 @@ fn an_answer_that_does_not_fit_on_the_disk_is_a_failure() {
 
 #[test]
 fn a_node_that_could_not_hand_over_says_so_in_its_exit_code() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::with_short_leases(3);
     for name in ["a", "b"] {
         cluster.stop(name);
     }

@@ -15,7 +15,7 @@ fn status(sandbox: &Sandbox, arguments: &[&str]) -> Ended {
 
 #[test]
 fn status_tells_in_one_line_and_by_its_exit_code_whether_a_node_serves() {
-    let cluster = Cluster::empty(Sandbox::new());
+    let cluster = Cluster::empty(Sandbox::with_short_leases());
     let sandbox = &cluster.sandbox;
     let none = status(sandbox, &[]);
     none.assert_stdout(1, "");
@@ -66,7 +66,7 @@ fn status_tells_in_one_line_and_by_its_exit_code_whether_a_node_serves() {
 
 #[test]
 fn help_replay_and_completions_explain_and_start_no_node() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let help = sandbox.run(&["help"], "");
     assert_eq!(
         (help.code, &help.stdout),
@@ -93,7 +93,7 @@ fn help_replay_and_completions_explain_and_start_no_node() {
 
 #[test]
 fn a_shell_that_sources_the_completions_knows_the_options() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let script = sandbox.run(&["completions", "bash"], "");
     assert_eq!((script.code, &*script.stderr), (Some(0), ""));
     let complete = r#"
@@ -114,14 +114,14 @@ fn a_shell_that_sources_the_completions_knows_the_options() {
 
 #[test]
 fn a_node_that_is_called_like_a_command_starts_with_its_host() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let ended = sandbox.run(&["help@host"], "view\n");
     assert!(ended.stdout.contains("members: help@host\n"), "{ended:?}");
 }
 
 #[test]
 fn the_texts_name_the_program_as_it_was_called() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let own = sandbox.run(&["--help"], "").stdout;
     assert!(own.contains("Usage: statekeeper NODE_NAME") && own.contains(binary()));
     assert!(!own.contains("start.sh"), "{own}");
@@ -136,7 +136,7 @@ fn the_texts_name_the_program_as_it_was_called() {
 
 #[test]
 fn variables_that_are_set_but_empty_count_as_unset() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let mut node = Command::new(binary());
     node.env_clear()
         .arg("a")
@@ -175,7 +175,7 @@ fn variables_that_are_set_but_empty_count_as_unset() {
 
 #[test]
 fn a_pasted_command_line_is_understood() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let ended = cluster
         .sandbox
         .run(&["“c”", "—connect", "\u{200b}a"], "view\n");
@@ -184,7 +184,7 @@ fn a_pasted_command_line_is_understood() {
 
 #[test]
 fn a_node_whose_list_is_misspelt_tells_which_nodes_run() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let mut node = cluster.sandbox.command(binary());
     node.args(["c", "--connect", "aa"]);
     let ended = run(node, "nodes\n");
@@ -202,7 +202,7 @@ fn a_node_whose_list_is_misspelt_tells_which_nodes_run() {
 /// A health check runs often, and must not wait for a build.
 #[test]
 fn status_builds_nothing() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let mut script = sandbox.command(start_sh());
     script
         .env("CARGO_TARGET_DIR", sandbox.path("nothing"))

@@ -94,7 +94,7 @@ impl Terminal {
 
 #[test]
 fn the_shell_shows_prompts_and_keepers_and_ctrl_d_leaves() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &[]);
     terminal.prompt(1);
     terminal.line("connect a");
@@ -123,7 +123,7 @@ fn the_shell_shows_prompts_and_keepers_and_ctrl_d_leaves() {
 
 #[test]
 fn the_shell_completes_commands_and_players() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a"]);
     terminal.prompt(1);
     terminal.line("reward_player scrooge 5");
@@ -147,7 +147,7 @@ fn the_shell_completes_commands_and_players() {
 
 #[test]
 fn ctrl_c_cancels_a_line_and_the_shell_goes_on() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let mut terminal = Terminal::start(&sandbox, "t", &[]);
     terminal.prompt(1);
     terminal.keys("reward_player player1 5");
@@ -173,7 +173,7 @@ fn ctrl_c_cancels_a_line_and_the_shell_goes_on() {
 
 #[test]
 fn lines_that_are_typed_ahead_are_answered_one_after_the_other() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a"]);
     terminal.prompt(1);
     terminal.keys("reward_player player1 5\rreward_player player1 6\rreward_player player1 7\r");
@@ -187,7 +187,7 @@ fn lines_that_are_typed_ahead_are_answered_one_after_the_other() {
 
 #[test]
 fn the_history_lasts_across_starts() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let mut terminal = Terminal::start(&sandbox, "t", &[]);
     terminal.prompt(1);
     terminal.line("help forget");
@@ -217,7 +217,7 @@ fn the_history_lasts_across_starts() {
 #[test]
 #[ignore = "slow"]
 fn a_suspended_node_says_so_at_the_prompt() {
-    let cluster = Cluster::start(2);
+    let cluster = Cluster::with_short_leases(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a"]);
     terminal.prompt(1);
     let a = cluster.node("a");
@@ -242,7 +242,7 @@ fn a_suspended_node_says_so_at_the_prompt() {
 
 #[test]
 fn a_shell_that_is_attached_to_a_service_works_as_its_own_would_and_detaches() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let mut spec = cluster.spec("c").option("--connect", "a");
     spec.options.push("--no-shell".to_owned());
     let service = cluster.add_as(spec);
@@ -293,7 +293,7 @@ fn a_shell_that_is_attached_to_a_service_works_as_its_own_would_and_detaches() {
 
 #[test]
 fn after_leave_a_node_does_not_look_for_its_cluster_and_after_quit_it_does() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let start = |options: &[&str], nodes: &str, end: &str| {
         let mut terminal = Terminal::start(&cluster.sandbox, "t", options);
         terminal.prompt(1);
@@ -311,7 +311,7 @@ fn after_leave_a_node_does_not_look_for_its_cluster_and_after_quit_it_does() {
 
 #[test]
 fn the_shell_names_the_file_that_makes_a_crash_happen_again() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a"]);
     terminal.prompt(1);
     terminal.line("reward_player player1 a");
@@ -324,7 +324,7 @@ fn the_shell_names_the_file_that_makes_a_crash_happen_again() {
 
 #[test]
 fn a_log_line_appears_above_the_line_that_is_being_edited() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a", "--log", "info"]);
     terminal.prompt(1);
     terminal.keys("reward_player ann 4");

@@ -22,7 +22,7 @@ fn three_terminals(cluster: &Cluster) -> (Arc<Node>, String) {
 
 #[test]
 fn the_transcript_of_the_readme_holds_line_by_line() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let (node, host) = three_terminals(&cluster);
     assert_eq!(node.ask(&format!("connect app_node2@{host}")), "true");
     assert_eq!(node.ask(&format!("connect app_node3@{host}")), "true");
@@ -45,7 +45,7 @@ fn the_transcript_of_the_readme_holds_line_by_line() {
 
 #[test]
 fn the_lines_of_the_erlang_original_can_be_pasted() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let (node, host) = three_terminals(&cluster);
     assert_eq!(node.ask("interface:local_players()."), "(none)");
     assert_eq!(
@@ -80,7 +80,7 @@ fn the_lines_of_the_erlang_original_can_be_pasted() {
 
 #[test]
 fn one_connect_to_any_member_connects_all() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     cluster.add_all(["a", "b", "c", "d"].map(|name| cluster.spec(name)));
     assert_eq!(cluster.node("a").ask("connect b"), "true");
     assert_eq!(cluster.node("c").ask("connect b"), "true");
@@ -99,7 +99,7 @@ fn one_connect_to_any_member_connects_all() {
 
 #[test]
 fn crossed_and_crowded_connects_end_in_one_cluster() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let names = ["a", "b", "c", "d", "e"];
     cluster.add_all(names.map(|name| cluster.spec(name)));
     let crossed = [("a", "b"), ("b", "a")];

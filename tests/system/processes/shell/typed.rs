@@ -6,7 +6,7 @@ use statekeeper_harness::sandbox::Sandbox;
 
 #[test]
 fn a_pasted_line_rewards_no_player_that_nobody_meant() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let node = cluster.node("a");
     let mut total = 100;
     assert_eq!(node.reward("player1", total), "100");
@@ -38,7 +38,7 @@ fn a_pasted_line_rewards_no_player_that_nobody_meant() {
 
 #[test]
 fn a_name_with_typographic_or_invisible_characters_is_shown_as_it_has_to_be_typed() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let node = cluster.node("a");
     let names = [
         "\"\\x{200b}x\"",
@@ -61,7 +61,7 @@ fn a_name_with_typographic_or_invisible_characters_is_shown_as_it_has_to_be_type
 
 #[test]
 fn all_players_are_listed_and_read_and_none_is_created() {
-    let cluster = Cluster::lenient(3);
+    let cluster = Cluster::start(3);
     let players = load::players("player", 12);
     for (player, name) in players.iter().zip(["a", "b", "c"].into_iter().cycle()) {
         assert_eq!(cluster.node(name).reward(player, 5), "5");
@@ -90,7 +90,7 @@ fn all_players_are_listed_and_read_and_none_is_created() {
 
 #[test]
 fn a_guess_for_a_harmless_word_is_harmless() {
-    let sandbox = Sandbox::lenient();
+    let sandbox = Sandbox::new();
     let ended = sandbox.run(&["a"], "self().\nclear\nplayer\n");
     assert!(!ended.stderr.contains("delete"), "{ended:?}");
     assert!(!ended.stderr.contains("reward"), "{ended:?}");
@@ -102,7 +102,7 @@ fn a_guess_for_a_harmless_word_is_harmless() {
 
 #[test]
 fn who_asks_for_a_node_as_if_it_were_a_player_is_told_so() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     for line in ["kill b", "whereis b"] {
         let answer = cluster.node("a").ask(line);
         assert!(answer.starts_with("error: b is a node"), "{answer}");
@@ -113,7 +113,7 @@ fn who_asks_for_a_node_as_if_it_were_a_player_is_told_so() {
 
 #[test]
 fn a_delete_that_is_asked_again_under_its_id_takes_no_later_player() {
-    let cluster = Cluster::lenient(2);
+    let cluster = Cluster::start(2);
     let [a, b] = ["a", "b"].map(|name| cluster.node(name));
     assert_eq!(a.reward("p", 5), "5");
     assert_eq!(a.ask("delete_player p --id 7"), "deleted");

@@ -51,7 +51,7 @@ impl Deployment {
     /// None if the test is skipped.
     fn start(release: u8) -> Option<Self> {
         Kind::Haproxy.is_installed().then_some(())?;
-        let cluster = Cluster::empty(Sandbox::lenient());
+        let cluster = Cluster::empty(Sandbox::new());
         cluster.add_all(NODES.map(|name| spec(&cluster, name, release)));
         cluster.wait_serving();
         let upstreams = NODES.map(|name| http_addr(&cluster.sandbox, name));
@@ -258,7 +258,7 @@ mod releases {
 
 #[test]
 fn a_stream_goes_past_an_unreadable_event_and_the_shell_handles_a_removed_type() {
-    let cluster = Cluster::empty(Sandbox::lenient());
+    let cluster = Cluster::empty(Sandbox::new());
     let start = |release| {
         cluster.add_all(NODES.map(|name| spec(&cluster, name, release)));
         cluster.wait_serving();
