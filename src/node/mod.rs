@@ -98,6 +98,10 @@ impl fmt::Debug for Node {
 }
 
 impl Node {
+    /// The time from the end of the drain until a leaving node has departed.
+    #[doc(hidden)]
+    pub const LEAVE_MAX: std::time::Duration = shutdown::LEAVE_MAX;
+
     /// This node's name.
     pub fn name(&self) -> &NodeName {
         &self.shared.name

@@ -46,6 +46,9 @@ use crate::runtime::inbox::Wake;
 use crate::runtime::inbox::messages::{ToMembers, ToShard};
 use crate::runtime::shared::Shared;
 
+/// The time from the end of the drain until a leaving node has departed. The handover, the farewell
+/// and the last checkpoint share it.
+pub(super) const LEAVE_MAX: Duration = Duration::from_secs(8);
 /// The timeout for a leaving node to finish its jobs, drain its open requests, and hand over its
 /// data.
 const HAND_OVER_MAX: Duration = Duration::from_secs(7);
@@ -53,8 +56,8 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(7);
 const QUIESCE_MAX: Duration = Duration::from_millis(3_500);
 /// If draining takes longer than this, the actors that other nodes call move away meanwhile.
 const EVACUATE_AFTER: Duration = Duration::from_millis(50);
-/// The timeout for saying farewell and closing the network. Anything slower continues in the
-/// background.
+/// The timeout for saying farewell and closing the network, if the handover has left that much.
+/// Anything slower continues in the background.
 const DEPART_MAX: Duration = Duration::from_secs(1);
 /// The last checkpoint gets the time that the handover and the farewell have left, but at least
 /// this much.
@@ -64,13 +67,7 @@ const CLOSE_MIN: Duration = Duration::from_millis(500);
 /// continues in the background.
 const END_MAX: Duration = Duration::from_secs(1);
 /// `docker stop` kills a process 10 s after SIGTERM.
-const _: () = assert!(
-    HAND_OVER_MAX.as_millis()
-        + DEPART_MAX.as_millis()
-        + CLOSE_MIN.as_millis()
-        + END_MAX.as_millis()
-        < 10_000
-);
+const _: () = assert!(LEAVE_MAX.as_millis() + END_MAX.as_millis() < 10_000);
 
 /// Triggers and observes the shutdown of a node. The node's handles share it. When it is dropped,
 /// the node leaves.
@@ -126,9 +123,10 @@ impl ShutdownHandle {
                 never = jobs::watch_lease(&shared) => match never {},
             };
             shared.begin_leave();
-            let departing = depart(Arc::clone(&shared), why.clone(), for_good);
-            let _ = timeout(DEPART_MAX, tokio::spawn(departing)).await;
-            let until = (began + HAND_OVER_MAX + DEPART_MAX).max(Instant::now() + CLOSE_MIN);
+            let depart_max = depart_timeout(began.elapsed());
+            let departing = depart(Arc::clone(&shared), why.clone(), for_good, depart_max);
+            let _ = timeout(depart_max, tokio::spawn(departing)).await;
+            let until = (began + LEAVE_MAX).max(Instant::now() + CLOSE_MIN);
             let why = disk::close(&shared, why, for_good, until).await;
             drop(temp_dir);
             if for_good && let (Some(net), Some(claim)) = (shared.net(), &claim) {
@@ -288,11 +286,17 @@ async fn quiesce(shared: &Shared, time: Duration) {
     }
 }
 
+/// The timeout of [`depart`], so long after the shutdown began. It spares the time of the last
+/// checkpoint. A stall beyond the handover's timeout does not shorten it.
+fn depart_timeout(elapsed: Duration) -> Duration {
+    DEPART_MAX.min(LEAVE_MAX - CLOSE_MIN - elapsed.min(HAND_OVER_MAX))
+}
+
 /// Says farewell if the leave did not, and closes the network.
-async fn depart(shared: Arc<Shared>, why: Stopped, for_good: bool) {
+async fn depart(shared: Arc<Shared>, why: Stopped, for_good: bool, time: Duration) {
     if why != Stopped::Left(Ok(())) {
         let farewell = |reply_tx| ToMembers::Farewell { for_good, reply_tx };
-        let _ = timeout(DEPART_MAX / 2, shared.members.ask(farewell)).await;
+        let _ = timeout(time / 2, shared.members.ask(farewell)).await;
     }
     if let Some(net) = shared.net() {
         net.stop().await;
@@ -364,5 +368,18 @@ impl Actor for Root {
             .lifecycle
             .fail(format!("actor {}: {reason}", actor.get_id()));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_farewell_and_the_last_checkpoint_fit_after_any_handover() {
+        for handover in [Duration::ZERO, QUIESCE_MAX, HAND_OVER_MAX] {
+            assert!(handover + depart_timeout(handover) + CLOSE_MIN <= LEAVE_MAX);
+        }
+        assert!(depart_timeout(2 * LEAVE_MAX) >= DEPART_MAX / 2);
     }
 }

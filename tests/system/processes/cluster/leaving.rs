@@ -173,9 +173,7 @@ fn a_leave_in_which_nobody_answers_ends_in_time_and_loses_nothing() {
     assert!(took < STOP_MAX, "it would have been killed: {took:?}");
     assert_eq!(ended.code(), Some(1));
     let log = cluster.sandbox.log("a");
-    // If the last checkpoint is slow, the timeout of the process expires before the node's.
-    let reports = ["left without handing over", "not handed over within"];
-    assert!(reports.iter().any(|it| log.contains(it)), "{log}");
+    assert!(log.contains("left without handing over"), "{log}");
     cluster.wait_serving();
     cluster.node("b").assert_points(&players, 5);
 }
