@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::reach::{broken, reach, reach_there};
 use super::relay::find_relay;
@@ -28,6 +29,15 @@ use crate::wire::IncompatibleRelease;
 
 /// The limit on concurrent dials.
 const DIALS_MAX: usize = 256;
+
+/// The delay before each request for a relay, while the direct path is silent. A peer that has just
+/// stalled refuses a request, or answers it too late. After the last one, only the direct path is
+/// left.
+const RELAY_DELAYS: [Duration; 3] = [
+    Duration::ZERO,
+    Duration::from_millis(500),
+    Duration::from_millis(1_500),
+];
 
 /// The result of a dial. None while the dial is in progress.
 type DialOutcome = Option<Result<Member, DialError>>;
@@ -200,23 +210,33 @@ pub(super) async fn find_path(
 ) -> Result<(TcpStream, ConnectionPurpose), DialError> {
     let failed = |why| DialError::new(why, addr);
     let mut direct = pin!(reach(hub, addr));
-    let reached = timeout(hub.config.silence, &mut direct).await;
+    let head_start = hub.config.silence.min(hub.config.dial_timeout / 2);
+    let reached = timeout(head_start, &mut direct).await;
     let target = expect.filter(|name| name.contains('@')).map(NodeName::new);
-    let relay = async {
-        match &target {
-            Some(target) => find_relay(hub, target, addr).await,
-            None => None,
+    let relay = || async { find_relay(hub, target.as_ref()?, addr).await };
+    let repeated_relay = async {
+        for delay in RELAY_DELAYS {
+            sleep(delay).await;
+            if let Some(path) = relay().await {
+                return Some(path);
+            }
         }
+        None
+    };
+    let reached = match reached {
+        Ok(reached) => reached,
+        Err(_) => tokio::select! {
+            biased;
+            reached = direct => reached,
+            Some(path) = repeated_relay => return Ok(path),
+        },
     };
     match reached {
-        Ok(Ok(socket)) => Ok((socket, ConnectionPurpose::Link)),
+        Ok(socket) => Ok((socket, ConnectionPurpose::Link)),
         // The path works, but the process is gone.
-        Ok(Err(Why::NobodyListens)) => Err(failed(Why::NobodyListens)),
-        Ok(Err(why)) => relay.await.ok_or_else(|| failed(why)),
-        Err(_) => match relay.await {
-            Some(way) => Ok(way),
-            None => Ok((direct.await.map_err(failed)?, ConnectionPurpose::Link)),
-        },
+        Err(Why::NobodyListens) => Err(failed(Why::NobodyListens)),
+        // The cause is known, so the caller gets it without further delay.
+        Err(why) => relay().await.ok_or_else(|| failed(why)),
     }
 }
 

@@ -185,7 +185,7 @@ async fn a_third_node_relays_when_there_is_no_direct_path() {
         one.dial(other).await.unwrap();
     }
     // A newcomer that cannot be reached directly.
-    let dialled = retried(async || a.net.dial(Some("b@links"), &b.me.addr).await).await;
+    let dialled = a.net.dial(Some("b@links"), &b.me.addr).await.unwrap();
     assert_eq!(dialled, b.me);
     until("b knows of it as well", || is_relayed(&b, &a)).await;
     assert!(is_relayed(&a, &b));
@@ -196,7 +196,10 @@ async fn a_third_node_relays_when_there_is_no_direct_path() {
     });
     b.net.answer_with(&echo);
     let mut answer = Vec::new();
-    retried(async || a.net.ask(&b.me.id.name, b"hello", &mut answer).await).await;
+    a.net
+        .ask(&b.me.id.name, b"hello", &mut answer)
+        .await
+        .unwrap();
     assert_eq!(answer, b"hello");
     // The direct path recovers, breaks again, and recovers again.
     for is_partitioned in [false, true, false] {
@@ -225,14 +228,24 @@ async fn a_third_node_relays_when_there_is_no_direct_path() {
     }
 }
 
-/// Makes up to three attempts. Each asks for a relay once, and a stalled node does not relay.
-async fn retried<T, E: std::fmt::Debug>(mut attempt: impl AsyncFnMut() -> Result<T, E>) -> T {
-    for _ in 0..2 {
-        if let Ok(value) = attempt().await {
-            return value;
-        }
+#[tokio::test]
+async fn a_dial_asks_again_for_a_relay() {
+    let partitions: Arc<Partitions> = Arc::default();
+    let a = Node::start("a@links", &partitions).await;
+    let b = Node::start("b@links", &partitions).await;
+    let c = Node::start("c@links", &partitions).await;
+    partitions.set(a.net.local_addr(), b.net.local_addr(), true);
+    b.dial(&c).await.unwrap();
+    // At its first request, a has no peer that could relay.
+    let link_later = async {
+        tokio::time::sleep(a.net.hub.config.silence * 5 / 4).await;
+        a.dial(&c).await.unwrap();
+    };
+    let (dialled, ()) = tokio::join!(a.net.dial(Some("b@links"), &b.me.addr), link_later);
+    assert_eq!(dialled, Ok(b.me.clone()));
+    for node in [a, b, c] {
+        node.net.stop().await;
     }
-    attempt().await.unwrap()
 }
 
 /// Makes two nodes exchange frames all the time, as members of a cluster do.
