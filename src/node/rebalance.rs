@@ -43,6 +43,11 @@ pub enum RebalanceError {
     /// Actors were still moving after five minutes.
     #[error("actors were still moving after five minutes; ask again to move the rest")]
     TimedOut,
+    /// The moves of some actors have timed out for ten seconds. All others have moved.
+    #[error(
+        "some actors have stayed, because their calls did not finish in time for a move; see 'slow_handlers', and ask again when they have"
+    )]
+    Stalled,
 }
 
 /// Ends a request when it is dropped, even if the caller stops waiting.
@@ -77,6 +82,7 @@ impl Node {
             let answer = lock(rebalancer).status(number);
             match answer {
                 RebalanceStatus::Done => break,
+                RebalanceStatus::Stalled => return Err(RebalanceError::Stalled),
                 _ if self.is_leaving() || available_at.elapsed() > UNAVAILABLE_MAX => {
                     return Err(RebalanceError::Unavailable);
                 }

@@ -197,20 +197,24 @@ async fn an_actor_that_is_never_idle_moves_with_its_timer_and_its_followers() ->
 }
 
 #[tokio::test]
-async fn an_actor_whose_handler_waits_stays_and_goes_on() -> Res {
+async fn a_request_reports_an_actor_that_stays_because_its_handler_waits() -> Res {
     let shared = Counter::default();
     let cluster = cluster(3, &shared, steady).await?;
     pull(&cluster, "slow", 1).await?;
     let slow = counter(&cluster, 1, "slow");
     let rebalance = async {
         shared.gate.has(1).await;
-        assert_eq!(cluster.node(1).rebalance().await?.moved, 0);
+        assert_eq!(
+            cluster.node(1).rebalance().await,
+            Err(RebalanceError::Stalled)
+        );
         shared.gate.open();
         Res::Ok(())
     };
     tokio::try_join!(async { Ok(run(&slow, [Wait]).await?) }, rebalance)?;
     let total = run(&slow, add_and_cast()).await?;
     assert_eq!((total, shared.gate.arrivals()), (1, 2));
+    assert_eq!(cluster.node(1).rebalance().await?.moved, 1);
     Ok(())
 }
 

@@ -22,6 +22,9 @@ pub struct NodeLoad {
     /// For how many more milliseconds an import through it counts as running.
     #[serde(default, skip_serializing_if = "is_default")]
     pub import_ms: u64,
+    /// The latest rebalance request for which its moves keep timing out; 0 if there is none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stalled_rebalance: u64,
 }
 
 /// The inputs that one member gives to rebalancing.
@@ -42,7 +45,7 @@ pub struct Activity {
     pub asks: u64,
     /// The latest such request for which it has nothing to move.
     pub answers: u64,
-    /// Its jobs.
+    /// Its jobs. No field can follow, since this default does not serialize as a zero byte.
     #[serde(default, skip_serializing_if = "is_default")]
     pub jobs: JobLoad,
 }

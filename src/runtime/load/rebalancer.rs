@@ -29,9 +29,12 @@ const PLAN_EVERY: Duration = Duration::from_millis(600);
 const PLANNED_PER_HOST: u64 = 165;
 const HOSTS_MIN: u64 = 4;
 
-/// The quiet period: a node answers a request when it has scanned all actors and has moved none for
-/// this long. It covers two plans.
+/// The quiet period: a node answers a request when it has scanned all actors and has tried to move
+/// none for this long. It covers two plans.
 const QUIET: Duration = Duration::from_millis(1_500);
+
+/// A node reports a request as stalled when its moves have only timed out for this long.
+const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// The rebalancer of one node.
 #[derive(Debug)]
@@ -46,6 +49,8 @@ pub(crate) struct Rebalancer {
     has_shrunk: bool,
     own: Activity,
     peers: BTreeMap<NodeId, Activity>,
+    /// The [`stalled_request`](Self::stalled_request) of each peer.
+    stalled_peers: BTreeMap<NodeId, u64>,
     /// How many local callers wait for a result.
     waiting_callers: usize,
     request: Option<RebalanceRequest>,
@@ -62,8 +67,10 @@ pub(crate) struct Rebalancer {
 #[derive(Clone, Copy, Debug)]
 struct RebalanceRequest {
     number: u64,
-    /// The shards' progress, and the time, when the request arrived or an actor last moved.
+    /// The shards' progress, and the time, when the request arrived or a move last ended.
     quiet_since: (MoveProgress, Instant),
+    /// When the first move was aborted since the last one that succeeded.
+    aborting_since: Option<Instant>,
 }
 
 /// The moves that are allowed now.
@@ -79,6 +86,7 @@ struct Plan {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MoveProgress {
     pub(crate) moves: u64,
+    pub(crate) aborts: u64,
     /// The minimum and maximum number of complete scans among the shards.
     pub(crate) scans: (u64, u64),
 }
@@ -89,6 +97,8 @@ pub(crate) enum RebalanceStatus {
     /// A member is not serving with all copies in place, is leaving, or has not reported yet.
     Unavailable,
     UnderWay,
+    /// Only actors whose moves time out are left to move.
+    Stalled,
     Done,
 }
 
@@ -105,6 +115,7 @@ impl Rebalancer {
                 ..Activity::default()
             },
             peers: BTreeMap::new(),
+            stalled_peers: BTreeMap::new(),
             waiting_callers: 0,
             request: None,
             plan: None,
@@ -123,13 +134,15 @@ impl Rebalancer {
                 (None, members.iter().all(|it| self.members.contains(it)));
             (self.members, self.plan, self.own.is_stable) = (members, None, false);
             self.peers.retain(|id, _| view.is_active(id));
+            self.stalled_peers.clear();
         }
     }
 
     /// Records a peer's report.
-    pub(crate) fn record_peer_activity(&mut self, from: &NodeId, activity: Activity) {
+    pub(crate) fn record_peer_activity(&mut self, from: &NodeId, activity: Activity, stalled: u64) {
         if self.members.iter().any(|it| it.id == *from) {
             self.peers.insert(from.clone(), activity);
+            self.stalled_peers.insert(from.clone(), stalled);
         }
     }
 
@@ -265,9 +278,24 @@ impl Rebalancer {
             RebalanceStatus::Unavailable
         } else if self.all().all(|it| it.answers >= number) {
             RebalanceStatus::Done
+        } else if self.are_all_done_or_stalled(number) {
+            RebalanceStatus::Stalled
         } else {
             RebalanceStatus::UnderWay
         }
+    }
+
+    /// The number of the request for which the moves of this node keep timing out, or else 0.
+    pub(crate) fn stalled_request(&self) -> u64 {
+        let is_stalled = |request: &RebalanceRequest| {
+            let (_, last_abort) = request.quiet_since;
+            request
+                .aborting_since
+                .is_some_and(|first| last_abort - first >= STALLED_AFTER)
+        };
+        self.request
+            .filter(is_stalled)
+            .map_or(0, |request| request.number)
     }
 
     /// How many actors each member has moved so far. This node's entry has the key None.
@@ -283,6 +311,12 @@ impl Rebalancer {
         self.peers.values().chain([&self.own])
     }
 
+    fn are_all_done_or_stalled(&self, number: u64) -> bool {
+        let mut unfinished = self.peers.iter().filter(|(_, peer)| peer.answers < number);
+        self.own.answers.max(self.stalled_request()) >= number
+            && unfinished.all(|(id, _)| self.stalled_peers.get(id) >= Some(&number))
+    }
+
     fn is_available(&self) -> bool {
         let have_reported = self.peers.len() + 1 >= self.members.len();
         have_reported && self.all().all(|it| it.is_available)
@@ -295,10 +329,16 @@ impl Rebalancer {
             Some(it.number) == number && it.quiet_since.0.moves == progress.moves
         };
         let known = self.request.filter(is_same).filter(|_| self.plan.is_some());
-        let quiet_since = known.map_or((progress, now), |it| it.quiet_since);
+        let mut quiet_since = known.map_or((progress, now), |it| it.quiet_since);
+        let mut aborting_since = known.and_then(|request| request.aborting_since);
+        if quiet_since.0.aborts != progress.aborts {
+            quiet_since = (progress, now);
+            aborting_since.get_or_insert(now);
+        }
         self.request = number.map(|number| RebalanceRequest {
             number,
             quiet_since,
+            aborting_since,
         });
         // Require two more scans, because the one in progress may already have passed some actors.
         let is_done = progress.scans.0 >= quiet_since.0.scans.1 + 2 && now - quiet_since.1 >= QUIET;
@@ -420,7 +460,7 @@ mod tests {
             self.now += time;
             for member in self.rebalancer.members.clone().iter().skip(1) {
                 self.rebalancer
-                    .record_peer_activity(&member.id, self.peer.clone());
+                    .record_peer_activity(&member.id, self.peer.clone(), 0);
             }
             let counted = (vec![(kind(), 90)], self.progress);
             self.rebalancer
@@ -507,7 +547,9 @@ mod tests {
             moves(&[("b", 15), ("c", 15)])
         );
         let mut answer_after = |moves, scans, answers| {
-            (fixture.progress, fixture.peer.answers) = (MoveProgress { moves, scans }, answers);
+            fixture.progress.moves = moves;
+            fixture.progress.scans = scans;
+            fixture.peer.answers = answers;
             fixture.after(QUIET);
             fixture.rebalancer.status(number)
         };
@@ -525,5 +567,27 @@ mod tests {
         assert_eq!(answer_after(30, (7, 9), number), RebalanceStatus::Done);
         fixture.rebalancer.end_request();
         assert_eq!(fixture.after(AFTER), []);
+    }
+
+    #[test]
+    fn a_request_does_not_succeed_while_moves_time_out() {
+        let mut fixture = Fixture::new(None);
+        let number = fixture.rebalancer.begin_request();
+        fixture.peer.answers = number;
+        fixture.after(Duration::ZERO);
+        let mut status_after = |time, moves, aborts| {
+            let scans = fixture.progress.scans.0 + 5;
+            fixture.progress = MoveProgress {
+                moves,
+                aborts,
+                scans: (scans, scans),
+            };
+            fixture.after(time);
+            fixture.rebalancer.status(number)
+        };
+        assert_eq!(status_after(QUIET, 0, 1), RebalanceStatus::UnderWay);
+        assert_eq!(status_after(STALLED_AFTER, 0, 2), RebalanceStatus::Stalled);
+        assert_eq!(status_after(QUIET, 1, 2), RebalanceStatus::UnderWay);
+        assert_eq!(status_after(QUIET, 1, 2), RebalanceStatus::Done);
     }
 }

@@ -41,7 +41,9 @@ impl LoadSampler {
         let mut counts = MemoryCounts::default();
         let mut busy = BTreeMap::<ActorKind, u64>::new();
         let mut largest = BTreeMap::<ActorKind, usize>::new();
-        let (mut moves, mut scans) = (0, (u64::MAX, 0));
+        let mut moves = 0;
+        let mut aborts = 0;
+        let mut scans = (u64::MAX, 0);
         for shard in &shared.shards {
             let (holdings, actors) = (*lock(&shard.holdings), lock(&shard.actors));
             counts.stored += shard.stored_bytes.load(Relaxed) as u64;
@@ -58,6 +60,7 @@ impl LoadSampler {
                 *busy.entry(*kind).or_default() += count;
             }
             moves += actors.moves;
+            aborts += actors.aborts;
             scans = (scans.0.min(actors.scans), scans.1.max(actors.scans));
         }
         let memory = shared.memory();
@@ -82,7 +85,12 @@ impl LoadSampler {
             .map(|it| it.headroom.short)
             .unwrap_or_default();
         let is_available = status == Status::Serving && !shared.lifecycle.is_draining();
-        let counted = (busy.into_iter().collect(), MoveProgress { moves, scans });
+        let progress = MoveProgress {
+            moves,
+            aborts,
+            scans,
+        };
+        let counted = (busy.into_iter().collect(), progress);
         let (now, jobs) = (Instant::now(), shared.jobs().permits.load());
         let targets = {
             let mut rebalancer = lock(&shared.rebalancer);
@@ -125,12 +133,14 @@ impl Shared {
 
     /// The load that this node reports in a ping.
     pub(crate) fn load(&self) -> NodeLoad {
+        let stalled_rebalance = lock(&self.rebalancer).stalled_request();
         NodeLoad {
             memory: self.memory().usage(),
             actors: lock(&self.rebalancer).own().clone(),
             pause: Some(self.sends.watch_export_pause().borrow().report())
                 .filter(|it| !is_default(it)),
             import_ms: self.stats.imports.report_ms(self.lease.now()),
+            stalled_rebalance,
         }
     }
 
@@ -139,7 +149,7 @@ impl Shared {
         let (now, pause) = (self.lease.now(), load.pause.unwrap_or_default());
         self.memory().record_peer_usage(from, load.memory);
         self.stats.imports.record_peer(load.import_ms, now);
-        lock(&self.rebalancer).record_peer_activity(from, load.actors);
+        lock(&self.rebalancer).record_peer_activity(from, load.actors, load.stalled_rebalance);
         self.sends.change_pause(|it| it.record(from, &pause));
     }
 

@@ -51,6 +51,7 @@ pub(crate) struct ActorCounts {
     pub(crate) largest_record: usize,
     /// See [`Mover`](super::mover::Mover).
     pub(crate) moves: u64,
+    pub(crate) aborts: u64,
     pub(crate) scans: u64,
     /// How many actors of the shard, whose home is this node, are paused by an import.
     pub(crate) paused: usize,

@@ -31,7 +31,8 @@ pub(super) struct Mover {
     next: usize,
     /// The token bucket's debt: bytes that the next ticks must pay for.
     debt: usize,
-    /// How many scans have covered all actors. A scan that had to skip an actor does not count.
+    /// How many scans have covered all actors. A scan does not count if it had to skip an actor,
+    /// or ends during a move.
     pub(crate) scans: u64,
     has_skipped: bool,
     /// The number of the operator's request, and the tick at which it began here.
@@ -40,6 +41,8 @@ pub(super) struct Mover {
     jobs_skipped: Option<SkippedJobs>,
     /// How many actors have moved.
     pub(crate) moves: u64,
+    /// How many moves have ended with their actor still here.
+    pub(crate) aborts: u64,
     /// The actors whose requests are deferred, until they are idle.
     pub(super) draining: Vec<Arc<Instance>>,
 }
@@ -127,7 +130,8 @@ impl Mover {
             if let Some(skipped) = &mut self.jobs_skipped {
                 skipped.scans = skipped.scans.saturating_add(1);
             }
-            self.scans += u64::from(!std::mem::take(&mut self.has_skipped));
+            let has_skipped = std::mem::take(&mut self.has_skipped);
+            self.scans += u64::from(!has_skipped && self.draining.is_empty());
         }
         picked
     }

@@ -48,6 +48,7 @@ fn load() -> NodeLoad {
         },
         pause: None,
         import_ms: 0,
+        stalled_rebalance: 0,
     }
 }
 
@@ -80,6 +81,8 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
         max: 14,
         of_types: vec![((ActorKind::of("room"), "mail".into()), 15)],
     };
+    let mut stalled = load();
+    stalled.stalled_rebalance = 16;
     let (view, asked) = (degraded_view(), epoch);
     let samples = [
         ("Ping: load", ping(load())),
@@ -87,6 +90,7 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
         ("ViewIs: degraded", membership::Msg::ViewIs { view, asked }),
         ("Ping: import", ping(importing)),
         ("Ping: jobs", ping(with_jobs)),
+        ("Ping: stalled rebalance", ping(stalled)),
     ];
     check("load", &samples, control, |bytes| read_control(bytes).ok());
 }

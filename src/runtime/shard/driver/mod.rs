@@ -481,6 +481,7 @@ impl Driver {
             largest: self.sizes.largest().collect(),
             largest_record: self.sizes.largest_record(),
             moves: self.mover.moves,
+            aborts: self.mover.aborts,
             scans: self.mover.scans,
             offload: self.shard.engine().offload_counts(),
             paused: self.paused.tick(self.shard.engine()),

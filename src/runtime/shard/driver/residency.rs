@@ -141,6 +141,7 @@ impl Driver {
         if !self.shard.engine().is_moving(key) {
             instance.set_open(true);
             if !instance.has_ended() {
+                self.mover.aborts += 1;
                 // The actor stays, so the tasks of its jobs must start again.
                 let (key, request) = (key.clone(), requests::send_request(&SendRequest::Wake));
                 self.round.casts.push(Cast { key, request });
