@@ -7,10 +7,8 @@
 //! linearizable (see `linear`).
 //!
 //! ```text
-//!   # five minutes, and the planted defects
-//!   TEST_DEPTH=merge cargo test --test all chaos:: -- --include-ignored
-//!   # an hour; a failure prints its seed
-//!   TEST_DEPTH=nightly cargo test --test all chaos::whatever -- --nocapture
+//!   # each kind of run, and the planted defects; a failure prints its seed
+//!   TEST_DEPTH=merge cargo test --test all chaos:: -- --include-ignored --test-threads 2
 //! ```
 
 mod clients;
@@ -22,7 +20,7 @@ mod linear_tests;
 mod run;
 mod witness;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use statekeeper_harness::delay::LinkDelay;
 use statekeeper_harness::depth::at_depth;
@@ -33,11 +31,8 @@ use faults::Fault;
 use fleet::Plan;
 use run::{Report, Setup};
 
-/// The maximum length of one run.
+/// The length of one run.
 const RUN_SECONDS: u64 = 45;
-
-/// The kinds of runs, by name.
-const RUNS: [&str; 4] = ["three", "distant", "five", "double"];
 
 /// The links of the run "distant".
 const DISTANT: LinkDelay = LinkDelay {
@@ -64,7 +59,7 @@ fn setup(name: &str, seed: u64, seconds: u64) -> Setup {
         "five" => ("five", 5, 2, all, false),
         // One backup, two nodes lost: data may be lost only if the nodes report a possible loss.
         "double" => ("double", 5, 1, all, true),
-        other => panic!("no run is called '{other}'; there are {RUNS:?}"),
+        other => panic!("no run is called '{other}'"),
     };
     Setup {
         name,
@@ -102,26 +97,39 @@ fn report_or_skip(ran: Result<Report, String>) -> Option<Report> {
         .ok()
 }
 
-/// `CHAOS_SEED`, `CHAOS_RUN` and `CHAOS_DEFECT` reproduce a run.
-#[test]
-fn whatever_happens_no_answer_contradicts_another() {
-    let name = std::env::var("CHAOS_RUN").ok();
-    let seconds = at_depth(10, 180, 3_600);
-    runs(Duration::from_secs(seconds), RUN_SECONDS, name.as_deref());
+/// One test for each kind of run. `CHAOS_SEED` and `CHAOS_DEFECT` reproduce a run.
+mod is_linearizable {
+    #[test]
+    #[ignore = "slow"]
+    fn three() {
+        super::runs("three");
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn distant() {
+        super::runs("distant");
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn five() {
+        super::runs("five");
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn double() {
+        super::runs("double");
+    }
 }
 
-/// Cycles through all kinds of runs, or repeats one kind.
-fn runs(length: Duration, run_seconds: u64, only: Option<&str>) {
-    let start = Instant::now();
+/// Makes the runs of one kind, each with the next seed.
+fn runs(name: &str) {
     let first = seed("CHAOS_SEED");
-    for (number, name) in RUNS.into_iter().cycle().enumerate() {
-        let left = length.saturating_sub(start.elapsed()).as_secs();
-        if left < 5 {
-            return;
-        }
-        let name = only.unwrap_or(name);
-        let seed = first.wrapping_add(number as u64);
-        let mut setup = setup(name, seed, left.min(run_seconds));
+    for number in 0..at_depth(1, 1, 3) {
+        let seconds = at_depth(10, RUN_SECONDS, RUN_SECONDS);
+        let mut setup = setup(name, first.wrapping_add(number), seconds);
         if let Ok(defect) = std::env::var("CHAOS_DEFECT") {
             setup = setup.plant(&defect);
         }
@@ -137,6 +145,8 @@ fn runs(length: Duration, run_seconds: u64, only: Option<&str>) {
 /// debug assertions support such defects.
 #[cfg(debug_assertions)]
 mod planted {
+    use std::time::Instant;
+
     use super::*;
 
     /// Many times what any of these defects needs. A run ends at its first finding.

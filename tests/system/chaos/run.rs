@@ -312,8 +312,8 @@ impl Setup {
         let planted = self.plan.defect.as_ref();
         let planted = planted.map_or(String::new(), |defect| format!("CHAOS_DEFECT={defect} "));
         format!(
-            "{planted}CHAOS_RUN={} CHAOS_SEED={} TEST_DEPTH=merge cargo test --test all chaos::whatever -- --nocapture",
-            self.name, self.seed
+            "{planted}CHAOS_SEED={} TEST_DEPTH=merge cargo test --test all chaos::is_linearizable::{} -- --ignored --nocapture",
+            self.seed, self.name
         )
     }
 }
