@@ -19,6 +19,7 @@ mod options;
 mod outages;
 mod power_losses;
 mod random;
+mod releases;
 mod restores;
 mod stops;
 mod stores;

@@ -181,6 +181,13 @@ impl Stage {
         self.lose_power_of(&nodes.iter().map(|node| node.name()).collect::<Vec<_>>());
     }
 
+    /// The same for nodes with `--durable`. The ledger allows the loss of no acknowledged call.
+    pub(super) fn lose_power_after_durable_calls(&self) {
+        self.kill(&self.names);
+        let mut ledger = lock(&self.ledger);
+        ledger.record_power_loss(Instant::now());
+    }
+
     /// Kills more nodes at once than the in-memory backups cover.
     pub(super) fn lose_power_of(&self, names: &[&str]) {
         self.kill(names);
