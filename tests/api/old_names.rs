@@ -35,7 +35,7 @@ impl GenServer for Old {
     }
 }
 
-/// Six methods have gained a type parameter, which `.ci/semver` reports. They must still have their
+/// Six methods have gained a type parameter. They must still have their
 /// old signatures, and infer and coerce their argument.
 #[allow(dead_code, reason = "it only has to compile")]
 fn old_signatures<'a, G: GenServer<Call = Box<[u8]>>>(

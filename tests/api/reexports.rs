@@ -1,5 +1,5 @@
 //! Pins the public items that `statekeeper-protocol` defines. `cargo semver-checks` does not follow
-//! a re-export into another crate, so `.ci/semver` allows exactly these paths to be missing.
+//! a re-export into another crate.
 
 use std::error::Error;
 use std::fmt::{Debug, Display};

@@ -156,7 +156,9 @@ impl Ledger {
     /// `unsynced` is for the first export after a power loss that was not recorded. The ordinary
     /// answers since then may be missing, but those that this export has must stay. Returns when
     /// the missing ones were given.
-    #[track_caller]
+    ///
+    /// # Panics
+    /// The export contradicts an answer. The panic names this file, so CI does not repeat the test.
     pub fn check(&mut self, mut export: Export, unsynced: Option<Instant>) -> Vec<Instant> {
         let (mut faults, mut lost) = (Vec::new(), Vec::new());
         for player in &mut self.players {

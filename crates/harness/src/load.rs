@@ -200,7 +200,6 @@ pub fn outcome_of(answer: &str) -> Outcome {
 /// Every acknowledged reward took its player from `total - amount` to `total`. So these spans are
 /// disjoint, and only unanswered requests can fill the gaps between them. A request that was sent
 /// after another's answer has the higher total.
-#[track_caller]
 fn check(history: &[Reward]) {
     for (player, rewards) in by_player(history) {
         let mut acknowledged: Vec<(i64, &Reward)> = rewards
@@ -257,7 +256,6 @@ fn expected(history: &[Reward]) -> BTreeMap<String, RangeInclusive<i64>> {
 }
 
 /// Checks the totals that `node` reports for all players in the history.
-#[track_caller]
 pub fn check_totals(history: &[Reward], node: &Node) {
     for (player, expected) in expected(history) {
         let points = node.points(&player);
@@ -269,7 +267,6 @@ pub fn check_totals(history: &[Reward], node: &Node) {
 }
 
 /// Checks the totals through each running node, and that none reports a possible loss.
-#[track_caller]
 pub fn check_nothing_lost(history: &[Reward], cluster: &Cluster) {
     for node in cluster.nodes() {
         check_totals(history, &node);
