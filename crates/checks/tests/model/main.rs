@@ -1,20 +1,23 @@
-//! Model checks of the shipped protocol. A search that visits all states asserts their number.
-//! A search for a planted defect runs until it finds one; long ones are ignored as slow.
+//! Model checks of the shipped protocol. Each scenario asserts its invariants, and that it reaches
+//! the situations that it is about. Every test runs at every `TEST_DEPTH`, which only bounds the
+//! searches: see [`search::Size`]. A planted defect is found at every depth.
 
 mod attempts;
 mod data;
 mod drain;
 mod durability;
+mod hashing;
 mod history;
 mod ids;
 mod jobs;
 mod lease;
-pub(crate) mod loose;
+mod loose;
 mod outage;
 mod roster;
 mod search;
 mod sends;
 mod shard;
+mod trail;
 mod value_files;
 mod views;
 mod whole;
