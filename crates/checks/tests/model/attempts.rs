@@ -14,7 +14,10 @@ use statekeeper_protocol::engine::Request;
 use statekeeper_protocol::sends::Delivery;
 use statekeeper_protocol::types::{ActorKind, ClusterId, Key, Member, NodeId};
 use statekeeper_protocol::view::{Restored, View};
-use stateright::{Checker, HasDiscoveries, Model, Property};
+use stateright::{Model, Property};
+
+use super::search::Size::Small;
+use super::search::{Searchable, check};
 
 const EVIDENCE: &str = "a quarantine follows two attempts whose nodes died or are silent";
 const DOUBT: &str = "a quarantine after a power loss follows three such attempts";
@@ -27,7 +30,7 @@ const STOPS: &str = "a message is quarantined";
 const VIEW_MS: u64 = 1_000;
 const QUIET_MS: u64 = 10_000;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Attempts {
     is_poison: bool,
     faults: u8,
@@ -167,6 +170,8 @@ impl Attempts {
     }
 }
 
+impl Searchable for Attempts {}
+
 impl Model for Attempts {
     type State = State;
     type Action = Action;
@@ -262,28 +267,33 @@ impl Model for Attempts {
             Property::always(WAITS, |_, s: &State| s.violated != Some(WAITS)),
             Property::always(ISOLATED, |_, s: &State| s.violated != Some(ISOLATED)),
             Property::sometimes(STOPS, |_, s: &State| s.is_quarantined),
+            Property::sometimes("a quarantine follows a power loss", |_, s: &State| {
+                s.is_quarantined && s.has_lost_power
+            }),
+            Property::sometimes(
+                "the node of an attempt outlives its eviction",
+                |_, s: &State| {
+                    s.evicted
+                        .iter()
+                        .any(|member| s.actor.attempts.contains(&member.id))
+                },
+            ),
         ]
     }
 }
 
-fn explore(is_poison: bool, faults: u8, planted: Planted) -> impl Checker<Attempts> {
-    let model = Attempts {
+fn model(is_poison: bool, faults: u8, planted: Planted) -> Attempts {
+    Attempts {
         is_poison,
         faults,
         planted,
-    };
-    let checker = model.checker().finish_when(HasDiscoveries::AnyFailures);
-    checker.spawn_bfs().join()
+    }
 }
 
 #[test]
 fn a_quarantine_needs_evidence_and_poison_stops_after_three_nodes() {
-    let states = [(false, 3), (true, 2)].map(|(is_poison, faults)| {
-        let checker = explore(is_poison, faults, Planted::NONE);
-        checker.assert_properties();
-        checker.unique_state_count()
-    });
-    assert_eq!(states, [36_414, 6_673]);
+    check(model(false, 3, Planted::NONE), Small);
+    check(model(true, 2, Planted::NONE), Small);
 }
 
 #[cfg(debug_assertions)]
@@ -299,6 +309,6 @@ fn each_planted_defect_of_attempts_is_found() {
         (Defect::PoisonRetriedForever, true, 0, BOUNDED),
         (Defect::PoisonRetriedAtOnce, true, 0, WAITS),
     ] {
-        explore(is_poison, faults, defect.into()).assert_any_discovery(property);
+        super::search::assert_violates(model(is_poison, faults, defect.into()), property);
     }
 }

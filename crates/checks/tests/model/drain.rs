@@ -14,6 +14,7 @@ use statekeeper_harness::depth::at_depth;
 const ARRIVES: &str = "no node stops while a cast is open";
 const STOPS: &str = "all nodes stop";
 const WHOLE: &str = "the chain arrives whole";
+const OVERLAPS: &str = "a cast is open while all nodes drain";
 
 struct Config {
     nodes: usize,
@@ -135,6 +136,9 @@ impl Model for Config {
                 !matches!(chain, Chain::Open { .. }) || !nodes.iter().any(has_stopped)
             }),
             Property::eventually(STOPS, |_, (nodes, _): &State| nodes.iter().all(has_stopped)),
+            Property::sometimes(OVERLAPS, |_, (nodes, chain): &State| {
+                matches!(chain, Chain::Open { .. }) && nodes.iter().all(|node| !node.fires_timers)
+            }),
             Property::sometimes(WHOLE, |_, (_, chain): &State| *chain == Chain::Ended),
         ]
     }
@@ -151,10 +155,7 @@ fn check(nodes: usize, chain: u8, planted: Planted) -> impl Checker<Config> {
 
 #[test]
 fn a_chain_of_casts_arrives_before_any_node_stops() {
-    let (nodes, states) = at_depth((2, 3_306), (3, 132_660), (3, 132_660));
-    let checked = check(nodes, CHAIN_MAX, Planted::NONE);
-    checked.assert_properties();
-    assert_eq!(checked.unique_state_count(), states);
+    check(at_depth(2, 3, 3), CHAIN_MAX, Planted::NONE).assert_properties();
 }
 
 #[test]

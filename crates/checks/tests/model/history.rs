@@ -17,8 +17,8 @@ use statekeeper_protocol::sends::QueuedSend;
 use statekeeper_protocol::types::Key;
 use stateright::{Model, Property};
 
-use super::search::check_within;
-use statekeeper_harness::depth::at_depth;
+use super::search::Size::Small;
+use super::search::{Searchable, Situation, applicable, check};
 
 const ORDERED: &str = "each event that is read follows the one before";
 const HONEST: &str = "a reader is told of a gap only if there is one";
@@ -30,7 +30,7 @@ const RESUMES: &str = "a reader is told of a gap";
 /// The bytes of an event of this model in a page.
 const EVENT_BYTES: usize = 12;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Histories {
     events: u8,
     events_per_page: usize,
@@ -189,6 +189,8 @@ impl Histories {
     }
 }
 
+impl Searchable for Histories {}
+
 impl Model for Histories {
     type State = State;
     type Action = Action;
@@ -296,7 +298,7 @@ impl Model for Histories {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        vec![
+        let mut properties = vec![
             Property::always(ORDERED, |_, s: &State| s.violated != Some(ORDERED)),
             Property::always(HONEST, |_, s: &State| s.violated != Some(HONEST)),
             Property::always(RECREATED, |_, s: &State| s.violated != Some(RECREATED)),
@@ -305,7 +307,33 @@ impl Model for Histories {
             }),
             Property::always(COMPLETE, Self::reaches_the_end),
             Property::sometimes(RESUMES, |_, s: &State| s.was_told),
-        ]
+            Property::sometimes(
+                "the last event is read after all faults",
+                |model: &Self, s: &State| s.seen == model.events && s.faults == model.faults,
+            ),
+        ];
+        let situations: [Situation<Self>; _] = [
+            (
+                usize::from(self.events) > self.events_per_page,
+                "a reader asks a stored page",
+                |_, s| {
+                    s.reader
+                        .query()
+                        .0
+                        .is_some_and(|key| s.records.pages.contains_key(&key))
+                },
+            ),
+            (
+                self.retention != Retention::UNLIMITED,
+                "retention overtakes the reader",
+                |_, s| s.reader.position().number() < s.records.history.floor.number(),
+            ),
+            (self.unlimited > 0, "a segment must be split", |_, s| {
+                s.records.history.oversized().is_some()
+            }),
+        ];
+        properties.extend(applicable(situations));
+        properties
     }
 }
 
@@ -328,26 +356,18 @@ fn lowered(faults: u8) -> Histories {
     }
 }
 
-/// Explores every state, and asserts their exact number and that none violates a property.
-fn check(model: Histories, states: usize) {
-    check_within(model, states, usize::MAX);
-}
-
 #[test]
 fn a_reader_gets_each_event_once_or_is_told_through_deletions_and_power_losses() {
-    check(model(3, 1, None, 1), 65_402);
-    check(model(4, 2, Some(2), 1), 10_460);
-    check(model(4, 4, Some(1), 1), 557);
-    if at_depth(false, true, true) {
-        check(model(3, 1, Some(1), 1), 163_288);
-        check(model(4, 2, None, 2), 35_287);
-    }
+    check(model(3, 1, None, 1), Small);
+    check(model(4, 2, Some(2), 1), Small);
+    check(model(4, 4, Some(1), 1), Small);
+    check(model(3, 1, Some(1), 1), Small);
+    check(model(4, 2, None, 2), Small);
 }
 
 #[test]
 fn a_split_segment_is_read_and_deleted_like_any_other() {
-    let (faults, states) = at_depth((0, 7_887), (1, 129_840), (1, 129_840));
-    check(lowered(faults), states);
+    check(lowered(1), Small);
 }
 
 #[cfg(debug_assertions)]

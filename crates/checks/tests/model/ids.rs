@@ -11,19 +11,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::search::{FIRST, check};
-use statekeeper_harness::depth::at_depth;
+use super::search::Size::Small;
+use super::search::{Searchable, Situation, applicable, check};
 use statekeeper_protocol::codec;
 use statekeeper_protocol::dedup::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, Issuer};
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::types::{NodeId, RequestId};
-use stateright::{Checker, Model, Property};
+use stateright::{Model, Property};
 
 const ONCE: &str = "I3: no request is applied twice";
 const KNOWN: &str = "the reply of what may be asked for again is known";
 const FORGETS: &str = "replies that were heard are forgotten";
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Config {
     issuers: usize,
     /// How many requests each issuer makes.
@@ -95,11 +95,8 @@ enum Action {
 
 impl State {
     fn open(&self) -> impl Iterator<Item = (usize, RequestId)> {
-        let of = |(at, issuer): (usize, &Issuer)| {
-            let ids: Vec<RequestId> = issuer.open().collect();
-            ids.into_iter().map(move |id| (at, id))
-        };
-        self.issuers.iter().enumerate().flat_map(of)
+        let issuers = self.issuers.iter().enumerate();
+        issuers.flat_map(|(at, issuer)| issuer.open().map(move |id| (at, id)))
     }
 
     fn send(&mut self, at: usize, id: RequestId, again: bool, planted: Planted) {
@@ -107,6 +104,8 @@ impl State {
         self.net.insert(Sent { id, span, again });
     }
 }
+
+impl Searchable for Config {}
 
 impl Model for Config {
     type State = State;
@@ -201,7 +200,7 @@ impl Model for Config {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        vec![
+        let mut properties = vec![
             Property::always(ONCE, |_, s: &State| {
                 s.actor.applied.values().all(|times| *times <= 1)
             }),
@@ -214,7 +213,29 @@ impl Model for Config {
             Property::sometimes(FORGETS, |_, s: &State| {
                 s.actor.dedup.len() < s.actor.applied.len()
             }),
-        ]
+        ];
+        let situations: [Situation<Self>; _] = [
+            (
+                self.crashes > 0,
+                "all requests are applied, after all faults",
+                |config, s| {
+                    let faults = (config.resends, config.crashes, config.timeouts);
+                    (s.resends, s.crashes, s.timeouts) == faults
+                        && s.backup.applied.len() == config.issuers * config.requests
+                },
+            ),
+            (
+                self.forgets(),
+                "a reply is evicted before it was heard",
+                |_, s| {
+                    let is_evicted = |id| s.actor.dedup.iter().all(|(known, _)| known != id);
+                    s.open()
+                        .any(|(_, id)| s.actor.applied.contains_key(&id) && is_evicted(id))
+                },
+            ),
+        ];
+        properties.extend(applicable(situations));
+        properties
     }
 }
 
@@ -244,24 +265,24 @@ const TWO: Config = Config {
 
 #[test]
 fn what_one_node_forwards_is_applied_once() {
-    check(ONE, 488_001);
+    check(ONE, Small);
 }
 
 #[test]
 fn what_two_nodes_forward_is_applied_once() {
-    check(TWO, 254_831);
+    check(TWO, Small);
 }
 
 #[test]
 fn what_is_forgotten_before_it_was_heard_is_not_applied_again() {
-    for (config, states) in [(TWO, 350_789), (ONE, 469_690)] {
+    for config in [TWO, ONE] {
         let dedup_len = 1;
         check(
             Config {
                 dedup_len,
                 ..config
             },
-            states,
+            Small,
         );
     }
 }
@@ -279,7 +300,7 @@ mod clients {
     /// One pause is within the retention time, and two are not.
     const PAUSE: u64 = REMEMBERED_MS / 4 * 3;
 
-    #[derive(Clone, Copy)]
+    #[derive(Clone, Copy, Debug)]
     pub(super) struct Clients {
         pub requests: u128,
         /// The total number of attempts.
@@ -322,6 +343,8 @@ mod clients {
         Crash,
         Pause,
     }
+
+    impl Searchable for Clients {}
 
     impl Model for Clients {
         type State = State;
@@ -413,15 +436,7 @@ mod clients {
 
     #[test]
     fn what_clients_try_is_applied_once_within_the_time() {
-        let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
-        let checker = FEW.checker().threads(2).target_state_count(states_max);
-        let checker = checker.spawn_bfs().join();
-        if states_max == usize::MAX {
-            checker.assert_properties();
-            assert_eq!(checker.unique_state_count(), 430_501);
-        } else {
-            checker.assert_no_discovery(IN_TIME);
-        }
+        check(FEW, Small);
     }
 }
 

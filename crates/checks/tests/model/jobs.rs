@@ -14,8 +14,8 @@ use statekeeper_protocol::jobs::{
 use statekeeper_protocol::types::{Epoch, NodeId};
 use stateright::{Model, Property};
 
-use super::search::check_within;
-use statekeeper_harness::depth::at_depth;
+use super::search::Size::Small;
+use super::search::{Searchable, Situation, applicable, check};
 
 const ONCE: &str = "the end of a job counts once";
 const FENCED: &str = "only the latest attempt of the current job is handled";
@@ -28,7 +28,7 @@ const REPORTS: &str = "the actor is told that a job has lost its nodes";
 /// A time long after the last view.
 const NOW_MS: u64 = 10_000;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Jobs {
     starts: u8,
     faults: u8,
@@ -245,6 +245,8 @@ impl Jobs {
     }
 }
 
+impl Searchable for Jobs {}
+
 impl Model for Jobs {
     type State = State;
     type Action = Action;
@@ -314,17 +316,37 @@ impl Model for Jobs {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        vec![
+        let mut properties = vec![
             Property::always(ONCE, |_, s: &State| s.violated != Some(ONCE)),
             Property::always(FENCED, |_, s: &State| s.violated != Some(FENCED)),
             Property::always(UNIQUE, |_, s: &State| s.violated != Some(UNIQUE)),
             Property::always(TOLD, |_, s: &State| s.violated != Some(TOLD)),
             Property::always(POISON, |_, s: &State| s.violated != Some(POISON)),
             Property::always(ENDS, Self::ends),
-            Property::sometimes(REPORTS, |model: &Self, s: &State| {
-                s.is_told_of_loss || usize::from(model.faults) < model.policy.nodes_max
-            }),
-        ]
+            Property::sometimes(
+                "a job ends after a power loss and two attempts",
+                |_, s: &State| {
+                    s.restored_at > Epoch(0) && s.ran.len() > 1 && !s.actor.ended.is_empty()
+                },
+            ),
+        ];
+        let situations: [Situation<Self>; _] = [
+            (
+                usize::from(self.faults) >= self.policy.nodes_max,
+                REPORTS,
+                |_, s| s.is_told_of_loss,
+            ),
+            (
+                self.starts > 1,
+                "a job runs after an attempt of the one that it has replaced",
+                |_, s| {
+                    s.actor.ended.is_empty()
+                        && s.ran.iter().any(|attempt| attempt.id.id != s.ran[0].id.id)
+                },
+            ),
+        ];
+        properties.extend(applicable(situations));
+        properties
     }
 }
 
@@ -341,17 +363,10 @@ fn model(starts: u8, faults: u8, planted: Planted) -> Jobs {
     }
 }
 
-/// Explores every state, and asserts their exact number and that none violates a property.
-fn check(starts: u8, faults: u8, states: usize) {
-    check_within(model(starts, faults, Planted::NONE), states, usize::MAX);
-}
-
 #[test]
 fn a_job_ends_once_through_crashes_moves_and_power_losses() {
-    check(1, 2, 25_568);
-    if at_depth(false, true, true) {
-        check(1, 3, 339_540);
-        check(2, 2, 463_285);
+    for (starts, faults) in [(1, 3), (2, 2)] {
+        check(model(starts, faults, Planted::NONE), Small);
     }
 }
 
@@ -359,7 +374,7 @@ fn a_job_ends_once_through_crashes_moves_and_power_losses() {
 fn a_job_type_that_tolerates_no_lost_node_fails_with_the_first() {
     let mut jobs = model(1, 2, Planted::NONE);
     jobs.policy.nodes_max = 1;
-    check_within(jobs, 23_363, usize::MAX);
+    check(jobs, Small);
 }
 
 #[cfg(debug_assertions)]

@@ -9,20 +9,24 @@ use statekeeper_protocol::durability::ValueGc;
 use statekeeper_protocol::engine::{FileUse, FileUses};
 use stateright::{Model, Property};
 
-use super::search::check;
+use super::search::Size::Small;
+use super::search::{Searchable, check};
 
 /// How many value files are written.
 const FILES: u32 = 3;
 
 const READABLE: &str = "O3: each stub in the memory or in the log names a file that exists";
 
-struct ValueFiles(Planted);
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ValueFiles(Planted);
+
+pub(super) const INTACT: ValueFiles = ValueFiles(Planted::NONE);
 
 /// A record: the file that its stub names, or none if it has its bytes.
 type Record = Option<u32>;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct State {
+pub(super) struct State {
     memory: Record,
     is_dirty: bool,
     /// The entries that a power loss may leave, each of which a reader may have to use.
@@ -37,7 +41,7 @@ struct State {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Action {
+pub(super) enum Action {
     /// The record is offloaded, or a cleaning moves it.
     Offload,
     Load,
@@ -48,6 +52,8 @@ enum Action {
         ends_compaction: bool,
     },
 }
+
+impl Searchable for ValueFiles {}
 
 impl Model for ValueFiles {
     type State = State;
@@ -111,6 +117,13 @@ impl Model for ValueFiles {
                 let mut named = it.log.iter().chain([&it.memory]).flatten();
                 named.all(|file| it.files.contains(file))
             }),
+            Property::sometimes(
+                "only the log names a file during a compaction",
+                |_, state: &State| {
+                    let is_left = |record: &Record| record.is_some() && *record != state.memory;
+                    state.compaction.is_some() && state.log.iter().any(is_left)
+                },
+            ),
             Property::sometimes("all files are deleted", |_, it: &State| {
                 it.last_file == FILES && it.files.is_empty()
             }),
@@ -120,7 +133,7 @@ impl Model for ValueFiles {
 
 #[test]
 fn no_stub_outlives_its_value_file() {
-    check(ValueFiles(Planted::NONE), 2_372);
+    check(INTACT, Small);
 }
 
 #[cfg(debug_assertions)]

@@ -9,18 +9,21 @@
 //! knows the view may try to propose, and is ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
+use super::hashing::{Memo, Shared, fingerprint};
 use super::roster::{Place, member, place};
-use super::search::{FIRST, assert_violates};
-use statekeeper_harness::depth::at_depth;
+use super::search::Size::{Medium, Small};
+use super::search::{Searchable, Situation, applicable, assert_violates, check};
 use statekeeper_protocol::agreement::{Agreement, Effect, Msg};
 use statekeeper_protocol::defect::{Defect, Planted};
 use statekeeper_protocol::types::{ClusterId, Epoch, NodeId};
 use statekeeper_protocol::view::View;
-use stateright::{Checker, Model, Property};
+use stateright::{Model, Property};
 
 const V1: &str = "V1: no epoch has two decided views";
 
+#[derive(Debug)]
 struct Config {
     members: &'static [Place],
     joiners: &'static [Place],
@@ -39,8 +42,28 @@ struct Config {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Node {
-    view: View,
-    agreement: Agreement,
+    view: Shared<View>,
+    agreement: Shared<Agreement>,
+}
+
+impl Node {
+    /// Lets the agreement take a step, and returns its effects.
+    fn step(&mut self, step: impl FnOnce(&mut Agreement, &mut Vec<Effect>)) -> Vec<Effect> {
+        let mut agreement = Agreement::clone(&self.agreement);
+        let mut effects = Vec::new();
+        step(&mut agreement, &mut effects);
+        self.agreement = Shared::new(agreement);
+        effects
+    }
+
+    fn receive(&mut self, from: Place, msg: Msg, dead: &[NodeId]) -> Vec<Effect> {
+        self.step(|agreement, out| agreement.receive(&member(from).id, msg, dead, |_| true, out))
+    }
+}
+
+thread_local! {
+    /// Whether a message would change its receiver.
+    static MATTERS: Memo<bool> = Memo::new();
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -55,10 +78,10 @@ struct Envelope {
 struct State {
     /// Running nodes with a view. Joiners have none until they install one.
     nodes: BTreeMap<Place, Node>,
-    crashed: BTreeMap<Place, View>,
+    crashed: BTreeMap<Place, Shared<View>>,
     dead: Vec<NodeId>,
-    net: BTreeSet<Envelope>,
-    decided: BTreeMap<Epoch, View>,
+    net: BTreeSet<Rc<Envelope>>,
+    decided: BTreeMap<Epoch, Shared<View>>,
     fork: bool,
     half: bool,
     proposals: u8,
@@ -70,7 +93,7 @@ enum Action {
     Propose(Place, View),
     /// A proposal by a node that is not a member.
     Intrude(Place, View),
-    Deliver(Envelope),
+    Deliver(Rc<Envelope>),
     Install(Place, Epoch),
     Crash(Place),
     Declare(Place),
@@ -78,10 +101,11 @@ enum Action {
 }
 
 impl Config {
-    fn node(&self, id: &NodeId, view: &View) -> Node {
+    fn node(&self, id: &NodeId, view: &Shared<View>) -> Node {
         let mut agreement = Agreement::new(id.clone(), view);
         agreement.plant(self.planted);
         let view = view.clone();
+        let agreement = Shared::new(agreement);
         Node { view, agreement }
     }
 
@@ -95,6 +119,7 @@ impl Config {
                 Effect::Broadcast(msg) => (view.ids().cloned().collect(), msg),
                 Effect::Wait => unreachable!("no lease forbids a vote here"),
                 Effect::Decided(next) => {
+                    let next = Shared::new(next);
                     let voters = state.nodes.len() * 2 <= view.members.len();
                     state.half |= voters && !state.dead.is_empty();
                     state.fork |= state
@@ -114,12 +139,12 @@ impl Config {
                 if place(&to) == at {
                     own.push(msg.clone());
                 } else {
-                    state.net.insert(Envelope {
+                    state.net.insert(Rc::new(Envelope {
                         epoch: view.epoch,
                         from: at,
                         to: place(&to),
                         msg: msg.clone(),
-                    });
+                    }));
                 }
             }
         }
@@ -133,9 +158,7 @@ impl Config {
         let Some(node) = state.nodes.get_mut(&at) else {
             return;
         };
-        let mut effects = Vec::new();
-        node.agreement
-            .receive(&member(from).id, msg, dead, |_| true, &mut effects);
+        let effects = node.receive(from, msg, dead);
         self.perform(state, at, effects);
     }
 
@@ -185,18 +208,17 @@ impl Config {
             if node.view.epoch != envelope.epoch {
                 return node.view.epoch < envelope.epoch;
             }
-            let mut after = node.agreement.clone();
-            after.receive(
-                &member(envelope.from).id,
-                envelope.msg.clone(),
-                &state.dead,
-                |_| true,
-                &mut Vec::new(),
-            );
-            after != node.agreement
+            let changes_it = || {
+                let mut after = node.clone();
+                after.receive(envelope.from, envelope.msg.clone(), &state.dead);
+                after != *node
+            };
+            MATTERS.with(|memo| memo.get(fingerprint(&(node, envelope, &state.dead)), changes_it))
         });
     }
 }
+
+impl Searchable for Config {}
 
 impl Model for Config {
     type State = State;
@@ -204,10 +226,10 @@ impl Model for Config {
 
     fn init_states(&self) -> Vec<State> {
         let members = self.members.iter().map(|p| member(*p)).collect();
-        let view = View {
+        let view = Shared::new(View {
             members,
             ..View::alone(ClusterId(1), member(0))
-        };
+        });
         let node = |p: &Place| (*p, self.node(&member(*p).id, &view));
         vec![State {
             nodes: self.members.iter().map(node).collect(),
@@ -294,31 +316,23 @@ impl Model for Config {
         match action {
             Action::Propose(at, desired) => {
                 state.proposals -= 1;
-                let mut effects = Vec::new();
-                state
+                let effects = state
                     .nodes
                     .get_mut(&at)?
-                    .agreement
-                    .propose(desired, &mut effects);
+                    .step(|agreement, out| agreement.propose(desired, out));
                 self.perform(&mut state, at, effects);
             }
             Action::Intrude(at, desired) => {
                 state.proposals -= 1;
                 let mut node = self.node(&member(at).id, &state.decided[&Epoch(1)]);
-                let mut effects = Vec::new();
-                node.agreement.propose(desired, &mut effects);
+                let effects = node.step(|agreement, out| agreement.propose(desired, out));
                 if effects.is_empty() {
                     return None;
                 }
                 state.nodes.insert(at, node);
                 self.perform(&mut state, at, effects);
             }
-            Action::Deliver(Envelope {
-                epoch: _,
-                from,
-                to,
-                msg,
-            }) => self.receive(&mut state, from, to, msg),
+            Action::Deliver(sent) => self.receive(&mut state, sent.from, sent.to, sent.msg.clone()),
             Action::Install(at, epoch) => {
                 let view = state.decided[&epoch].clone();
                 state.nodes.insert(at, self.node(&member(at).id, &view));
@@ -334,12 +348,10 @@ impl Model for Config {
                 let places: Vec<Place> = state.nodes.keys().copied().collect();
                 for at in places {
                     let dead = state.dead.clone();
-                    let mut effects = Vec::new();
-                    state
+                    let effects = state
                         .nodes
                         .get_mut(&at)?
-                        .agreement
-                        .reconsider(&dead, &mut effects);
+                        .step(|agreement, out| agreement.reconsider(&dead, out));
                     self.perform(&mut state, at, effects);
                 }
             }
@@ -360,7 +372,7 @@ impl Model for Config {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        vec![
+        let mut properties = vec![
             Property::always(V1, |_, state: &State| !state.fork),
             Property::sometimes(
                 "the last epoch is decided",
@@ -368,25 +380,35 @@ impl Model for Config {
                     state.decided.contains_key(&Epoch(config.epoch_max))
                 },
             ),
-            Property::sometimes("half of the members decide", |_, state: &State| state.half),
-        ]
+        ];
+        let situations: [Situation<Self>; _] = [
+            (
+                self.members.len().is_multiple_of(2)
+                    && 2 * usize::from(self.crashes) >= self.members.len(),
+                "half of the members decide",
+                |_, state| state.half,
+            ),
+            (
+                self.proposals > 1 && self.members.len() > 2,
+                "two proposers compete",
+                |_, state| {
+                    let mut requests = state.net.iter().filter(|sent| {
+                        matches!(sent.msg, Msg::Accept { .. } | Msg::Prepare { .. })
+                    });
+                    requests
+                        .next()
+                        .is_some_and(|first| requests.any(|sent| sent.from != first.from))
+                },
+            ),
+            (
+                !self.joiners.is_empty(),
+                "a joiner installs a view",
+                |config, state| state.nodes.contains_key(&config.joiners[0]),
+            ),
+        ];
+        properties.extend(applicable(situations));
+        properties
     }
-}
-
-/// Explores every state, and checks that none violates V1 and that there are exactly `states`.
-fn check(config: Config, half: bool, states: usize) {
-    let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
-    let checker = config.checker().threads(2).target_state_count(states_max);
-    let checker = checker.spawn_bfs().join();
-    checker.assert_no_discovery(V1);
-    if states_max < usize::MAX {
-        return;
-    }
-    checker.assert_any_discovery("the last epoch is decided");
-    if half {
-        checker.assert_any_discovery("half of the members decide");
-    }
-    assert_eq!(checker.unique_state_count(), states);
 }
 
 const PAIR: Config = Config {
@@ -417,12 +439,12 @@ const FOUR: Config = Config {
 
 #[test]
 fn a_pair_with_joiners_never_forks() {
-    check(PAIR, true, 12_385);
+    check(PAIR, Small);
 }
 
 #[test]
 fn three_never_fork() {
-    check(THREE, false, 91_770);
+    check(THREE, Small);
 }
 
 /// Promises can report accepted views of two different ballots only if there are three ballots.
@@ -435,13 +457,13 @@ const THREE_BALLOTS: Config = Config {
 
 #[test]
 fn three_never_fork_in_three_ballots() {
-    check(THREE_BALLOTS, false, 153_025);
+    check(THREE_BALLOTS, Small);
 }
 
 #[test]
 fn four_never_fork() {
-    // With one crash as well, this takes 232 357 states and 17 s.
-    check(Config { crashes: 0, ..FOUR }, false, 57_389);
+    check(Config { crashes: 0, ..FOUR }, Small);
+    check(Config { crashes: 1, ..FOUR }, Medium);
 }
 
 #[test]
@@ -451,8 +473,7 @@ fn half_of_four_decide_when_the_others_are_known_dead() {
             proposals: 1,
             ..FOUR
         },
-        true,
-        2_831,
+        Small,
     );
 }
 
@@ -463,41 +484,52 @@ fn views_follow_each_other_without_a_fork() {
             epoch_max: 3,
             ..PAIR
         },
-        true,
-        51_075,
+        Small,
     );
 }
 
 #[test]
-#[ignore = "slow"]
 fn declaring_a_living_node_dead_forks() {
     assert_violates(Config { liar: true, ..PAIR }, V1);
 }
 
 #[cfg(debug_assertions)]
 mod defects {
+    use super::Action::{Intrude, Propose};
     use super::*;
+    use crate::search::assert_violates_after;
 
     fn forks(defect: Defect, config: Config) {
+        forks_after(&[], defect, config);
+    }
+
+    /// The same after scripted proposals, for a fork that is many steps away.
+    fn forks_after(opening: &[Action], defect: Defect, config: Config) {
         let planted = defect.into();
-        assert_violates(Config { planted, ..config }, V1);
+        assert_violates_after(Config { planted, ..config }, opening, V1);
+    }
+
+    /// A second view with these members.
+    fn view_of(places: &[Place]) -> View {
+        View {
+            epoch: Epoch(2),
+            members: places.iter().copied().map(member).collect(),
+            ..View::alone(ClusterId(1), member(0))
+        }
     }
 
     #[test]
-    #[ignore = "slow"]
     fn proposing_without_promises_forks() {
         let crashes = 0;
         forks(Defect::NoPhase1, Config { crashes, ..THREE });
     }
 
     #[test]
-    #[ignore = "slow"]
     fn half_of_the_members_without_known_deaths_fork() {
         forks(Defect::Half, PAIR);
     }
 
     #[test]
-    #[ignore = "slow"]
     fn less_than_half_fork_however_many_are_known_dead() {
         let evicted_max = 2;
         forks(
@@ -509,27 +541,22 @@ mod defects {
         );
     }
 
-    /// These searches take longest, so CI leaves them to the nightly run.
-    mod nightly {
-        use super::*;
+    #[test]
+    fn a_forgetful_restart_under_the_same_identity_forks() {
+        let crashes = 1;
+        let opening = [Propose(2, view_of(&[1, 2])), Propose(0, view_of(&[0, 1]))];
+        forks_after(&opening, Defect::Amnesia, Config { crashes, ..THREE });
+    }
 
-        #[test]
-        #[ignore = "slow"]
-        fn a_forgetful_restart_under_the_same_identity_forks() {
-            let crashes = 1;
-            forks(Defect::Amnesia, Config { crashes, ..THREE });
-        }
+    #[test]
+    fn a_proposer_that_takes_up_the_lowest_accepted_view_forks() {
+        let opening = [Propose(0, view_of(&[0, 2])), Propose(1, view_of(&[0, 1]))];
+        forks_after(&opening, Defect::LowestAccepted, THREE_BALLOTS);
+    }
 
-        #[test]
-        #[ignore = "slow"]
-        fn a_proposer_that_takes_up_the_lowest_accepted_view_forks() {
-            forks(Defect::LowestAccepted, THREE_BALLOTS);
-        }
-
-        #[test]
-        #[ignore = "slow"]
-        fn an_outsider_that_counts_votes_forks() {
-            forks(Defect::Outsider, PAIR);
-        }
+    #[test]
+    fn an_outsider_that_counts_votes_forks() {
+        let opening = [Intrude(2, view_of(&[0])), Intrude(3, view_of(&[0, 3]))];
+        forks_after(&opening, Defect::Outsider, PAIR);
     }
 }

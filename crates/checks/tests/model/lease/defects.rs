@@ -16,13 +16,11 @@ fn lets_an_evicted_node_serve(defect: Defect, config: Config) {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_vote_that_does_not_wait_lets_an_evicted_node_serve() {
     lets_an_evicted_node_serve(Defect::NoWait, THREE);
 }
 
 #[test]
-#[ignore = "slow"]
 fn an_install_without_promises_lets_an_evicted_node_serve() {
     lets_an_evicted_node_serve(
         Defect::NoGrace,
@@ -34,37 +32,31 @@ fn an_install_without_promises_lets_an_evicted_node_serve() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_voter_that_goes_on_as_before_lets_an_evicted_node_serve() {
     lets_an_evicted_node_serve(Defect::NoWedge, LONGER);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_voter_that_counts_itself_lets_an_evicted_node_serve() {
     lets_an_evicted_node_serve(Defect::WedgeButSelf, LONGER);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_pong_that_counts_from_its_arrival_lets_an_evicted_node_serve() {
     lets_an_evicted_node_serve(Defect::PongFromArrival, LATE);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_pong_that_waited_and_promises_nothing_lets_an_evicted_node_serve() {
     lets_an_evicted_node_serve(Defect::OwedWithoutPromise, OWED);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_promise_that_is_shortened_lets_an_evicted_node_serve() {
     lets_an_evicted_node_serve(Defect::PromiseForgotten, SHORTER);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_vote_that_waits_too_short_lets_an_evicted_node_serve() {
     lets_an_evicted_node_serve(Defect::ShortWait, LONGER);
 }

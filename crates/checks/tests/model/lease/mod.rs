@@ -10,9 +10,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
+use std::rc::Rc;
 
+use super::hashing::Shared;
 use super::roster::{MEMBERS, Place, member, place};
-use super::search::{assert_violates, check};
+use super::search::Size::Small;
+use super::search::{Searchable, Situation, applicable, assert_violates, check};
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::lease::Lease;
 use statekeeper_protocol::types::{ClusterConfig, ClusterId, Member, Millis, NodeId};
@@ -23,6 +26,7 @@ const L1: &str = "L1: a serving node is in every decided view";
 
 const TICK: Millis = Millis(1_000);
 
+#[derive(Debug)]
 struct Config {
     members: &'static [Place],
     joiners: &'static [Place],
@@ -53,10 +57,10 @@ struct Node {
 #[derive(Clone, Debug)]
 struct State {
     now: Millis,
-    nodes: BTreeMap<Place, Node>,
+    nodes: BTreeMap<Place, Rc<Node>>,
     /// The view of epoch `i + 1` is at index `i`.
-    views: Vec<View>,
-    candidate: Option<View>,
+    views: Vec<Shared<View>>,
+    candidate: Option<Shared<View>>,
     votes: BTreeSet<Place>,
     crashed: BTreeSet<Place>,
     dead: Vec<NodeId>,
@@ -66,61 +70,37 @@ struct State {
     owed: Option<(Place, Place, Millis)>,
 }
 
-/// The projection by which states are compared.
-type StateProjection<'a> = (
-    (
-        BTreeMap<Place, NodeProjection>,
-        Vec<(Place, Place, usize, Millis)>,
-        Option<(Place, Place, Millis)>,
-    ),
-    &'a [View],
-    &'a Option<View>,
-    [&'a BTreeSet<Place>; 2],
-    &'a [NodeId],
-);
-
-/// The projection of a node: its epoch, its vote, and each deadline relative to now.
-type NodeProjection = (usize, bool, Vec<(Millis, Millis)>);
-
 impl State {
-    fn projection(&self) -> StateProjection<'_> {
-        let of = |node: &Node| {
-            let left = |until: Millis| until - self.now;
-            let peers = MEMBERS.iter().map(|m| &m.id);
-            let deadlines = peers.map(|id| {
-                (
-                    left(node.lease.held_until(id)),
-                    left(node.lease.granted_until(id)),
-                )
-            });
-            (node.epoch, node.voted, deadlines.collect())
-        };
-        let pongs = self.pongs.iter();
-        let pongs = pongs.map(|(from, to, epoch, sent)| (*from, *to, *epoch, self.now - *sent));
-        (
-            (
-                self.nodes.iter().map(|(p, n)| (*p, of(n))).collect(),
-                pongs.collect(),
-                self.owed
-                    .map(|(from, to, sent)| (from, to, self.now - sent)),
-            ),
-            &self.views,
-            &self.candidate,
-            [&self.votes, &self.crashed],
-            &self.dead,
-        )
+    fn node_mut(&mut self, at: Place) -> Option<&mut Node> {
+        self.nodes.get_mut(&at).map(Rc::make_mut)
+    }
+
+    /// The members of the first view that the last one lacks.
+    fn evicted(&self) -> impl Iterator<Item = &NodeId> {
+        let last = &self.views[self.views.len() - 1];
+        self.views[0].ids().filter(|id| !last.contains(id))
     }
 }
 
-impl PartialEq for State {
-    fn eq(&self, other: &Self) -> bool {
-        self.projection() == other.projection()
-    }
-}
-
+/// Hashes each time relative to now.
 impl Hash for State {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.projection().hash(hasher);
+        (self.nodes.len(), self.pongs.len()).hash(hasher);
+        for (at, node) in &self.nodes {
+            (at, node.epoch, node.voted).hash(hasher);
+            for Member { id, .. } in MEMBERS.iter() {
+                (node.lease.held_until(id) - self.now).hash(hasher);
+                (node.lease.granted_until(id) - self.now).hash(hasher);
+            }
+        }
+        for (from, to, epoch, sent) in &self.pongs {
+            (from, to, epoch, self.now - *sent).hash(hasher);
+        }
+        let owed = self
+            .owed
+            .map(|(from, to, sent)| (from, to, self.now - sent));
+        (owed, &self.views, &self.candidate).hash(hasher);
+        (&self.votes, &self.crashed, &self.dead).hash(hasher);
     }
 }
 
@@ -172,16 +152,16 @@ impl Config {
         })
     }
 
-    fn install(&self, state: &State, at: Place, epoch: usize) -> Node {
+    fn install(&self, state: &State, at: Place, epoch: usize) -> Rc<Node> {
         let before = state.nodes.get(&at).map(|node| node.lease.clone());
         let mut lease = before.unwrap_or_else(|| Lease::new(member(at).id));
         lease.plant(self.planted);
         lease.install(state.now, &state.views[epoch]);
-        Node {
+        Rc::new(Node {
             epoch,
             voted: false,
             lease,
-        }
+        })
     }
 
     fn may_vote(&self, state: &State, node: &Node, at: Place) -> bool {
@@ -201,6 +181,8 @@ impl Config {
     }
 }
 
+impl Searchable for Config {}
+
 impl Model for Config {
     type State = State;
     type Action = Action;
@@ -212,7 +194,7 @@ impl Model for Config {
             cluster_config: cluster_config((self.lease, self.promise)),
             ..View::alone(ClusterId(1), member(0))
         };
-        let (now, views) = (Millis(1_000_000), vec![view]);
+        let (now, views) = (Millis(1_000_000), vec![Shared::new(view)]);
         let mut state = State {
             now,
             nodes: BTreeMap::new(),
@@ -317,52 +299,43 @@ impl Model for Config {
             }
             Action::Arrive(from, to, epoch, sent) => {
                 state.pongs.remove(&(from, to, epoch, sent));
-                let node = state.nodes.get_mut(&to)?;
+                let node = state.node_mut(to)?;
                 if node.epoch == epoch {
-                    node.lease.pong(now, &member(from).id, sent);
+                    node.lease.pong(now, &MEMBERS[from].id, sent);
                 }
             }
             Action::Pong { from, to } => {
-                if state
-                    .nodes
-                    .get_mut(&from)?
-                    .lease
-                    .ponged(now, &member(to).id)
-                {
+                if state.node_mut(from)?.lease.ponged(now, &MEMBERS[to].id) {
                     // One late duplicate at a time is enough.
                     if self.late && state.pongs.is_empty() {
                         let epoch = state.nodes.get(&to)?.epoch;
                         state.pongs.insert((from, to, epoch, now));
                     }
-                    state
-                        .nodes
-                        .get_mut(&to)?
-                        .lease
-                        .pong(now, &member(from).id, now);
+                    state.node_mut(to)?.lease.pong(now, &MEMBERS[from].id, now);
                 }
             }
             Action::DeferPong { from, to } => {
-                let node = state.nodes.get_mut(&from)?;
-                node.lease.defer_pong(&member(to).id, now);
+                let node = state.node_mut(from)?;
+                node.lease.defer_pong(&MEMBERS[to].id, now);
                 state.owed = Some((from, to, now));
             }
             Action::SendDeferredPong => {
                 let (from, to, _) = state.owed.take()?;
-                let ponger = state.nodes.get_mut(&from)?;
+                let ponger = state.node_mut(from)?;
                 let epoch = ponger.epoch;
-                let sent = ponger.lease.take_deferred_pong(now, &member(to).id)?;
-                let pinger = state.nodes.get_mut(&to)?;
+                let sent = ponger.lease.take_deferred_pong(now, &MEMBERS[to].id)?;
+                let pinger = state.node_mut(to)?;
                 if pinger.epoch == epoch {
-                    pinger.lease.pong(now, &member(from).id, sent);
+                    pinger.lease.pong(now, &MEMBERS[from].id, sent);
                 }
             }
-            Action::Propose(view) => state.candidate = Some(view),
+            Action::Propose(view) => state.candidate = Some(Shared::new(view)),
             Action::Vote(at) => {
-                let node = state.nodes.get_mut(&at)?;
+                let node = state.node_mut(at)?;
                 node.voted = true;
                 node.lease.vote();
                 state.votes.insert(at);
-                if 2 * state.votes.len() > state.views[node.epoch].members.len() {
+                if 2 * state.votes.len() > state.views[last.nodes[&at].epoch].members.len() {
                     state.views.extend(state.candidate.take());
                     state.votes.clear();
                 }
@@ -380,14 +353,14 @@ impl Model for Config {
                 state.dead.sort();
             }
         }
-        (state != *last).then_some(state)
+        Some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         fn serves(state: &State, node: &Node) -> bool {
             node.lease.leased_until(state.now) > state.now
         }
-        vec![
+        let mut properties = vec![
             Property::always(L1, |_, state: &State| {
                 state
                     .nodes
@@ -398,18 +371,71 @@ impl Model for Config {
                             .views
                             .iter()
                             .skip(node.epoch)
-                            .all(|view| view.contains(&member(*at).id))
+                            .all(|view| view.contains(&MEMBERS[*at].id))
                     })
             }),
             Property::sometimes(
                 "two nodes serve in the last epoch",
                 |config: &Config, state: &State| {
-                    let last =
-                        |node: &&Node| node.epoch + 1 == config.epoch_max && serves(state, node);
+                    let last = |node: &&Rc<Node>| {
+                        node.epoch + 1 == config.epoch_max && serves(state, node)
+                    };
                     state.nodes.values().filter(last).count() > 1
                 },
             ),
-        ]
+        ];
+        let situations: [Situation<Self>; _] = [
+            (true, "a running node is evicted", |_, state| {
+                state
+                    .evicted()
+                    .any(|id| state.nodes.contains_key(&place(id)))
+            }),
+            (
+                !self.joiners.is_empty(),
+                "a joiner serves",
+                |config, state| {
+                    state
+                        .nodes
+                        .get(&config.joiners[0])
+                        .is_some_and(|node| serves(state, node))
+                },
+            ),
+            (
+                self.crashes > 0,
+                "a dead node is evicted within its promise",
+                |_, state| {
+                    let voters = || state.nodes.values().filter(|node| node.voted);
+                    state.evicted().any(|id| {
+                        state.dead.contains(id)
+                            && voters().any(|node| node.lease.granted_until(id) > state.now)
+                    })
+                },
+            ),
+            (
+                self.late,
+                "a pong is in flight to an evicted node",
+                |_, state| {
+                    state
+                        .evicted()
+                        .any(|id| state.pongs.iter().any(|pong| pong.1 == place(id)))
+                },
+            ),
+            (self.owed, "an evicted node is owed a pong", |_, state| {
+                state
+                    .evicted()
+                    .any(|id| state.owed.is_some_and(|pong| pong.1 == place(id)))
+            }),
+            (
+                self.others.is_some(),
+                "an eviction follows a new lease setting",
+                |_, state| {
+                    state.evicted().next().is_some()
+                        && state.views[0].cluster_config != state.views[1].cluster_config
+                },
+            ),
+        ];
+        properties.extend(applicable(situations));
+        properties
     }
 }
 
@@ -437,12 +463,12 @@ const THREE: Config = Config {
 
 #[test]
 fn a_serving_one_of_three_is_in_every_decided_view() {
-    check(THREE, 79_252);
+    check(THREE, Small);
 }
 
 #[test]
 fn a_serving_one_of_two_or_three_is_in_every_decided_view() {
-    check(PAIR, 46_869);
+    check(PAIR, Small);
 }
 
 #[test]
@@ -453,7 +479,7 @@ fn a_promise_may_outlast_the_lease() {
             joiners: &[],
             ..THREE
         },
-        11_220,
+        Small,
     );
 }
 
@@ -465,9 +491,9 @@ fn a_serving_node_is_in_every_decided_view_when_the_dead_are_not_waited_for() {
             joiners: &[],
             ..THREE
         },
-        8_362,
+        Small,
     );
-    check(Config { crashes: 1, ..PAIR }, 147_125);
+    check(Config { crashes: 1, ..PAIR }, Small);
 }
 
 /// A pong counts from when its ping was sent.
@@ -479,7 +505,7 @@ const LATE: Config = Config {
 
 #[test]
 fn a_serving_node_is_in_every_decided_view_though_pongs_come_late() {
-    check(LATE, 25_732);
+    check(LATE, Small);
 }
 
 /// A pong may wait for the ponger's next heartbeat.
@@ -491,11 +517,10 @@ const OWED: Config = Config {
 
 #[test]
 fn a_serving_node_is_in_every_decided_view_though_pongs_wait() {
-    check(OWED, 50_242);
+    check(OWED, Small);
 }
 
 #[test]
-#[ignore = "slow"]
 fn declaring_a_living_node_dead_lets_an_evicted_node_serve() {
     let liar = true;
     assert_violates(Config { liar, ..THREE }, L1);
@@ -513,7 +538,7 @@ const SHORTER: Config = Config {
 
 #[test]
 fn a_serving_node_is_in_every_decided_view_though_the_members_take_over_another_lease() {
-    check(SHORTER, 116_559);
+    check(SHORTER, Small);
     check(
         Config {
             lease: 1,
@@ -521,7 +546,7 @@ fn a_serving_node_is_in_every_decided_view_though_the_members_take_over_another_
             others: Some((2, 2)),
             ..SHORTER
         },
-        57_025,
+        Small,
     );
 }
 

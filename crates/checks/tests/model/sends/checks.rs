@@ -1,9 +1,10 @@
 //! The configurations in which the model of sends is checked, and the defects that it must find.
 
-use stateright::{Checker, HasDiscoveries};
+use std::fmt;
 
 use super::*;
-use statekeeper_harness::depth::at_depth;
+use crate::search::Size::{self, Large, Medium, Small};
+use crate::search::{self, Searchable, Situation, applicable};
 
 impl Config {
     const fn new(sends: u8, faults: u8, restart: Option<Restart>) -> Self {
@@ -21,76 +22,118 @@ impl Config {
         self
     }
 
-    fn explore(self, states_max: usize, until: HasDiscoveries) -> impl Checker<Sends> {
-        let model = Sends {
+    /// The situations that this configuration must reach.
+    pub(super) fn situations(self) -> impl Iterator<Item = Property<Sends>> {
+        let situations: [Situation<Sends>; _] = [
+            (
+                true,
+                "the sender gets the `or_else` call of its last send",
+                |model, s| model.ends_at(s, SENDER),
+            ),
+            (true, "the receiver accepts the last send", |model, s| {
+                model.ends_at(s, RECEIVER)
+            }),
+            (
+                self.faults > 0,
+                "a duplicate of a handled send is in flight",
+                |_, s| {
+                    let mut late = s.late.iter();
+                    !s.actors[RECEIVER].handled.is_empty()
+                        && late.any(|late| matches!(late, (RECEIVER, SendRequest::Deliver(_))))
+                },
+            ),
+            (
+                self.restart.is_some(),
+                "a restart would take an effect back",
+                |_, s| {
+                    s.copies[RECEIVER]
+                        .iter()
+                        .any(|copy| copy.handled.len() < s.actors[RECEIVER].handled.len())
+                },
+            ),
+            (
+                self.wants_result,
+                "the result of an accepted send arrives",
+                |_, s| s.actors[SENDER].result == Some(1),
+            ),
+        ];
+        applicable(situations)
+    }
+
+    fn model(self) -> Sends {
+        Sends {
             config: self,
             keys: ["sender", "receiver"].map(|name| Key::new(ActorKind::of("account"), name)),
-            ending: Mutex::default(),
-        };
-        let checker = model.checker().target_state_count(states_max);
-        checker.finish_when(until).spawn_bfs().join()
+            ending: RefCell::default(),
+        }
     }
 }
 
-/// Explores every state, and asserts their exact number and that none violates a property.
-/// `TEST_DEPTH=quick` visits only the first ones.
-fn check(config: Config, states: usize) {
-    let states_max = at_depth(3_000, usize::MAX, usize::MAX);
-    let checker = config.explore(states_max, HasDiscoveries::AnyFailures);
-    for property in [ONCE, ORDER, CAUSE, KEPT, RESULT, ENDS] {
-        if let Some(path) = checker.discovery(property) {
-            panic!("not true: {property}, after {:?}", path.into_actions());
-        }
+impl Sends {
+    /// Whether all faults have happened, and this actor has accepted a call of the last send.
+    fn ends_at(&self, s: &State, actor: usize) -> bool {
+        let Config {
+            sends,
+            faults,
+            restart,
+            ..
+        } = self.config;
+        let is_last = restart.is_none() || s.phase == Phase::After;
+        is_last && s.faults == faults && s.actors[actor].handled.contains(&(sends, true))
     }
-    if states_max == usize::MAX {
-        checker.assert_any_discovery(RETURNS);
-        assert_eq!(checker.unique_state_count(), states);
+}
+
+impl Searchable for Sends {}
+
+impl fmt::Debug for Sends {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.config.fmt(f)
     }
+}
+
+fn check(config: Config, size: Size) {
+    search::check(config.model(), size);
 }
 
 #[test]
 fn a_send_takes_effect_once_through_faults() {
-    let (faults, states) = at_depth((1, 12_348), (1, 12_348), (2, 342_442));
-    check(Config::new(1, faults, None), states);
+    check(Config::new(1, 1, None), Small);
+    check(Config::new(1, 2, None), Medium);
 }
 
 #[test]
 fn two_sends_keep_their_order() {
-    let (faults, states) = at_depth((0, 14_619), (0, 14_619), (1, 2_354_981));
-    check(Config::new(2, faults, None), states);
+    check(Config::new(2, 0, None), Small);
+    check(Config::new(2, 1, None), Large);
 }
 
 #[test]
 fn a_power_loss_neither_loses_nor_repeats_a_send() {
-    check(Config::new(1, 1, Some(Restart::PowerLoss)), 113_654);
-    if at_depth(false, false, true) {
-        check(Config::new(2, 0, Some(Restart::PowerLoss)), 178_667);
-    }
+    check(Config::new(1, 1, Some(Restart::PowerLoss)), Small);
+    check(Config::new(2, 0, Some(Restart::PowerLoss)), Medium);
 }
 
 #[test]
 fn an_export_has_the_cause_of_each_effect_and_the_sends_under_way() {
-    check(Config::new(1, 1, Some(Restart::Export)), 144_575);
-    if at_depth(false, false, true) {
-        check(Config::new(2, 0, Some(Restart::Export)), 279_358);
-    }
+    check(Config::new(1, 1, Some(Restart::Export)), Small);
+    check(Config::new(2, 0, Some(Restart::Export)), Medium);
 }
 
 #[test]
 fn a_result_arrives_once_through_faults() {
-    check(Config::new(1, 1, None).with_result(), 22_590);
+    check(Config::new(1, 1, None).with_result(), Small);
 }
 
 #[test]
 fn a_result_is_not_replaced_by_the_next_send() {
-    check(Config::new(2, 0, None).with_result(), 26_024);
+    check(Config::new(2, 0, None).with_result(), Small);
 }
 
 #[test]
 fn a_result_arrives_once_through_a_power_loss() {
     check(
         Config::new(1, 0, Some(Restart::PowerLoss)).with_result(),
-        3_549,
+        Small,
     );
 }
 
@@ -98,7 +141,7 @@ fn a_result_arrives_once_through_a_power_loss() {
 fn a_result_arrives_once_through_an_export() {
     check(
         Config::new(1, 0, Some(Restart::Export)).with_result(),
-        6_343,
+        Small,
     );
 }
 
@@ -112,9 +155,7 @@ mod defects {
 
     fn is_caught(defect: Defect, config: Config, property: &'static str) {
         let planted = defect.into();
-        let until = HasDiscoveries::AnyOf([property].into());
-        let checker = Config { planted, ..config }.explore(usize::MAX, until);
-        checker.assert_any_discovery(property);
+        search::assert_violates(Config { planted, ..config }.model(), property);
     }
 
     #[test]

@@ -9,10 +9,8 @@
 //! A disk that lags and catches up only delays a wait, and any wait may be slow. So the model has
 //! only the lag that matters: each disk stalls at any version of its actor, until the power fails.
 
-use std::collections::HashSet;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::cell::RefCell;
 use std::mem::take;
-use std::sync::Mutex;
 
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::conditions::ClusterConditions;
@@ -24,6 +22,8 @@ use statekeeper_protocol::sends::{
 use statekeeper_protocol::types::{ActorKind, Epoch, Key};
 use stateright::{Model, Property};
 
+use crate::hashing::{Fingerprints, fingerprint};
+
 mod checks;
 
 const ONCE: &str = "no send is handled twice";
@@ -32,7 +32,6 @@ const CAUSE: &str = "no effect lacks its cause";
 const KEPT: &str = "a send is in the outbox until it has ended";
 const RESULT: &str = "a result is what the receiver has decided";
 const ENDS: &str = "without further faults, both send states become empty";
-const RETURNS: &str = "the sender gets the `or_else` call of its last send";
 
 /// The indexes of the actors, and of the nodes on which they begin.
 const SENDER: usize = 0;
@@ -42,7 +41,7 @@ const BOTH: [usize; 2] = [SENDER, RECEIVER];
 /// Within how many steps the send states must become empty.
 const STEPS_MAX: usize = 200;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Config {
     sends: u8,
     /// The total number of faults, without the restart.
@@ -54,7 +53,7 @@ struct Config {
 }
 
 /// How the cluster may continue from earlier versions of the actors, once.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 enum Restart {
     PowerLoss,
     Export,
@@ -64,7 +63,7 @@ struct Sends {
     config: Config,
     keys: [Key; 2],
     /// The hashes of the states for which [`ENDS`] is known to hold.
-    ending: Mutex<HashSet<u64>>,
+    ending: RefCell<Fingerprints>,
 }
 
 /// One version of an actor. Its history is rolled back with it, but outlives a deletion.
@@ -468,9 +467,9 @@ impl Sends {
     /// Whether the fair schedule empties both send states and lets the couriers become idle.
     fn ends(&self, from: &State) -> bool {
         let (mut s, mut path) = (from.clone(), Vec::new());
-        let known = || self.ending.lock().expect("no check has panicked");
+        let known = || self.ending.borrow_mut();
         while path.len() < STEPS_MAX {
-            let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&s);
+            let hash = fingerprint(&s);
             let is_done = s.actors.iter().all(|it| !it.send_state.is_pending())
                 && s.nodes.iter().all(|it| it.courier.is_idle())
                 && s.copies.iter().all(Option::is_none);
@@ -583,7 +582,7 @@ impl Model for Sends {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        vec![
+        let invariants = [
             Property::always(ONCE, |_, s: &State| {
                 s.actors.iter().all(|Actor { handled, .. }| {
                     let times = |id| handled.iter().filter(|it| it.0 == id).count();
@@ -605,11 +604,10 @@ impl Model for Sends {
                 s.is_incomplete() || s.has_true_result()
             }),
             Property::always(ENDS, Self::ends),
-            Property::sometimes(RETURNS, |model: &Self, s: &State| {
-                let is_last = model.config.restart.is_none() || s.phase == Phase::After;
-                let last = (model.config.sends, true);
-                is_last && s.actors[SENDER].handled.contains(&last)
-            }),
-        ]
+        ];
+        invariants
+            .into_iter()
+            .chain(self.config.situations())
+            .collect()
     }
 }
