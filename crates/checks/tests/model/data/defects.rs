@@ -4,6 +4,8 @@ use crate::data::harness::checks::*;
 use statekeeper_protocol::defect::Defect;
 
 use super::*;
+use crate::data::harness::world::Action::{self, Admit, Evict, Install, Leave, Replace};
+use crate::search::assert_violates_after;
 
 /// One client's operation, one crash and one eviction.
 const ONE: Cfg = Cfg {
@@ -36,40 +38,41 @@ const PASSIVATING: Cfg = Cfg {
 };
 
 fn violates(check: &str, defect: Defect, cfg: Cfg) {
+    violates_after(&[], check, defect, cfg);
+}
+
+/// The same from a scripted opening, for a violation that is many steps away.
+fn violates_after(opening: &[Action], check: &str, defect: Defect, cfg: Cfg) {
     let planted = defect.into();
-    let cfg = Cfg { planted, ..cfg };
-    let found = explore(&cfg, usize::MAX, |invariant| invariant == check).violated;
-    let (_, path) = found.unwrap_or_else(|| panic!("{defect:?} does not violate {check}"));
-    let steps = path.into_actions().len();
-    println!("{defect:?} after {steps} steps: {check}");
+    assert_violates_after(Cfg { planted, ..cfg }, opening, check);
+}
+
+fn call(client: u8, node: u8) -> Action {
+    let hint = None;
+    Action::Send { client, node, hint }
 }
 
 #[test]
-#[ignore = "slow"]
 fn authority_without_a_barrier_loses_what_was_acknowledged() {
     violates(I2_AUTHORITY, Defect::NoBarrier, ONE);
 }
 
 #[test]
-#[ignore = "slow"]
 fn copies_on_one_machine_lose_what_was_acknowledged() {
     violates(I2_DURABLE, Defect::MachinesIgnored, TOGETHER);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_record_granted_before_the_barrier_loses_what_was_acknowledged() {
     violates(I2_AUTHORITY, Defect::KnownRecordsAtOnce, new_home());
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_home_that_does_not_wait_for_all_reports_loses_what_was_acknowledged() {
     violates(I2_AUTHORITY, Defect::PartialKeyRecovery, new_home());
 }
 
 #[test]
-#[ignore = "slow"]
 fn an_acknowledgement_that_counts_for_another_frame_loses_what_was_acknowledged() {
     let timed_out = Cfg {
         framed: true,
@@ -81,62 +84,52 @@ fn an_acknowledgement_that_counts_for_another_frame_loses_what_was_acknowledged(
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_grant_of_an_earlier_epoch_breaks_the_order_of_generations() {
     violates(UNBROKEN, Defect::LateGrant, ONE);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_grant_to_anybody_makes_an_owner_that_does_not_host_the_type() {
     let frontends = set(&[2]);
     violates(HOSTED, Defect::AnybodyHosts, Cfg { frontends, ..ONE });
 }
 
 #[test]
-#[ignore = "slow"]
 fn an_unconfirmed_record_that_is_not_passed_on_is_lost() {
     violates(I2_DURABLE, Defect::OnlyDeadOwnersPushed, RETRIED);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_record_dropped_at_the_install_is_lost() {
     violates(I2_DURABLE, Defect::DropAtInstall, new_home());
 }
 
 #[test]
-#[ignore = "slow"]
 fn done_before_the_copies_are_there_loses_what_was_acknowledged() {
     violates(I2_AUTHORITY, Defect::DoneWithoutAcks, ONE);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_record_without_a_second_copy_is_lost() {
     violates(I2_DURABLE, Defect::NoOrphanCopy, ONE);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_write_whose_acknowledgement_is_presumed_is_lost() {
     violates(I2_DURABLE, Defect::PushByDiff, RETRIED);
 }
 
 #[test]
-#[ignore = "slow"]
 fn authority_carried_over_an_incomplete_barrier_loses_what_was_acknowledged() {
     violates(I2_AUTHORITY, Defect::CarryWithoutComplete, new_home());
 }
 
 #[test]
-#[ignore = "slow"]
 fn an_answer_before_the_copy_is_there_is_lost() {
     violates(I2_AUTHORITY, Defect::ReplyBeforeAck, ONE);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_reply_that_is_delegated_without_its_copy_is_lost() {
     let passed_on = Cfg {
         short_replies: true,
@@ -147,25 +140,21 @@ fn a_reply_that_is_delegated_without_its_copy_is_lost() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn an_actor_that_does_not_hear_the_ids_applies_a_retry_twice() {
     violates(I3, Defect::NoDedup, RETRIED);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_retry_answered_before_the_copy_is_there_is_lost() {
     violates(I2_AUTHORITY, Defect::DedupReplyAtOnce, RETRIED);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_second_grant_before_the_first_is_confirmed_makes_two_owners() {
     violates(I1_OWN, Defect::RegrantUnconfirmed, RETRIED);
 }
 
 #[test]
-#[ignore = "slow"]
 fn an_actor_that_answers_what_is_not_backed_up_lets_a_read_be_forgotten() {
     let read = Cfg {
         clients: 2,
@@ -180,7 +169,6 @@ fn an_actor_that_answers_what_is_not_backed_up_lets_a_read_be_forgotten() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_passivated_record_dropped_before_the_others_have_it_is_lost() {
     let crash = Cfg {
         ops: 1,
@@ -191,13 +179,11 @@ fn a_passivated_record_dropped_before_the_others_have_it_is_lost() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn an_actor_passivated_without_a_version_of_its_own_is_never_served_again() {
     violates(I4, Defect::PassivateSameVersion, PASSIVATING);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_deleted_actor_is_back_where_its_record_goes_while_an_older_copy_is_left() {
     let cfg = Cfg {
         ops: 2,
@@ -210,25 +196,21 @@ fn a_deleted_actor_is_back_where_its_record_goes_while_an_older_copy_is_left() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_call_passed_on_at_once_ends_a_node_while_copies_are_missing() {
     violates(POISON_CONTAINED, Defect::PoisonRetriedAtOnce, POISONED);
 }
 
 #[test]
-#[ignore = "slow"]
-fn a_call_passed_on_for_ever_ends_a_third_node() {
+fn a_call_passed_on_for_ever_ends_a_fourth_node() {
     violates(POISON_CONTAINED, Defect::PoisonRetriedForever, POISONED);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_grant_from_before_the_passivation_makes_two_owners() {
     violates(I1_OWN, Defect::GrantBeforePassivation, PASSIVATING);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_grant_from_before_the_passivation_forgets_what_was_acknowledged() {
     violates(
         I2_ANSWER,
@@ -241,7 +223,6 @@ fn a_grant_from_before_the_passivation_forgets_what_was_acknowledged() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_move_that_keeps_its_claims_makes_two_owners() {
     violates(
         I1_OWN,
@@ -254,7 +235,6 @@ fn a_move_that_keeps_its_claims_makes_two_owners() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_request_that_ignores_its_route_can_overtake_an_earlier_one() {
     let two_clients = Cfg {
         ops: 1,
@@ -267,7 +247,6 @@ fn a_request_that_ignores_its_route_can_overtake_an_earlier_one() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_move_without_a_drain_leaves_a_request_unanswered() {
     violates(I4, Defect::MoveWithoutDrain, MOVED);
 }
@@ -279,13 +258,11 @@ const REFUSED: Cfg = Cfg {
 };
 
 #[test]
-#[ignore = "slow"]
 fn a_read_without_its_keeper_is_forgotten_with_the_first_loss() {
     violates(I2_DURABLE, Defect::ReadWithoutLoss, REFUSED);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_read_that_the_barrier_does_not_wait_for_is_forgotten_with_the_next_loss() {
     violates(
         I2_DURABLE,
@@ -298,13 +275,11 @@ fn a_read_that_the_barrier_does_not_wait_for_is_forgotten_with_the_next_loss() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_write_must_not_pass_for_a_read() {
     violates(KEPT, Defect::WriteWithoutKeeper, REFUSED);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_surplus_record_dropped_before_its_holders_have_it_is_lost() {
     let refusing = set(&[1, 2, 3]);
     violates(
@@ -318,44 +293,48 @@ fn a_surplus_record_dropped_before_its_holders_have_it_is_lost() {
     );
 }
 
-/// These searches take longest, so CI leaves them to the nightly run.
-mod nightly {
-    use super::*;
+#[test]
+fn a_write_of_an_earlier_epoch_loses_what_was_acknowledged() {
+    let new_keeper = Cfg {
+        crashes: 1,
+        joiners: set(&[1]),
+        init: set(&[0, 2, 3]),
+        ..new_home()
+    };
+    // The first keeper is replaced while its copy is in flight.
+    let opening = [call(0, 0), Admit(1), Install { node: 0, epoch: 2 }];
+    violates_after(&opening, I2_DURABLE, Defect::NoEpochCheckOnPut, new_keeper);
+}
 
-    #[test]
-    #[ignore = "slow"]
-    fn a_write_of_an_earlier_epoch_loses_what_was_acknowledged() {
-        let new_keeper = Cfg {
-            crashes: 1,
-            joiners: set(&[1]),
-            init: set(&[0, 2, 3]),
-            ..new_home()
-        };
-        violates(I2_DURABLE, Defect::NoEpochCheckOnPut, new_keeper);
-    }
+#[test]
+fn a_leaver_that_counts_on_keepers_that_are_gone_loses_what_was_acknowledged() {
+    let leaving = Cfg {
+        leaves: 1,
+        slow_reports: false,
+        init: set(&[0, 1, 2]),
+        joiners: set(&[3]),
+        ..new_home()
+    };
+    // The owner leaves, and its keeper is evicted.
+    let opening = [call(0, 0), Leave(0), Replace(1, 3)];
+    violates_after(&opening, I2_DURABLE, Defect::KeepersPresumed, leaving);
+}
 
-    #[test]
-    #[ignore = "slow"]
-    fn a_leaver_that_counts_on_keepers_that_are_gone_loses_what_was_acknowledged() {
-        let leaving = Cfg {
-            leaves: 1,
-            slow_reports: false,
-            init: set(&[0, 1, 2]),
-            joiners: set(&[3]),
-            ..new_home()
-        };
-        violates(I2_DURABLE, Defect::KeepersPresumed, leaving);
-    }
-
-    #[test]
-    #[ignore = "slow"]
-    fn a_grant_taken_for_an_acknowledgement_makes_two_owners() {
-        let read = Cfg {
-            clients: 2,
-            reads: true,
-            lease: true,
-            ..new_home()
-        };
-        violates(I1_OWN, Defect::GrantIsAck, read);
-    }
+#[test]
+fn a_grant_taken_for_an_acknowledgement_makes_two_owners() {
+    let read = Cfg {
+        clients: 2,
+        reads: true,
+        lease: true,
+        ..new_home()
+    };
+    // A writer and a reader claim the key, while a new home comes and goes.
+    let opening = [
+        call(0, 3),
+        call(1, 2),
+        Admit(0),
+        Evict(0),
+        Install { node: 3, epoch: 3 },
+    ];
+    violates_after(&opening, I1_OWN, Defect::GrantIsAck, read);
 }

@@ -1,5 +1,4 @@
-//! The configurations with many concurrent events. Below `TEST_DEPTH=nightly`, only their first
-//! states are visited.
+//! The configurations with many concurrent events.
 
 use super::*;
 
@@ -16,7 +15,7 @@ fn everything_with_passivation_that_fits() {
                 live_every: 64,
                 ..PASSIVATED
             },
-            398_456,
+            Medium,
         ),
         (
             Cfg {
@@ -26,7 +25,7 @@ fn everything_with_passivation_that_fits() {
                 live_every: 64,
                 ..PASSIVATED
             },
-            120_087,
+            Medium,
         ),
         (
             Cfg {
@@ -35,7 +34,7 @@ fn everything_with_passivation_that_fits() {
                 live_every: 64,
                 ..PASSIVATED
             },
-            23_228,
+            Medium,
         ),
         (
             Cfg {
@@ -45,7 +44,7 @@ fn everything_with_passivation_that_fits() {
                 live_every: 64,
                 ..PASSIVATED
             },
-            300_675,
+            Medium,
         ),
         (
             Cfg {
@@ -57,7 +56,7 @@ fn everything_with_passivation_that_fits() {
                 joins: 1,
                 ..PASSIVATED
             },
-            515_261,
+            Medium,
         ),
         (
             Cfg {
@@ -67,7 +66,7 @@ fn everything_with_passivation_that_fits() {
                 live_every: 64,
                 ..PASSIVATED
             },
-            186_994,
+            Medium,
         ),
         (
             Cfg {
@@ -78,7 +77,7 @@ fn everything_with_passivation_that_fits() {
                 live_every: 64,
                 ..PASSIVATED
             },
-            37_082,
+            Medium,
         ),
         (
             Cfg {
@@ -88,7 +87,7 @@ fn everything_with_passivation_that_fits() {
                 live_every: 64,
                 ..PASSIVATED
             },
-            867_497,
+            Medium,
         ),
         (
             Cfg {
@@ -100,7 +99,7 @@ fn everything_with_passivation_that_fits() {
                 live_every: 64,
                 ..PASSIVATED
             },
-            372_194,
+            Medium,
         ),
         (
             Cfg {
@@ -110,7 +109,7 @@ fn everything_with_passivation_that_fits() {
                 joins: 1,
                 ..PASSIVATED
             },
-            153_736,
+            Medium,
         ),
         (
             Cfg {
@@ -121,14 +120,13 @@ fn everything_with_passivation_that_fits() {
                 joins: 1,
                 ..PASSIVATED
             },
-            479_599,
+            Medium,
         ),
     ];
-    all_hold(&table, at_depth(FIRST / 4, FIRST, usize::MAX));
+    all_hold(&table);
 }
 
-/// All configurations of the executable specification that fit into memory, and further ones for
-/// the real shard.
+/// The configurations of the executable specification, and further ones for the real shard.
 #[test]
 fn everything_that_fits() {
     let three = Cfg {
@@ -149,7 +147,7 @@ fn everything_that_fits() {
                 retries: 1,
                 ..three.clone()
             },
-            573_284,
+            Medium,
         ),
         (
             Cfg {
@@ -158,7 +156,7 @@ fn everything_that_fits() {
                 lease: true,
                 ..three.clone()
             },
-            345_209,
+            Medium,
         ),
         (
             Cfg {
@@ -166,7 +164,7 @@ fn everything_that_fits() {
                 slow_puts: true,
                 ..three.clone()
             },
-            121_538,
+            Medium,
         ),
         (
             Cfg {
@@ -175,7 +173,7 @@ fn everything_that_fits() {
                 retries: 1,
                 ..three.clone()
             },
-            36_319,
+            Medium,
         ),
         (
             Cfg {
@@ -184,18 +182,18 @@ fn everything_that_fits() {
                 clients: 1,
                 ..joined_by(0)
             },
-            410_676,
+            Medium,
         ),
-        (joined_by(0), 4_473_046),
-        (joined_by(1), 3_483_914),
-        (joined_by(2), 3_161_552),
+        (joined_by(0), Large),
+        (joined_by(1), Large),
+        (joined_by(2), Large),
         (
             Cfg {
                 joiners: set(&[3]),
                 joins: 1,
                 ..three.clone()
             },
-            2_779_825,
+            Large,
         ),
         (
             Cfg {
@@ -203,7 +201,7 @@ fn everything_that_fits() {
                 retries: 1,
                 ..joined_by(0)
             },
-            2_534_029,
+            Large,
         ),
         (
             Cfg {
@@ -211,7 +209,7 @@ fn everything_that_fits() {
                 lease: true,
                 ..joined_by(0)
             },
-            2_883_147,
+            Large,
         ),
         (
             Cfg {
@@ -219,7 +217,7 @@ fn everything_that_fits() {
                 retries: 1,
                 ..joined_by(2)
             },
-            3_477_604,
+            Large,
         ),
         (
             Cfg {
@@ -227,7 +225,7 @@ fn everything_that_fits() {
                 retries: 1,
                 ..joined_by(0)
             },
-            5_914_787,
+            Large,
         ),
         (
             Cfg {
@@ -235,7 +233,7 @@ fn everything_that_fits() {
                 evicts: 2,
                 ..four.clone()
             },
-            1_663_496,
+            Large,
         ),
         (
             Cfg {
@@ -243,14 +241,14 @@ fn everything_that_fits() {
                 leaves: 1,
                 ..four.clone()
             },
-            1_044_468,
+            Medium,
         ),
         (
             Cfg {
                 backups: 2,
                 ..four.clone()
             },
-            5_339_921,
+            Large,
         ),
         (
             Cfg {
@@ -259,7 +257,7 @@ fn everything_that_fits() {
                 clients: 1,
                 ..four.clone()
             },
-            458_757,
+            Medium,
         ),
         (
             Cfg {
@@ -271,8 +269,8 @@ fn everything_that_fits() {
                 live_every: 0,
                 ..four
             },
-            5_951_934,
+            Large,
         ),
     ];
-    all_hold(&table, at_depth(FIRST / 4, FIRST, usize::MAX));
+    all_hold(&table);
 }

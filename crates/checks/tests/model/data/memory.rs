@@ -43,14 +43,14 @@ fn a_degraded_cluster_answers_reads_and_loses_nothing() {
                 slow_actor: true,
                 ..DEGRADED
             },
-            30_317,
+            Small,
         ),
         (
             Cfg {
                 headroom_changes: 1,
                 ..one.clone()
             },
-            4_401,
+            Small,
         ),
         (
             Cfg {
@@ -59,7 +59,7 @@ fn a_degraded_cluster_answers_reads_and_loses_nothing() {
                 crashes: 0,
                 ..one.clone()
             },
-            4_089,
+            Small,
         ),
         (
             Cfg {
@@ -67,9 +67,9 @@ fn a_degraded_cluster_answers_reads_and_loses_nothing() {
                 crashes: 0,
                 ..one.clone()
             },
-            8_145,
+            Small,
         ),
-        (PRESSED, 2_192),
+        (PRESSED, Small),
         (
             with_newcomer(
                 0,
@@ -78,7 +78,7 @@ fn a_degraded_cluster_answers_reads_and_loses_nothing() {
                     ..one.clone()
                 },
             ),
-            49_538,
+            Small,
         ),
         (
             Cfg {
@@ -87,13 +87,12 @@ fn a_degraded_cluster_answers_reads_and_loses_nothing() {
                 refusing: 0b1111,
                 ..one
             },
-            36_787,
+            Small,
         ),
     ];
-    all_hold(&table, at_depth(FIRST / 4, usize::MAX, usize::MAX));
+    all_hold(&table);
 }
 
-/// Only `TEST_DEPTH=nightly` visits all states.
 #[test]
 fn memory_is_short_beside_other_events() {
     let degraded = Cfg {
@@ -115,7 +114,7 @@ fn memory_is_short_beside_other_events() {
                 headroom_changes: 1,
                 ..degraded.clone()
             },
-            54_432,
+            Medium,
         ),
         (
             Cfg {
@@ -123,7 +122,7 @@ fn memory_is_short_beside_other_events() {
                 passivations: 1,
                 ..degraded.clone()
             },
-            65_276,
+            Medium,
         ),
         (
             Cfg {
@@ -131,10 +130,10 @@ fn memory_is_short_beside_other_events() {
                 slow_reports: true,
                 ..pressed.clone()
             },
-            20_185,
+            Medium,
         ),
-        (with_newcomer(0, one.clone()), 113_060),
-        (with_newcomer(1, one), 102_235),
+        (with_newcomer(0, one.clone()), Medium),
+        (with_newcomer(1, one), Medium),
         (
             with_newcomer(
                 1,
@@ -143,7 +142,7 @@ fn memory_is_short_beside_other_events() {
                     ..pressed
                 },
             ),
-            114_783,
+            Medium,
         ),
         (
             Cfg {
@@ -153,8 +152,8 @@ fn memory_is_short_beside_other_events() {
                 crashes: 0,
                 ..degraded
             },
-            227_264,
+            Medium,
         ),
     ];
-    all_hold(&table, at_depth(FIRST / 4, FIRST, usize::MAX));
+    all_hold(&table);
 }

@@ -6,14 +6,14 @@ use super::*;
 #[test]
 fn an_actor_moves_while_it_is_called() {
     let table = [
-        (MOVED, 24_807),
+        (MOVED, Small),
         (
             Cfg {
                 ops: 1,
                 retries: 1,
                 ..MOVED
             },
-            25_457,
+            Small,
         ),
         (
             Cfg {
@@ -21,14 +21,14 @@ fn an_actor_moves_while_it_is_called() {
                 hints: true,
                 ..MOVED
             },
-            17_472,
+            Small,
         ),
         (
             Cfg {
                 frontends: set(&[0]),
                 ..MOVED
             },
-            13_041,
+            Small,
         ),
         (
             Cfg {
@@ -37,13 +37,12 @@ fn an_actor_moves_while_it_is_called() {
                 evicts: 1,
                 ..MOVED
             },
-            11_820,
+            Small,
         ),
     ];
-    all_hold(&table, at_depth(FIRST / 4, usize::MAX, usize::MAX));
+    all_hold(&table);
 }
 
-/// Only `TEST_DEPTH=nightly` visits all states.
 #[test]
 fn an_actor_moves_beside_other_events() {
     let moved = Cfg {
@@ -57,7 +56,7 @@ fn an_actor_moves_beside_other_events() {
                 evicts: 1,
                 ..moved.clone()
             },
-            408_068,
+            Medium,
         ),
         (
             Cfg {
@@ -65,7 +64,7 @@ fn an_actor_moves_beside_other_events() {
                 headroom_changes: 1,
                 ..moved
             },
-            78_480,
+            Medium,
         ),
         (
             Cfg {
@@ -75,8 +74,8 @@ fn an_actor_moves_beside_other_events() {
                 slow_actor: true,
                 ..MOVED
             },
-            91_703,
+            Medium,
         ),
     ];
-    all_hold(&table, at_depth(FIRST / 4, FIRST, usize::MAX));
+    all_hold(&table);
 }

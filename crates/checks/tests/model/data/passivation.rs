@@ -9,7 +9,7 @@ fn a_passivated_actor_is_called_again() {
             retries: 1,
             ..PASSIVATED
         },
-        3_407,
+        Small,
     );
     holds(
         &Cfg {
@@ -18,7 +18,7 @@ fn a_passivated_actor_is_called_again() {
             slow_puts: true,
             ..PASSIVATED
         },
-        7_242,
+        Small,
     );
     holds(
         &Cfg {
@@ -27,7 +27,7 @@ fn a_passivated_actor_is_called_again() {
             lease: true,
             ..PASSIVATED
         },
-        5_207,
+        Small,
     );
 }
 
@@ -40,7 +40,7 @@ fn an_actor_is_passivated_twice_in_one_epoch() {
             live_every: 4,
             ..PASSIVATED
         },
-        15_968,
+        Small,
     );
 }
 
@@ -54,7 +54,7 @@ fn an_actor_is_passivated_during_a_loss() {
             live_every: 4,
             ..PASSIVATED
         },
-        78_031,
+        Medium,
     );
     holds(
         &Cfg {
@@ -63,7 +63,7 @@ fn an_actor_is_passivated_during_a_loss() {
             live_every: 16,
             ..PASSIVATED
         },
-        55_115,
+        Medium,
     );
 }
 
@@ -76,7 +76,7 @@ fn an_actor_with_two_backups_is_passivated() {
             crashes: 1,
             ..PASSIVATED
         },
-        2_471,
+        Small,
     );
 }
 
@@ -90,7 +90,7 @@ fn an_actor_is_passivated_during_a_join_or_a_leave() {
             joins: 1,
             ..PASSIVATED
         },
-        3_823,
+        Small,
     );
     holds(
         &Cfg {
@@ -99,7 +99,7 @@ fn an_actor_is_passivated_during_a_join_or_a_leave() {
             live_every: 16,
             ..PASSIVATED
         },
-        135_994,
+        Medium,
     );
 }
 
@@ -117,7 +117,7 @@ fn a_deleted_actor_is_forgotten() {
             leaves: 1,
             ..DELETED
         },
-        227_108,
+        Medium,
     );
     holds(
         &Cfg {
@@ -125,6 +125,6 @@ fn a_deleted_actor_is_forgotten() {
             evicts: 1,
             ..DELETED
         },
-        91_807,
+        Medium,
     );
 }

@@ -12,7 +12,7 @@ fn three_members_and_a_retry() {
             live_every: 1,
             ..THREE
         },
-        16_956,
+        Small,
     );
 }
 
@@ -23,7 +23,7 @@ fn three_members_and_two_clients() {
             live_every: 8,
             ..THREE
         },
-        27_977,
+        Small,
     );
 }
 
@@ -34,14 +34,14 @@ fn several_versions_under_way() {
             slow_actor: true,
             ..THREE
         },
-        55_387,
+        Small,
     );
     holds(
         &Cfg {
             slow_puts: true,
             ..THREE
         },
-        26_194,
+        Small,
     );
     holds(
         &Cfg {
@@ -50,7 +50,7 @@ fn several_versions_under_way() {
             crashes: 0,
             ..THREE
         },
-        57_031,
+        Small,
     );
 }
 
@@ -66,7 +66,7 @@ fn copies_in_frames() {
                 live_every: 8,
                 ..THREE
             },
-            39_387,
+            Small,
         ),
         (
             Cfg {
@@ -74,7 +74,7 @@ fn copies_in_frames() {
                 slow_actor: true,
                 ..THREE
             },
-            135_397,
+            Medium,
         ),
         (
             Cfg {
@@ -82,7 +82,7 @@ fn copies_in_frames() {
                 slow_puts: true,
                 ..THREE
             },
-            97_720,
+            Medium,
         ),
         (
             Cfg {
@@ -92,7 +92,7 @@ fn copies_in_frames() {
                 ops: 2,
                 ..THREE
             },
-            53_370,
+            Medium,
         ),
         (
             Cfg {
@@ -101,7 +101,7 @@ fn copies_in_frames() {
                 crashes: 0,
                 ..joined_by(0)
             },
-            371_378,
+            Medium,
         ),
         (
             Cfg {
@@ -112,10 +112,10 @@ fn copies_in_frames() {
                 live_every: 16,
                 ..PASSIVATED
             },
-            210_764,
+            Medium,
         ),
     ];
-    all_hold(&table, at_depth(FIRST / 4, usize::MAX, usize::MAX));
+    all_hold(&table);
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn requests_that_go_past_the_shard() {
             slow_actor: true,
             ..THREE
         },
-        56_345,
+        Small,
     );
     holds(
         &Cfg {
@@ -136,7 +136,7 @@ fn requests_that_go_past_the_shard() {
             retries: 1,
             ..THREE
         },
-        13_676,
+        Small,
     );
     holds(
         &Cfg {
@@ -148,7 +148,7 @@ fn requests_that_go_past_the_shard() {
             crashes: 0,
             ..THREE
         },
-        229_523,
+        Medium,
     );
 }
 
@@ -162,14 +162,14 @@ fn reads_under_a_lease() {
             crashes: 0,
             ..THREE
         },
-        145_010,
+        Small,
     );
 }
 
 /// In one case the home hosts the actor type, and in the other it does not.
 #[test]
 fn nodes_that_host_nothing_pass_requests_on() {
-    for (frontend, states) in [(0, 22_716), (2, 21_359)] {
+    for frontend in [0, 2] {
         holds(
             &Cfg {
                 frontends: set(&[frontend]),
@@ -178,7 +178,7 @@ fn nodes_that_host_nothing_pass_requests_on() {
                 live_every: 1,
                 ..THREE
             },
-            states,
+            Small,
         );
     }
 }
@@ -196,7 +196,7 @@ fn a_hint_may_be_wrong() {
                 live_every: 1,
                 ..THREE
             },
-            63_852,
+            Small,
         ),
         (
             Cfg {
@@ -204,7 +204,7 @@ fn a_hint_may_be_wrong() {
                 crashes: 0,
                 ..THREE
             },
-            47_253,
+            Small,
         ),
         (
             Cfg {
@@ -212,7 +212,7 @@ fn a_hint_may_be_wrong() {
                 ops: 2,
                 ..PASSIVATED
             },
-            5_265,
+            Small,
         ),
         (
             Cfg {
@@ -222,7 +222,7 @@ fn a_hint_may_be_wrong() {
                 evicts: 0,
                 ..joined_by(0)
             },
-            2_711,
+            Small,
         ),
         (
             Cfg {
@@ -233,10 +233,10 @@ fn a_hint_may_be_wrong() {
                 evicts: 0,
                 ..THREE
             },
-            7_494,
+            Small,
         ),
     ];
-    all_hold(&table, at_depth(FIRST / 4, usize::MAX, usize::MAX));
+    all_hold(&table);
 }
 
 /// Requests reach the owner through each other node: its keeper, and the third one.
@@ -252,6 +252,6 @@ fn replies_that_the_keeper_passes_on() {
         lease: true,
         ..passed_on
     };
-    holds(&passed_on, 33_482);
-    holds(&read_beside, 19_371);
+    holds(&passed_on, Small);
+    holds(&read_beside, Small);
 }

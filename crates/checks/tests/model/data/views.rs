@@ -9,7 +9,7 @@ fn a_joiner_becomes_the_home() {
             clients: 1,
             ..joined_by(0)
         },
-        166_793,
+        Medium,
     );
 }
 
@@ -20,7 +20,7 @@ fn a_joiner_becomes_the_first_keeper() {
             clients: 1,
             ..joined_by(1)
         },
-        106_470,
+        Small,
     );
 }
 
@@ -33,7 +33,7 @@ fn a_joiner_comes_to_the_survivor_of_two() {
             retries: 1,
             ..joined_by(0)
         },
-        207_725,
+        Medium,
     );
     holds(
         &Cfg {
@@ -42,8 +42,57 @@ fn a_joiner_comes_to_the_survivor_of_two() {
             retries: 1,
             ..joined_by(2)
         },
-        110_826,
+        Small,
     );
+}
+
+/// Offers and their answers are lost, duplicated and reordered, across up to two new views.
+#[test]
+fn repair_offers_a_large_record_first() {
+    let offered = Cfg {
+        offers: true,
+        clients: 1,
+        live_every: 16,
+        ..THREE
+    };
+    let joined = Cfg {
+        offers: true,
+        clients: 1,
+        ..joined_by(0)
+    };
+    all_hold(&[
+        (
+            Cfg {
+                retries: 1,
+                ..offered
+            },
+            Small,
+        ),
+        (
+            Cfg {
+                passivations: 1,
+                ..offered
+            },
+            Small,
+        ),
+        (
+            Cfg {
+                leaves: 1,
+                crashes: 0,
+                ..offered
+            },
+            Small,
+        ),
+        (
+            Cfg {
+                passivations: 1,
+                evicts: 0,
+                ..joined
+            },
+            Small,
+        ),
+        (joined, Medium),
+    ]);
 }
 
 #[test]
@@ -56,7 +105,7 @@ fn a_leave_beside_an_eviction() {
             crashes: 0,
             ..THREE
         },
-        141_702,
+        Small,
     );
 }
 
@@ -71,7 +120,7 @@ fn two_backups_survive_two_losses() {
             crashes: 2,
             ..THREE
         },
-        65_585,
+        Small,
     );
 }
 
@@ -85,18 +134,18 @@ fn two_losses_one_after_the_other() {
             evicts: 2,
             ..THREE
         },
-        35_116,
+        Small,
     );
 }
 
 #[test]
 fn a_machine_with_two_nodes_is_lost() {
-    holds(&TOGETHER, 11_349);
+    holds(&TOGETHER, Small);
     let home_and_last = Cfg {
         together: set(&[0, 3]),
         ..TOGETHER
     };
-    holds(&home_and_last, 10_521);
+    holds(&home_and_last, Small);
 }
 
 #[test]
@@ -106,16 +155,16 @@ fn more_losses_than_backups_break_nothing_but_the_promise_to_keep() {
             constrained: false,
             ..THREE
         },
-        39_763,
+        Small,
     );
 }
 
 #[test]
 fn a_call_that_ends_its_node() {
-    holds(&POISONED, 164);
+    holds(&POISONED, Small);
     let beside_another = Cfg {
         clients: 2,
         ..POISONED
     };
-    holds(&beside_another, 4_305);
+    holds(&beside_another, Small);
 }

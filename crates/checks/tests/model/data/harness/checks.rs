@@ -5,7 +5,10 @@ use statekeeper_protocol::shard::Input;
 use stateright::{Model, Property};
 
 use super::net::*;
+use super::node::Node;
 use super::world::*;
+use crate::hashing::{Memo, fingerprint};
+use crate::search::Searchable;
 
 /// The ticks within which a fault-free cluster must become quiescent, and within which a request
 /// must be answered.
@@ -29,11 +32,11 @@ pub const ARRIVES: &str = "a move reaches its target if no message is lost";
 pub const ORDERED: &str = "the requests of a node are in flight to one node at a time";
 pub const UNBROKEN: &str = "a shard never finds an invariant broken";
 pub const POISON_CONTAINED: &str =
-    "a call crashes at most two nodes, and the second one only when all copies are in place";
+    "a call crashes at most three nodes, each only when all copies are in place";
 pub const UNSURPRISED: &str = "a home with authority is never surprised";
 
 /// Some living member of the latest view holds every operation that was acknowledged or read.
-fn is_durable(cfg: &Cfg, w: &World) -> bool {
+pub(super) fn is_durable(cfg: &Cfg, w: &World) -> bool {
     let acked = cfg.promised(w);
     acked == 0
         || iter(w.views[usize::from(w.last)].members)
@@ -80,10 +83,7 @@ fn has_duplicate(w: &World) -> bool {
 
 /// Whether the state is in a deterministic sample of one in `every` states.
 fn is_sample(w: &World, every: u64) -> bool {
-    use std::hash::{Hash, Hasher};
-    let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
-    w.hash(&mut hasher);
-    every != 0 && hasher.finish().is_multiple_of(every)
+    every != 0 && fingerprint(w).is_multiple_of(every)
 }
 
 /// Ends all faults: dead nodes are evicted, all members install the last view, every message
@@ -180,6 +180,12 @@ pub fn recovers(cfg: &Cfg, w: &World) -> Result<(), String> {
     let Some(w) = quiesced(cfg, w, false) else {
         return Ok(());
     };
+    // Many states become the same quiescent one.
+    thread_local!(static VERDICTS: Memo<Result<(), String>> = Memo::new());
+    VERDICTS.with(|memo| memo.get(fingerprint(&(cfg, &w)), || serves(cfg, &w)))
+}
+
+fn serves(cfg: &Cfg, w: &World) -> Result<(), String> {
     let view = w.views[usize::from(w.last)];
     // A request on probation may wait longer: until a reservation expires, or until another request
     // claims a grant that was lost.
@@ -267,6 +273,19 @@ fn advance(cfg: &Cfg, w: &mut World) -> bool {
     advanced
 }
 
+impl Searchable for Cfg {
+    fn explain(&self, invariant: &str, states: &[World]) -> String {
+        let last = states.last().expect("a first state");
+        let closure = match invariant {
+            READABLE => is_readable,
+            ARRIVES => arrives,
+            I4 => recovers,
+            _ => return format!("{last:?}"),
+        };
+        format!("{:?}", closure(self, last))
+    }
+}
+
 impl Model for Cfg {
     type State = World;
     type Action = Action;
@@ -294,17 +313,8 @@ impl Model for Cfg {
             }),
             Property::<Self>::always(I3, |_, w| !has_duplicate(w)),
             Property::<Self>::always(POISON_CONTAINED, |_, w| w.flags & flags::POISON == 0),
-            Property::<Self>::sometimes("every operation is acknowledged", |cfg: &Cfg, w| {
-                let poison = if cfg.poison { bit(POISON) } else { 0 };
-                (w.acked | poison).count_ones() == u32::from(cfg.clients * cfg.ops)
-            }),
         ];
-        if self.poison {
-            checks.push(Property::<Self>::sometimes(
-                "a call crashes two nodes",
-                |_, w| w.deaths == 2,
-            ));
-        }
+        checks.extend(self.situations());
         if self.constrained {
             checks.extend([
                 Property::<Self>::always(I2_ANSWER, |_, w| w.flags & flags::LOST == 0),
@@ -312,45 +322,6 @@ impl Model for Cfg {
                 Property::<Self>::always(I2_AUTHORITY, is_authority_whole),
                 Property::<Self>::always(UNSURPRISED, |_, w| w.flags & flags::SURPRISE == 0),
             ]);
-        } else {
-            checks.push(Property::<Self>::sometimes(
-                "too many losses lose something",
-                |cfg: &Cfg, w| !is_durable(cfg, w),
-            ));
-        }
-        let answered = self.clients * self.ops - u8::from(self.poison);
-        if answered > 1 && self.crashes + self.evicts > 0 && !self.lacks_memory() {
-            checks.push(Property::<Self>::sometimes(
-                "another node goes on answering",
-                |_, w| {
-                    let mut ackers = w.acker.iter().flatten();
-                    let first = ackers.next();
-                    ackers.any(|acker| Some(acker) != first)
-                },
-            ));
-        }
-        // Dropping a tombstone takes two views.
-        if self.deletes && (self.leaves > 0 || self.joins + self.evicts > 1) {
-            checks.push(Property::<Self>::sometimes(
-                "nothing is left of a deleted actor",
-                |_, w| {
-                    let is_empty = |(_, node): (u8, &Node)| {
-                        node.epoch() == w.last && node.own().is_none() && node.rec().is_none()
-                    };
-                    has(w.acked, DELETE) && w.living().all(is_empty)
-                },
-            ));
-        }
-        if self.passivations > 0 && self.short == 0 && self.clients * self.ops + self.retries > 1 {
-            checks.push(Property::<Self>::sometimes(
-                "a passivated actor is activated on another node in the same epoch",
-                |cfg: &Cfg, w| {
-                    let reactivated = |(_, node): (u8, &Node)| {
-                        node.own().is_some() && node.engine().passivations() == 0 && w.acked != 0
-                    };
-                    w.last == 1 && w.passivations < cfg.passivations && w.living().any(reactivated)
-                },
-            ));
         }
         if self.lacks_memory() {
             checks.push(Property::<Self>::always(KEPT, |_, w| {

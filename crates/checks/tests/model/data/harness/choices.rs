@@ -5,6 +5,7 @@ use statekeeper_protocol::shard::Input;
 
 use super::net::*;
 use super::world::*;
+use crate::trail::Mark;
 
 impl Cfg {
     /// The actions that are enabled in this state.
@@ -25,7 +26,7 @@ impl Cfg {
             if self.may_complete(w, n) && complete_matters(w, n, self.backups) {
                 acts.push(Action::Complete(n));
             }
-            if !node.running.is_empty() {
+            if !node.running.is_empty() && !node.is_announcing {
                 acts.push(Action::Run(n));
             }
             let is_moving = node.engine().is_moving(&KEY);
@@ -134,7 +135,7 @@ impl Cfg {
         }
     }
 
-    /// The state after `action`; none if it changes nothing.
+    /// The state after `action`; none if it is not possible.
     pub fn after(&self, last: &World, action: Action) -> Option<World> {
         let mut w = last.clone();
         match action {
@@ -201,6 +202,8 @@ impl Cfg {
             }
             Action::Passivate(n) => {
                 w.passivations -= 1;
+                w.trail
+                    .mark_if(last.node(n)?.engine().is_moving(&KEY), Mark::Move);
                 self.passivate(&mut w, n);
             }
             Action::Move { node, to } => {
@@ -225,6 +228,7 @@ impl Cfg {
                 }
             }
             Action::Exit(n) => {
+                w.trail.mark(Mark::Exit);
                 // Its barrier has completed: its copies are on other nodes, so this is not a loss.
                 w.nodes[usize::from(n)] = None;
                 let view = w.views[usize::from(w.last)];
@@ -249,7 +253,7 @@ impl Cfg {
             }
         }
         self.finish(&mut w);
-        (w != *last).then_some(w)
+        Some(w)
     }
 
     pub(super) fn op(&self, w: &World, client: u8) -> u8 {
@@ -269,5 +273,6 @@ fn complete_matters(w: &World, n: u8, backups: u32) -> bool {
         || has(view.leaving, n)
         || node.engine().has_tombstones()
         || node.engine().has_requests_on_probation()
+        || node.own().is_some_and(|(_, val)| val.attempts != 0)
         || w.passivations > 0 && node.own().is_some()
 }

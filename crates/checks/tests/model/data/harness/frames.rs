@@ -14,7 +14,9 @@ use statekeeper_protocol::shard::{
 };
 use statekeeper_protocol::types::{Epoch, Key, NodeId};
 
+use super::content::{Content, Packet};
 use super::net::*;
+use super::node::Node;
 use super::world::*;
 use crate::loose;
 
@@ -46,6 +48,12 @@ enum Kept {
     Void,
     All,
     Except,
+}
+
+impl Frame {
+    pub fn has_copy(self) -> bool {
+        self.copy.is_some()
+    }
 }
 
 impl Receipt {
@@ -137,6 +145,21 @@ impl Node {
         let Ok(()) = self.shard.receive_frame(lease, frame);
     }
 
+    /// Takes what is queued for these peers.
+    pub(super) fn take_copies(&mut self, peers: Set, is_framed: bool) -> Vec<(u8, Content)> {
+        if is_framed {
+            let frames = std::iter::from_fn(|| self.next_frame(peers));
+            return frames
+                .map(|(to, frame)| (to, Content::Frame(frame)))
+                .collect();
+        }
+        let copies = loose::take_out(&mut self.shard, &mut CapacityFor(peers));
+        copies
+            .iter()
+            .filter_map(|(to, copy)| Some((index(to), Content::of(copy)?)))
+            .collect()
+    }
+
     /// The next frame to one of these peers, and its receiver.
     fn next_frame(&mut self, peers: Set) -> Option<(u8, Frame)> {
         let mut page = Page::default();
@@ -158,18 +181,17 @@ impl Node {
 impl Cfg {
     /// Sends the queued copies and acknowledgements to these peers, whose links have capacity.
     pub fn put(&self, w: &mut World, from: u8, peers: Set) {
-        let Some(node) = w.node_mut(from) else { return };
-        let (epoch, mut sent) = (node.epoch(), Vec::new());
-        if self.framed {
-            while let Some((to, frame)) = node.next_frame(peers) {
-                sent.push((to, Content::Frame(frame)));
-            }
-        } else {
-            for (to, copy) in loose::take_out(&mut node.shard, &mut CapacityFor(peers)) {
-                sent.extend(Content::of(&copy).map(|content| (index(&to), content)));
-            }
+        let sent = w.update(from, ("put", peers, self.framed), |node, output| {
+            output.copies = node.take_copies(peers, self.framed);
+        });
+        if let Some(sent) = sent {
+            Self::send_copies(w, from, &sent.copies);
         }
-        for (to, content) in sent {
+    }
+
+    pub(super) fn send_copies(w: &mut World, from: u8, copies: &[(u8, Content)]) {
+        let epoch = w.node(from).map_or(0, Node::epoch);
+        for &(to, content) in copies {
             w.send(Packet {
                 epoch,
                 from,
@@ -181,7 +203,9 @@ impl Cfg {
 
     /// A node times out the frame in flight to a peer.
     pub(super) fn time_out(&self, w: &mut World, from: u8, to: u8) {
-        w.change(from, |node| _ = node.shard.time_out_frame(&id(to)));
+        w.update(from, ("time out", to), |node, _| {
+            _ = node.shard.time_out_frame(&id(to))
+        });
         if !self.slow_puts {
             self.put(w, from, bit(to));
         }

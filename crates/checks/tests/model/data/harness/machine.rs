@@ -3,15 +3,20 @@
 
 use std::collections::VecDeque;
 use std::iter::from_fn;
+use std::rc::Rc;
 
 use statekeeper_protocol::defect::Defect;
 use statekeeper_protocol::engine::{BarrierProgress, CallAnswer, Headroom, Msg, Ran};
 use statekeeper_protocol::shard::{Deadline, Effect, Input, Leased, OpenLinks};
 use statekeeper_protocol::types::Epoch;
 
+use super::content::{Content, Packet};
 use super::net::*;
+use super::node::{Given, Node, Output};
 use super::world::*;
+use crate::hashing::fingerprint;
 use crate::loose;
+use crate::trail::Mark;
 
 impl Cfg {
     /// A client asks a node.
@@ -25,10 +30,11 @@ impl Cfg {
             gen_: gen_.0,
             op,
             has_id: true,
+            is_on_probation: false,
             direct: true,
         };
         if self.slow_actor {
-            w.change(node, |node| node.running.push_back(given));
+            w.enqueue(node, given);
         } else {
             self.simulate(w, node, Event::Run(given));
         }
@@ -106,6 +112,9 @@ impl Cfg {
             | Content::HoldAck { .. }
             | Content::Forward { .. }
             | Content::Reply { .. }
+            | Content::CachedReply { .. }
+            | Content::Offer { .. }
+            | Content::Want
             | Content::Delegate { .. }
             | Content::KeeperReply { .. }
             | Content::Elsewhere { .. }
@@ -148,6 +157,13 @@ impl Cfg {
             w.net.retain(|other| *other != p);
         }
         self.simulate(w, p.to, p.arrival());
+        if let Content::Put { at, .. } | Content::Hold { at, .. } = p.content
+            && has(self.refusing, p.to)
+        {
+            let kept = w.node(p.to).and_then(Node::rec).map(|(kept, ..)| kept);
+            w.trail
+                .mark_if(own.is_none() && kept < Some(at), Mark::RefusedCopy);
+        }
     }
 
     /// Whether every member has sent `Done`, and the node has not completed its barrier yet.
@@ -178,11 +194,14 @@ impl Cfg {
 
     /// The actor of a node handles its oldest queued request.
     pub fn run_oldest(&self, w: &mut World, n: u8) {
-        let mut oldest = None;
-        w.change(n, |node| oldest = node.running.pop_front());
-        if let Some(given) = oldest {
-            self.simulate(w, n, Event::Run(given));
+        let Some(&given) = w.node(n).and_then(|node| node.running.front()) else {
+            return;
+        };
+        if self.poison && given.op == POISON {
+            return self.run_poison(w, n, given);
         }
+        w.dequeue(n);
+        self.simulate(w, n, Event::Run(given));
     }
 
     pub fn step(&self, w: &mut World, n: u8, input: Input) {
@@ -196,7 +215,7 @@ impl Cfg {
             while let Some((n, event)) = events.pop_front() {
                 let owner = match event {
                     Event::Message {
-                        msg: Msg::Reply { .. } | Msg::KeeperReply { .. },
+                        msg: Msg::Reply { .. } | Msg::KeeperReply { .. } | Msg::CachedReply { .. },
                         ..
                     } => None,
                     Event::Message {
@@ -206,8 +225,9 @@ impl Cfg {
                     } => Some(from),
                     _ => Some(n),
                 };
-                self.feed(w, n, event);
-                self.carry_out(w, n, owner, &mut events);
+                if let Some(output) = self.feed(w, n, event) {
+                    self.carry_out(w, n, owner, &output, &mut events);
+                }
             }
             w.take_direct(&mut events);
             if events.is_empty() {
@@ -217,9 +237,23 @@ impl Cfg {
     }
 
     /// Passes an event to the shard of a node, or to its actor.
-    fn feed(&self, w: &mut World, n: u8, event: Event) {
+    fn feed(&self, w: &mut World, n: u8, event: Event) -> Option<Rc<Output>> {
+        let event = match event {
+            Event::Run(given) => self.run(w, n, given)?,
+            other => other,
+        };
+        if let Event::Message { msg, .. } = &event {
+            w.trail.record(msg);
+        }
         let is_leased = self.is_leased(w, n);
-        let Some(node) = w.node_mut(n) else { return };
+        let cause = fingerprint(&(&event, is_leased, self.framed, self.slow_puts));
+        w.update(n, cause, |node, output| {
+            Self::handle(node, is_leased, event);
+            self.drain(node, output);
+        })
+    }
+
+    fn handle(node: &mut Node, is_leased: bool, event: Event) {
         let lease = match &event {
             Event::Input(Input::Install { view, .. }) => Leased::of(view, is_leased),
             _ => Leased::of(node.engine().view(), is_leased),
@@ -236,11 +270,7 @@ impl Cfg {
                 };
                 node.shard.handle(lease, call);
             }
-            Event::Run(given) => {
-                if let Some(outcome) = self.run(w, n, given) {
-                    self.feed(w, n, outcome);
-                }
-            }
+            Event::Run(_) => unreachable!("the shard gets the outcome"),
             Event::Message { from, epoch, msg } => {
                 let epoch = Epoch(epoch.into());
                 loose::take_in(&mut node.shard, lease, &id(from), MAIN, epoch, msg);
@@ -249,39 +279,45 @@ impl Cfg {
         }
     }
 
-    /// Drains the effects and messages of a shard. `owner` has computed the replies among them. It
-    /// is None if they count as acknowledged already.
+    /// Takes the effects and the messages out of a shard.
+    fn drain(&self, node: &mut Node, output: &mut Output) {
+        let shard = &mut node.shard;
+        output.effects = from_fn(|| shard.next_effect()).collect();
+        let messages = match self.framed || self.slow_puts {
+            true => from_fn(|| shard.next_message()).collect(),
+            false => loose::take_out(shard, &mut OpenLinks),
+        };
+        output.messages = Vec::from_iter(messages.into_iter().map(|(to, msg)| (index(&to), msg)));
+        output.wants_repair = shard.next_deadline() == Deadline::Now;
+        match (self.framed, self.slow_puts) {
+            (true, false) => output.copies = node.take_copies(Set::MAX, true),
+            (false, true) => shard.forget_frames(),
+            (true, true) | (false, false) => {}
+        }
+    }
+
+    /// Executes the output of a shard. `owner` has computed the replies in it. It is None if they
+    /// count as acknowledged already.
     fn carry_out(
         &self,
         w: &mut World,
         n: u8,
         owner: Option<u8>,
+        output: &Output,
         events: &mut VecDeque<(u8, Event)>,
     ) {
-        let Some(Node { shard, .. }) = w.node_mut(n) else {
-            return;
-        };
-        let effects: Vec<Effect> = from_fn(|| shard.next_effect()).collect();
-        let messages = match self.framed || self.slow_puts {
-            true => from_fn(|| shard.next_message()).collect(),
-            false => loose::take_out(shard, &mut OpenLinks),
-        };
-        if shard.next_deadline() == Deadline::Now {
+        if output.wants_repair {
             events.push_back((n, Event::Input(Input::Repair)));
         }
-        match (self.framed, self.slow_puts) {
-            (true, false) => self.put(w, n, Set::MAX),
-            (false, true) => shard.forget_frames(),
-            (true, true) | (false, false) => {}
-        }
-        for (to, msg) in messages {
-            if let (Msg::KeeperReply { reply, .. }, Some(owner)) = (&msg, owner) {
+        Self::send_copies(w, n, &output.copies);
+        for (to, msg) in &output.messages {
+            if let (Msg::KeeperReply { reply, .. }, Some(owner)) = (msg, owner) {
                 let (op, val) = decode_reply(reply);
                 self.acknowledge(w, (n, owner), op, val);
             }
-            self.send(w, n, index(&to), &msg, events);
+            self.send(w, n, *to, msg, events);
         }
-        for effect in effects {
+        for effect in &output.effects {
             self.interpret(w, n, owner, effect, events);
         }
     }
@@ -294,14 +330,13 @@ impl Cfg {
             op,
             has_id,
             direct,
+            ..
         } = given;
         // The actor's state is the one that it reported last, which the shard has.
         let own = node.own().filter(|(at, _)| u64::from(at.gen_) == gen_);
         let Some((_, mut val)) = own else {
             return direct.then(|| asked(op));
         };
-        let is_quarantined = op & QUARANTINED != 0;
-        let op = op & !QUARANTINED;
         let known = has(self.read_ops(), op) || has_id && val.count(op) > 0;
         let outcome = |ran| {
             let direct = direct.then(|| (op.into(), request(op, false)));
@@ -312,20 +347,14 @@ impl Cfg {
                 direct,
             })
         };
-        if is_quarantined && !known {
-            // A crash report reveals nothing about the state, so the model does not count it as an
-            // answer.
-            return Some(outcome(Ran::Unknown));
-        }
-        if self.poison && op == POISON && !known {
-            self.die(w, n);
-            return None;
-        }
+        let is_readable = direct && known && node.engine().readable_version(&KEY).is_some();
+        w.trail.mark_if(val.count(op) > 0, Mark::Dedup);
+        w.trail.mark_if(direct, Mark::DirectCall);
+        w.trail.mark_if(given.is_on_probation, Mark::Probation);
         if !known {
             val.add(op);
         }
-        if direct && known && self.is_leased(w, n) && node.engine().readable_version(&KEY).is_some()
-        {
+        if is_readable && self.is_leased(w, n) {
             self.acknowledge(w, (n, n), op, val);
             return None;
         }
@@ -335,17 +364,6 @@ impl Cfg {
             false => encode_long_reply(op, val),
         };
         Some(outcome(Ran::Done { reply, data }))
-    }
-
-    /// A call crashes its node. No call may crash a third node, nor a second one while copies are
-    /// missing.
-    fn die(&self, w: &mut World, n: u8) {
-        w.deaths += 1;
-        match self.may_lose(w, n).filter(|_| w.deaths <= 2) {
-            Some(lost) => w.lost = lost,
-            None => w.flags |= flags::POISON,
-        }
-        w.nodes[usize::from(n)] = None;
     }
 
     /// Whether a node may answer clients.
@@ -367,8 +385,11 @@ impl Cfg {
         let Some(content) = Content::of(msg) else {
             return;
         };
-        if let Content::Reply { op, val, .. } = content {
-            self.acknowledge(w, (from, from), op, val);
+        match content {
+            Content::Reply { op, val, .. } => self.acknowledge(w, (from, from), op, val),
+            // Its sender need not be the owner any more.
+            Content::CachedReply { op, val, .. } => self.observe(w, op, val),
+            _ => {}
         }
         let packet = Packet {
             epoch,
@@ -393,13 +414,21 @@ impl Cfg {
         w: &mut World,
         n: u8,
         owner: Option<u8>,
-        effect: Effect,
+        effect: &Effect,
         events: &mut VecDeque<(u8, Event)>,
     ) {
         match effect {
             Effect::Start { .. } | Effect::Stop { .. } => {
-                let mut gone = VecDeque::new();
-                w.change(n, |node| gone = std::mem::take(&mut node.running));
+                let gone = w
+                    .node(n)
+                    .map(|node| node.running.clone())
+                    .unwrap_or_default();
+                if !gone.is_empty() {
+                    w.update(n, "stop", |node, _| {
+                        node.running.clear();
+                        node.is_announcing = false;
+                    });
+                }
                 // The requests that clients gave the actor directly go to the shard.
                 let direct = gone.into_iter().filter(|given| given.direct);
                 events.extend(direct.map(|given| (n, asked(given.op))));
@@ -407,12 +436,13 @@ impl Cfg {
             Effect::Run { gen_, request, .. } => {
                 let given = Given {
                     gen_: gen_.0,
-                    op: op_of(&request),
+                    op: op_of(request),
                     has_id: request.id.is_some(),
+                    is_on_probation: request.is_on_probation,
                     direct: false,
                 };
                 if self.slow_actor {
-                    w.change(n, |node| node.running.push_back(given));
+                    w.enqueue(n, given);
                 } else {
                     events.push_back((n, Event::Run(given)));
                 }
@@ -422,7 +452,7 @@ impl Cfg {
                 ..
             } => {
                 if let Some(owner) = owner {
-                    let (op, val) = decode_reply(&reply);
+                    let (op, val) = decode_reply(reply);
                     self.acknowledge(w, (n, owner), op, val);
                 }
             }
@@ -442,12 +472,13 @@ impl Cfg {
             // The model itself chooses when an actor answers a read, when it is passivated, and
             // when the view changes.
             Effect::Readable { .. } | Effect::Stateless { .. } | Effect::Renew(_) => {}
-            Effect::Cast(_)
-            | Effect::CastsDropped(_)
-            | Effect::BackedUp { .. }
-            | Effect::NotBackedUp { .. } => unreachable!("this actor calls nobody"),
+            // The attempt is backed up, so its handler runs.
+            Effect::BackedUp { .. } => self.die(w, n),
+            Effect::Cast(_) | Effect::CastsDropped(_) | Effect::NotBackedUp { .. } => {
+                unreachable!("this actor calls nobody")
+            }
             Effect::Progress(epoch, BarrierProgress::Complete) => {
-                events.push_back((n, Event::Input(Input::Synced(epoch))));
+                events.push_back((n, Event::Input(Input::Synced(*epoch))));
             }
         }
     }
@@ -464,6 +495,12 @@ impl Cfg {
         if !is_read && self.lacks_memory() && !is_kept(w, owner, op) {
             w.flags |= flags::UNKEPT;
         }
+        self.observe(w, op, val);
+    }
+
+    /// An answer is on its way to its client.
+    fn observe(&self, w: &mut World, op: u8, val: Val) {
+        let is_read = has(self.read_ops(), op);
         // Linearizability of increments that return the state: an answer has its own operation and
         // all that were acknowledged before it was sent, and any two answers are ordered.
         let itself = if is_read { 0 } else { bit(op) };

@@ -7,16 +7,21 @@
 //!   actor ◀───────Run, Ran──▶ └───────────┘                 in any order
 //! ```
 //!
-//! [`net`] holds the basic types, [`world`] the state, [`choices`] the transitions, [`machine`] the
-//! driver, [`loose`](crate::loose) and [`frames`] the transport of messages and copies, and
-//! [`checks`] the invariants. [`tidy`] drops state that no longer has any effect.
+//! [`net`] holds the basic types, [`content`] the messages, [`world`] and [`node`] the state,
+//! [`choices`] the transitions, [`machine`] and [`poison`] the driver, [`loose`](crate::loose) and
+//! [`frames`] the transport of messages and copies, [`checks`] the invariants, and [`situations`]
+//! what must happen. [`tidy`] drops state that no longer has any effect.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
 pub mod checks;
 pub mod choices;
+pub mod content;
 pub mod frames;
 pub mod machine;
 pub mod net;
+pub mod node;
+pub mod poison;
+pub mod situations;
 pub mod tidy;
 pub mod world;

@@ -1,18 +1,15 @@
-//! The basic types of the model: node sets, operations, and messages that are compact enough for
-//! millions of states.
+//! The basic types of the model: node sets, views, operations and states.
 
 use std::sync::LazyLock;
 
 use statekeeper_protocol::blob::Blob;
-use statekeeper_protocol::engine::{CallAnswer, DelegatedReply, Msg, Report, Request};
+use statekeeper_protocol::engine::Request;
 use statekeeper_protocol::placement::Placement;
 use statekeeper_protocol::site::Site;
 use statekeeper_protocol::types::{
     ActorKind, ClusterConfig, ClusterId, Epoch, Hosts, Key, Member, NodeId, RequestId,
 };
 use statekeeper_protocol::view::View;
-
-use super::frames::Frame;
 
 /// The number of node identities, members and joiners together.
 pub const NODES: usize = 5;
@@ -29,7 +26,12 @@ pub fn has(set: Set, i: u8) -> bool {
 }
 
 pub fn iter(set: Set) -> impl Iterator<Item = u8> {
-    (0..8u8).filter(move |i| has(set, *i))
+    let mut left = set;
+    std::iter::from_fn(move || {
+        let lowest = left.trailing_zeros() as u8;
+        left &= left.checked_sub(1)?;
+        Some(lowest)
+    })
 }
 
 /// The cluster that the model simulates. A joiner comes from another cluster.
@@ -148,36 +150,30 @@ const GONE: u16 = 1 << 10;
 /// The actor's state: how often each operation was applied, two bits each. A deleted actor keeps
 /// the counts, as its dedup window.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord, Default)]
-pub struct Val(pub u16);
-
-/// Every value, serialized like a snapshot: the first byte is whether there is a state. So no value
-/// is allocated while millions of states are visited.
-static ENCODED: LazyLock<&'static [u8]> = LazyLock::new(|| {
-    let encode = |value: u16| {
-        let [low, high] = value.to_le_bytes();
-        [u8::from(value & GONE == 0), low, high]
-    };
-    (0..=u16::MAX).flat_map(encode).collect::<Vec<u8>>().leak()
-});
+pub struct Val {
+    counts: u16,
+    /// The nodes of the attempts of the poison operation that have not ended.
+    pub attempts: Set,
+}
 
 impl Val {
     pub fn count(self, op: u8) -> u16 {
-        ((self.0 & !GONE) >> (2 * op)) & 3
+        ((self.counts & !GONE) >> (2 * op)) & 3
     }
 
     pub fn add(&mut self, op: u8) {
         if self.count(op) < 3 {
-            self.0 += 1 << (2 * op);
+            self.counts += 1 << (2 * op);
         }
-        self.0 &= !GONE;
+        self.counts &= !GONE;
         if op == DELETE {
-            self.0 |= GONE;
+            self.counts |= GONE;
         }
     }
 
     /// Whether the actor was never called, or was deleted and not called since.
     pub fn is_stateless(self) -> bool {
-        self == Self::default() || self.0 & GONE != 0
+        self == Self::default() || self.counts & GONE != 0
     }
 
     pub fn contains(self, ops: Set) -> bool {
@@ -198,48 +194,43 @@ impl Val {
         (0..8).any(|op| self.count(op) > 1)
     }
 
+    /// Serializes it like a snapshot: the first byte is whether there is a state.
     pub fn encode(self) -> Blob {
-        let at = usize::from(self.0) * 3;
-        Blob::from(&ENCODED[at..at + 3])
+        let [low, high] = self.counts.to_le_bytes();
+        let bytes = [u8::from(self.counts & GONE == 0), low, high, self.attempts];
+        Blob::from(&bytes[..3 + usize::from(self.attempts != 0)])
     }
 
     /// The inverse of [`Val::encode`]; a new actor's state is empty.
     pub fn decode(data: &[u8]) -> Self {
         match *data {
-            [] => Self(0),
-            [_, low, high] => Self(u16::from_le_bytes([low, high])),
+            [] => Self::default(),
+            [first, low, high] => Self::decode(&[first, low, high, 0]),
+            [_, low, high, attempts] => Self {
+                counts: u16::from_le_bytes([low, high]),
+                attempts,
+            },
             _ => panic!("not a value of the model: {data:?}"),
         }
     }
 }
 
-/// Set in an operation whose request is quarantined: nodes died while they had it.
-pub const QUARANTINED: u8 = 1 << 7;
-
 pub fn request(op: u8, again: bool) -> Request {
-    const OPS: &[u8] = &[0, 1, 2, 3, 4, 5, 6, 7];
     Request {
-        id: Some(RequestId(u128::from(op & !QUARANTINED))),
-        payload: match op & QUARANTINED {
-            0 => Blob::from(&OPS[usize::from(op)..][..1]),
-            _ => Blob::from(&[u8::MAX, 0, op & !QUARANTINED]),
-        },
+        id: Some(RequestId(op.into())),
+        payload: Blob::from(&[op]),
         again,
-        once: false,
         ..Request::default()
     }
 }
 
 pub fn op_of(request: &Request) -> u8 {
-    match request.quarantined() {
-        Some((_, call)) => call[0] | QUARANTINED,
-        None => request.payload[0],
-    }
+    request.payload[0]
 }
 
 /// The actor's reply: the operation, and the state after it.
 pub fn encode_reply(op: u8, val: Val) -> Blob {
-    let [low, high] = val.0.to_le_bytes();
+    let [low, high] = val.counts.to_le_bytes();
     Blob::from(&[op, low, high])
 }
 
@@ -253,7 +244,7 @@ pub fn encode_long_reply(op: u8, val: Val) -> Blob {
 /// The inverse of [`encode_reply`] and [`encode_long_reply`].
 pub fn decode_reply(reply: &Blob) -> (u8, Val) {
     match **reply {
-        [op, low, high, ..] => (op, Val(u16::from_le_bytes([low, high]))),
+        [op, low, high, ..] => (op, Val::decode(&[1, low, high])),
         _ => panic!("not a reply of the model: {reply:?}"),
     }
 }
@@ -273,326 +264,7 @@ impl Version {
         }
     }
 
-    fn epoch(self) -> Epoch {
+    pub fn epoch(self) -> Epoch {
         Epoch(u64::from(self.gen_))
     }
-}
-
-/// A message as the model's network stores it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord)]
-pub enum Content {
-    Claim {
-        passivations: u8,
-    },
-    OwnerIs {
-        owner: u8,
-    },
-    Grant {
-        at: Version,
-        val: Val,
-        passivations: u8,
-    },
-    Put {
-        at: Version,
-        val: Val,
-    },
-    PutAck {
-        at: Version,
-    },
-    Hold {
-        at: Version,
-        val: Val,
-    },
-    HoldAck {
-        at: Version,
-    },
-    Forward {
-        token: u8,
-        op: u8,
-        again: bool,
-    },
-    Reply {
-        token: u8,
-        op: u8,
-        val: Val,
-    },
-    Delegate {
-        token: u8,
-        caller: u8,
-        at: Version,
-        op: u8,
-        val: Val,
-    },
-    KeeperReply {
-        token: u8,
-        owner: u8,
-        op: u8,
-        val: Val,
-    },
-    Elsewhere {
-        token: u8,
-        owner: u8,
-    },
-    RecoverKey,
-    Reserve {
-        to: u8,
-    },
-    Full,
-    Report {
-        owner: bool,
-        copy: Option<(Version, Val)>,
-    },
-    Erase {
-        at: Version,
-    },
-    Frame(Frame),
-}
-
-impl Content {
-    /// Converts a message of a shard. The model omits some: it tracks `Done` separately, and has no
-    /// locate queries.
-    pub fn of(msg: &Msg) -> Option<Self> {
-        Some(match msg {
-            Msg::Claim { passivations, .. } => Self::Claim {
-                passivations: *passivations as u8,
-            },
-            Msg::OwnerIs { owner, .. } => Self::OwnerIs {
-                owner: index(owner),
-            },
-            Msg::Grant {
-                gen_,
-                ver,
-                data,
-                passivations,
-                ..
-            } => Self::Grant {
-                at: Version::of(*gen_, *ver),
-                val: Val::decode(data),
-                passivations: *passivations as u8,
-            },
-            Msg::Put {
-                gen_, ver, data, ..
-            } => Self::Put {
-                at: Version::of(*gen_, *ver),
-                val: Val::decode(data),
-            },
-            Msg::PutAck { gen_, ver, .. } => Self::PutAck {
-                at: Version::of(*gen_, *ver),
-            },
-            Msg::Hold {
-                gen_, ver, data, ..
-            } => Self::Hold {
-                at: Version::of(*gen_, *ver),
-                val: Val::decode(data),
-            },
-            Msg::HoldAck { gen_, ver, .. } => Self::HoldAck {
-                at: Version::of(*gen_, *ver),
-            },
-            Msg::Forward { token, request, .. } => Self::Forward {
-                token: *token as u8,
-                op: op_of(request),
-                again: request.again,
-            },
-            Msg::Reply {
-                token,
-                answer: CallAnswer::Reply(reply),
-            } => {
-                let (op, val) = decode_reply(reply);
-                Self::Reply {
-                    token: *token as u8,
-                    op,
-                    val,
-                }
-            }
-            Msg::Reply {
-                token,
-                answer: CallAnswer::Elsewhere(owner),
-            } => Self::Elsewhere {
-                token: *token as u8,
-                owner: index(owner),
-            },
-            Msg::Delegate(delegated) => {
-                let (op, val) = decode_reply(&delegated.reply);
-                Self::Delegate {
-                    token: delegated.token as u8,
-                    caller: delegated.caller as u8,
-                    at: Version::of(delegated.gen_, delegated.ver),
-                    op,
-                    val,
-                }
-            }
-            Msg::KeeperReply {
-                token,
-                owner,
-                reply,
-            } => {
-                let (op, val) = decode_reply(reply);
-                Self::KeeperReply {
-                    token: *token as u8,
-                    owner: *owner as u8,
-                    op,
-                    val,
-                }
-            }
-            Msg::RecoverKey { .. } => Self::RecoverKey,
-            Msg::Reserve { to, .. } => Self::Reserve { to: index(to) },
-            Msg::Full { .. } => Self::Full,
-            Msg::Report { report, .. } => Self::Report {
-                owner: *report == Report::Owner,
-                copy: match report {
-                    Report::Copy { gen_, ver, data } => {
-                        Some((Version::of(*gen_, *ver), Val::decode(data)))
-                    }
-                    Report::Owner | Report::Nothing => None,
-                },
-            },
-            Msg::Erase { gen_, ver, .. } => Self::Erase {
-                at: Version::of(*gen_, *ver),
-            },
-            Msg::Reply { .. }
-            | Msg::Done { .. }
-            | Msg::Locate { .. }
-            | Msg::Located { .. }
-            | Msg::Unavailable { .. }
-            | Msg::Changed { .. }
-            | Msg::ListKeys { .. }
-            | Msg::Patch(_)
-            | Msg::Offer { .. }
-            | Msg::Want { .. }
-            | Msg::Sync(_)
-            | Msg::Synced(_)
-            | Msg::Fetch(_)
-            | Msg::Fetched(..)
-            | Msg::NotKnown(_)
-            | Msg::CachedReply { .. }
-            | Msg::AskOpenIds
-            | Msg::OpenIds(_)
-            | Msg::Keys { .. } => {
-                return None;
-            }
-        })
-    }
-
-    /// The message that the shard receives.
-    pub fn msg(self) -> Msg {
-        let key = KEY.clone();
-        let data = |val: Val| {
-            if val == Val::default() {
-                Blob::EMPTY
-            } else {
-                val.encode()
-            }
-        };
-        match self {
-            Self::Claim { passivations } => Msg::Claim {
-                key,
-                passivations: passivations.into(),
-            },
-            Self::OwnerIs { owner } => Msg::OwnerIs {
-                key,
-                owner: id(owner),
-            },
-            Self::Grant {
-                at,
-                val,
-                passivations,
-            } => Msg::Grant {
-                key,
-                gen_: at.epoch(),
-                ver: at.ver.into(),
-                data: data(val),
-                passivations: passivations.into(),
-            },
-            Self::Put { at, val } => Msg::Put {
-                key,
-                gen_: at.epoch(),
-                ver: at.ver.into(),
-                data: data(val),
-            },
-            Self::PutAck { at } => Msg::PutAck {
-                key,
-                gen_: at.epoch(),
-                ver: at.ver.into(),
-            },
-            Self::Hold { at, val } => Msg::Hold {
-                key,
-                gen_: at.epoch(),
-                ver: at.ver.into(),
-                data: data(val),
-            },
-            Self::HoldAck { at } => Msg::HoldAck {
-                key,
-                gen_: at.epoch(),
-                ver: at.ver.into(),
-            },
-            Self::Forward { token, op, again } => Msg::Forward {
-                key,
-                token: token.into(),
-                request: request(op, again),
-            },
-            Self::Reply { token, op, val } => Msg::Reply {
-                token: token.into(),
-                answer: CallAnswer::Reply(encode_reply(op, val)),
-            },
-            Self::Delegate {
-                token,
-                caller,
-                at,
-                op,
-                val,
-            } => Msg::Delegate(DelegatedReply {
-                is_durable: false,
-                token: token.into(),
-                caller: caller.into(),
-                key,
-                gen_: at.epoch(),
-                ver: at.ver.into(),
-                reply: encode_reply(op, val),
-            }),
-            Self::KeeperReply {
-                token,
-                owner,
-                op,
-                val,
-            } => Msg::KeeperReply {
-                token: token.into(),
-                owner: owner.into(),
-                reply: encode_reply(op, val),
-            },
-            Self::Elsewhere { token, owner } => Msg::Reply {
-                token: token.into(),
-                answer: CallAnswer::Elsewhere(id(owner)),
-            },
-            Self::Erase { at } => Msg::Erase {
-                key,
-                gen_: at.epoch(),
-                ver: at.ver.into(),
-            },
-            Self::Frame(_) => unreachable!("a frame has a way of its own"),
-            Self::RecoverKey => Msg::RecoverKey { key, has: None },
-            Self::Reserve { to } => Msg::Reserve { key, to: id(to) },
-            Self::Full => Msg::Full { key },
-            Self::Report { owner, copy } => Msg::Report {
-                key,
-                report: match copy {
-                    Some((at, val)) => Report::Copy {
-                        gen_: at.epoch(),
-                        ver: at.ver.into(),
-                        data: data(val),
-                    },
-                    None if owner => Report::Owner,
-                    None => Report::Nothing,
-                },
-            },
-        }
-    }
-}
-
-/// A message in flight.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, PartialOrd, Ord)]
-pub struct Packet {
-    pub epoch: u8,
-    pub from: u8,
-    pub to: u8,
-    pub content: Content,
 }

@@ -1,9 +1,9 @@
 //! The bookkeeping after every step, and state space reduction: drops what can never have an effect
 //! again.
 
-use std::sync::Arc;
-
+use super::content::{Content, Packet};
 use super::net::*;
+use super::node::Node;
 use super::world::*;
 
 impl Cfg {
@@ -19,9 +19,7 @@ impl Cfg {
 
     /// Runs after every action: updates the flags and the losses, and drops irrelevant state.
     pub fn finish(&self, w: &mut World) {
-        for node in w.nodes.iter_mut().flatten().filter(|node| node.dirty) {
-            Arc::make_mut(node).seal(self.lacks_memory());
-        }
+        w.seal(self.lacks_memory());
         for epoch in 1..=w.last {
             let owners = w
                 .living()
@@ -106,7 +104,7 @@ impl Cfg {
                 });
                 !(now && (stale || kept && counted && !may_passivate))
             }
-            Content::Hold { at, .. } => {
+            Content::Hold { at, .. } | Content::Offer { at } => {
                 let merged = to.own().is_some_and(|(own, _)| own >= at)
                     || to.rec().is_some_and(|(rec, ..)| rec >= at);
                 let counts = from.is_some_and(|from| {
@@ -130,6 +128,8 @@ impl Cfg {
             | Content::HoldAck { .. }
             | Content::Forward { .. }
             | Content::Reply { .. }
+            | Content::CachedReply { .. }
+            | Content::Want
             | Content::Delegate { .. }
             | Content::KeeperReply { .. }
             | Content::Elsewhere { .. }

@@ -14,17 +14,19 @@
 //! - messages that can never again have an effect are dropped, so that equal futures are one state.
 
 use std::collections::VecDeque;
-use std::hash::{Hash, Hasher};
-use std::sync::Arc;
 
 use statekeeper_protocol::defect::Planted;
-use statekeeper_protocol::engine::{Engine, Msg};
+use statekeeper_protocol::engine::Msg;
 use statekeeper_protocol::shard::{Input, Settings, Shard};
 use statekeeper_protocol::types::ClusterId;
 use statekeeper_protocol::view::View;
 
+use super::content::{Content, Packet};
 use super::frames::Frame;
 use super::net::*;
+use super::node::{Given, Node};
+use crate::hashing::Shared;
+use crate::trail::Trail;
 
 /// One epoch number more than a run can reach, and one for the liveness closure.
 pub const EPOCHS: usize = 9;
@@ -39,7 +41,7 @@ pub const READ_PROBE: u8 = 5;
 pub const POISON: u8 = 0;
 
 /// One configuration.
-#[derive(Clone, Debug)]
+#[derive(Clone, Hash, Debug)]
 pub struct Cfg {
     pub backups: u32,
     pub init: Set,
@@ -66,7 +68,7 @@ pub struct Cfg {
     /// The last operation of the only client deletes the actor.
     pub deletes: bool,
     /// The first operation of the first client crashes the node that handles it. Only dead nodes
-    /// are evicted.
+    /// are evicted. It needs `slow_actor`, whose queue holds it during an attempt.
     pub poison: bool,
     /// No more losses between two complete syncs than there are backups.
     pub constrained: bool,
@@ -92,6 +94,8 @@ pub struct Cfg {
     /// Replies are so short that keepers pass them on. Each is a message of its own, which may
     /// overtake its copy.
     pub short_replies: bool,
+    /// The state counts as so large that repair offers it first. Not with `framed`.
+    pub offers: bool,
     /// The nodes that do not host the actor type of the key.
     pub frontends: Set,
     /// The nodes that share a machine, and may be lost together. Each other node has its own
@@ -135,6 +139,7 @@ impl Cfg {
         slow_reports: true,
         hints: false,
         short_replies: false,
+        offers: false,
         frontends: 0,
         together: 0,
         live_every: 64,
@@ -190,115 +195,6 @@ impl Cfg {
     }
 }
 
-/// A request that was passed to the actor of one generation, with or without its id.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Given {
-    pub gen_: u64,
-    pub op: u8,
-    pub has_id: bool,
-    /// Whether its client passed it directly, bypassing the shard.
-    pub direct: bool,
-}
-
-/// A live node: the real shard, and the state of its driver.
-#[derive(Clone, Debug)]
-pub struct Node {
-    pub shard: Shard,
-    /// The requests that were passed to the actor.
-    pub running: VecDeque<Given>,
-    /// Whether it changed since its hash was computed.
-    pub(super) dirty: bool,
-    hash: u64,
-}
-
-impl Node {
-    fn new(shard: Shard, may_lack_memory: bool) -> Arc<Self> {
-        let mut node = Self {
-            shard,
-            running: VecDeque::new(),
-            dirty: true,
-            hash: 0,
-        };
-        node.seal(may_lack_memory);
-        Arc::new(node)
-    }
-
-    /// Computes the identity of the node's state.
-    pub(super) fn seal(&mut self, may_lack_memory: bool) {
-        self.shard.forget_history(&KEY, may_lack_memory);
-        let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
-        self.shard.hash(&mut hasher);
-        self.running.hash(&mut hasher);
-        self.hash = hasher.finish();
-        self.dirty = false;
-    }
-
-    /// The peers for which frames are queued until the connection has capacity.
-    pub fn due(&self) -> Set {
-        self.shard.ready_peers().map(|peer| bit(index(peer))).sum()
-    }
-
-    pub fn engine(&self) -> &Engine {
-        self.shard.engine()
-    }
-
-    /// The installed epoch of the main cluster; 0 for a joiner that was not admitted yet.
-    pub fn epoch(&self) -> u8 {
-        if self.engine().view().cluster == MAIN {
-            self.engine().epoch().0 as u8
-        } else {
-            0
-        }
-    }
-
-    /// Version and state, if this node owns the key.
-    pub fn own(&self) -> Option<(Version, Val)> {
-        self.engine()
-            .owned_state(&KEY)
-            .map(|(gen_, ver, data)| (Version::of(gen_, ver), Val::decode(data)))
-    }
-
-    /// Whether its actor can be passivated.
-    pub fn may_passivate(&self) -> bool {
-        let gen_ = self.engine().owns(&KEY);
-        gen_.is_some_and(|gen_| self.engine().may_passivate(&KEY, gen_))
-    }
-
-    /// Whether its actor can begin to move to that member.
-    pub fn may_move(&self, to: u8) -> bool {
-        let gen_ = self.engine().owns(&KEY);
-        gen_.is_some_and(|gen_| self.engine().may_move(&KEY, gen_, &id(to)))
-    }
-
-    /// Version, state and owner, if this node keeps a record; and whether it is confirmed.
-    pub fn rec(&self) -> Option<(Version, Val, Option<u8>, bool)> {
-        self.engine()
-            .record(&KEY)
-            .map(|(gen_, ver, data, owner, confirmed)| {
-                (
-                    Version::of(gen_, ver),
-                    Val::decode(data),
-                    owner.map(index),
-                    confirmed,
-                )
-            })
-    }
-}
-
-impl PartialEq for Node {
-    fn eq(&self, other: &Self) -> bool {
-        self.hash == other.hash
-    }
-}
-
-impl Eq for Node {}
-
-impl Hash for Node {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write_u64(self.hash);
-    }
-}
-
 /// The violations that were observed. A state with a flag is a counterexample.
 pub mod flags {
     /// I1: two nodes answered writes in one epoch, and neither had passivated the actor before.
@@ -313,7 +209,7 @@ pub mod flags {
     pub const SURPRISE: u8 = 16;
     /// The key is owned by a node that does not host its actor type.
     pub const NOT_A_HOST: u8 = 32;
-    /// A call crashed a third node, or a second one while copies were missing.
+    /// A call crashed a fourth node, or any while copies were missing.
     pub const POISON: u8 = 64;
     /// A write was answered that a keeper lacks.
     pub const UNKEPT: u8 = 128;
@@ -325,7 +221,7 @@ pub struct World {
     /// By epoch; number 0 is not used.
     pub views: [Membership; EPOCHS],
     pub last: u8,
-    pub nodes: [Option<Arc<Node>>; NODES],
+    pub nodes: [Option<Shared<Node>>; NODES],
     /// Sorted. Message loss is modelled only by never delivering a packet.
     pub net: Vec<Packet>,
     /// By epoch: the nodes that have sent `Done`.
@@ -361,6 +257,7 @@ pub struct World {
     /// Per acknowledged operation: the state that its first answer was computed from.
     pub seen: [Val; 8],
     pub flags: u8,
+    pub trail: Trail,
 }
 
 /// The actions of the model.
@@ -415,6 +312,7 @@ pub enum Action {
 }
 
 /// Something that happens to a node within one action.
+#[derive(Hash)]
 pub(super) enum Event {
     Input(Input),
     Call {
@@ -454,10 +352,11 @@ impl Cfg {
                 index: n.into(),
                 backups: self.backups as usize,
                 waiting_max: 100,
+                offered_from: self.offers.then_some(0),
                 planted: self.planted,
                 ..Settings::default()
             };
-            Node::new(Shard::new(member.id, view, settings), self.lacks_memory())
+            Node::new(Shard::new(member.id, view, settings))
         };
         let mut w = World {
             views,
@@ -489,11 +388,12 @@ impl Cfg {
             must: [0; 8],
             seen: [Val::default(); 8],
             flags: 0,
+            trail: Trail::default(),
         };
         if self.lacks_memory() {
             (0..NODES as u8).for_each(|n| self.set_headroom(&mut w, n, true));
-            self.finish(&mut w);
         }
+        self.finish(&mut w);
         w
     }
 }
@@ -522,19 +422,6 @@ impl World {
         (0..NODES as u8).filter_map(|n| self.node(n).map(|node| (n, node)))
     }
 
-    /// Mutable access to the node, if it is alive.
-    pub(super) fn node_mut(&mut self, n: u8) -> Option<&mut Node> {
-        let node = Arc::make_mut(self.nodes[usize::from(n)].as_mut()?);
-        node.dirty = true;
-        Some(node)
-    }
-
-    pub(super) fn change(&mut self, n: u8, change: impl FnOnce(&mut Node)) {
-        if let Some(node) = self.node_mut(n) {
-            change(node);
-        }
-    }
-
     pub(super) fn decide(&mut self, next: Membership) {
         self.last += 1;
         self.views[usize::from(self.last)] = next;
@@ -548,20 +435,26 @@ impl World {
 
     /// Removes from the network the packets that arrive at once, and those that never will.
     pub(super) fn take_direct(&mut self, events: &mut VecDeque<(u8, Event)>) {
-        for p in std::mem::take(&mut self.net) {
+        let nodes = &self.nodes;
+        self.net.retain(|p| {
             let direct = matches!(
                 p.content,
                 Content::Forward { .. }
                     | Content::Reply { .. }
+                    | Content::CachedReply { .. }
                     | Content::KeeperReply { .. }
                     | Content::Elsewhere { .. }
             );
-            match self.node(p.to).map(Node::epoch) {
-                _ if !direct => self.net.push(p),
-                Some(epoch) if epoch == p.epoch => events.push_back((p.to, p.arrival())),
-                Some(epoch) if epoch < p.epoch => self.net.push(p),
-                Some(_) | None => {}
+            if !direct {
+                return true;
             }
-        }
+            let Some(to) = &nodes[usize::from(p.to)] else {
+                return false;
+            };
+            if to.epoch() == p.epoch {
+                events.push_back((p.to, p.arrival()));
+            }
+            to.epoch() < p.epoch
+        });
     }
 }
