@@ -8,6 +8,7 @@ use super::actor::{Call, FIRED, ROUND};
 use super::node::{Node, Waiter};
 use super::world::{Action, Cfg, World};
 use crate::data::harness::net::{KEY, Set, Val, bit, has, index, iter};
+use crate::search::Searchable;
 
 /// How many ticks a quiet cluster gets to finish its remaining work.
 const QUIET_TICKS: usize = 16;
@@ -32,6 +33,14 @@ pub const REPLACED: &str = "O2: a barrier replaces a copy that was known to be d
 pub const VALUE_KEPT: &str = "O2: a damaged copy replaces no readable one of the same state";
 pub const CHECKPOINTED: &str = "after a barrier, the next checkpoints put each change on two disks";
 
+pub const ALL_HAPPENS: &str = "all calls and faults happen, and a client gets a reply";
+pub const ALL_CASTS_LEAVE: &str = "all casts leave, beside a kill and a lapse of the lease";
+pub const FIRES_AT_NEW_HOME: &str = "a joiner fires the timer";
+pub const WANTED: &str = "a member asks for a copy that was offered";
+pub const OUTLASTS_VIEW: &str = "a durable call waits in the next view";
+pub const REPLY_CACHED: &str = "the reply cache answers a retransmission";
+pub const STORE_SUPPLIES: &str = "a joiner with a previous store gets an offer";
+pub const LARGE_IS_DURABLE: &str = "a large state is durable after a passivation and a read";
 pub const LOADS: &str = "a call waits for a load";
 pub const FETCHES: &str = "a node asks its peers for a record";
 pub const LOST: &str = "a client is told that the actor is unavailable";
@@ -51,6 +60,8 @@ pub const OFFERED_TWICE: &str = "two holders offer a copy to one member";
 pub const HINT_RIGHT: &str = "a call can follow a hint to the owner";
 pub const HINT_WRONG: &str = "a call can follow a hint to a member that is not the owner";
 pub const HINT_GONE: &str = "a call can find a hint to a node that is gone or leaves";
+
+impl Searchable for Cfg {}
 
 impl Model for Cfg {
     type State = World;
@@ -75,7 +86,7 @@ impl Model for Cfg {
     }
 }
 
-pub fn invariants() -> Vec<Property<Cfg>> {
+fn invariants() -> Vec<Property<Cfg>> {
     let always = Property::<Cfg>::always;
     vec![
         always(UNBROKEN, |_, w| !w.ledger.is_broken),
@@ -145,6 +156,41 @@ pub fn invariants() -> Vec<Property<Cfg>> {
 fn cases() -> Vec<Property<Cfg>> {
     let sometimes = Property::<Cfg>::sometimes;
     vec![
+        sometimes(ALL_HAPPENS, |cfg, w| {
+            let left = &w.left;
+            usize::from(w.called) == cfg.calls.len()
+                && left.fates.is_empty()
+                && left.disk_faults.is_empty()
+                && left.watchers + left.passivations + left.kills + left.lapses + left.offloads == 0
+                && w.ledger.replied | w.ledger.durable != 0
+        }),
+        sometimes(ALL_CASTS_LEAVE, |cfg, w| {
+            w.ledger.casts.len() == cfg.calls.len() && w.left.kills + w.left.lapses == 0
+        }),
+        sometimes(FIRES_AT_NEW_HOME, |_, w| {
+            w.epoch > 1 && w.waits(Waiter::Timer, bit(0))
+        }),
+        sometimes(WANTED, |_, w| {
+            is_in_flight(w, |msg| matches!(msg, Msg::Want { .. }))
+        }),
+        sometimes(OUTLASTS_VIEW, |_, w| {
+            any_active(w, |node| {
+                node.epoch() > 1 && node.has(Waiter::DurableClient)
+            })
+        }),
+        sometimes(REPLY_CACHED, |_, w| {
+            is_in_flight(w, |msg| matches!(msg, Msg::CachedReply { .. }))
+        }),
+        sometimes(STORE_SUPPLIES, |_, w| {
+            let mut offers = w.links_with(|msg| matches!(msg, Msg::Offer { .. }));
+            !w.left.has_cache && offers.any(|(_, to)| to == 0)
+        }),
+        sometimes(LARGE_IS_DURABLE, |cfg, w| {
+            usize::from(w.called) == cfg.calls.len()
+                && w.left.passivations == 0
+                && w.ledger.durable != 0
+                && !w.waits(Waiter::DurableClient, w.view.members)
+        }),
         sometimes(CAST_OUTLIVES, |cfg, w| {
             !w.ledger.casts.is_empty() && owners(w) == 0 && w.left.passivations == cfg.passivations
         }),
@@ -153,9 +199,7 @@ fn cases() -> Vec<Property<Cfg>> {
                 && any_active(w, |it| !it.values.reads.is_empty())
         }),
         sometimes(FETCHES, |_, w| {
-            w.links_with(|msg| matches!(msg, Msg::Fetch(_)))
-                .next()
-                .is_some()
+            is_in_flight(w, |msg| matches!(msg, Msg::Fetch(_)))
         }),
         sometimes(LOST, |_, w| w.ledger.is_unavailable),
         sometimes(DEFERS, |cfg, w| {
@@ -183,7 +227,9 @@ fn cases() -> Vec<Property<Cfg>> {
         }),
         sometimes(FIRES_ON_PROBATION, |_, w| {
             any_active(w, |node| {
-                node.waiters.is_empty() && node.shard.engine().has_requests_on_probation()
+                node.has(Waiter::Timer)
+                    && !node.has(Waiter::Client)
+                    && node.shard.engine().has_requests_on_probation()
             })
         }),
         sometimes(NOTIFIED_REMOTELY, |cfg, w| {
@@ -245,6 +291,10 @@ fn checkpointed(w: &World, n: u8) -> Val {
     // A checkpoint may be in progress.
     (0..4).for_each(|_| w.apply(Action::Write(n)));
     w.disks[usize::from(n)]
+}
+
+fn is_in_flight(w: &World, is_it: fn(&Msg) -> bool) -> bool {
+    w.links_with(is_it).next().is_some()
 }
 
 fn is_kept(w: &World, changes: Set) -> bool {

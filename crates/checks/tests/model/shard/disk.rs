@@ -46,16 +46,20 @@ impl Disk {
         self.is_wanted || self.in_progress.is_some()
     }
 
-    /// Begins a checkpoint, or ends the one in progress. Then it returns the state that has become
-    /// durable, and the input for the shard.
+    /// The state that the next step makes durable.
+    pub fn pending(&self) -> Option<Val> {
+        self.in_progress.flatten()
+    }
+
+    /// Begins a checkpoint, or ends the one in progress. Then it returns the input for the shard.
     pub fn step(
         &mut self,
         shard: &mut Shard,
         incarnation: u64,
         values: &ValueFile,
-    ) -> Option<(Option<Val>, Input)> {
-        if let Some(state) = self.in_progress.take() {
-            return Some((state, Input::Written(NUMBER)));
+    ) -> Option<Input> {
+        if self.in_progress.take().is_some() {
+            return Some(Input::Written(NUMBER));
         }
         let checkpoint = Checkpoint {
             number: NUMBER,

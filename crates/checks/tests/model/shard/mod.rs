@@ -11,9 +11,6 @@
 //! The shards run as in production: the model splits no frame, and clears none of their state. So
 //! it can afford only one key and one new view. `model/data/mod.rs` has more views, and messages
 //! that are lost, duplicated or reordered.
-//!
-//! Each configuration asserts how many states it has. `TEST_DEPTH=quick` visits only the first
-//! ones.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
@@ -25,14 +22,12 @@ mod offloading;
 mod values;
 mod world;
 
-use std::time::Instant;
-
 use statekeeper_protocol::defect::Planted;
-use stateright::{Checker, HasDiscoveries, Model};
 
+use crate::search::Size::{self, Small};
+use crate::search::check_reaching;
 use actor::Call::{Add, AddAndCast, AddAndSetTimer, AddAndSetTimers, Migrate, Tell};
 use checks::*;
-use statekeeper_harness::depth::at_depth;
 use world::Cfg;
 use world::Fate::{Crash, Evict, Join, Leave};
 
@@ -46,7 +41,6 @@ const NO_FAULTS: Cfg = Cfg {
     kills: 0,
     lapses: 0,
     ticks: 0,
-    is_upgraded: false,
     is_durable: false,
     readers: 0,
     has_disks: false,
@@ -90,15 +84,14 @@ const HINTED: Cfg = Cfg {
     ..NO_FAULTS
 };
 
-const UPGRADED: Cfg = Cfg {
+const TWO_WRITES: Cfg = Cfg {
     calls: &[Add, Add],
-    is_upgraded: true,
     ..NO_FAULTS
 };
 
 const DURABLE: Cfg = Cfg {
     is_durable: true,
-    ..UPGRADED
+    ..TWO_WRITES
 };
 
 /// One durable call, and a new view at any time.
@@ -113,7 +106,7 @@ const OFFERS: Cfg = Cfg {
     calls: &[Add],
     passivations: 1,
     fates: &[Leave],
-    ..UPGRADED
+    ..TWO_WRITES
 };
 
 /// Only the last member in the ranking can read the state after the first call.
@@ -122,51 +115,14 @@ const MIGRATED: Cfg = Cfg {
     overlap: false,
     passivations: 1,
     readers: 0b100,
-    ..UPGRADED
+    ..TWO_WRITES
 };
 
-/// At `TEST_DEPTH=quick`, a state is visited only if fewer steps lead to it.
-const STEPS: usize = 6;
-
-/// Visits the states within `steps_max`, or stops at the first violation of these invariants.
-fn explore(cfg: Cfg, steps_max: usize, invariants: &[&'static str]) -> impl Checker<Cfg> + use<> {
-    let start = Instant::now();
-    let checker = cfg
-        .checker()
-        .threads(1)
-        .target_max_depth(steps_max)
-        .finish_when(HasDiscoveries::AnyOf(invariants.iter().copied().collect()))
-        .spawn_dfs()
-        .join();
-    let (states, seconds) = (checker.unique_state_count(), start.elapsed().as_secs_f32());
-    println!("{states} states, {seconds:.1} s: {cfg:?}");
-    checker
-}
-
-/// Asserts that every state keeps every invariant, that these cases occur, and the exact number of
-/// states.
-fn holds(cfg: Cfg, cases: &[&'static str], states: usize) {
-    let invariants: Vec<_> = invariants().iter().map(|it| it.name).collect();
-    let steps_max = at_depth(STEPS, usize::MAX, usize::MAX);
-    let checker = explore(cfg, steps_max, &invariants);
-    let mut found = checker.discoveries();
-    for invariant in invariants {
-        if let Some(path) = found.remove(invariant) {
-            println!("{:?}", path.last_state());
-            panic!("violated: {invariant}, by {:?}", path.into_actions());
-        }
-    }
-    if steps_max < usize::MAX {
-        return;
-    }
-    for case in cases {
-        assert!(found.contains_key(case), "this never happens: {case}");
-    }
-    assert_eq!(
-        checker.unique_state_count(),
-        states,
-        "the number of states changed"
-    );
+/// Asserts that every state keeps every invariant, and that these cases occur.
+fn holds(cfg: Cfg, cases: &[&str], size: Size) {
+    check_reaching(cfg, size, &|case| {
+        case == ALL_HAPPENS || cases.contains(&case)
+    });
 }
 
 #[test]
@@ -176,13 +132,13 @@ fn a_cast_tells_only_of_a_change_that_survives_its_node() {
         fates: &[Crash],
         ..CASTS
     };
-    holds(crash, &cases, 19_636);
+    holds(crash, &cases, Small);
     let alive = Cfg {
         calls: &[AddAndCast],
         fates: &[Evict, Leave],
         ..NO_FAULTS
     };
-    holds(alive, &cases, 3_957);
+    holds(alive, &cases, Small);
 }
 
 #[test]
@@ -193,7 +149,7 @@ fn casts_leave_in_order_despite_a_passivation_a_kill_and_a_lapse_of_the_lease() 
         lapses: 1,
         ..CASTS
     };
-    holds(cfg, &[], 9_906);
+    holds(cfg, &[ALL_CASTS_LEAVE], Small);
 }
 
 #[test]
@@ -202,13 +158,13 @@ fn a_handler_calls_another_actor_only_with_a_state_that_survives() {
         fates: &[Crash],
         ..HANDLER
     };
-    holds(crash, &[HANDLER_WAITS], 14_634);
+    holds(crash, &[HANDLER_WAITS], Small);
     let kill = Cfg {
         kills: 1,
         lapses: 1,
         ..HANDLER
     };
-    holds(kill, &[HANDLER_WAITS], 2_292);
+    holds(kill, &[HANDLER_WAITS], Small);
 }
 
 #[test]
@@ -217,7 +173,7 @@ fn a_handler_stops_waiting_when_its_actor_moves() {
         fates: &[Leave],
         ..HANDLER
     };
-    holds(cfg, &[HANDLER_LEAVES], 19_838);
+    holds(cfg, &[HANDLER_LEAVES], Small);
 }
 
 #[test]
@@ -226,13 +182,13 @@ fn a_timer_changes_the_state_once_beside_a_crash_or_a_new_home() {
         fates: &[Crash],
         ..TIMER
     };
-    holds(crash, &[FIRES_TWICE, FIRES_ON_PROBATION], 15_326);
+    holds(crash, &[FIRES_TWICE, FIRES_ON_PROBATION], Small);
     let join = Cfg {
         fates: &[Join],
         ticks: 1,
         ..TIMER
     };
-    holds(join, &[], 1_332);
+    holds(join, &[FIRES_AT_NEW_HOME], Small);
 }
 
 #[test]
@@ -242,7 +198,7 @@ fn a_timer_activates_an_actor_that_was_passivated_or_killed() {
         kills: 1,
         ..TIMER
     };
-    holds(cfg, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 1_026);
+    holds(cfg, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], Small);
 }
 
 #[test]
@@ -252,7 +208,7 @@ fn each_timer_of_an_actor_and_each_round_changes_the_state_once() {
         kills: 1,
         ..TIMERS
     };
-    holds(kill, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 2_307);
+    holds(kill, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], Small);
 }
 
 #[test]
@@ -262,7 +218,7 @@ fn the_round_after_a_failed_one_comes_also_after_a_crash() {
         ticks: 1,
         ..TIMERS
     };
-    holds(crash, &[FIRES_TWICE], 5_784);
+    holds(crash, &[FIRES_TWICE], Small);
 }
 
 #[test]
@@ -272,12 +228,12 @@ fn a_watcher_hears_of_the_last_change_without_polling() {
         passivations: 1,
         ..WATCHED
     };
-    holds(two_changes, &[NOTIFIED_REMOTELY], 27_360);
+    holds(two_changes, &[NOTIFIED_REMOTELY], Small);
     let two_watchers = Cfg {
         watchers: 2,
         ..WATCHED
     };
-    holds(two_watchers, &[NOTIFIED_REMOTELY], 3_212);
+    holds(two_watchers, &[NOTIFIED_REMOTELY], Small);
 }
 
 #[test]
@@ -286,7 +242,7 @@ fn a_watcher_follows_its_actor_to_another_node() {
         fates: &[Crash],
         ..WATCHED
     };
-    holds(cfg, &[NOTIFIED_REMOTELY], 22_939);
+    holds(cfg, &[NOTIFIED_REMOTELY], Small);
 }
 
 #[test]
@@ -295,33 +251,40 @@ fn a_call_is_answered_whatever_hint_its_node_has_learned() {
         fates: &[Crash],
         ..HINTED
     };
-    holds(crash, &[HINT_RIGHT, HINT_GONE], 33_607);
+    holds(crash, &[HINT_RIGHT, HINT_GONE], Small);
     let moved = Cfg {
         calls: &[Add, Add, Add, Add],
         passivations: 1,
         ..HINTED
     };
-    holds(moved, &[HINT_RIGHT, HINT_WRONG], 6_616);
+    holds(moved, &[HINT_RIGHT, HINT_WRONG], Small);
 }
 
 #[test]
 fn no_write_is_lost_with_several_frames_in_flight() {
     let fates = &[Crash];
-    holds(Cfg { fates, ..UPGRADED }, &[WINDOW_USED], 20_668);
+    holds(
+        Cfg {
+            fates,
+            ..TWO_WRITES
+        },
+        &[WINDOW_USED, REPLY_CACHED],
+        Small,
+    );
 }
 
 #[test]
 fn offers_put_all_copies_in_place() {
-    holds(OFFERS, &[OFFERED_TWICE], 3_764);
+    holds(OFFERS, &[OFFERED_TWICE], Small);
     let fates = &[Crash, Evict];
-    holds(Cfg { fates, ..OFFERS }, &[], 7_478);
+    holds(Cfg { fates, ..OFFERS }, &[WANTED], Small);
     let fates = &[Join];
-    holds(Cfg { fates, ..OFFERS }, &[OFFERED_TWICE], 1_009);
+    holds(Cfg { fates, ..OFFERS }, &[OFFERED_TWICE], Small);
 }
 
 #[test]
 fn a_durable_reply_waits_for_the_disks_of_its_copies_and_no_other() {
-    holds(DURABLE, &[IS_DURABLE], 9_366);
+    holds(DURABLE, &[IS_DURABLE], Small);
 }
 
 #[test]
@@ -331,18 +294,18 @@ fn a_durable_reply_is_on_two_disks_after_a_move() {
         passivations: 1,
         ..DURABLE
     };
-    holds(cfg, &[IS_DURABLE], 7_396);
+    holds(cfg, &[IS_DURABLE], Small);
 }
 
 #[test]
 fn a_durable_reply_needs_a_sync_round_after_a_new_view() {
-    holds(DURABLE_IN_A_FAILOVER, &[], 8_066);
+    holds(DURABLE_IN_A_FAILOVER, &[OUTLASTS_VIEW], Small);
     let fates = &[Evict, Leave];
     let alive = Cfg {
         fates,
         ..DURABLE_IN_A_FAILOVER
     };
-    holds(alive, &[], 36_153);
+    holds(alive, &[OUTLASTS_VIEW], Small);
 }
 
 #[test]
@@ -353,9 +316,9 @@ fn an_actor_starts_on_a_member_that_can_read_it_and_moves_to_one() {
         readers,
         ..MIGRATED
     };
-    holds(MIGRATED, &[MISPLACED], 620);
-    holds(with(&[Crash, Leave], 0, 0b100), &[MISPLACED], 18_916);
-    holds(with(&[Join], 0, 0b001), &[MISPLACED], 2_638);
+    holds(MIGRATED, &[MISPLACED], Small);
+    holds(with(&[Crash, Leave], 0, 0b100), &[MISPLACED], Small);
+    holds(with(&[Join], 0, 0b001), &[MISPLACED], Small);
 }
 
 /// Each planted defect of these rules violates a check.
@@ -363,12 +326,18 @@ fn an_actor_starts_on_a_member_that_can_read_it_and_moves_to_one() {
 mod defects {
     use statekeeper_protocol::defect::Defect;
 
+    use super::world::Action;
     use super::*;
+    use crate::search::assert_violates_after;
 
     pub(super) fn violates(invariant: &'static str, defect: Defect, cfg: Cfg) {
+        violates_after(&[], invariant, defect, cfg);
+    }
+
+    /// The same from a scripted opening, for a violation that is many steps away.
+    pub(super) fn violates_after(opening: &[Action], invariant: &str, defect: Defect, cfg: Cfg) {
         let planted = defect.into();
-        let checker = explore(Cfg { planted, ..cfg }, usize::MAX, &[invariant]);
-        checker.assert_any_discovery(invariant);
+        assert_violates_after(Cfg { planted, ..cfg }, opening, invariant);
     }
 
     #[test]
@@ -391,14 +360,12 @@ mod defects {
     }
 
     #[test]
-    #[ignore = "slow"]
     fn a_cast_before_the_backup_tells_of_a_change_that_is_lost() {
         let fates = &[Crash];
         violates(HEARD_KEPT, Defect::CastBeforeBackup, Cfg { fates, ..CASTS });
     }
 
     #[test]
-    #[ignore = "slow"]
     fn a_call_before_the_backup_tells_of_a_change_that_is_lost() {
         let fates = &[Crash];
         violates(
@@ -409,19 +376,16 @@ mod defects {
     }
 
     #[test]
-    #[ignore = "slow"]
     fn a_timer_that_stays_in_the_backup_changes_the_state_twice() {
         violates(ONCE, Defect::TimerKept, TIMER);
     }
 
     #[test]
-    #[ignore = "slow"]
     fn a_timer_that_ends_with_a_failed_round_never_does_its_work() {
         violates(FIRES, Defect::FailureEndsRepeats, TIMERS);
     }
 
     #[test]
-    #[ignore = "slow"]
     fn a_watched_actor_that_is_passivated_changes_unnoticed() {
         violates(
             NOTIFIED,
@@ -434,7 +398,6 @@ mod defects {
     }
 
     #[test]
-    #[ignore = "slow"]
     fn a_call_that_follows_a_hint_to_a_lost_node_is_never_answered() {
         let fates = &[Crash];
         violates(ANSWERED, Defect::HintUnchecked, Cfg { fates, ..HINTED });

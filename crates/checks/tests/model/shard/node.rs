@@ -53,7 +53,7 @@ pub struct Watcher {
 }
 
 /// The observable output of a node.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub enum Output {
     /// A client or a watcher gets this state.
     Reply(Val),
@@ -86,6 +86,8 @@ pub struct Node {
     pub values: ValueFile,
     /// Whether the node knew its record to be damaged when it installed the view.
     pub was_damaged: bool,
+    /// The generation, the version and the state of its copy, as of the last [`Node::work`].
+    pub decoded: Option<(Epoch, u64, Val)>,
     me: u8,
     planted: Planted,
 }
@@ -101,6 +103,7 @@ impl Node {
             disk: Disk::default(),
             values: ValueFile::default(),
             was_damaged: false,
+            decoded: None,
             me,
             planted: settings.planted,
         }
@@ -136,12 +139,12 @@ impl Node {
         self.handle(call);
     }
 
-    /// Lets the disk take a step. Returns the state that has become durable.
-    pub fn write(&mut self) -> Option<Val> {
+    /// Lets the disk take a step.
+    pub fn write(&mut self) {
         let incarnation = id(self.me).incarnation;
-        let (state, written) = self.disk.step(&mut self.shard, incarnation, &self.values)?;
-        self.handle(written);
-        state
+        if let Some(written) = self.disk.step(&mut self.shard, incarnation, &self.values) {
+            self.handle(written);
+        }
     }
 
     /// The generation, the version and the snapshot or stub that this node has.
@@ -260,6 +263,8 @@ impl Node {
             } else if self.shard.next_deadline() == Deadline::Now {
                 self.handle(Input::Repair);
             } else {
+                let decode = |(gen_, ver, data)| Some((gen_, ver, self.values.state_in(data)?));
+                self.decoded = self.copy().and_then(decode);
                 return outputs;
             }
         }

@@ -5,7 +5,8 @@ use super::checks::*;
 use super::values::DiskFault::{Damage, Hang};
 use super::world::Cfg;
 use super::world::Fate::{Crash, Join, Leave};
-use super::{UPGRADED, holds};
+use super::{TWO_WRITES, holds};
+use crate::search::Size::{Medium, Small};
 
 /// A large actor is passivated, both holders may offload it, and it is called again.
 const OFFLOADS: Cfg = Cfg {
@@ -13,7 +14,7 @@ const OFFLOADS: Cfg = Cfg {
     overlap: false,
     passivations: 1,
     offloads: 2,
-    ..UPGRADED
+    ..TWO_WRITES
 };
 
 /// A slow write of a value file may outlast an activation.
@@ -57,11 +58,11 @@ const DEFERRED: Cfg = Cfg {
 
 #[test]
 fn an_offloaded_actor_continues_with_its_latest_state() {
-    holds(OFFLOADS, &[LOADS], 4_276);
-    holds(TWICE_PASSIVATED, &[LOADS], 4_107);
-    holds(FAILOVER, &[LOADS], 110_355);
+    holds(OFFLOADS, &[LOADS], Small);
+    holds(TWICE_PASSIVATED, &[LOADS], Small);
+    holds(FAILOVER, &[LOADS], Small);
     let fates = &[Join];
-    holds(Cfg { fates, ..OFFLOADS }, &[LOADS], 56_902);
+    holds(Cfg { fates, ..OFFLOADS }, &[LOADS], Small);
 }
 
 #[test]
@@ -73,34 +74,34 @@ fn a_peer_supplies_what_a_disk_does_not_deliver() {
             ..OFFLOADS
         },
         &[FETCHES],
-        16_492,
+        Small,
     );
 }
 
 #[test]
 fn an_actor_whose_last_copy_is_damaged_is_unavailable_and_not_new() {
-    holds(DAMAGED, &[FETCHES, LOST], 198_200);
+    holds(DAMAGED, &[FETCHES, LOST], Small);
 }
 
 #[test]
 fn a_handover_replaces_a_damaged_copy() {
-    holds(DAMAGED_IN_A_HANDOVER, &[FETCHES], 385_035);
+    holds(DAMAGED_IN_A_HANDOVER, &[FETCHES], Medium);
 }
 
 #[test]
 fn a_previous_store_supplies_only_the_version_that_is_offered() {
-    holds(CACHED, &[], 17_120);
+    holds(CACHED, &[STORE_SUPPLIES, WANTED], Small);
 }
 
 #[test]
 fn a_read_leaves_the_state_on_two_disks() {
-    holds(DEFERRED, &[DEFERS], 26_047);
+    holds(DEFERRED, &[DEFERS], Small);
     let durable = Cfg {
         fates: &[],
         is_durable: true,
         ..DEFERRED
     };
-    holds(durable, &[], 4_425);
+    holds(durable, &[LARGE_IS_DURABLE], Small);
 }
 
 #[cfg(debug_assertions)]
@@ -108,7 +109,8 @@ fn a_read_leaves_the_state_on_two_disks() {
 fn each_planted_defect_of_offloading_violates_an_invariant() {
     use statekeeper_protocol::defect::Defect;
 
-    use super::defects::violates;
+    use super::defects::{violates, violates_after};
+    use super::world::Action::{Call, Decide};
 
     violates(REPAIRED, Defect::LateOffload, TWICE_PASSIVATED);
     violates(
@@ -121,8 +123,14 @@ fn each_planted_defect_of_offloading_violates_an_invariant() {
     );
     violates(UNBROKEN, Defect::StubSent, FAILOVER);
     violates(NO_ROLLBACK, Defect::DamagedIsAbsent, DAMAGED);
-    violates(VALUE_KEPT, Defect::SameValueDropped, DAMAGED);
-    violates(REPLACED, Defect::DamagedCopyAcked, DAMAGED_IN_A_HANDOVER);
+    violates_after(&[Call(2)], VALUE_KEPT, Defect::SameValueDropped, DAMAGED);
+    let opening = [Call(0), Decide(Leave, 2)];
+    violates_after(
+        &opening,
+        REPLACED,
+        Defect::DamagedCopyAcked,
+        DAMAGED_IN_A_HANDOVER,
+    );
     violates(REPAIRED, Defect::CachedAnyVersion, CACHED);
     violates(CHECKPOINTED, Defect::DeferredAcrossViews, DEFERRED);
 }

@@ -40,10 +40,9 @@ impl ValueFile {
         self.stored.is_empty()
     }
 
-    /// Begins to offload the record. Returns whether the shard has chosen it.
-    pub fn begin(&mut self, shard: &mut Shard) -> bool {
+    /// Begins to offload the record, if the shard chooses it.
+    pub fn begin(&mut self, shard: &mut Shard) {
         self.chosen = shard.choose_to_offload(1).pop().map(|(_, data)| data);
-        self.chosen.is_some()
     }
 
     /// Ends the write, or else the oldest read.

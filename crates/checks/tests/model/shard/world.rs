@@ -1,20 +1,21 @@
 //! The state of the model, its actions, and their transitions.
 
 use std::collections::BTreeMap;
-use std::hash::{Hash, Hasher};
-use std::sync::Arc;
+use std::hash::Hash;
+use std::rc::Rc;
 
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::engine::{Msg, RecoveredRecords};
 use statekeeper_protocol::shard::{Input, Settings};
 use statekeeper_protocol::stub::Stub;
-use statekeeper_protocol::types::{ClusterId, Epoch, PROTOCOL_LEVEL, Schema, Schemas, StoreId};
+use statekeeper_protocol::types::{ClusterId, Epoch, Schema, Schemas, StoreId};
 use statekeeper_protocol::view::View;
 
 use super::actor::{Call, DUE_MS};
 use super::node::{Frame, Node, Output, Waiter, Watcher};
 use super::values::DiskFault;
 use crate::data::harness::net::{KEY, MEMBERS, Membership, Set, Val, bit, has, index, iter};
+use crate::hashing::{Memo, Shared, fingerprint};
 
 /// The three nodes. The number of a node is its rank for the key: 0 is the home.
 const ALL: Set = 0b111;
@@ -52,8 +53,6 @@ pub struct Cfg {
     /// How many ticks the home gets at arbitrary times. Further ticks come only when nothing is in
     /// flight.
     pub ticks: u8,
-    /// Whether the members are of this release: they have a window of frames, and offer copies.
-    pub is_upgraded: bool,
     /// Whether the members have disks, and the calls of the first view are durable by copies.
     pub is_durable: bool,
     /// The members whose release can read the schema version of [`Call::Migrate`].
@@ -72,8 +71,7 @@ pub struct Cfg {
 impl Cfg {
     fn view(self, members: Membership, epoch: u8) -> View {
         let mut view = members.view(epoch, 0, 0, 1);
-        for member in view.members.iter_mut().filter(|_| self.is_upgraded) {
-            member.level = PROTOCOL_LEVEL;
+        for member in &mut view.members {
             let schema = Schema {
                 kind: KEY.kind(),
                 version: has(self.readers, index(&member.id)).into(),
@@ -125,22 +123,19 @@ pub enum Action {
     Install(u8),
 }
 
-/// A value that many states share, with its hash.
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct Shared<T>(u64, Arc<T>);
-
-impl<T: Hash> Shared<T> {
-    fn new(value: T) -> Self {
-        let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
-        value.hash(&mut hasher);
-        Self(hasher.finish(), Arc::new(value))
-    }
+/// What an event does to a node.
+struct Transition {
+    node: Shared<Node>,
+    outputs: Vec<Output>,
+    /// Each frame with its receiver.
+    frames: Vec<(u8, Shared<Frame>)>,
+    /// The version of a damaged copy that has replaced a readable one, and the state of the latter.
+    replaced: Option<(Epoch, u64, Val)>,
 }
 
-impl<T> Hash for Shared<T> {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write_u64(self.0);
-    }
+thread_local! {
+    static TRANSITIONS: Memo<Rc<Transition>> = Memo::new();
+    static NODES: Memo<Shared<Node>> = Memo::new();
 }
 
 /// The ledger of what the nodes have made observable.
@@ -220,7 +215,7 @@ impl World {
 
     /// The live nodes of this set.
     pub fn nodes(&self, set: Set) -> impl Iterator<Item = (u8, &Node)> {
-        iter(set).filter_map(|n| Some((n, &*self.nodes.get(&n)?.1)))
+        iter(set).filter_map(|n| Some((n, &**self.nodes.get(&n)?)))
     }
 
     /// The newest state that any member has. The actor continues from it.
@@ -231,10 +226,7 @@ impl World {
 
     /// The generation, the version and the state that each of these nodes has.
     pub fn copies(&self, nodes: Set) -> impl Iterator<Item = (Epoch, u64, Val)> {
-        self.nodes(nodes).filter_map(|(_, node)| {
-            let (gen_, ver, data) = node.copy()?;
-            Some((gen_, ver, node.values.state_in(data)?))
-        })
+        self.nodes(nodes).filter_map(|(_, node)| node.decoded)
     }
 
     /// Whether some member can read a copy with all changes that were replied.
@@ -249,7 +241,7 @@ impl World {
     /// The link of each frame in flight that has such a message, sorted.
     pub fn links_with(&self, is_it: fn(&Msg) -> bool) -> impl Iterator<Item = (u8, u8)> {
         let frames = self.wire.iter();
-        let frames = frames.filter(move |(_, frame)| frame.1.messages.iter().any(is_it));
+        let frames = frames.filter(move |(_, frame)| frame.messages.iter().any(is_it));
         frames.map(|(link, _)| *link)
     }
 
@@ -323,33 +315,37 @@ impl World {
             Action::Deliver { from, to } => {
                 let at = self.wire.partition_point(|(link, _)| *link < (from, to));
                 let (_, frame) = self.wire.remove(at);
-                self.step(to, |node| node.receive_frame(from, &frame.1));
+                self.step(to, (action, &frame), |node| {
+                    node.receive_frame(from, &frame)
+                });
             }
             Action::DeliverAll => self.deliver_all(),
             Action::Call(n) => {
                 let (op, is_durable) = (self.called, self.left.is_durable);
                 self.called += 1;
-                self.step(n, |node| node.call(op, is_durable));
+                self.step(n, (action, op, is_durable), |node| {
+                    node.call(op, is_durable)
+                });
             }
             Action::Watch(n) => {
                 self.left.watchers -= 1;
-                self.step(n, |node| node.watcher = Some(Watcher::default()));
+                self.step(n, action, |node| node.watcher = Some(Watcher::default()));
             }
             Action::Passivate(n) => {
-                let passivations = |w: &Self| w.nodes[&n].1.shard.engine().passivations() as u8;
+                let passivations = |w: &Self| w.nodes[&n].shard.engine().passivations() as u8;
                 let before = passivations(self);
-                self.step(n, Node::passivate);
+                self.step(n, action, Node::passivate);
                 self.left.passivations -= passivations(self) - before;
             }
             Action::Kill(n) => {
                 self.left.kills -= 1;
-                self.step(n, Node::kill);
+                self.step(n, action, Node::kill);
             }
             Action::Lapse(n) => {
                 self.left.lapses -= 1;
-                self.step(n, |node| node.is_leased = false);
+                self.step(n, action, |node| node.is_leased = false);
             }
-            Action::Lease(n) => self.step(n, |node| {
+            Action::Lease(n) => self.step(n, action, |node| {
                 node.is_leased = true;
                 node.handle(Input::Leased);
             }),
@@ -358,38 +354,40 @@ impl World {
                 self.tick(bit(n));
             }
             Action::Write(n) => {
-                let mut written = None;
-                self.step(n, |node| written = node.write());
+                let written = self.nodes.get(&n).and_then(|node| node.disk.pending());
+                self.step(n, action, Node::write);
                 let disk = &mut self.disks[usize::from(n)];
                 *disk = written.unwrap_or(*disk);
             }
             Action::Offload(n) => {
-                let mut has_begun = false;
-                self.step(n, |node| has_begun = node.values.begin(&mut node.shard));
-                self.left.offloads -= u8::from(has_begun);
+                self.step(n, action, |node| node.values.begin(&mut node.shard));
+                self.left.offloads -= u8::from(self.nodes[&n].values.is_busy());
             }
-            Action::EndIo(n) => self.step(n, |node| {
+            Action::EndIo(n) => self.step(n, action, |node| {
                 let input = node.values.step();
                 input.into_iter().for_each(|it| node.handle(it));
             }),
             Action::Fail(fault, n) => {
                 (self.left.disk_faults, self.ledger.has_disk_failed) = (&[], true);
-                self.step(n, |node| node.values.fault = Some(fault));
+                self.step(n, action, |node| node.values.fault = Some(fault));
             }
             Action::Cache(n) => {
                 let mut records = Box::<RecoveredRecords>::default();
-                let (gen_, ver, data) = self.nodes[&n].1.copy().expect("it has a copy");
+                let (gen_, ver, data) = self.nodes[&n].copy().expect("it has a copy");
                 records.put(&KEY, gen_, ver, data);
                 self.left.has_cache = false;
-                self.step(0, |node| {
+                self.step(0, (action, fingerprint(&(gen_, ver, data))), |node| {
                     node.handle(Input::AwaitCache);
                     node.handle(Input::Cache(records));
                 });
             }
             Action::Decide(fate, n) => self.decide(fate, n),
             Action::Install(n) => {
-                let view = self.left.view(self.view, self.epoch);
-                self.step(n, |node| node.install(view));
+                let Self {
+                    left, view, epoch, ..
+                } = *self;
+                let cause = (action, view, epoch, left.readers, left.is_durable);
+                self.step(n, cause, |node| node.install(left.view(view, epoch)));
             }
         }
     }
@@ -422,7 +420,7 @@ impl World {
         self.now_ms += DUE_MS;
         let now_ms = self.now_ms;
         for n in iter(nodes) {
-            self.step(n, |node| {
+            self.step(n, (Action::Tick(n), now_ms), |node| {
                 node.handle(Input::Tick { now_ms });
                 node.move_to_reader();
             });
@@ -440,7 +438,7 @@ impl World {
             }
             Fate::Evict => {
                 self.view = self.view.without(bit(n));
-                self.step(n, |node| node.is_leased = false);
+                self.step(n, Action::Lapse(n), |node| node.is_leased = false);
             }
             Fate::Leave => self.view.leaving |= bit(n),
             Fate::Join => self.view.members |= bit(n),
@@ -448,32 +446,56 @@ impl World {
     }
 
     /// Applies an event at a node. The node does everything that follows from it, and sends its
-    /// frames.
-    fn step(&mut self, n: u8, event: impl FnOnce(&mut Node)) {
-        let mut node = Arc::unwrap_or_clone(self.nodes.remove(&n).expect("the node lives").1);
-        let copy = node
-            .copy()
-            .filter(|_| self.ledger.has_disk_failed && node.can_read());
-        let readable = copy.and_then(|it| node.values.state_in(it.2));
-        event(&mut node);
-        if let Some((gen_, ver, data)) = node.copy()
-            && node.is_damaged()
-            && Stub::read(data).is_none()
-            && let Some(state) = readable
-        {
-            let is_same = self.copies(ALL).any(|it| it == (gen_, ver, state));
+    /// frames. The step is memoized, so `cause` must determine what `event` does.
+    fn step(&mut self, n: u8, cause: impl Hash, event: impl FnOnce(&mut Node)) {
+        let before = &self.nodes[&n];
+        let compute = || {
+            let mut node = Node::clone(before);
+            event(&mut node);
+            Rc::new(Transition::complete(before, node, self.left.calls))
+        };
+        let key = fingerprint(&(before, self.left.calls, cause));
+        let transition = TRANSITIONS.with(|memo| memo.get(key, compute));
+        self.commit(n, &transition);
+    }
+
+    fn commit(&mut self, n: u8, transition: &Transition) {
+        if let Some(replaced) = transition.replaced {
+            let is_same = self.copies(ALL & !bit(n)).any(|copy| copy == replaced);
             self.ledger.is_value_dropped |= is_same;
         }
-        for output in node.work(self.left.calls) {
-            self.ledger.record(output, node.is_leased);
+        for output in &transition.outputs {
+            self.ledger.record(*output, transition.node.is_leased);
         }
-        while let Some((to, frame)) = node.next_frame() {
-            if self.nodes.contains_key(&to) {
-                let at = self.wire.partition_point(|(link, _)| *link <= (n, to));
-                self.wire.insert(at, ((n, to), Shared::new(frame)));
+        for (to, frame) in &transition.frames {
+            if self.nodes.contains_key(to) {
+                let at = self.wire.partition_point(|(link, _)| *link <= (n, *to));
+                self.wire.insert(at, ((n, *to), frame.clone()));
             }
         }
-        self.nodes.insert(n, Shared::new(node));
+        self.nodes.insert(n, transition.node.clone());
+    }
+}
+
+impl Transition {
+    /// Lets `node`, which has just got an event, do all that follows from it.
+    fn complete(before: &Node, mut node: Node, calls: &[Call]) -> Self {
+        let readable = before.decoded.filter(|_| before.can_read());
+        let damaged = node
+            .copy()
+            .filter(|(.., data)| node.is_damaged() && Stub::read(data).is_none());
+        let replaced = damaged
+            .zip(readable)
+            .map(|((gen_, ver, _), (.., state))| (gen_, ver, state));
+        let outputs = node.work(calls);
+        let frames = std::iter::from_fn(|| node.next_frame());
+        let frames = frames.map(|(to, frame)| (to, Shared::new(frame))).collect();
+        Self {
+            node: NODES.with(|nodes| nodes.intern(node)),
+            outputs,
+            frames,
+            replaced,
+        }
     }
 }
 

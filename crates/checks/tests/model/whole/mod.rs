@@ -2,15 +2,12 @@
 
 mod harness;
 
-use std::collections::BTreeSet;
-use std::time::Instant;
-
-use crate::search::{affordable, selected};
-use crate::whole::harness::choices::Action;
-use crate::whole::harness::world::{Budget, Cfg, World, checks, goals};
-use statekeeper_harness::depth::at_depth;
 use statekeeper_protocol::defect::Planted;
-use stateright::{Checker, HasDiscoveries, Model, Path};
+
+use crate::search::Size::{self, Large, Medium, Small};
+use crate::search::{check_reaching, selected};
+use crate::whole::harness::world::goals::*;
+use crate::whole::harness::world::{Budget, Cfg};
 
 const NOTHING: Budget = Budget {
     requests: 0,
@@ -33,6 +30,7 @@ const THREE: Cfg = Cfg {
     files: true,
     reckless: false,
     recovers: true,
+    offers: true,
     budget: NOTHING,
     ticks: 20,
     recovery_ticks: 14,
@@ -40,74 +38,16 @@ const THREE: Cfg = Cfg {
     planted: Planted::NONE,
 };
 
-/// Two members of one cluster.
-const TWO: Cfg = Cfg { nodes: 2, ..THREE };
+/// Two members of one cluster, whose actor is too small for offers.
+const TWO: Cfg = Cfg {
+    nodes: 2,
+    offers: false,
+    ..THREE
+};
 
-struct Explored {
-    states: usize,
-    found: BTreeSet<&'static str>,
-    violated: Option<(&'static str, Path<World, Action>)>,
-}
-
-/// The number of states visited in a configuration that is too large for the test depth; a quarter
-/// of that at `TEST_DEPTH=quick`.
-const FIRST: usize = 2_000;
-
-/// Visits up to about `states_max` states, and stops at the first violation of a check in `counts`.
-fn explore(cfg: &Cfg, states_max: usize, counts: &[&'static str]) -> Explored {
-    let start = Instant::now();
-    let counts: BTreeSet<&'static str> = counts.iter().copied().collect();
-    let checker = (*cfg)
-        .checker()
-        .threads(1)
-        .target_state_count(states_max)
-        .finish_when(HasDiscoveries::AnyOf(counts.clone()))
-        .spawn_dfs()
-        .join();
-    let (states, seconds) = (checker.unique_state_count(), start.elapsed().as_secs_f32());
-    println!("{states} states, {seconds:.1} s: {:?}", cfg.budget);
-    let discoveries = checker.discoveries();
-    Explored {
-        states,
-        found: discoveries.keys().copied().collect(),
-        violated: discoveries
-            .into_iter()
-            .find(|(check, _)| counts.contains(check)),
-    }
-}
-
-/// Asserts that every state passes every check, that the `goals` are reached, and that there are
-/// exactly `states` states.
-fn holds(cfg: &Cfg, goals: &[&str], states: usize) {
-    holds_within(
-        cfg,
-        goals,
-        states,
-        at_depth(FIRST / 4, usize::MAX, usize::MAX),
-    );
-}
-
-/// Asserts that every visited state passes every check. If the search is exhaustive, also asserts
-/// the goals and the state count.
-fn holds_within(cfg: &Cfg, goals: &[&str], states: usize, states_max: usize) {
-    let states_max = affordable(states, states_max);
-    let explored = explore(cfg, states_max, &checks::ALL);
-    if let Some((check, path)) = explored.violated {
-        let last = path.last_state().clone();
-        for (before, action) in path.into_vec() {
-            println!("{}", before.line());
-            println!("{action:?}");
-        }
-        println!("{last:#?}");
-        panic!("violated: {check}");
-    }
-    if states_max < usize::MAX {
-        return;
-    }
-    for goal in goals {
-        assert!(explored.found.contains(goal), "this never happens: {goal}");
-    }
-    assert_eq!(explored.states, states, "the number of states changed");
+/// Asserts that every state passes every check, and that these goals are reached.
+fn holds(cfg: &Cfg, wanted: &[&str], size: Size) {
+    check_reaching(*cfg, size, &|goal| goal == SPENT || wanted.contains(&goal));
 }
 
 #[test]
@@ -120,8 +60,8 @@ fn a_crash_that_one_node_notices_late() {
     };
     holds(
         &Cfg { budget, ..THREE },
-        &[goals::ANSWERED, goals::RECOVERED],
-        232_177,
+        &[ANSWERED, RECOVERED, OFFERED, ON_PROBATION],
+        Small,
     );
 }
 
@@ -134,8 +74,15 @@ fn a_crash_between_two_requests() {
     };
     holds(
         &Cfg { budget, ..THREE },
-        &[goals::ANSWERED, goals::RECOVERED],
-        75_822,
+        &[
+            ANSWERED,
+            RECOVERED,
+            FAILED_OVER,
+            CACHED,
+            OFFERED,
+            ON_PROBATION,
+        ],
+        Small,
     );
 }
 
@@ -147,11 +94,7 @@ fn a_witnessed_crash() {
         death_notices: 1,
         ..NOTHING
     };
-    holds(
-        &Cfg { budget, ..THREE },
-        &[goals::WITNESSED, goals::RECOVERED],
-        106_788,
-    );
+    holds(&Cfg { budget, ..THREE }, &[WITNESSED, RECOVERED], Medium);
 }
 
 #[test]
@@ -164,8 +107,8 @@ fn a_partitioned_node_is_evicted_and_comes_back() {
     };
     holds(
         &Cfg { budget, ..THREE },
-        &[goals::ANSWERED, goals::REJOINED],
-        98_714,
+        &[ANSWERED, REJOINED, OFFERED],
+        Medium,
     );
 }
 
@@ -178,8 +121,8 @@ fn both_sides_of_a_partition_are_asked() {
     };
     holds(
         &Cfg { budget, ..THREE },
-        &[goals::ANSWERED, goals::REJOINED],
-        34_398,
+        &[ANSWERED, REJOINED, FAILED_OVER, ON_PROBATION],
+        Small,
     );
 }
 
@@ -194,8 +137,8 @@ fn the_survivor_of_two_goes_on_with_the_restarted_other() {
     };
     holds(
         &Cfg { budget, ..TWO },
-        &[goals::ANSWERED, goals::RECOVERED],
-        222_037,
+        &[ANSWERED, RECOVERED, ON_PROBATION],
+        Small,
     );
 }
 
@@ -209,8 +152,8 @@ fn a_restart_beside_an_eviction() {
     };
     holds(
         &Cfg { budget, ..THREE },
-        &[goals::ANSWERED, goals::RECOVERED],
-        35_087,
+        &[ANSWERED, RECOVERED, CACHED, OFFERED],
+        Small,
     );
 }
 
@@ -224,8 +167,8 @@ fn a_crashed_node_is_forgotten() {
     };
     holds(
         &Cfg { budget, ..THREE },
-        &[goals::ANSWERED, goals::RECOVERED],
-        43_416,
+        &[ANSWERED, RECOVERED, OFFERED],
+        Small,
     );
 }
 
@@ -236,19 +179,15 @@ fn a_node_leaves() {
         leaves: 1,
         ..NOTHING
     };
-    holds(
-        &Cfg { budget, ..THREE },
-        &[goals::ANSWERED, goals::LEFT],
-        4_501,
-    );
+    holds(&Cfg { budget, ..THREE }, &[ANSWERED, LEFT, OFFERED], Small);
     let held = Budget { holds: 1, ..budget };
     holds(
         &Cfg {
             budget: held,
             ..TWO
         },
-        &[goals::ANSWERED, goals::LEFT],
-        12_874,
+        &[ANSWERED, LEFT],
+        Small,
     );
 }
 
@@ -266,8 +205,8 @@ fn an_actor_is_passivated_between_two_requests_beside_a_crash() {
             ticks: 18,
             ..THREE
         },
-        &[goals::ANSWERED, goals::RECOVERED],
-        93_614,
+        &[ANSWERED, RECOVERED, FAILED_OVER],
+        Medium,
     );
 }
 
@@ -288,8 +227,8 @@ fn nodes_that_connect_to_each_other_become_one_cluster() {
             budget: crossed,
             ..alone
         },
-        &[goals::RECOVERED],
-        102_075,
+        &[RECOVERED],
+        Small,
     );
 }
 
@@ -305,8 +244,8 @@ fn nodes_that_connect_in_a_cycle_become_one_cluster() {
             budget: cycle,
             ..THREE
         },
-        &[goals::RECOVERED],
-        11_571,
+        &[RECOVERED],
+        Small,
     );
 }
 
@@ -333,8 +272,8 @@ fn nodes_with_one_list_bootstrap_one_cluster() {
             budget,
             ..LISTED
         },
-        &[goals::RECOVERED],
-        20_536,
+        &[RECOVERED],
+        Small,
     );
 }
 
@@ -351,19 +290,19 @@ fn a_new_cluster_admits_a_group_beside_a_crash() {
         budget,
         ..LISTED
     };
-    holds(&cfg, &[goals::ANSWERED, goals::RECOVERED], 6_803);
+    holds(&cfg, &[ANSWERED, RECOVERED, CACHED], Small);
 }
 
 #[test]
 fn after_the_loss_of_a_majority_the_survivor_goes_on_with_those_that_are_back() {
-    for (listed, files, states) in [(true, false, 177_535), (false, true, 176_656)] {
+    for (listed, files) in [(true, false), (false, true)] {
         let budget = Budget {
             requests: 1,
             crashes: 2,
             restarts: 2,
             ..NOTHING
         };
-        let goals = [goals::ANSWERED, goals::RECOVERED, goals::LOSS_REPORTED];
+        let goals = [ANSWERED, RECOVERED, LOSS_REPORTED];
         holds(
             &Cfg {
                 listed,
@@ -372,7 +311,7 @@ fn after_the_loss_of_a_majority_the_survivor_goes_on_with_those_that_are_back() 
                 ..LISTED
             },
             &goals,
-            states,
+            Medium,
         );
     }
 }
@@ -393,7 +332,6 @@ fn everything_that_fits() {
                 ..one
             },
             THREE,
-            1_894_547,
         ),
         (
             Budget {
@@ -403,7 +341,6 @@ fn everything_that_fits() {
                 ..one
             },
             THREE,
-            1_543_677,
         ),
         (
             Budget {
@@ -413,7 +350,6 @@ fn everything_that_fits() {
                 ..one
             },
             TWO,
-            1_803_481,
         ),
         (
             Budget {
@@ -424,13 +360,11 @@ fn everything_that_fits() {
                 ..one
             },
             THREE,
-            2_144_498,
         ),
     ];
-    let states_max = at_depth(FIRST / 4, FIRST, usize::MAX);
-    for &(budget, cfg, states) in selected(&table) {
+    for &(budget, cfg) in selected(&table) {
         let cfg = Cfg { budget, ..cfg };
-        holds_within(&cfg, &[goals::ANSWERED], states, states_max);
+        holds(&cfg, &[ANSWERED, RECOVERED], Large);
     }
 }
 
@@ -440,6 +374,8 @@ mod defects {
     use statekeeper_protocol::defect::Defect;
 
     use super::*;
+    use crate::search::assert_violates;
+    use crate::whole::harness::world::checks;
 
     const PARTITION: Cfg = Cfg {
         budget: Budget {
@@ -462,9 +398,7 @@ mod defects {
 
     fn violates(check: &'static str, defect: Defect, cfg: Cfg) {
         let planted = defect.into();
-        let found = explore(&Cfg { planted, ..cfg }, usize::MAX, &[check]).violated;
-        let (_, path) = found.unwrap_or_else(|| panic!("{defect:?} does not violate {check}"));
-        println!("{defect:?} after {} steps", path.into_actions().len());
+        assert_violates(Cfg { planted, ..cfg }, check);
     }
 
     #[test]

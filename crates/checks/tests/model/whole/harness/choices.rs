@@ -4,7 +4,10 @@ use statekeeper_protocol::membership;
 use statekeeper_protocol::types::Millis;
 use stateright::{Model, Property};
 
+use super::ledger::has_two;
 use super::world::*;
+use crate::search::Searchable;
+use crate::trail::Mark;
 
 /// An action of the model.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -49,6 +52,7 @@ impl Cfg {
             ordered: Default::default(),
             dialled: Default::default(),
             ledger: Ledger::default(),
+            trail: Default::default(),
         };
         for at in 0..self.nodes {
             self.start(&mut w, at);
@@ -123,6 +127,15 @@ impl World {
             .iter()
             .map(|(lane, _)| lane)
             .find(|lane| !self.held.contains(lane))
+    }
+}
+
+impl Searchable for Cfg {
+    const BOUND: usize = 2_000;
+
+    fn explain(&self, _: &str, states: &[World]) -> String {
+        let lines = Vec::from_iter(states.iter().map(World::line));
+        format!("{}\n{:?}", lines.join("\n"), states.last())
     }
 }
 
@@ -328,6 +341,20 @@ impl Model for Cfg {
             }),
             Property::sometimes(goals::LOSS_REPORTED, |_, w: &World| w.ledger.loss_reported),
             Property::sometimes(goals::LEFT, |_, w: &World| w.ledger.left),
+            Property::sometimes(goals::SPENT, |_, w: &World| {
+                let b = &w.budget;
+                let faults = b.holds + b.crashes + b.death_notices + b.restarts + b.partitions;
+                let commands = b.requests + b.forgets + b.leaves + b.passivations;
+                faults + commands == 0 && w.ordered.len() == b.connects.len()
+            }),
+            Property::sometimes(goals::FAILED_OVER, |_, w: &World| {
+                has_two(w.ledger.ackers.values())
+            }),
+            Property::sometimes(goals::CACHED, |_, w: &World| w.trail.has(Mark::CachedReply)),
+            Property::sometimes(goals::OFFERED, |_, w: &World| w.trail.has(Mark::Want)),
+            Property::sometimes(goals::ON_PROBATION, |_, w: &World| {
+                w.trail.has(Mark::Probation)
+            }),
         ]
     }
 }

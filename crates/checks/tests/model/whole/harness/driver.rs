@@ -12,7 +12,9 @@ use statekeeper_protocol::shard::{Deadline, Effect, Input, Leased, OpenLinks, Se
 use statekeeper_protocol::types::{ClusterId, Epoch, Member, NodeId, RequestId};
 
 use super::world::*;
+use crate::hashing::Shared;
 use crate::loose;
+use crate::trail::Mark;
 
 /// Where the answers to clients come from that one step of a shard gives.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,7 +38,7 @@ impl Cfg {
         members.plant(self.planted);
         let mut memory = MembershipRecord::default();
         if self.files {
-            memory = w.files[at].clone();
+            memory = w.files[at].as_deref().cloned().unwrap_or_default();
         }
         if self.listed {
             memory
@@ -47,6 +49,7 @@ impl Cfg {
         let settings = Settings {
             index: 1,
             waiting_max: 100,
+            offered_from: self.offers.then_some(0),
             planted: self.planted,
             ..Settings::default()
         };
@@ -105,7 +108,7 @@ impl Cfg {
                 membership::Effect::Bootstrapped { former: Some(_) }
                 | membership::Effect::PossibleLoss { .. } => w.report_loss(),
                 membership::Effect::Remember(memory) => {
-                    w.files[at] = memory;
+                    w.files[at] = Some(Shared::new(memory));
                 }
                 membership::Effect::Refused { .. } => {
                     w.ledger.violated.insert(checks::UNBROKEN);
@@ -209,9 +212,12 @@ impl Cfg {
             }
             Item::Control(msg) => self.members(w, at, membership::Input::Message { from, msg }),
             Item::Shard(cluster, epoch, msg) => {
+                w.trail.record(&msg);
                 let answers = match msg {
                     Msg::Delegate(_) => Answers::Delegated,
-                    Msg::Reply { .. } | Msg::KeeperReply { .. } => Answers::Relayed,
+                    Msg::Reply { .. } | Msg::KeeperReply { .. } | Msg::CachedReply { .. } => {
+                        Answers::Relayed
+                    }
                     _ => Answers::Own,
                 };
                 self.drive(w, at, answers, |shard, lease| {
@@ -364,14 +370,19 @@ impl World {
                     self.acknowledged(reply);
                 }
                 Msg::Delegate(_) => self.answers_as_owner(at),
-                Msg::KeeperReply { reply, .. } => self.acknowledged(reply),
+                Msg::KeeperReply { reply, .. } | Msg::CachedReply { reply, .. } => {
+                    self.acknowledged(reply)
+                }
                 _ => {}
             }
             self.send(&me, &to, true, Item::Shard(line, epoch, msg));
         }
         for effect in effects {
             match effect {
-                Effect::Run { gen_, request, .. } => given.push((gen_, request)),
+                Effect::Run { gen_, request, .. } => {
+                    self.trail.mark_if(request.is_on_probation, Mark::Probation);
+                    given.push((gen_, request));
+                }
                 Effect::Answer { token, answer } => {
                     if let CallAnswer::Reply(reply) = &answer
                         && answers != Answers::Relayed

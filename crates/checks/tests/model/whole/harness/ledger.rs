@@ -1,7 +1,6 @@
 //! The ledger of decided views and acknowledged operations, and the invariants that are checked
 //! against it.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use statekeeper_protocol::engine::CallAnswer;
@@ -10,11 +9,12 @@ use statekeeper_protocol::types::{ClusterId, Epoch};
 use statekeeper_protocol::view::View;
 
 use super::world::*;
+use crate::hashing::Shared;
 
 impl World {
     pub fn observe(&mut self, msg: &membership::Msg) {
         if let membership::Msg::ViewIs { view, .. } = msg {
-            self.decided(&view.clone());
+            self.decided(view);
         }
     }
 
@@ -34,8 +34,8 @@ impl World {
         let known = ledger
             .decided
             .entry((view.cluster, view.epoch))
-            .or_insert_with(|| view.clone());
-        if known != view {
+            .or_insert_with(|| Shared::new(view.clone()));
+        if **known != *view {
             ledger.violated.insert(checks::V1);
         }
         let of_line = |(line, _): &&(ClusterId, Epoch)| *line == view.cluster;
@@ -43,7 +43,7 @@ impl World {
             .decided
             .iter()
             .filter(|(k, _)| of_line(k))
-            .map(|(_, v)| v)
+            .map(|(_, v)| &**v)
             .collect();
         let back = view.ids().any(|id| {
             let mut member = line
@@ -138,8 +138,8 @@ impl World {
         }
         let serving = self.living().map(|(_, node)| &node.members);
         let serving = serving.filter(|members| members.leased_until() > self.now);
-        let clusters: BTreeSet<ClusterId> = serving.map(|m| m.view().cluster).collect();
-        if clusters.len() > 1 {
+        let clusters = serving.map(|members| members.view().cluster);
+        if has_two(clusters) {
             violated.push(checks::C1);
         }
         let survives = |op: &u8| {
@@ -162,4 +162,11 @@ impl World {
             self.lossy = false;
         }
     }
+}
+
+/// Whether two of the values differ.
+pub fn has_two<T: PartialEq>(mut values: impl Iterator<Item = T>) -> bool {
+    values
+        .next()
+        .is_some_and(|first| values.any(|value| value != first))
 }

@@ -2,7 +2,7 @@
 //! operations.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::engine::{self, Engine};
@@ -12,6 +12,9 @@ use statekeeper_protocol::types::{
     ActorKind, ClusterId, Epoch, Key, Member, Millis, NodeId, NodeName,
 };
 use statekeeper_protocol::view::View;
+
+use crate::hashing::Shared;
+use crate::trail::Trail;
 
 /// A node, by its place in the alphabet.
 pub type Place = usize;
@@ -43,7 +46,6 @@ pub mod checks {
     pub const L1: &str = "L1: a serving node is in every decided view";
     pub const UNBROKEN: &str = "the machines never find an invariant broken";
     pub const C1: &str = "C1: no two clusters serve";
-    pub const ALL: [&str; 10] = [I1, I2, I3, I4, V1, V2, V3, L1, C1, UNBROKEN];
 }
 
 /// What must happen in some run, so that a configuration is not vacuous.
@@ -54,11 +56,17 @@ pub mod goals {
     pub const WITNESSED: &str = "the dead are evicted before their lease is over";
     pub const LOSS_REPORTED: &str = "a node reports a possible loss";
     pub const LEFT: &str = "a node leaves";
+    pub const SPENT: &str = "all deviations happen in one run";
+    pub const FAILED_OVER: &str = "a second node answers as the owner";
+    pub const CACHED: &str = "the reply cache answers a retransmission";
+    pub const OFFERED: &str = "a member asks for a copy that was offered";
+    pub const ON_PROBATION: &str = "a request on probation reaches its actor";
 }
 
 /// The only key.
 pub fn key() -> Key {
-    Key::new(ActorKind(1), "key")
+    static KEY: LazyLock<Key> = LazyLock::new(|| Key::new(ActorKind(1), "key"));
+    KEY.clone()
 }
 
 pub fn member(place: Place, incarnation: u64) -> Member {
@@ -146,6 +154,8 @@ pub struct Cfg {
     pub reckless: bool,
     /// Whether the cluster must have recovered by the end.
     pub recovers: bool,
+    /// Whether the state counts as so large that repair offers it first.
+    pub offers: bool,
     pub budget: Budget,
     /// The length of a run, and the time allowed for recovery after the last disturbance.
     pub ticks: u8,
@@ -157,7 +167,7 @@ pub struct Cfg {
 /// The ledger of decided views and acknowledged operations.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Ledger {
-    pub decided: BTreeMap<(ClusterId, Epoch), View>,
+    pub decided: BTreeMap<(ClusterId, Epoch), Shared<View>>,
     pub ackers: BTreeMap<(ClusterId, Epoch), NodeId>,
     /// The clients' pending operations: the node of each, and the operations acknowledged before it
     /// was first sent.
@@ -185,7 +195,7 @@ pub struct World {
     pub nodes: [Option<Arc<Node>>; PLACES],
     pub incarnations: [u64; PLACES],
     /// The membership record of each node.
-    pub files: [MembershipRecord; PLACES],
+    pub files: [Option<Shared<MembershipRecord>>; PLACES],
     /// Both directions of every connection.
     pub links: BTreeSet<(NodeId, NodeId)>,
     /// The items in flight, in the order in which they were sent.
@@ -204,6 +214,7 @@ pub struct World {
     pub ordered: BTreeSet<(Place, Place)>,
     pub dialled: BTreeSet<(Place, Place)>,
     pub ledger: Ledger,
+    pub trail: Trail,
 }
 
 impl World {
