@@ -14,13 +14,12 @@ fn assert_caught(defect: Defect, config: Config, expected: Violation) {
         planted: defect.into(),
         ..config
     };
-    let failure = search(&planted, Order::BreadthFirst, usize::MAX).failure;
+    let failure = search(&planted, &[], Order::BreadthFirst, VIOLATION_STATES_MAX).failure;
     let (wrong, trace) = failure.unwrap_or_else(|| panic!("{defect:?} breaks nothing"));
     assert_eq!(wrong, expected, "\n{trace}");
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_cluster_that_recovers_from_the_first_stores_loses_what_the_others_have() {
     assert_caught(
         Defect::FirstStoresRestore,
@@ -30,13 +29,11 @@ fn a_cluster_that_recovers_from_the_first_stores_loses_what_the_others_have() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn survivors_that_do_not_wait_lose_what_the_stores_have() {
     assert_caught(Defect::SurvivorsGoOn, CONTINUE, Violation::LostNeedlessly);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_member_that_nobody_waits_for_may_have_the_only_disk_with_a_change() {
     assert_caught(
         Defect::LatestUnawaited,
@@ -46,7 +43,6 @@ fn a_member_that_nobody_waits_for_may_have_the_only_disk_with_a_change() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_loss_that_is_counted_from_the_latest_view_is_not_reported() {
     let config = Config {
         changes: false,
@@ -58,7 +54,6 @@ fn a_loss_that_is_counted_from_the_latest_view_is_not_reported() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_stale_store_that_counts_brings_a_deleted_actor_back() {
     let opening = &[
         Change(0),
@@ -80,7 +75,6 @@ fn a_stale_store_that_counts_brings_a_deleted_actor_back() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_newcomer_that_keeps_its_records_brings_a_deleted_actor_back() {
     let opening = &[
         Change(0),
@@ -102,7 +96,6 @@ fn a_newcomer_that_keeps_its_records_brings_a_deleted_actor_back() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_newcomer_that_deletes_its_previous_store_at_once_leaves_a_copy_too_few() {
     let opening = &[Fault(Kill(0)), VoteOutTheDead, Barrier, WriteAll];
     let config = Config { opening, ..KILLS };
@@ -110,13 +103,11 @@ fn a_newcomer_that_deletes_its_previous_store_at_once_leaves_a_copy_too_few() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_cold_start_that_leaves_out_an_outdated_store_loses_the_only_copy() {
     assert_caught(Defect::OutdatedLeftOut, OUTDATED, Violation::LeftOut);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_tombstone_that_goes_before_the_disks_are_purged_lets_its_actor_come_back() {
     let opening = &[Join(0), Write(0), Barrier, Change(0), Renew, Barrier];
     let config = Config {
@@ -128,7 +119,6 @@ fn a_tombstone_that_goes_before_the_disks_are_purged_lets_its_actor_come_back() 
 }
 
 #[test]
-#[ignore = "slow"]
 fn an_old_copy_that_counts_as_the_store_brings_an_old_state_back() {
     let config = Config {
         opening: &[CopyStore, Change(0), WriteAll, Fault(PowerLoss)],
@@ -138,13 +128,11 @@ fn an_old_copy_that_counts_as_the_store_brings_an_old_state_back() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_full_disk_that_vouches_for_its_view_hides_that_the_cluster_has_gone_on() {
     assert_caught(Defect::FullDiskWitness, GONE_ON, Violation::CameBack);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_disk_that_removes_at_once_loses_an_actor_that_moves() {
     let config = Config {
         changes: false,
@@ -154,7 +142,6 @@ fn a_disk_that_removes_at_once_loses_an_actor_that_moves() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_base_without_a_round_loses_an_actor_that_moves() {
     let config = Config {
         changes: false,
@@ -168,19 +155,16 @@ fn a_base_without_a_round_loses_an_actor_that_moves() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_durable_reply_that_waits_for_one_disk_is_lost_with_one_store() {
     assert_caught(Defect::DurableOnOne, DURABLE, Violation::CameBack);
 }
 
 #[test]
-#[ignore = "slow"]
 fn answers_before_the_disks_know_of_the_jump_let_a_version_repeat() {
     assert_caught(Defect::AnswersFirst, CHANGE, Violation::VersionRepeats);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_reply_that_is_durable_before_the_base_is_lost_with_a_newcomer_that_nobody_misses() {
     let config = BY_COPIES_OF_A_NEWCOMER;
     assert_caught(Defect::DurableBeforeBase, config, Violation::CameBack);

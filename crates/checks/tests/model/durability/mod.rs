@@ -29,20 +29,23 @@ mod fingerprint;
 mod node;
 mod promise;
 mod search;
+mod situations;
 mod views;
 mod world;
 
+use std::time::Instant;
+
+use statekeeper_harness::depth::at_depth;
 use statekeeper_protocol::defect::Planted;
 
-use search::{Order, search};
-use statekeeper_harness::depth::at_depth;
+use crate::search::Size::{self, Large, Medium, Small};
+use crate::search::{Order, STATES_MAX, VIOLATION_STATES_MAX, assert_reached, report};
+use search::search;
+use situations::*;
 use world::{Fault, Step};
 
-/// How many states of a search `TEST_DEPTH=quick` explores.
-const FIRST: usize = 1_000;
-
 /// The parameters of one search. In each search, all nodes may lose power.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Config {
     /// The maximum number of faults, including those of the opening.
     faults: u8,
@@ -197,34 +200,25 @@ const BY_COPIES_OF_A_NEWCOMER: Config = Config {
     ..BY_COPIES
 };
 
-/// Explores at most `states_max` states, and asserts that no promise is broken. Returns the number
-/// of states if the search was exhaustive.
-fn assert_holds(config: &Config, order: Order, states_max: usize) -> Option<usize> {
-    let outcome = search(config, order, states_max);
+/// Asserts that no promise is broken, and that these situations occur. Without a bound, it visits
+/// all states.
+fn assert_holds(config: &Config, situations: &[&'static str], order: Order, bound: Option<usize>) {
+    let start = Instant::now();
+    let situations = [situations, &[RECOVERS]].concat();
+    let outcome = search(config, &situations, order, bound.unwrap_or(STATES_MAX));
     if let Some(found) = outcome.failure {
-        let shortest = search(config, Order::BreadthFirst, 100_000).failure;
+        let shortest = search(config, &[], Order::BreadthFirst, VIOLATION_STATES_MAX).failure;
         let (wrong, trace) = shortest.unwrap_or(found);
         panic!("{wrong:?}:\n{trace}");
     }
-    outcome.is_complete.then_some(outcome.states)
+    report(outcome.states, outcome.is_complete, start, config);
+    assert!(outcome.is_complete || bound.is_some(), "too many states");
+    assert_reached(&outcome.unreached);
 }
 
-/// Explores every state from `TEST_DEPTH=merge` on. Asserts their exact number, and that none
-/// breaks a promise.
-fn check(config: Config, states: usize) {
-    let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
-    if let Some(found) = assert_holds(&config, Order::DepthFirst, states_max) {
-        assert_eq!(found, states);
-    }
-}
-
-/// Explores every state at `TEST_DEPTH=nightly`. Asserts their minimum number, and that none breaks
-/// a promise.
-fn check_at_night(config: Config, states_min: usize) {
-    let states_max = at_depth(FIRST, 5 * FIRST, usize::MAX);
-    if let Some(found) = assert_holds(&config, Order::DepthFirst, states_max) {
-        assert!(found >= states_min, "only {found} states");
-    }
+fn check(config: Config, situations: &[&'static str], size: Size) {
+    let bound = (!size.is_exhaustive()).then(|| at_depth(1_000, 5_000, 2_000_000));
+    assert_holds(&config, situations, Order::DepthFirst, bound);
 }
 
 #[test]
@@ -234,84 +228,100 @@ fn nothing_is_lost_when_nodes_are_killed_or_voted_out() {
             evicts: true,
             ..KILLS
         },
-        23_740,
+        &[EVICTED_WRITES, RESTORES_CHANGE, ROLLS_BACK],
+        Small,
     );
 }
 
 #[test]
 fn survivors_that_are_no_majority_wait_for_the_stores_whatever_the_cluster_config_says() {
-    check(CONTINUE, 22_180);
+    check(CONTINUE, &[SURVIVOR_RESTORES], Small);
 }
 
 #[test]
 fn nothing_is_lost_in_three_kills_or_power_losses() {
-    check_at_night(
+    check(
         Config {
             faults: 3,
             kills: true,
             ..STILL
         },
-        120_000,
+        &[RESTORES, SURVIVOR_RESTORES],
+        Medium,
     );
 }
 
 #[test]
 fn a_node_that_was_away_does_not_bring_a_deleted_actor_back() {
-    check(DELETION, 108_397);
+    check(DELETION, &[DROPS_TOMBSTONE, RESTORES_CHANGE], Small);
 }
 
 #[test]
 fn an_actor_that_has_moved_stays_deleted() {
-    check(MOVE_AND_DELETION, 217_173);
+    check(
+        MOVE_AND_DELETION,
+        &[DROPS_TOMBSTONE, REMOVES_RECORD, RESTORES_CHANGE],
+        Small,
+    );
 }
 
 #[test]
 fn an_actor_that_moves_survives_the_loss_of_a_store() {
-    check(MOVE_AND_LOSS, 122_229);
+    check(MOVE_AND_LOSS, &[REMOVES_RECORD, LACKS_STORE], Small);
 }
 
 #[test]
 fn an_actor_that_moves_survives_a_full_disk() {
-    check(MOVE_AND_FULL_DISK, 86_651);
+    check(
+        MOVE_AND_FULL_DISK,
+        &[FULL_DISK_LAGS, RESTORES_CHANGE],
+        Small,
+    );
 }
 
 #[test]
 fn an_actor_that_moves_survives_a_disk_that_hangs() {
-    check(MOVE_AND_HANGING_DISK, 85_964);
+    check(
+        MOVE_AND_HANGING_DISK,
+        &[FULL_DISK_LAGS, RESTORES_CHANGE],
+        Small,
+    );
 }
 
 #[test]
 fn an_actor_that_has_moved_stays_deleted_though_disks_are_full() {
-    check_at_night(
+    check(
         Config {
             faults: 3,
             fills: true,
             has_clock: true,
             ..MOVE_AND_DELETION
         },
-        2_500_000,
+        &[FULL_DISK_LAGS, DROPS_TOMBSTONE, RESTORES_CHANGE],
+        Large,
     );
 }
 
 #[test]
 fn what_is_lost_with_stores_is_reported() {
-    check_at_night(
+    check(
         Config {
             has_timeout: true,
             ..LOSSES
         },
-        400_000,
+        &[REPORTS_LOSS, LACKS_STORE],
+        Large,
     );
 }
 
 #[test]
 fn what_is_lost_with_an_old_copy_of_a_store_is_reported() {
-    check_at_night(OLD_COPY, 100_000);
+    check(OLD_COPY, &[REPORTS_LOSS, LACKS_STORE], Medium);
 }
 
 #[test]
 fn a_durable_reply_survives_the_loss_of_a_store() {
-    check(DURABLE, 3_098);
+    check(DURABLE, &[DURABLE_BY_ROUND, LACKS_STORE], Small);
 }
 
 #[test]
@@ -323,13 +333,18 @@ fn a_reply_that_is_durable_by_copies_survives_a_lost_store_or_a_hung_disk() {
             hangs,
             ..BY_COPIES
         },
-        3_212,
+        &[DURABLE_BY_COPIES, LACKS_STORE, FULL_DISK_LAGS],
+        Small,
     );
 }
 
 #[test]
 fn a_reply_that_is_durable_by_copies_is_not_lost_in_silence_with_a_newcomer() {
-    check_at_night(BY_COPIES_OF_A_NEWCOMER, 10_000);
+    check(
+        BY_COPIES_OF_A_NEWCOMER,
+        &[DURABLE_BY_COPIES, DURABLE_BY_ROUND, LACKS_STORE],
+        Large,
+    );
 }
 
 #[cfg(debug_assertions)]

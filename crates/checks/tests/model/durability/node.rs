@@ -174,8 +174,8 @@ impl Process {
 
     /// How a durable call of this node begins now.
     pub(super) fn durable_since(&self, view: &View, planted: Planted) -> DurableSince {
-        let mut conditions = ClusterConditions::default().next(&self.me.id, view, &[], 0);
-        conditions.not_upgraded.clear();
+        let conditions = ClusterConditions::default().next(&self.me.id, view, &[], 0);
+
         let disks = self.disks.disk_statuses(self.now, &self.me.id, view.epoch);
         DurableSince::of(&conditions, &disks, planted)
     }

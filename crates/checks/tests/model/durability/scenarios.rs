@@ -3,7 +3,7 @@
 
 use super::world::Fault::{FillDisk, Kill, LoseStore, PowerLoss};
 use super::world::Step::{
-    Barrier, Change, Fault, Join, Renew, Restore, VoteOutTheDead, Write, WriteAll,
+    Barrier, Change, CopyStore, Fault, Join, Renew, Restore, VoteOutTheDead, Write, WriteAll,
 };
 use super::world::{ALL, NodeSet, bit};
 use super::*;
@@ -11,9 +11,9 @@ use super::*;
 const B_AND_C: NodeSet = ALL & !bit(0);
 
 /// Explores the states that are nearest to the opening.
-fn check_scenario(config: Config) {
-    let states_max = at_depth(FIRST / 2, 15 * FIRST, 200 * FIRST);
-    assert_holds(&config, Order::BreadthFirst, states_max);
+fn check_scenario(config: Config, situations: &[&'static str]) {
+    let states_max = at_depth(500, 15_000, 200_000);
+    assert_holds(&config, situations, Order::BreadthFirst, Some(states_max));
 }
 
 /// x moves to c and away again, while the disk of c is full. The others die, c reads its store, and
@@ -35,13 +35,14 @@ fn a_record_that_is_written_while_the_view_waits_is_removed_later() {
         Write(2),
         Restore(ALL),
     ];
-    check_scenario(Config {
+    let config = Config {
         faults: 6,
         opening,
         loses: true,
         fills: true,
         ..DELETION
-    });
+    };
+    check_scenario(config, &[RESTORES, REMOVES_RECORD]);
 }
 
 /// x has moved away from c, whose next checkpoint removes it. The others die, c reads its store,
@@ -60,13 +61,14 @@ fn a_record_that_is_removed_while_the_view_waits_is_written_again() {
         VoteOutTheDead,
         Write(2),
     ];
-    check_scenario(Config {
+    let config = Config {
         faults: 4,
         opening,
         kills: true,
         changes: false,
         ..MOVE_AND_LOSS
-    });
+    };
+    check_scenario(config, &[SURVIVOR_RESTORES, LACKS_STORE]);
 }
 
 /// The disk of a is marked failed, and x changes. After a power loss, a writes another actor before
@@ -80,18 +82,19 @@ fn a_store_that_was_behind_is_missing_until_it_has_caught_up() {
         Fault(PowerLoss),
         Restore(ALL),
     ];
-    check_scenario(Config {
+    let config = Config {
         faults: 4,
         opening,
         fills: true,
         has_others: true,
         ..LOSSES
-    });
+    };
+    check_scenario(config, &[WRITES_OTHERS, REPORTS_LOSS]);
 }
 
 #[test]
 fn a_full_disk_and_a_former_member_do_not_go_on_in_silence() {
-    check_scenario(GONE_ON);
+    check_scenario(GONE_ON, &[RESTORES_CHANGE]);
 }
 
 /// In a cluster of two, b restarts and replaces its store. x is in both memories, and on the disk
@@ -109,30 +112,44 @@ const EMPTIED: &[Step] = &[
 #[test]
 fn a_newcomer_does_not_empty_the_only_store_that_has_an_actor() {
     let opening = [EMPTIED, &[Fault(Kill(2))]].concat().leak();
-    check_scenario(Config {
+    let config = Config {
         faults: 3,
         opening,
         a_joins: true,
         kills: true,
         ..STILL
-    });
+    };
+    check_scenario(config, &[RESTORES, READS_PREVIOUS]);
 }
 
 #[test]
 fn a_store_that_is_still_empty_holds_no_copies_after_a_restore() {
     let opening = [EMPTIED, &[Fault(PowerLoss)]].concat().leak();
-    check_scenario(Config {
+    let config = Config {
         faults: 3,
         opening,
         a_joins: true,
         kills: true,
         ..STILL
-    });
+    };
+    check_scenario(config, &[RESTORES, READS_PREVIOUS]);
 }
 
 #[test]
 fn an_outdated_store_counts_when_the_others_are_lost() {
-    check_scenario(OUTDATED);
+    check_scenario(OUTDATED, &[REPORTS_LOSS, LACKS_STORE]);
+}
+
+#[test]
+fn an_old_copy_of_a_store_does_not_take_a_change_back_in_silence() {
+    let opening = &[CopyStore, Change(0), WriteAll, Fault(PowerLoss)];
+    check_scenario(
+        Config {
+            opening,
+            ..OLD_COPY
+        },
+        &[OLD_COPY_IS_BACK, REPORTS_LOSS],
+    );
 }
 
 /// a restarts, and replaces its store. The power fails before x has reached the new store.
@@ -147,13 +164,14 @@ fn a_previous_store_counts_when_the_others_are_lost() {
         Write(0),
         Fault(PowerLoss),
     ];
-    check_scenario(Config {
+    let config = Config {
         faults: 4,
         opening,
         changes: false,
         kills: true,
         ..LOSSES
-    });
+    };
+    check_scenario(config, &[READS_PREVIOUS, LACKS_STORE]);
 }
 
 /// The disks of b and c are full when x changes. So a joins although no other store has the change.
@@ -169,12 +187,13 @@ fn a_newcomer_keeps_its_previous_store_while_the_other_disks_are_full() {
         Barrier,
         Join(0),
     ];
-    check_scenario(Config {
+    let config = Config {
         faults: 4,
         opening,
         fills: true,
         ..KILLS
-    });
+    };
+    check_scenario(config, &[READS_PREVIOUS, RESTORES_CHANGE]);
 }
 
 /// The cluster recovers from its stores, and all disks fail before any has recorded that.
@@ -187,13 +206,14 @@ fn versions_grow_although_all_disks_are_full() {
         Fault(FillDisk(1)),
         Fault(FillDisk(2)),
     ];
-    check_scenario(Config {
+    let config = Config {
         faults: 5,
         opening,
         fills: true,
         has_clock: true,
         ..CHANGE
-    });
+    };
+    check_scenario(config, &[FULL_DISK_LAGS, ROLLS_BACK]);
 }
 
 /// a is new in a view that recovers from the stores, and only its disk records that view. b and c
@@ -215,10 +235,11 @@ fn a_view_that_only_one_disk_knows_does_not_bring_a_deleted_actor_back() {
         Barrier,
         WriteAll,
     ];
-    check_scenario(Config {
+    let config = Config {
         faults: 3,
         opening,
         has_clock: true,
         ..MOVE_AND_DELETION
-    });
+    };
+    check_scenario(config, &[DROPS_TOMBSTONE, RESTORES_CHANGE]);
 }

@@ -8,20 +8,15 @@ use super::Config;
 use super::fingerprint::fingerprint;
 use super::node::{NAMES, NODES};
 use super::promise::Violation;
+use super::situations::occurs;
 use super::world::{Step, World};
-
-/// Which world a search visits next.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Order {
-    /// Finds the shortest counterexample. A large search would need gigabytes for its queue.
-    BreadthFirst,
-    DepthFirst,
-}
+use crate::search::Order;
 
 /// How a search has ended.
 pub(super) struct Outcome {
     pub(super) states: usize,
     pub(super) is_complete: bool,
+    pub(super) unreached: Vec<&'static str>,
     /// The broken promise, and the trace that leads to it.
     pub(super) failure: Option<(Violation, String)>,
 }
@@ -37,9 +32,15 @@ struct Graph<'a> {
     /// The edges of the steps that are not faults.
     fault_free_steps: Vec<(u32, u32)>,
     queue: VecDeque<(u32, World)>,
+    unreached: Vec<&'static str>,
 }
 
-pub(super) fn search(config: &Config, order: Order, states_max: usize) -> Outcome {
+pub(super) fn search(
+    config: &Config,
+    situations: &[&'static str],
+    order: Order,
+    states_max: usize,
+) -> Outcome {
     let mut graph = Graph {
         config,
         numbers: HashMap::new(),
@@ -47,6 +48,7 @@ pub(super) fn search(config: &Config, order: Order, states_max: usize) -> Outcom
         is_whole: Vec::new(),
         fault_free_steps: Vec::new(),
         queue: VecDeque::new(),
+        unreached: situations.to_vec(),
     };
     graph.add(World::first(config), None);
     let mut failure = None;
@@ -65,6 +67,7 @@ pub(super) fn search(config: &Config, order: Order, states_max: usize) -> Outcom
     Outcome {
         states: graph.parents.len(),
         is_complete,
+        unreached: graph.unreached,
         failure: failure.map(|(wrong, path)| (wrong, trace(config, &path))),
     }
 }
@@ -86,6 +89,8 @@ impl Graph<'_> {
             if let Some(wrong) = next.wrong {
                 return Some((wrong, [self.path_to(from), vec![step]].concat()));
             }
+            self.unreached
+                .retain(|situation| !occurs(situation, world, step, &next));
             let to = self.add(next, Some((from, step)));
             if to != from && !matches!(step, Step::Fault(_)) {
                 self.fault_free_steps.push((from, to));

@@ -7,6 +7,7 @@ use statekeeper_protocol::engine::Proof;
 use statekeeper_protocol::types::{Epoch, Key};
 
 use super::node::{NAMES, NODES, NodeIndex, NodeSet, bit, each};
+use super::search::Situation;
 
 /// A broken promise.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -148,6 +149,18 @@ impl Actor {
             (_, None) => Err(Violation::Revived),
             _ => Err(Violation::StaleRead),
         }
+    }
+
+    /// The situation of the actor, if the cluster serves during an outage.
+    pub(super) fn situation(&self, at: &Setting<'_>) -> Option<Situation> {
+        if at.serving == 0 || at.proof.is_needless() || self.changes == 0 {
+            return None;
+        }
+        Some(match (self.waits(at), self.acknowledged) {
+            (true, _) => Situation::KeyWaits,
+            (false, Some(_)) => Situation::KeyServed,
+            (false, None) => Situation::DeletionServed,
+        })
     }
 
     /// The actor after that call. None if the call cannot be made.

@@ -20,13 +20,11 @@ fn assert_caught(defect: Defect, config: Config, expected: Violation) {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_cluster_that_serves_all_keys_starts_the_missing_actors_anew() {
     assert_caught(Defect::OutageIgnored, TWO_OF_FIVE, Violation::Lost);
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_copy_that_counts_as_a_proof_may_be_outdated() {
     let config = Config {
         rankings: &["daeb"],
@@ -36,7 +34,6 @@ fn a_copy_that_counts_as_a_proof_may_be_outdated() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn an_outage_that_knows_only_the_first_ranking_misses_what_a_newcomer_has() {
     assert_caught(
         Defect::FirstRankingOnly,
@@ -46,7 +43,6 @@ fn an_outage_that_knows_only_the_first_ranking_misses_what_a_newcomer_has() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_gc_epoch_that_moves_during_an_outage_shuts_the_missing_stores_out() {
     let config = Config {
         rankings: &[],
@@ -56,7 +52,6 @@ fn a_gc_epoch_that_moves_during_an_outage_shuts_the_missing_stores_out() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn an_outage_that_ends_after_a_minute_loses_the_missing_actors() {
     assert_caught(Defect::AbandonedByTimeout, TWO_OF_FIVE, Violation::Lost);
 }

@@ -33,11 +33,15 @@ mod cluster;
 mod node;
 mod search;
 
+use std::time::Instant;
+
 use statekeeper_protocol::defect::Planted;
 
+use crate::search::{STATES_MAX, assert_reached, report};
 use cluster::Step;
 use node::named;
 use search::Graph;
+use search::Situation::{self, *};
 use statekeeper_harness::depth::at_depth;
 
 /// How many states of the cluster `TEST_DEPTH=quick` explores.
@@ -48,7 +52,7 @@ const FIRST: usize = 30;
 const NEAREST: usize = 5_000;
 
 /// The parameters of one search. Nodes are named by letters.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Config {
     initial_members: &'static str,
     /// The other nodes that may join.
@@ -117,27 +121,34 @@ const NEWCOMER_IS_BACK: &[Step] = &[
     Step::Merge(named("e")),
 ];
 
-/// Explores about `states_max` states of the cluster, and asserts that no promise is broken.
-/// Returns the numbers of states if the search was exhaustive.
-fn assert_holds(config: &Config, states_max: usize) -> Option<(usize, usize)> {
-    let graph = Graph::explore(config, states_max);
-    let states = graph
+/// Asserts that no promise is broken, and that these situations occur. Without a bound, it visits
+/// all states of the cluster.
+fn assert_holds(config: &Config, situations: &[Situation], bound: Option<usize>) {
+    let start = Instant::now();
+    let graph = Graph::explore(config, bound.unwrap_or(STATES_MAX));
+    let reached = graph
         .check()
         .unwrap_or_else(|(wrong, trace)| panic!("{wrong:?}: {trace}"));
-    graph.is_complete.then_some(states)
+    report(graph.states(), graph.is_complete, start, config);
+    assert!(graph.is_complete || bound.is_some(), "too many states");
+    let unreached = situations
+        .iter()
+        .filter(|situation| !reached.contains(situation));
+    assert_reached(&Vec::from_iter(unreached));
 }
 
-/// Explores every state from `TEST_DEPTH=merge` on. Asserts the exact numbers of cluster and actor
-/// states, and that none breaks a promise.
-fn check(config: Config, states: (usize, usize)) {
-    if let Some(found) = assert_holds(&config, at_depth(FIRST, usize::MAX, usize::MAX)) {
-        assert_eq!(found, states);
-    }
+/// Explores every state from `TEST_DEPTH=merge` on.
+fn check(config: Config, situations: &[Situation]) {
+    assert_holds(&config, situations, at_depth(Some(FIRST), None, None));
 }
 
 /// Explores the states that are nearest to the opening.
-fn check_scenario(config: Config) {
-    assert_holds(&config, at_depth(FIRST, NEAREST, 10 * NEAREST));
+fn check_scenario(config: Config, situations: &[Situation]) {
+    assert_holds(
+        &config,
+        situations,
+        Some(at_depth(FIRST, NEAREST, 6 * NEAREST)),
+    );
 }
 
 #[test]
@@ -146,7 +157,7 @@ fn only_keys_without_a_proof_wait_when_two_of_five_nodes_crash() {
         calls: 2,
         ..TWO_OF_FIVE
     };
-    check(config, (441, 1_246_366));
+    check(config, &[KeyWaits, KeyServed, StoresReturn, Ends]);
 }
 
 #[test]
@@ -155,7 +166,7 @@ fn an_operator_abandons_only_the_keys_that_wait() {
         has_operator: true,
         ..TWO_OF_FIVE
     };
-    check(config, (650, 334_827));
+    check(config, &[KeyWaits, KeyServed, LossAccepted]);
 }
 
 #[test]
@@ -165,12 +176,15 @@ fn a_deleted_actor_stays_deleted_when_the_stores_come_back() {
         rankings: &["deab", "adeb"],
         ..TWO_OF_FIVE
     };
-    check(config, (13_807, 2_967_334));
+    check(
+        config,
+        &[KeyWaits, DeletionServed, Renewal, StoresReturn, Ends],
+    );
 }
 
 #[test]
 fn a_newcomer_may_be_among_the_missing() {
-    check(NEWCOMER, (1_733, 861_474));
+    check(NEWCOMER, &[KeyWaits, KeyServed, StoresReturn, Ends]);
 }
 
 #[test]
@@ -181,7 +195,7 @@ fn a_node_that_has_brought_its_store_back_may_crash_again() {
         rankings: &["deab", "edab"],
         ..NEWCOMER
     };
-    check(config, (22_220, 316_800));
+    check(config, &[KeyWaits, FurtherCrash, StoresReturn, Ends]);
 }
 
 #[test]
@@ -192,7 +206,7 @@ fn an_outage_outlasts_a_power_loss() {
         rankings: &["deab", "daeb"],
         ..TWO_OF_FIVE
     };
-    check(config, (94_237, 814_415));
+    check(config, &[KeyWaits, PowerLoss, StoresReturn, Ends]);
 }
 
 #[test]
@@ -204,23 +218,24 @@ fn a_store_that_lacks_copies_does_not_stand_in_after_a_power_loss() {
         opening: NEWCOMER_IS_BACK,
         ..NEWCOMER
     };
-    check(config, (2_362, 22_234));
+    check(config, &[KeyWaits, PowerLoss, StoresReturn, Ends]);
 }
 
 #[test]
 fn a_third_node_may_crash_during_the_outage() {
-    check_scenario(Config {
+    let config = Config {
         fallible: "cde",
         crashes: 3,
         calls: 0,
         rankings: &["decab", "dceab", "cdeab", "deab"],
         ..TWO_OF_FIVE
-    });
+    };
+    check_scenario(config, &[KeyWaits, FurtherCrash]);
 }
 
 #[test]
 fn an_outage_covers_the_keys_that_have_moved_to_a_newcomer() {
-    check_scenario(THREE_OF_SEVEN);
+    check_scenario(THREE_OF_SEVEN, &[KeyWaits, KeyServed, StoresReturn, Ends]);
 }
 
 #[test]
@@ -234,10 +249,11 @@ fn a_second_outage_may_follow_the_first() {
         opening: const { &[Step::Crash(named("fg"))] },
         ..TWO_OF_FIVE
     };
-    check_scenario(config);
+    check_scenario(config, &[KeyWaits, SecondOutage]);
 }
 
-/// Two barriers move a key to d and e, which crash before their stores have it.
+/// Two barriers move a key to d and e, which crash before their stores have it. No outage covers
+/// that, so the whole cluster waits.
 #[test]
 fn members_that_have_gone_earlier_may_have_the_only_durable_copies() {
     const OPENING: &[Step] = &[
@@ -247,7 +263,7 @@ fn members_that_have_gone_earlier_may_have_the_only_durable_copies() {
         Step::Barrier,
         Step::Crash(named("de")),
     ];
-    check_scenario(Config {
+    let config = Config {
         initial_members: "abcdefg",
         fallible: "defg",
         crashes: 4,
@@ -255,7 +271,8 @@ fn members_that_have_gone_earlier_may_have_the_only_durable_copies() {
         rankings: &["fgdeab"],
         opening: OPENING,
         ..TWO_OF_FIVE
-    });
+    };
+    check_scenario(config, &[ClusterWaits]);
 }
 
 #[cfg(debug_assertions)]

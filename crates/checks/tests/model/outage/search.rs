@@ -2,23 +2,43 @@
 //! them, which costs far less per state.
 
 use std::collections::hash_map::Entry;
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::fmt::Write;
-use std::hash::Hash;
+use std::hash::BuildHasherDefault;
 
 use statekeeper_protocol::engine::Proof;
 use statekeeper_protocol::placement::Placement;
 use statekeeper_protocol::types::{ActorKind, ClusterId, Epoch, Key};
 use statekeeper_protocol::view::View;
-use xxhash_rust::xxh3::Xxh3;
 
 use super::Config;
 use super::actor::{Actor, Call, Event, Setting, Violation};
 use super::cluster::{Cluster, Step};
 use super::node::{NAMES, NODES, Node, NodeSet, each, index_of, names};
+use crate::hashing::{FoldHasher, fingerprint};
 
 /// A broken promise, and the trace that leads to it.
 pub(super) type Failure = (Violation, String);
+
+/// What can happen when several members are missing.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Situation {
+    /// The survivors serve no key. All other situations are within an outage.
+    ClusterWaits,
+    KeyWaits,
+    KeyServed,
+    /// Clients find that the actor is deleted.
+    DeletionServed,
+    /// Missing stores come back.
+    StoresReturn,
+    /// The outage ends without an operator.
+    Ends,
+    LossAccepted,
+    FurtherCrash,
+    PowerLoss,
+    Renewal,
+    SecondOutage,
+}
 
 /// One state of the cluster, as far as the actors depend on it.
 struct Moment {
@@ -85,22 +105,61 @@ impl<'a> Graph<'a> {
         }
     }
 
-    /// Returns how many states the cluster has, and how many all actors have in them.
-    pub(super) fn check(&self) -> Result<(usize, usize), Failure> {
-        let states = self.config.rankings.iter().map(|it| self.follow(it));
-        let states = states.sum::<Result<_, _>>()?;
+    pub(super) fn states(&self) -> usize {
+        self.moments.len()
+    }
+
+    /// Checks the promises, and returns the situations that occur.
+    pub(super) fn check(&self) -> Result<BTreeSet<Situation>, Failure> {
+        let mut reached = self.situations();
+        for ranking in self.config.rankings {
+            self.follow(ranking, &mut reached)?;
+        }
         match self.first_stuck().filter(|_| self.is_complete) {
             Some(stuck) => Err((Violation::Stuck, self.path_to(stuck))),
-            None => Ok((self.moments.len(), states)),
+            None => Ok(reached),
         }
     }
 
-    /// Visits all states of the actor whose key has that ranking, and counts them.
-    fn follow(&self, ranking: &str) -> Result<usize, Failure> {
+    /// The situations that depend on no actor.
+    fn situations(&self) -> BTreeSet<Situation> {
+        let mut reached = BTreeSet::new();
+        let waits = |moment: &Moment| moment.members != 0 && moment.placement.is_none();
+        reached.extend(
+            self.moments
+                .iter()
+                .any(waits)
+                .then_some(Situation::ClusterWaits),
+        );
+        for moment in self
+            .moments
+            .iter()
+            .filter(|moment| !moment.proof.is_needless())
+        {
+            reached.extend((moment.outages.len() > 1).then_some(Situation::SecondOutage));
+            reached.extend(moment.steps.iter().filter_map(|(step, to, _)| {
+                match step {
+                    Step::Accept => Some(Situation::LossAccepted),
+                    Step::Crash(_) => Some(Situation::FurtherCrash),
+                    Step::PowerLoss => Some(Situation::PowerLoss),
+                    Step::Renew => Some(Situation::Renewal),
+                    Step::Merge(_) => Some(Situation::StoresReturn),
+                    _ => self.moments[*to as usize]
+                        .proof
+                        .is_needless()
+                        .then_some(Situation::Ends),
+                }
+            }));
+        }
+        reached
+    }
+
+    /// Visits all states of the actor whose key has that ranking.
+    fn follow(&self, ranking: &str, reached: &mut BTreeSet<Situation>) -> Result<(), Failure> {
         let key = key_with(ranking);
         let settings = Vec::from_iter(self.moments.iter().map(|it| it.setting(&key)));
         let firsts = first_actors(self.config, &settings[0]);
-        let mut known = HashSet::new();
+        let mut known = HashSet::<_, BuildHasherDefault<FoldHasher>>::default();
         let mut parents: Vec<Option<(u32, Move)>> = vec![None; firsts.len()];
         let mut queue = VecDeque::from_iter((0..).zip(&firsts).map(|(n, it)| (n, 0, it.clone())));
         while let Some((number, moment, actor)) = queue.pop_front() {
@@ -113,6 +172,7 @@ impl<'a> Graph<'a> {
                 let trace = self.trace(&settings, &firsts[number as usize], &moves);
                 return Err((wrong, format!("the key ranks {ranking}\n{trace}")));
             }
+            reached.extend(actor.situation(&settings[moment as usize]));
             for next_move in self.moves(moment, &actor) {
                 if let Some((to, next)) = self.after(&settings, moment, &actor, next_move)
                     && known.insert(next.fingerprint(&settings[to as usize], to))
@@ -122,7 +182,7 @@ impl<'a> Graph<'a> {
                 }
             }
         }
-        Ok(known.len())
+        Ok(())
     }
 
     fn moves(&self, moment: u32, actor: &Actor) -> Vec<Move> {
@@ -289,12 +349,6 @@ fn key_with(ranking: &str) -> Key {
     };
     let mut keys = (0..100_000).map(|n| Key::new(ActorKind(1), n.to_string()));
     keys.find(has_ranking).expect("some key has any ranking")
-}
-
-fn fingerprint(cluster: &Cluster) -> u128 {
-    let mut hasher = Xxh3::new();
-    cluster.hash(&mut hasher);
-    hasher.digest128()
 }
 
 fn describe(step: Step) -> String {
