@@ -18,6 +18,7 @@ use super::invariants::Invariants;
 use super::network::{Arrival, LinkId, Network, Place};
 use super::plan::Plan;
 use super::process::Process;
+use super::upgrade::Upgrade;
 use super::workflows::{NodeEvent, Reader};
 use statekeeper_harness::rng::Rng;
 
@@ -178,6 +179,8 @@ pub struct Cluster {
     pub clients: Clients,
     pub readers: Vec<Reader>,
     pub faults: Faults,
+    /// None if all nodes have this release from the start.
+    pub upgrade: Option<Upgrade>,
     pub checker: Invariants,
     /// Since when the cluster is quiescent.
     pub quiescent_since: Option<u64>,
@@ -213,7 +216,6 @@ impl Cluster {
             plan.pauses = 60;
         }
         plan.has_frontends = seed % 8 == 6;
-        plan.is_upgraded = !seed.is_multiple_of(3);
         if seed.is_multiple_of(2) {
             plan.large_from = 0;
         }
@@ -239,6 +241,7 @@ impl Cluster {
             clients: Clients::new(&plan),
             readers: Vec::new(),
             faults: Faults::default(),
+            upgrade: Upgrade::draw(seed),
             checker: Invariants::new(plan.backups, plan.on_possible_loss),
             quiescent_since: None,
             plan,

@@ -14,6 +14,7 @@ use super::disks::Disk;
 use super::invariants::Seen;
 use super::network::Place;
 use super::run::{describe, wait};
+use super::upgrade;
 
 /// The interval between two steps of the clients.
 const STEP: u64 = 20;
@@ -113,8 +114,16 @@ impl Run {
         }
     }
 
-    /// Starts the nodes, and waits until they serve.
+    /// Starts the nodes, waits until they serve, and begins the upgrade if the run has one.
     pub fn form(&mut self) -> Result<(), String> {
+        self.form_with(Self::pass)
+    }
+
+    /// The same with other clients, which `work` runs for a given time.
+    pub fn form_with(
+        &mut self,
+        work: fn(&mut Self, u64) -> Result<(), String>,
+    ) -> Result<(), String> {
         let cluster = &mut self.cluster;
         let plan = cluster.plan.clone();
         cluster.log(|| format!("{plan:?}"));
@@ -122,7 +131,10 @@ impl Run {
         wait(cluster, 60_000, "the cluster does not form", |it| {
             it.is_healed()
         })?;
-        cluster.network.conditions = plan.conditions;
+        while self.cluster.continue_upgrade()? {
+            work(self, upgrade::POLL_MS)?;
+        }
+        self.cluster.network.conditions = plan.conditions;
         Ok(())
     }
 

@@ -254,8 +254,7 @@ impl Cluster {
                         sets_aside: false,
                         ..
                     }
-                ) && process.writer.recovered.is_empty()
-                    && process.members.view().is_upgraded();
+                ) && process.writer.recovered.is_empty();
                 process.writer.owes_cache |= has_cache;
                 process.writer.orders.push_back(effect);
                 let is_idle = !std::mem::replace(&mut process.writer.is_scheduled, true);

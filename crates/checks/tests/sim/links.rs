@@ -3,7 +3,7 @@
 use statekeeper_protocol::membership::{self, MembershipRecord};
 use statekeeper_protocol::shard::{Input, TICK_MS};
 use statekeeper_protocol::site::Site;
-use statekeeper_protocol::types::{Hosts, Member, NodeId, NodeName, PROTOCOL_LEVEL, StoreId};
+use statekeeper_protocol::types::{Hosts, Member, NodeId, NodeName, StoreId};
 
 use super::cluster::{Cluster, Event};
 use super::disks::Disk;
@@ -23,8 +23,8 @@ impl Cluster {
         if self.plan.has_frontends && place % 2 == 1 {
             me.hosts = Hosts::of(&[]).expect("no names are not too many");
         }
-        if self.plan.is_upgraded || self.plan.has_workflows {
-            me.level = PROTOCOL_LEVEL;
+        if let Some(upgrade) = &mut self.upgrade {
+            me.level = upgrade.level_at_boot(place);
         }
         if self.plan.has_workflows {
             me.stopped_gracefully = before.filter(|_| self.stopped_gracefully.remove(&place));
@@ -37,7 +37,7 @@ impl Cluster {
         self.next_process += 1;
         let (seed, offset) = (self.rng.next_u64(), self.rng.between(0, 100_000));
         let clock = (offset, self.plan.rate(&mut self.rng));
-        self.log(|| format!("boot {}", me.id));
+        self.log(|| format!("boot {} at level {}", me.id, me.level));
         if self.silent.remove(&place) {
             self.reset_links(place);
         }

@@ -136,6 +136,7 @@ impl Cluster {
                     )
                 });
                 self.count("views installed");
+                self.count_levels(&view);
                 let now = self.now;
                 let leased = self.processes.values().filter(|p| p.is_leased(now));
                 let leased = leased.map(|p| {

@@ -67,6 +67,7 @@ fn simulate(cluster: &mut Cluster, has_faults: bool) -> Result<(), String> {
     run::form(cluster)?;
     cluster.run_until(cluster.now + 3_000);
     cluster.fill_up();
+    let first_newcomer = cluster.next_process;
     if has_faults {
         cluster.after(500, Event::Fault);
         cluster.network.conditions = cluster.plan.conditions.clone();
@@ -76,7 +77,7 @@ fn simulate(cluster: &mut Cluster, has_faults: bool) -> Result<(), String> {
             break;
         };
         if !has_faults {
-            compare_reports(cluster)?;
+            compare_reports(cluster, first_newcomer)?;
         }
         let pause = cluster.rng.between(100, 4_000);
         cluster.run_until(cluster.now + pause);
@@ -99,7 +100,7 @@ fn simulate(cluster: &mut Cluster, has_faults: bool) -> Result<(), String> {
 }
 
 /// If the original nodes report the latest loss, the newcomers must report it too.
-fn compare_reports(cluster: &mut Cluster) -> Result<(), String> {
+fn compare_reports(cluster: &mut Cluster, first_newcomer: u64) -> Result<(), String> {
     cluster.checker.losses.reporters.clear();
     let is_evicted = |cluster: &mut Cluster| {
         let mut all = cluster.processes.values();
@@ -107,7 +108,7 @@ fn compare_reports(cluster: &mut Cluster) -> Result<(), String> {
     };
     wait(cluster, ADMISSION_MAX, "the lost node stays", is_evicted)?;
     let has_reported = |it: &&Process| cluster.checker.losses.reporters.contains(it.id());
-    let is_old = |it: &&Process| it.number <= cluster.plan.nodes as u64;
+    let is_old = |it: &&Process| it.number < first_newcomer;
     let (old, new): (Vec<_>, Vec<_>) = cluster.processes.values().partition(is_old);
     if !old.is_empty() && old.iter().all(has_reported) {
         if let Some(silent) = new.iter().find(|it| !has_reported(it)) {

@@ -24,6 +24,7 @@
 //! - In the runs of [`moves`] actors move, and in those of [`memory`] the members have no headroom
 //!   for the copies of a lost one.
 //! - The runs of [`workflows`] have other actors and clients, with sends, jobs, timers and events.
+//! - A run of any kind may begin with an [`upgrade`].
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
@@ -53,6 +54,7 @@ pub mod runner;
 mod scenarios;
 pub mod shards;
 pub mod trace;
+pub mod upgrade;
 pub mod values;
 pub mod watchers;
 pub mod workflows;

@@ -79,9 +79,6 @@ pub struct Plan {
     pub has_exports: bool,
     /// From this state size in bytes, a keeper gets only a patch.
     pub large_from: usize,
-    /// Whether the nodes are of this release, and so have its rules. With workflows they always
-    /// are.
-    pub is_upgraded: bool,
     /// Whether every second node hosts no actor types, and forwards all requests.
     pub has_frontends: bool,
     /// Whether the cluster bootstraps with a number of nodes, instead of waiting for names.
@@ -100,7 +97,7 @@ pub struct Plan {
     /// After how long the nodes abandon stores that are needed.
     pub abandon_after: Option<Millis>,
     /// Whether the actors and clients are those of [`workflows`](super::workflows), and the nodes
-    /// have all rules and limits of this release.
+    /// have the shipped limits.
     pub has_workflows: bool,
     /// In those runs: the percentage of calls with a client id, and how many events an actor keeps.
     pub calls_with_ids: u64,
@@ -165,7 +162,6 @@ impl Plan {
             has_watchers: false,
             has_exports: false,
             large_from: usize::MAX,
-            is_upgraded: false,
             has_frontends: false,
             by_number: false,
             absence: Millis(600_000),

@@ -10,6 +10,7 @@ use super::disk_clients::Run;
 use super::disks::Disk;
 use super::network::Place;
 use super::run::{Counts, Failure, judged};
+use super::upgrade::is_mixed;
 
 /// How many keys there are.
 const KEYS: usize = 8;
@@ -23,7 +24,7 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
 pub fn run_with_offloading(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut cluster = Cluster::new(seed, planted, traced);
     let (plan, rng) = (&mut cluster.plan, &mut cluster.side_rng);
-    (plan.is_upgraded, plan.large_from) = (true, 0);
+    plan.large_from = 0;
     plan.passivations = rng.pick(&[5, 30, 100]).unwrap_or_default();
     plan.offloads = rng.pick(&[10, 50, 100]).unwrap_or_default();
     run_in(cluster, seed)
@@ -115,6 +116,10 @@ impl Run {
     pub(super) fn lose_power(&mut self) {
         let cluster = &mut self.cluster;
         cluster.count("power losses");
+        let view = cluster.latest().map(|process| process.members.view());
+        if view.is_some_and(is_mixed) {
+            cluster.count("power losses in a mixed view");
+        }
         let running = Vec::from_iter(cluster.processes.values().map(|p| (p.number, p.place)));
         for (p, place) in &running {
             cluster.kill(*p, true);

@@ -10,6 +10,7 @@ use statekeeper_protocol::types::{ActorKind, Key};
 use super::calls::{key, shard_of};
 use super::cluster::{Cluster, Event};
 use super::invariants::Repaired;
+use super::upgrade;
 
 /// What happened in a run, and how often.
 pub type Counts = BTreeMap<&'static str, u64>;
@@ -61,7 +62,7 @@ pub fn simulate(cluster: &mut Cluster) -> Result<(), String> {
     heal(cluster)
 }
 
-/// Starts the nodes, and then the clients.
+/// Starts the nodes, then the clients, and then the upgrade if the run has one.
 pub fn form(cluster: &mut Cluster) -> Result<(), String> {
     let plan = cluster.plan.clone();
     cluster.log(|| format!("{plan:?}"));
@@ -80,6 +81,9 @@ pub fn form(cluster: &mut Cluster) -> Result<(), String> {
     cluster.after(0, Event::CheckQuiescence);
     if cluster.plan.has_exports {
         cluster.after(0, Event::Export);
+    }
+    while cluster.continue_upgrade()? {
+        cluster.run_until(cluster.now + upgrade::POLL_MS);
     }
     Ok(())
 }

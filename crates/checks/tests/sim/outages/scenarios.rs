@@ -139,6 +139,7 @@ fn a_base_from_the_outage_makes_no_witness() {
 /// Five quiescent nodes with one backup, whose clients have written for a while.
 fn five_nodes() -> Result<Run, String> {
     let mut cluster = Cluster::new(1, Planted::NONE, false);
+    cluster.upgrade = None;
     let plan = &mut cluster.plan;
     (plan.nodes, plan.backups, plan.shares_machines) = (5, 1, false);
     (plan.conditions, plan.on_possible_loss) = (Conditions::RELIABLE, OnPossibleLoss::Continue);

@@ -1,6 +1,5 @@
-//! Runs in which an application sends, sets timers, runs jobs and emits events, on nodes with all
-//! rules of this release. Its handlers take virtual time, so the checker knows which ones were
-//! running when a node died.
+//! Runs in which an application sends, sets timers, runs jobs and emits events. Its handlers take
+//! virtual time, so the checker knows which ones were running when a node died.
 //!
 //! ```text
 //!   clients ──▶ Shard ⇄ actor: Backup, SendState, JobTable, StoredHistory ──▶ Courier, job tasks
@@ -131,8 +130,8 @@ fn run_scenario(cluster: Cluster, scenario: Scenario) -> Result<Counts, Failure>
 impl Run {
     fn simulate_workflows(&mut self, scenario: Scenario) -> Result<(), String> {
         self.cluster.log(|| format!("{scenario:?}"));
-        self.form()?;
         self.cluster.add_readers();
+        self.form_with(Self::work)?;
         self.work(1_000)?;
         if let Scenario::Poison(kind) = scenario {
             self.cluster.call_with_poison(kind);

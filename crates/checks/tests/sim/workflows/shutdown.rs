@@ -38,7 +38,7 @@ pub enum ShutdownStep {
 
 impl Cluster {
     /// Tells a node to stop. It first releases the attempts of its jobs.
-    pub(super) fn terminate(&mut self, p: u64) {
+    pub fn terminate(&mut self, p: u64) {
         let Some(node) = self.node(p).filter(|it| it.shutdown.is_none()) else {
             return;
         };
