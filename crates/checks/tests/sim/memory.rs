@@ -13,7 +13,7 @@ use super::cluster::{Cluster, Event, FaultEnd};
 use super::disk_clients::{Run, is_whole};
 use super::network::Place;
 use super::process::Process;
-use super::run::{self, Counts, Failure, judged, wait};
+use super::run::{self, Counts, Failure, catch_panic, judged, wait};
 
 /// How many keys there are.
 const KEYS: usize = 16;
@@ -40,14 +40,14 @@ impl Pressure {
 /// One run without disks. In every third one, all other faults are injected as well.
 pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut cluster = new_cluster(seed, planted, traced);
-    let end = simulate(&mut cluster, seed.is_multiple_of(3));
+    let end = catch_panic(|| simulate(&mut cluster, seed.is_multiple_of(3)));
     judged(cluster, end)
 }
 
 /// One run with disks.
 pub fn run_with_disks(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut run = Run::new(new_cluster(seed, planted, traced), KEYS);
-    let end = simulate_with_disks(&mut run);
+    let end = catch_panic(|| simulate_with_disks(&mut run));
     judged(run.cluster, end)
 }
 

@@ -24,7 +24,7 @@
 //! - In the runs of [`moves`] actors move, and in those of [`memory`] the members have no headroom
 //!   for the copies of a lost one.
 //! - The runs of [`workflows`] have other actors and clients, with sends, jobs, timers and events.
-//! - A run of any kind may begin with an [`upgrade`].
+//! - A run of any kind may begin with an [`upgrade`]. `defects.rs` shows that the runs can fail.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
@@ -33,6 +33,8 @@ pub mod actors;
 pub mod calls;
 pub mod clients;
 pub mod cluster;
+#[cfg(debug_assertions)]
+mod defects;
 pub mod disk_clients;
 pub mod disks;
 pub mod exports;

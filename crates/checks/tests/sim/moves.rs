@@ -5,7 +5,7 @@ use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::shard::Input;
 
 use super::cluster::Cluster;
-use super::run::{Counts, Failure, judged, simulate};
+use super::run::{Counts, Failure, catch_panic, judged, simulate};
 
 /// One run.
 pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
@@ -15,7 +15,7 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
     if rng.percent(70) {
         (plan.casts, plan.timers, plan.has_watchers) = (30, 50, true);
     }
-    let end = simulate(&mut cluster);
+    let end = catch_panic(|| simulate(&mut cluster));
     judged(cluster, end)
 }
 

@@ -9,7 +9,7 @@ use super::cluster::{Cluster, Event, FaultEnd};
 use super::disk_clients::Run;
 use super::disks::Disk;
 use super::network::Place;
-use super::run::{Counts, Failure, judged};
+use super::run::{Counts, Failure, catch_panic, judged};
 use super::upgrade::is_mixed;
 
 /// How many keys there are.
@@ -40,7 +40,7 @@ fn run_in(mut cluster: Cluster, seed: u64) -> Result<Counts, Failure> {
     };
     let mut run = Run::new(cluster, KEYS);
     (run.harms_stores, run.swaps_stores) = (!seed.is_multiple_of(3), seed % 3 == 2);
-    let end = run.simulate();
+    let end = catch_panic(|| run.simulate());
     judged(run.cluster, end)
 }
 

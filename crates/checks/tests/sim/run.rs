@@ -1,6 +1,7 @@
 //! One run: a cluster forms, faults are injected, and it heals.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use statekeeper_protocol::SHARDS;
 use statekeeper_protocol::defect::Planted;
@@ -28,11 +29,23 @@ pub struct Failure {
     pub trace: Vec<String>,
 }
 
+/// One kind of run. It takes the seed, the defect, and whether to keep a trace.
+pub type Simulate = fn(u64, Planted, bool) -> Result<Counts, Failure>;
+
 /// One run.
 pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut cluster = Cluster::new(seed, planted, traced);
-    let end = simulate(&mut cluster);
+    let end = catch_panic(|| simulate(&mut cluster));
     judged(cluster, end)
+}
+
+/// Turns a panic into an error, so that a failed assertion is reported with its seed and its trace.
+pub fn catch_panic(simulate: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+    catch_unwind(AssertUnwindSafe(simulate)).unwrap_or_else(|payload| {
+        let formatted = payload.downcast_ref::<String>().map(String::as_str);
+        let text = formatted.or(payload.downcast_ref::<&str>().copied());
+        Err(format!("panic: {}", text.unwrap_or_default()))
+    })
 }
 
 /// The result of a run that has ended with `end`.

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::run::{Counts, Failure};
+use crate::seeds::{number, replay_command};
 
 /// How often the progress is shown.
 const SHOWN_EVERY: Duration = Duration::from_secs(10);
@@ -52,7 +53,7 @@ impl Work {
         let rate = done as f64 / began.elapsed().as_secs_f64();
         let left = ((end - self.next) as f64 / rate / 60.0).ceil();
         eprintln!(
-            "{done} of {} seeds, {rate:.0} per second, {left:.0} min left; go on from here with SIM_FROM={passed}",
+            "{done} of {} seeds, {rate:.0} per second, {left:.0} min left; all before {passed} have passed",
             end - from
         );
     }
@@ -106,20 +107,16 @@ pub fn run_all(
     failed.map_or(Ok(total), Err)
 }
 
-/// A number from an environment variable.
-pub fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
-
 /// Formats a failure: the end of its trace, the violation, and the command that replays it.
-pub fn format_failure(test: &str, seed: u64, failure: &Failure) -> String {
+pub fn format_failure(seed: u64, failure: &Failure) -> String {
     let Failure { what, trace } = failure;
     let shown = number("SIM_TRACE").map_or(LINES_SHOWN, |n| n as usize);
     let skipped = trace.len().saturating_sub(shown);
     let lines = trace[skipped..].join("\n");
+    let replay = replay_command(seed);
     format!(
         "seed {seed}, {skipped} earlier lines left out:\n{lines}\n\nseed {seed}: {what}\n\
-         replay: SIM_SEED={seed} cargo test --test rules simulation::{test} -- --nocapture\n\
+         replay: {replay}\n\
          every line: SIM_TRACE=1000000 in front of it"
     )
 }

@@ -12,7 +12,7 @@ use super::cluster::{Cluster, Event, FaultEnd};
 use super::disk_clients::{Run, is_whole};
 use super::faults::PLACES;
 use super::network::{Conditions, Place};
-use super::run::{Counts, Failure, describe, judged};
+use super::run::{Counts, Failure, catch_panic, describe, judged};
 
 /// How many keys there are.
 const KEYS: usize = 12;
@@ -44,7 +44,7 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
         returns: Vec::new(),
         run: Run::new(cluster, KEYS),
     };
-    let end = outages.simulate();
+    let end = catch_panic(|| outages.simulate());
     judged(outages.run.cluster, end)
 }
 

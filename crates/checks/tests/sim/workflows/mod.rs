@@ -41,7 +41,7 @@ use super::calls::shard_of;
 use super::cluster::Cluster;
 use super::disk_clients::{Run, is_whole};
 use super::network::Conditions;
-use super::run::{Counts, Failure, describe, judged};
+use super::run::{Counts, Failure, catch_panic, describe, judged};
 use faults::Fault::{self, Crash, Eviction, HungDisk, Operation, PowerLoss};
 use handlers::State;
 use messages::{ACCOUNTS, Kind, account};
@@ -123,7 +123,7 @@ fn run_scenario(cluster: Cluster, scenario: Scenario) -> Result<Counts, Failure>
     if plan.has_disks && !plan.fills_memory && rng.percent(30) {
         (plan.offloads, plan.passivations) = (30, 30);
     }
-    let end = run.simulate_workflows(scenario);
+    let end = catch_panic(|| run.simulate_workflows(scenario));
     judged(run.cluster, end)
 }
 
