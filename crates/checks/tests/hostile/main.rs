@@ -3,45 +3,41 @@
 //! limits, or corrupt its accounting of pending requests.
 //!
 //! Each seed runs a cluster of state machines, whose valid traffic is the source of the hostile
-//! messages. `HOSTILE_SEED=17 cargo test --test rules hostile::` runs one seed. A bug that a seed
-//! finds gets a unit test beside its rule, since any change of a message changes the runs.
+//! messages. [`seeds`] says which seeds are run. A bug that a seed finds gets a unit test beside
+//! its rule, since any change of a message changes the runs.
 
+mod coverage;
+mod disk;
 mod membership;
 mod mutate;
+#[path = "../seeds/mod.rs"]
+mod seeds;
 mod shards;
 
-use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::{Duration, Instant};
 
+use coverage::Coverage;
 use statekeeper_harness::depth::at_depth;
 
-/// Runs seeds until the time is up, and at least a few, however slow the machine is.
-fn for_seeds(what: &str, run: impl Fn(u64)) {
-    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-    if let Some(seed) = number("HOSTILE_SEED") {
-        return run(seed);
-    }
-    let until = Instant::now() + Duration::from_secs(at_depth(1, 10, 600));
-    let seeds_min = at_depth(5, 50, 50);
-    let mut seeds = 0;
-    for seed in 1.. {
+/// The runs allocate for every message, which is faster with this allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Runs `count` seeds, or those that the environment names. Returns their number.
+fn for_seeds(count: u64, mut run: impl FnMut(u64)) -> u64 {
+    let seeds = seeds::choose(count);
+    for seed in seeds.clone() {
         if catch_unwind(AssertUnwindSafe(|| run(seed))).is_err() {
-            panic!(
-                "{what}: seed {seed}; HOSTILE_SEED={seed} cargo test --test rules hostile::{what}"
-            );
-        }
-        seeds += 1;
-        if seeds >= seeds_min && Instant::now() >= until {
-            break;
+            panic!("replay: {}", seeds::replay_command(seed));
         }
     }
-    eprintln!("{what}: {seeds} seeds");
+    seeds.end - seeds.start
 }
 
 #[test]
 fn whatever_happens_what_waits_is_counted_and_in_the_end_released() {
-    for_seeds("whatever_happens", |seed| {
+    let mut coverage = Coverage::default();
+    for_seeds(at_depth(50, 501, 5_001), |seed| {
         let mut world = shards::World::new(seed);
         for _ in 0..1_500 {
             world.random_step();
@@ -56,13 +52,16 @@ fn whatever_happens_what_waits_is_counted_and_in_the_end_released() {
         for kind in ["reply", "overloaded", "unknown"] {
             assert!(world.answers.contains_key(kind), "no {kind} at all");
         }
+        coverage.add_run(&world.coverage);
     });
+    coverage.assert_complete();
 }
 
 #[test]
 fn no_message_of_a_peer_crashes_a_shard_or_makes_it_hold_more_than_its_limit() {
-    let (refused, seeds) = (Cell::new(0), Cell::new(0));
-    for_seeds("no_message_of_a_peer", |seed| {
+    let mut refused = 0;
+    let mut coverage = Coverage::default();
+    let seeds = for_seeds(at_depth(10, 102, 5_002), |seed| {
         let mut world = shards::World::new(seed);
         for _ in 0..1_500 {
             world.random_step();
@@ -70,16 +69,17 @@ fn no_message_of_a_peer_crashes_a_shard_or_makes_it_hold_more_than_its_limit() {
                 world.deliver_attack(&attack);
             }
         }
-        refused.set(refused.get() + world.refused.values().sum::<u64>());
-        seeds.set(seeds.get() + 1);
+        refused += world.refused.values().sum::<u64>();
+        coverage.add_run(&world.coverage);
     });
-    assert!(refused.get() > seeds.get(), "hardly anything was refused");
+    coverage.assert_complete();
+    assert!(refused > seeds, "hardly anything was refused");
 }
 
 #[test]
 fn no_message_of_a_peer_ends_a_membership_or_makes_it_grow_without_bound() {
-    let (refused, seeds) = (Cell::new(0), Cell::new(0));
-    for_seeds("no_message_of_a_peer_ends_a_membership", |seed| {
+    let mut refused = 0;
+    let seeds = for_seeds(at_depth(10, 103, 5_003), |seed| {
         let mut world = membership::World::new(seed);
         assert!(world.united(), "the cluster forms");
         assert_eq!(world.refused, 0, "honest nodes are believed");
@@ -90,8 +90,7 @@ fn no_message_of_a_peer_ends_a_membership_or_makes_it_grow_without_bound() {
             }
         }
         world.check_sizes();
-        refused.set(refused.get() + world.refused);
-        seeds.set(seeds.get() + 1);
+        refused += world.refused;
     });
-    assert!(refused.get() > seeds.get(), "hardly anything was refused");
+    assert!(refused > seeds, "hardly anything was refused");
 }

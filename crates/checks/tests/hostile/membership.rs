@@ -264,6 +264,9 @@ fn some_view(rng: &mut Rng, like: &View, ids: &[NodeId]) -> View {
         5 => drop(view.members.pop()),
         _ => {}
     }
+    if let Some(member) = view.members.last_mut().filter(|_| rng.percent(10)) {
+        member.level = number(rng, member.level.into()) as u8;
+    }
     if rng.percent(50) {
         view.members.sort();
     }

@@ -148,12 +148,14 @@ fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
             key,
             token,
             request,
-        } => match rng.between(0, 6) {
+        } => match rng.between(0, 8) {
             0 => *key = some_key(rng, all),
             1 => *token = number(rng, *token),
             2 => request.id = None,
             3 => request.again = !request.again,
             4 => request.is_durable = !request.is_durable,
+            5 => request.is_on_probation = !request.is_on_probation,
+            6 => request.span = number(rng, request.span.into()) as u16,
             _ => request.payload = some_data(rng),
         },
         Msg::Reply { token, answer } => {
@@ -284,6 +286,7 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
                 again: rng.percent(50),
                 once: rng.percent(20),
                 span: number(rng, 3) as u16,
+                is_durable: rng.percent(30),
                 ..Request::default()
             },
         },

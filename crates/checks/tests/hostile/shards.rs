@@ -8,12 +8,15 @@ use std::fmt::Debug;
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::engine::{BarrierProgress, CallAnswer, Msg, Ran, Request};
 use statekeeper_protocol::shard::{
-    Deadline, Effect, FrameAck, FrameHead, Input, KeptCopies, Leased, OpenLinks, Settings, Shard,
-    ShardFrame,
+    Deadline, Effect, FrameAck, FrameHead, Input, KeptCopies, Leased, Settings, Shard, ShardFrame,
 };
-use statekeeper_protocol::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId, RequestId};
+use statekeeper_protocol::types::{
+    ActorKind, ClusterId, Epoch, Key, Member, NodeId, RequestId, StoreId,
+};
 use statekeeper_protocol::view::View;
 
+use super::coverage::Coverage;
+use super::disk::Disk;
 use super::mutate;
 use statekeeper_harness::rng::Rng;
 
@@ -57,6 +60,7 @@ pub(crate) struct Attack {
 struct Node {
     id: NodeId,
     shard: Shard,
+    disk: Disk,
     leased: bool,
     /// The mailbox of each actor, oldest request first. An actor that is down has none.
     actors: BTreeMap<Key, (Epoch, VecDeque<Request>)>,
@@ -73,6 +77,9 @@ pub(crate) struct World {
     heard: Vec<Packet>,
     view: View,
     tokens: u64,
+    /// The settings of all shards, apart from their index.
+    settings: Settings,
+    pub(crate) coverage: Coverage,
     /// How often messages were refused as invalid, by reason.
     pub(crate) refused: BTreeMap<String, u64>,
     /// How many requests got which kind of answer.
@@ -83,35 +90,46 @@ fn id(n: usize, incarnation: u64) -> NodeId {
     NodeId::new(format!("node{n}@h"), incarnation)
 }
 
-fn member(id: &NodeId) -> Member {
-    Member::new(id.clone(), "h:1")
+fn member(id: &NodeId, settings: &Settings) -> Member {
+    let store = StoreId(xxhash_rust::xxh3::xxh3_64(id.name.as_str().as_bytes()));
+    Member {
+        store: settings.has_disk.then_some(store),
+        ..Member::new(id.clone(), "h:1")
+    }
 }
 
-fn shard(me: &NodeId, view: View) -> Shard {
-    let settings = Settings {
-        index: me.incarnation as u16,
-        waiting_max: PENDING_MAX,
-        bytes_max: BYTES_MAX,
-        ..Settings::default()
-    };
-    Shard::new(me.clone(), view, settings)
+fn shard(me: &NodeId, view: View, settings: Settings) -> Shard {
+    let index = me.incarnation as u16;
+    Shard::new(me.clone(), view, Settings { index, ..settings })
 }
 
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
+        let mut rng = Rng::new(seed);
+        let settings = Settings {
+            waiting_max: PENDING_MAX,
+            bytes_max: BYTES_MAX,
+            has_disk: rng.percent(50),
+            large_from: rng.percent(50).then_some(0),
+            offered_from: rng.percent(50).then_some(0),
+            ..Settings::default()
+        };
         let first = View {
-            members: (0..3).map(|n| member(&id(n, 1))).collect(),
-            ..View::alone(ClusterId(1), member(&id(0, 1)))
+            members: (0..3).map(|n| member(&id(n, 1), &settings)).collect(),
+            ..View::alone(ClusterId(1), member(&id(0, 1), &settings))
         };
         let node = |n: usize| Node {
             id: id(n, 1),
-            shard: shard(&id(n, 1), first.clone()),
+            shard: shard(&id(n, 1), first.clone(), settings),
+            disk: Disk::default(),
             leased: true,
             actors: BTreeMap::new(),
             open: BTreeMap::new(),
         };
         Self {
-            rng: Rng::new(seed),
+            rng,
+            settings,
+            coverage: Coverage::default(),
             nodes: (0..3).map(node).collect(),
             keys: (0..5)
                 .map(|n| Key::new(ActorKind(1), format!("key{n}")))
@@ -128,6 +146,9 @@ impl World {
     /// Takes one random step of anything that can happen in a cluster.
     pub(crate) fn random_step(&mut self) {
         let n = self.rng.between(0, 3) as usize;
+        if self.rng.percent(20) {
+            self.write_disk(n);
+        }
         match self.rng.between(0, 100) {
             0..25 => self.ask(n),
             25..60 => self.deliver(),
@@ -255,6 +276,7 @@ impl World {
         let request = Request {
             id,
             payload: Blob::from(vec![7; length]),
+            is_durable: self.rng.percent(30),
             ..Request::default()
         };
         self.nodes[n].open.insert(token, key.clone());
@@ -341,6 +363,15 @@ impl World {
         );
     }
 
+    fn write_disk(&mut self, n: usize) {
+        let node = &mut self.nodes[n];
+        if self.settings.has_disk
+            && let Some(written) = node.disk.step(&mut node.shard, node.id.incarnation)
+        {
+            self.step(n, written);
+        }
+    }
+
     fn crash(&mut self, n: usize) {
         let up: Vec<Key> = self.nodes[n].actors.keys().cloned().collect();
         let Some(key) = self.rng.pick(&up) else {
@@ -370,7 +401,7 @@ impl World {
         let absent = (0..3).find(|n| !self.view.contains(&self.nodes[*n].id));
         match absent {
             Some(absent) => {
-                let newcomer = member(&self.nodes[absent].id);
+                let newcomer = member(&self.nodes[absent].id, &self.settings);
                 if self.is_synced() {
                     self.view = self.view.next(&[], Some(&newcomer), &[]);
                 }
@@ -379,10 +410,14 @@ impl World {
                 let lost = self.nodes[n].id.clone();
                 self.view = self.view.next(std::slice::from_ref(&lost), None, &[]);
                 let me = id(n, lost.incarnation + 1);
-                let alone = View::alone(ClusterId(1_000 + lost.incarnation), member(&me));
+                let alone = View::alone(
+                    ClusterId(1_000 + lost.incarnation),
+                    member(&me, &self.settings),
+                );
                 let node = Node {
-                    shard: shard(&me, alone),
+                    shard: shard(&me, alone, self.settings),
                     id: me,
+                    disk: Disk::default(),
                     leased: true,
                     actors: BTreeMap::new(),
                     open: BTreeMap::new(),
@@ -429,8 +464,9 @@ impl World {
         }
         let effects: Vec<Effect> = std::iter::from_fn(|| shard.next_effect()).collect();
         let (mut messages, mut packets, mut count) = (Vec::new(), Vec::new(), effects.len());
-        while let Some((to, head)) = shard.next_frame(&mut OpenLinks, &mut messages) {
+        while let Some((to, head)) = shard.next_frame(&mut self.coverage, &mut messages) {
             count += messages.len();
+            messages.iter().for_each(|msg| self.coverage.sent(msg));
             packets.push(Packet {
                 from: id.clone(),
                 to: to.clone(),
@@ -524,6 +560,7 @@ impl World {
             for n in 0..3 {
                 self.install(n);
                 self.step(n, TICK);
+                self.write_disk(n);
                 while self.nodes[n]
                     .actors
                     .values()
