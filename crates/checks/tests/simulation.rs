@@ -24,7 +24,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Coverage: what must occur in [`CASE_SEEDS`] runs, since the invariants of casts, timers,
 /// watchers, hints and exports would hold vacuously otherwise.
-const CASES: [&str; 13] = [
+const CASES: [&str; 12] = [
     "exports",
     "offered copies",
     "delegated replies",
@@ -33,7 +33,6 @@ const CASES: [&str; 13] = [
     "handlers that waited in vain",
     "reports received by actors",
     "timers fired",
-    "timers quarantined",
     "changes notified in quiescent periods",
     "hints at the owner",
     "hints at another member",

@@ -51,9 +51,6 @@ pub enum Incident {
     Heard(StateReport),
     /// The handler has got the call of a timer that was due at that time.
     TimerFired { due_ms: u64 },
-    /// The timer of this operation is quarantined, and ends without its handler, since two nodes
-    /// died with its call.
-    TimerQuarantined(OpId),
 }
 
 /// The operations in a backup.
@@ -96,8 +93,7 @@ impl Actor {
         else {
             return None;
         };
-        let is_handled =
-            request.quarantined().is_none() && self.backup.deduplicate(request).is_none();
+        let is_handled = self.backup.deduplicate(request).is_none();
         (is_handled && !self.has_called).then(|| (to, self.report(key)))
     }
 
@@ -111,9 +107,6 @@ impl Actor {
         self.has_called = false;
         if let Some(retry) = self.backup.deduplicate(request) {
             return (of_retry(retry), None);
-        }
-        if request.quarantined().is_some() {
-            return self.refuse(request, now_ms);
         }
         let reply = match RequestKind::of(request) {
             RequestKind::Call(call) if call.fails && failed.insert(call.op) => {
@@ -178,19 +171,6 @@ impl Actor {
             Extra::None | Extra::Call { .. } | Extra::Timer { .. } => None,
         };
         (ran, incident)
-    }
-
-    /// Fails a quarantined request without running its handler.
-    fn refuse(&mut self, request: &Request, now_ms: u64) -> (Ran, Option<Incident>) {
-        let bare = Reply::Bare { failed: true };
-        let (reply, timer) = match RequestKind::of(request) {
-            RequestKind::Call(call) => (self.counted(&call, true), None),
-            RequestKind::Timer => (bare, self.backup.due_timer(request).and(self.state.timer)),
-            RequestKind::Watch => (bare, None),
-        };
-        self.backup.skip_timer(request);
-        let ran = self.fail(request, &reply, FailureKind::Final, now_ms);
-        (ran, timer.map(Incident::TimerQuarantined))
     }
 
     fn write(

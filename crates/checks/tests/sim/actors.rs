@@ -129,10 +129,6 @@ impl Cluster {
                 self.checker.casts.heard(report);
             }
             Some(Incident::TimerFired { .. }) => self.count("timers fired"),
-            Some(Incident::TimerQuarantined(op)) => {
-                self.count("timers quarantined");
-                self.checker.timers.quarantined(op);
-            }
             Some(Incident::Casts { .. }) | None => {}
         }
     }

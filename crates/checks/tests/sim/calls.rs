@@ -139,12 +139,9 @@ pub enum RequestKind {
 }
 
 impl RequestKind {
-    /// Parses a request, even a quarantined one.
+    /// Parses a request.
     pub fn of(request: &Request) -> Self {
-        match request
-            .quarantined()
-            .map_or(request.call(), |(_, call)| call)
-        {
+        match request.call() {
             [CALL, call @ ..] => Self::Call(decode(call)),
             other => requests::time_of(other).map_or(Self::Watch, |_| Self::Timer),
         }

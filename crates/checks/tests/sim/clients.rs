@@ -378,14 +378,7 @@ impl Cluster {
                 self.retry_or_abandon(client, false);
             }
             CallAnswer::Unknown => self.retry_or_abandon(client, true),
-            CallAnswer::Quarantined(_) => {
-                self.count("quarantined by the last node");
-                if let Some(current) = &mut self.clients.current[client] {
-                    // No attempt was executed, and there is no retry.
-                    (current.maybe, current.id) = (false, None);
-                }
-                self.retry_or_abandon(client, false);
-            }
+            CallAnswer::Quarantined(_) => self.checker.violate("a shard quarantines a request"),
             CallAnswer::Elsewhere(_) => self.checker.violate("a client is sent elsewhere"),
         }
     }

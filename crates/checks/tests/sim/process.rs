@@ -6,18 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use statekeeper_protocol::SHARDS;
 use statekeeper_protocol::engine::{CallAnswer, Engine};
 use statekeeper_protocol::membership::{Members, MembershipRecord, Timings};
-use statekeeper_protocol::shard::{Leased, Settings, Shard, TICK_MS};
+use statekeeper_protocol::shard::{Leased, Settings, Shard};
 use statekeeper_protocol::types::{ClusterId, Epoch, Key, Member, Millis, NodeId};
 use statekeeper_protocol::view::View;
 
 use super::actor::Actor;
-use super::clients::TIMEOUT_MS;
 use super::disks::Writer;
 use super::memory::Pressure;
 use super::network::{LinkId, Place};
 use super::plan::Plan;
 use super::watchers::Watcher;
-use super::workflows::{CALL_TIMEOUT_MS, Node};
+use super::workflows::Node;
 
 /// The most pending requests in one shard.
 const WAITING_MAX: usize = 160;
@@ -50,16 +49,15 @@ pub struct Driven {
 
 impl Driven {
     fn new(index: usize, me: &NodeId, view: &View, plan: &Plan) -> Self {
-        let (waiting_max, timeout_ms) = match plan.has_workflows {
-            true => (SHIPPED_WAITING_MAX, CALL_TIMEOUT_MS),
-            false => (WAITING_MAX, TIMEOUT_MS),
+        let waiting_max = match plan.has_workflows {
+            true => SHIPPED_WAITING_MAX,
+            false => WAITING_MAX,
         };
         let settings = Settings {
             index: index as u16,
             backups: plan.backups,
             waiting_max,
             tombstone_ticks: plan.tombstone_ticks,
-            timeout_ticks: (timeout_ms / TICK_MS) as u32,
             swept_at_once: Some(plan.swept_at_once),
             large_from: Some(plan.large_from),
             offered_from: Some(plan.large_from),

@@ -10,7 +10,7 @@ use statekeeper_protocol::types::{ActorKind, Key};
 
 use super::calls::{key, shard_of};
 use super::cluster::{Cluster, Event};
-use super::invariants::Repaired;
+use super::invariants::{Repaired, timers};
 use super::upgrade;
 
 /// What happened in a run, and how often.
@@ -269,7 +269,7 @@ fn probe(cluster: &mut Cluster) -> Result<(), String> {
         cluster.run_until(cluster.now + 1_000);
         for (at, process, token) in asked {
             if let Some(counted) = cluster.clients.probes.remove(&token).flatten() {
-                cluster.checker.timers.of_last_read(&counted)?;
+                timers::of_last_read(&counted)?;
                 healed.read(at, process, counted)?;
             }
         }

@@ -25,7 +25,7 @@ mod positions;
 mod possible_loss;
 mod reads_linearizable;
 mod repaired;
-mod timers;
+pub mod timers;
 mod watchers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,7 +93,6 @@ pub struct Invariants {
     /// The epochs of the views that have recovered from disks.
     restored: BTreeSet<Epoch>,
     pub casts: casts::Casts,
-    pub timers: timers::Timers,
     pub watchers: watchers::Watchers,
     pub effects: effects::Effects,
     pub poison: poison::Poison,

@@ -1,29 +1,16 @@
 //! **Timer firing** of `statekeeper::protocol`: a timer's call changes the state once, and not
-//! before its time. After healing, every timer of a surviving state has fired, unless its call was
-//! quarantined.
-
-use std::collections::BTreeSet;
+//! before its time. After healing, every timer of a surviving state has fired.
 
 use super::super::calls::Counted;
 use super::{OpId, Verdict};
 
-/// The operations whose timers were quarantined.
-#[derive(Debug, Default)]
-pub struct Timers(BTreeSet<OpId>);
-
-impl Timers {
-    pub fn quarantined(&mut self, op: OpId) {
-        self.0.insert(op);
-    }
-
-    /// A key is read after healing, when no backup has a timer any more.
-    pub fn of_last_read(&self, Counted { key, timer, .. }: &Counted) -> Verdict {
-        match timer.filter(|op| !self.0.contains(op)) {
-            Some(op) => Err(format!(
-                "timers: the timer of operation {op} of key {key} is gone, and has not fired"
-            )),
-            None => Ok(()),
-        }
+/// A key is read after healing, when no backup has a timer any more.
+pub fn of_last_read(Counted { key, timer, .. }: &Counted) -> Verdict {
+    match timer {
+        Some(op) => Err(format!(
+            "timers: the timer of operation {op} of key {key} is gone, and has not fired"
+        )),
+        None => Ok(()),
     }
 }
 

@@ -158,11 +158,7 @@ impl Actor {
             };
             return Turn::Done(Ran::Done { reply, data: None });
         }
-        let operation = Operation::of(request);
-        if request.quarantined().is_some() {
-            return Turn::Done(self.refuse_quarantined(request, operation, cx));
-        }
-        match operation {
+        match Operation::of(request) {
             Operation::Call(call) => self.judge(Handler::of(call, Candidate::request(request)), cx),
             Operation::Timer => self.fire_timer(request, cx),
             Operation::Sends(SendRequest::Deliver(delivery)) => self.receive(request, delivery, cx),
@@ -220,32 +216,6 @@ impl Actor {
     /// The oldest request.
     pub fn request(&self) -> Request {
         self.queue.front().expect("a request waits").clone()
-    }
-
-    /// Fails a request that the engine has quarantined.
-    fn refuse_quarantined(
-        &mut self,
-        request: &Request,
-        operation: Operation,
-        cx: &mut Context<'_>,
-    ) -> Ran {
-        match operation {
-            Operation::Call(call) => cx.quarantine(call.message),
-            Operation::Timer => {
-                if let Some(timer) = self.backup.skip_timer(request) {
-                    cx.quarantine(decode::<Call>(&timer.call).message);
-                }
-            }
-            Operation::Sends(SendRequest::Deliver(delivery)) if !is_page(self.key.kind()) => {
-                if !matches!(self.screen(&delivery, cx), Screening::Reply(_)) {
-                    cx.quarantine(decode::<Call>(&delivery.call).message);
-                    return self.refuse_send(request, &delivery, cx);
-                }
-            }
-            // Their callers repeat these requests.
-            Operation::Sends(_) | Operation::Job(_) | Operation::History => {}
-        }
-        self.fail(request, Failure::Quarantined, cx)
     }
 
     fn fire_timer(&mut self, request: &Request, cx: &mut Context<'_>) -> Turn {

@@ -118,11 +118,6 @@ impl Cluster {
                     false => Err(it),
                 }));
             }
-            Err(CallError::Quarantined) => {
-                let verdict = self.checker.poison.quarantined(message);
-                self.checker.judge(verdict);
-                CallEnd::Refused
-            }
             Err(CallError::NotExecuted | CallError::Failed(_)) => CallEnd::Refused,
         };
         self.checker.effects.call_ends(message, began, end);

@@ -118,9 +118,9 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Parses a request, even a quarantined one.
+    /// Parses a request.
     pub fn of(request: &Request) -> Self {
-        match request.quarantined().map_or(request.call(), |it| it.1) {
+        match request.call() {
             [CALL, call @ ..] => Self::Call(decode(call)),
             [JOB, asked @ ..] => Self::Job(codec::read(asked).expect("a request of a job")),
             [HISTORY_READ, ..] => Self::History,

@@ -85,8 +85,6 @@ pub enum CallError {
     TimedOut,
     /// The actor has failed in this way.
     Failed(Failure),
-    /// The last node has quarantined the request.
-    Quarantined,
 }
 
 /// The reply to a request. That of a wait for the disks is empty.
@@ -546,7 +544,7 @@ fn outcome_of(answer: CallAnswer) -> Outcome {
             Failure::of(&reply).map_or(Ok(reply), |it| Err(CallError::Failed(it)))
         }
         CallAnswer::Unknown | CallAnswer::Elsewhere(_) => Err(CallError::Unknown),
-        CallAnswer::Quarantined(_) => Err(CallError::Quarantined),
+        CallAnswer::Quarantined(_) => panic!("a shard quarantines a request"),
         CallAnswer::Overloaded
         | CallAnswer::Leaving
         | CallAnswer::NotServing
