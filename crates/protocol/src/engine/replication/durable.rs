@@ -288,7 +288,7 @@ mod tests {
     use super::*;
     use crate::defect::breaks;
     use crate::engine::tests::*;
-    use crate::engine::{Engine, Input, RecordSink, key_max};
+    use crate::engine::{Engine, Input, Ran, RecordSink, key_max};
     use crate::types::{ActorKind, StoreId};
     use crate::view::View;
 
@@ -450,6 +450,26 @@ mod tests {
         let refused = [(0, CallAnswer::Overloaded)];
         assert_eq!(answers(&shard.ask(0, durable(0))), refused);
         assert_eq!(answers(&shard.ask(0, request(0))), []);
+    }
+
+    #[test]
+    fn the_replies_to_durable_reads_stay_within_the_quota_of_bytes() {
+        const BYTES_MAX: usize = 32_000;
+        let mut shard = owner();
+        shard.engine = shard.engine.with_bytes_max(BYTES_MAX);
+        for token in 2..=4 {
+            shard.ask(token, durable(token.into()));
+        }
+        let read = Ran::Done {
+            reply: vec![1; 10_000].into(),
+            data: None,
+        };
+        let effects = Vec::from_iter((2..=4).flat_map(|_| shard.ran_with(read.clone())));
+        assert_eq!(answers(&effects), [(4, CallAnswer::Unknown)]);
+        assert!(shard.engine.held_bytes() <= BYTES_MAX);
+        checkpoint(&mut shard);
+        let synced = Msg::Synced(version(&shard, 1));
+        assert_eq!(answers(&shard.hear("b@h", synced)).len(), 3);
     }
 
     #[test]

@@ -189,8 +189,8 @@ impl Owner<'_> {
             self.own.end_deferral();
         }
         let (cx, slot) = (self.cx, (self.own.key(), &*self.own));
-        if durable::applies(cx, handled.pending().request()) && !planted.has(Defect::DelegatedEarly)
-        {
+        let awaits_disks = durable::applies(cx, handled.pending().request());
+        if awaits_disks && !planted.has(Defect::DelegatedEarly) {
             self.durable.ask(cx, slot, handled.ver(), out);
         } else if changed && leased && self.pending_requests.has_capacity(0) {
             handled.set_delegated(delegation::send(cx, slot, &handled, false, out));
@@ -199,11 +199,17 @@ impl Owner<'_> {
         if changed {
             self.own.replicate(self.cx.tick, out);
         }
+        // Such a reply stays in memory even if the keepers have its version.
+        if awaits_disks {
+            self.shed(out);
+        }
         let needs_new_ack = changed && self.cx.layout.backups() > 0;
         if !needs_new_ack || is_read || planted.has(Defect::ReplyBeforeAck) {
             self.send_replies(leased, out);
         }
-        self.shed(out);
+        if !awaits_disks {
+            self.shed(out);
+        }
     }
 
     /// Whether the dedup window may contain this request, which then may have been a write.
