@@ -146,7 +146,8 @@ pub enum ToMembers {
 pub struct Cluster {
     pub now: u64,
     pub(super) sequence: u64,
-    pub(super) events: BTreeMap<(u64, u64), Event>,
+    /// Events are large, and the map would spend its time moving them.
+    pub(super) events: BTreeMap<(u64, u64), Box<Event>>,
     pub rng: Rng,
     /// A second RNG, for passivations and other choices that must not disturb the first.
     pub(super) side_rng: Rng,
@@ -273,7 +274,8 @@ impl Cluster {
 
     pub fn after(&mut self, delay: u64, event: Event) {
         self.sequence += 1;
-        self.events.insert((self.now + delay, self.sequence), event);
+        self.events
+            .insert((self.now + delay, self.sequence), Box::new(event));
     }
 
     /// Runs events until that time, or until an invariant is violated.
@@ -292,7 +294,7 @@ impl Cluster {
                 self.events.insert((until, sequence), event);
                 continue;
             }
-            self.happen(event);
+            self.happen(*event);
         }
         self.now = self.now.max(time);
     }

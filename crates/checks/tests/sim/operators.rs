@@ -97,10 +97,11 @@ impl Cluster {
     pub fn end_all_faults(&mut self) {
         self.faults.stopped = true;
         let all = take(&mut self.events).into_iter();
-        let (fault_ends, others) = all.partition(|(_, event)| matches!(event, Event::FaultEnd(_)));
+        let (fault_ends, others) =
+            all.partition(|(_, event)| matches!(**event, Event::FaultEnd(_)));
         self.events = others;
         for event in fault_ends.into_values() {
-            self.happen(event);
+            self.happen(*event);
         }
         for pair in self.network.partitions() {
             self.end_fault(FaultEnd::Partition(vec![pair]));

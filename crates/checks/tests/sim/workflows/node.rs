@@ -183,7 +183,9 @@ impl Cluster {
         };
         let (me, node) = (&process.members.me().id, &mut process.node);
         node.conditions = node.conditions.next(me, view, left, now_ms);
-        node.ledger.install(me, view);
+        if self.plan.has_workflows {
+            node.ledger.install(me, view);
+        }
         let staying = view.ids().filter(|id| !view.leaving.contains(id));
         let before = std::mem::replace(&mut node.staying, staying.cloned().collect());
         if before.iter().any(|id| !view.contains(id)) || view.waits() {
