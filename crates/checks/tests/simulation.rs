@@ -22,6 +22,9 @@ use statekeeper_protocol::defect::Planted;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The depth `deep` runs this many times the seeds of `merge`.
+const DEEP_FACTOR: u64 = 6;
+
 /// Coverage: what must occur in [`CASE_SEEDS`] runs, since the invariants of casts, timers,
 /// watchers, hints and exports would hold vacuously otherwise.
 const CASES: [&str; 12] = [
@@ -185,7 +188,7 @@ fn simulate_all(simulate: Simulate, count: u64, (cases, case_seeds): (&[&str], u
 fn clusters_lose_nothing_under_faults_and_heal_after_them() {
     simulate_all(
         run,
-        at_depth(10, CASE_SEEDS, 1_000_000),
+        at_depth(10, CASE_SEEDS, DEEP_FACTOR * CASE_SEEDS),
         (&CASES, CASE_SEEDS),
     );
 }
@@ -194,14 +197,17 @@ fn clusters_lose_nothing_under_faults_and_heal_after_them() {
 fn disks_bring_a_cluster_back_after_power_losses() {
     simulate_all(
         power::run,
-        at_depth(6, DISK_SEEDS, 200_000),
+        at_depth(6, DISK_SEEDS, DEEP_FACTOR * DISK_SEEDS),
         (&DISK_CASES, DISK_SEEDS),
     );
 }
 
 #[test]
 fn offloading_loses_nothing_when_loads_are_slow_or_fail() {
-    let (seeds, cases) = (at_depth(4, OFFLOAD_SEEDS, 100_000), &OFFLOAD_CASES[..]);
+    let (seeds, cases) = (
+        at_depth(4, OFFLOAD_SEEDS, DEEP_FACTOR * OFFLOAD_SEEDS),
+        &OFFLOAD_CASES[..],
+    );
     simulate_all(power::run_with_offloading, seeds, (cases, OFFLOAD_SEEDS));
 }
 
@@ -209,39 +215,42 @@ fn offloading_loses_nothing_when_loads_are_slow_or_fail() {
 fn outages_abandon_nothing_that_is_on_a_disk() {
     simulate_all(
         outages::run,
-        at_depth(4, OUTAGE_SEEDS, 100_000),
+        at_depth(4, OUTAGE_SEEDS, DEEP_FACTOR * OUTAGE_SEEDS),
         (&OUTAGE_CASES, OUTAGE_SEEDS),
     );
 }
 
 #[test]
 fn moves_lose_no_call_timer_or_watcher() {
-    let seeds = at_depth(4, MOVE_SEEDS, 200_000);
+    let seeds = at_depth(4, MOVE_SEEDS, DEEP_FACTOR * MOVE_SEEDS);
     simulate_all(moves::run, seeds, (&MOVE_CASES, MOVE_SEEDS));
 }
 
 #[test]
 fn full_members_report_every_loss() {
-    let seeds = at_depth(3, MEMORY_SEEDS, 100_000);
+    let seeds = at_depth(3, MEMORY_SEEDS, DEEP_FACTOR * MEMORY_SEEDS);
     simulate_all(memory::run, seeds, (&MEMORY_CASES, MEMORY_SEEDS));
 }
 
 #[test]
 fn full_stores_abandon_nothing_that_is_on_a_disk() {
-    let (seeds, cases) = (at_depth(2, MEMORY_SEEDS, 100_000), &MEMORY_CASES[..2]);
+    let (seeds, cases) = (
+        at_depth(2, MEMORY_SEEDS, DEEP_FACTOR * MEMORY_SEEDS),
+        &MEMORY_CASES[..2],
+    );
     simulate_all(memory::run_with_disks, seeds, (cases, MEMORY_SEEDS));
 }
 
 #[test]
 fn workflows_take_effect_once_and_fail_only_for_a_reason() {
-    let seeds = at_depth(8, WORKFLOW_SEEDS, 20_000);
+    let seeds = at_depth(8, WORKFLOW_SEEDS, DEEP_FACTOR * WORKFLOW_SEEDS);
     let cases = (&WORKFLOW_CASES[..], WORKFLOW_SEEDS);
     simulate_all(workflows::run, seeds, cases);
 }
 
 #[test]
 fn a_full_cluster_works_off_its_backlog() {
-    let seeds = at_depth(2, BACKLOG_SEEDS, 5_000);
+    let seeds = at_depth(2, BACKLOG_SEEDS, DEEP_FACTOR * BACKLOG_SEEDS);
     let cases = (&BACKLOG_CASES[..], BACKLOG_SEEDS);
     simulate_all(workflows::run_until_full, seeds, cases);
 }

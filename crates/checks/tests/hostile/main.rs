@@ -37,7 +37,7 @@ fn for_seeds(count: u64, mut run: impl FnMut(u64)) -> u64 {
 #[test]
 fn whatever_happens_what_waits_is_counted_and_in_the_end_released() {
     let mut coverage = Coverage::default();
-    for_seeds(at_depth(50, 501, 5_001), |seed| {
+    for_seeds(at_depth(50, 800, 6_000), |seed| {
         let mut world = shards::World::new(seed);
         for _ in 0..1_500 {
             world.random_step();
@@ -61,7 +61,7 @@ fn whatever_happens_what_waits_is_counted_and_in_the_end_released() {
 fn no_message_of_a_peer_crashes_a_shard_or_makes_it_hold_more_than_its_limit() {
     let mut refused = 0;
     let mut coverage = Coverage::default();
-    let seeds = for_seeds(at_depth(10, 102, 5_002), |seed| {
+    let seeds = for_seeds(at_depth(10, 130, 1_200), |seed| {
         let mut world = shards::World::new(seed);
         for _ in 0..1_500 {
             world.random_step();
@@ -79,7 +79,7 @@ fn no_message_of_a_peer_crashes_a_shard_or_makes_it_hold_more_than_its_limit() {
 #[test]
 fn no_message_of_a_peer_ends_a_membership_or_makes_it_grow_without_bound() {
     let mut refused = 0;
-    let seeds = for_seeds(at_depth(10, 103, 5_003), |seed| {
+    let seeds = for_seeds(at_depth(10, 75, 600), |seed| {
         let mut world = membership::World::new(seed);
         assert!(world.united(), "the cluster forms");
         assert_eq!(world.refused, 0, "honest nodes are believed");

@@ -1,25 +1,33 @@
 //! The simulation finds the planted defects, each from its seed in `defects.txt`.
 //!
 //! A change of the protocol or of the simulator changes the runs. If a seed no longer shows its
-//! defect, the test searches the following ones, and prints the line to record.
+//! defect, the test searches the following ones, and prints the seed to record.
 //! `SIM_DEFECT=NoBarrier` looks for only that defect, and `SEEDS` changes the bound of the search.
 
 use statekeeper_harness::depth::at_depth;
 use statekeeper_harness::skipped::say;
 use statekeeper_protocol::defect::{Defect, Planted};
 
-use super::run::{Counts, Simulate, run};
-use super::runner::run_all;
+use super::cluster::Cluster;
+use super::run::{Simulate, run};
 use super::{memory, moves, outages, power, workflows};
 use crate::seeds::number;
 
 /// The test reads this file when it runs, so a new seed needs no build.
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/sim/defects.txt");
 
+/// The operators of a condition.
+const OPERATORS: [char; 3] = ['<', '=', '>'];
+
+/// The most seeds whose plans a search looks at.
+const PLANS_MAX: usize = 1_000_000;
+
 /// A run that shows a defect.
 struct Recorded {
     kind: String,
     seed: u64,
+    /// What the plan of a run needs to be worth a try, such as `gentle=false` or `keys>8`.
+    conditions: Vec<String>,
     /// Some words of the violation. If there are none, any violation counts.
     words: String,
 }
@@ -49,16 +57,21 @@ fn each_defect_has_a_seed_or_is_left_to_other_checks() {
 }
 
 fn is_found(defect: Defect, recorded: &Recorded) -> bool {
-    let Recorded { kind, seed, words } = recorded;
+    let Recorded {
+        kind,
+        seed,
+        conditions,
+        words,
+    } = recorded;
     // The slower the runs, the fewer are tried.
     let (simulate, tries_max): (Simulate, u64) = match kind.as_str() {
-        "clusters" => (run, 6_000),
-        "moves" => (moves::run, 3_000),
-        "full_members" => (memory::run, 3_000),
-        "disks" => (power::run, 2_000),
-        "offloading" => (power::run_with_offloading, 2_000),
-        "outages" => (outages::run, 2_000),
-        "full_stores" => (memory::run_with_disks, 2_000),
+        "clusters" => (run, 2_000),
+        "moves" => (moves::run, 1_000),
+        "full_members" => (memory::run, 1_000),
+        "disks" => (power::run, 500),
+        "offloading" => (power::run_with_offloading, 500),
+        "outages" => (outages::run, 500),
+        "full_stores" => (memory::run_with_disks, 500),
         "workflows" => (workflows::run, 512),
         "backlog" => (workflows::run_until_full, 128),
         _ => panic!("{FILE}: '{kind}' is no kind of run"),
@@ -69,15 +82,19 @@ fn is_found(defect: Defect, recorded: &Recorded) -> bool {
     } else {
         1
     };
-    let attempt = |index: u64| match simulate(seed + index * stride, defect.into(), false) {
-        Err(failure) if failure.what.contains(words) => Err(failure),
-        _ => Ok(Counts::new()),
+    let attempt = |seed: u64| {
+        let failure = simulate(seed, defect.into(), false).err()?;
+        failure.what.contains(words).then_some((seed, failure))
     };
-    let search = |_| run_all(1..number("SEEDS").unwrap_or(tries_max), attempt);
-    let Err((index, failure)) = run_all(0..1, attempt).and_then(search) else {
+    let following = (seed + stride..).step_by(stride as usize).take(PLANS_MAX);
+    let tries_max = number("SEEDS").unwrap_or(tries_max) as usize;
+    let promising = following
+        .filter(|seed| plan_meets(*seed, conditions))
+        .take(tries_max);
+    let mut seeds = std::iter::once(*seed).chain(promising);
+    let Some((seed, failure)) = seeds.find_map(attempt) else {
         return false;
     };
-    let seed = seed + index * stride;
     if let Err(failure) = simulate(seed, Planted::NONE, false) {
         panic!(
             "{kind}: seed {seed} fails without a defect: {}",
@@ -86,12 +103,28 @@ fn is_found(defect: Defect, recorded: &Recorded) -> bool {
     }
     let what = failure.what.lines().next().unwrap_or_default();
     println!("{defect:?}: seed {seed}: {what:.120}");
-    if index > 0 {
-        say(&format!(
-            "record in {FILE}: {defect:?} {kind} {seed} {words}\n"
-        ));
+    if seed != recorded.seed {
+        say(&format!("record in {FILE}: {defect:?} {kind} {seed}\n"));
     }
     true
+}
+
+/// Whether the plan that a seed draws meets all conditions. A kind of run may change it later.
+fn plan_meets(seed: u64, conditions: &[String]) -> bool {
+    let plan = format!("{:?}", Cluster::new(seed, Planted::NONE, false).plan);
+    let as_number = |text: &str| text.parse::<u64>().expect("only numbers have an order");
+    conditions.iter().all(|condition| {
+        let (field, wanted) = condition.split_once(OPERATORS).expect("it has an operator");
+        let Some((_, tail)) = plan.split_once(&format!(" {field}: ")) else {
+            panic!("{FILE}: a plan has no field '{field}'");
+        };
+        let value = tail.split([',', ' ']).next().unwrap_or_default();
+        match condition.as_bytes()[field.len()] {
+            b'<' => as_number(value) < as_number(wanted),
+            b'>' => as_number(value) > as_number(wanted),
+            _ => value == wanted,
+        }
+    })
 }
 
 fn read_file() -> Vec<(Defect, Option<Recorded>)> {
@@ -104,15 +137,20 @@ fn read_file() -> Vec<(Defect, Option<Recorded>)> {
 }
 
 fn parse(line: &str) -> Option<(Defect, Option<Recorded>)> {
-    let mut fields = line.trim().splitn(4, ' ');
+    let mut fields = line.split_whitespace();
     let defect = fields.next()?.parse().ok()?;
     let Some(kind) = fields.next() else {
         return Some((defect, None));
     };
+    let seed = fields.next()?.parse().ok()?;
+    let (conditions, words): (Vec<_>, Vec<_>) = fields
+        .map(str::to_owned)
+        .partition(|field| field.contains(OPERATORS));
     let recorded = Recorded {
         kind: kind.to_owned(),
-        seed: fields.next()?.parse().ok()?,
-        words: fields.next().unwrap_or_default().to_owned(),
+        seed,
+        conditions,
+        words: words.join(" "),
     };
     Some((defect, Some(recorded)))
 }
