@@ -125,6 +125,9 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
             numbers("an Erase", key, *gen_, *ver)?;
             is_top(layout, "an Erase", key, "from", from)
         }
+        // The sender has handled this request itself, and then lost the actor. An id of a node
+        // would make it look new, so it has only that of its client.
+        Msg::Forward { request, .. } if request.again && request.once => Ok(()),
         Msg::Forward { key, request, .. } if request.id.is_none() => Err(format!(
             "got a request for {key:?} without an id; expected an id in every forwarded request"
         )),
@@ -223,7 +226,7 @@ mod tests {
     //! Tests which messages a shard rejects, and what it reports to the operator.
 
     use crate::engine::tests::*;
-    use crate::engine::{Effect, Input, Msg};
+    use crate::engine::{Effect, Input, Msg, Request};
     use crate::types::Epoch;
 
     #[test]
@@ -248,6 +251,21 @@ mod tests {
             msg,
         });
         assert_eq!(effects, [Effect::ShowView(id("a@h"))]);
+    }
+
+    #[test]
+    fn the_retry_of_a_former_owner_needs_only_the_id_of_its_client() {
+        for (again, once) in [(true, true), (true, false), (false, true)] {
+            let mut shard = Fixture::owner_of_an_unacked_version();
+            let request = Request {
+                payload: data("an id of 16 bytes"),
+                again,
+                once,
+                ..Request::default()
+            };
+            let effects = shard.hear("c@h", shard.forward(5, request));
+            assert_eq!(runs(&effects), usize::from(again && once));
+        }
     }
 
     #[test]
