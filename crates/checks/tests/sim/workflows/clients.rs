@@ -94,6 +94,8 @@ impl Cluster {
         let ClientCall { message, began, .. } = call;
         // A graceful shutdown may fail the calls of its own node.
         let is_stopping = self.processes[&p].node.shutdown.is_some();
+        // A retransmission that finds its key unavailable cannot rule out an earlier attempt.
+        let is_in_outage = !self.processes[&p].members.view().outages().is_empty();
         let end = match outcome {
             Ok(_) if call.is_answered => {
                 self.count("durable answers");
@@ -113,9 +115,11 @@ impl Cluster {
                 // The owner holds the reply to such a call until the disks of its copies have it.
                 let is_by_copies = call.durable_since.is_some_and(|it| it.is_by_copies);
                 let verdict = outcomes.is_unknown(message, began, call.is_answered || is_by_copies);
-                return self.checker.judge(verdict.or_else(|it| match is_stopping {
-                    true => Ok(()),
-                    false => Err(it),
+                return self.checker.judge(verdict.or_else(|it| {
+                    match is_stopping || is_in_outage {
+                        true => Ok(()),
+                        false => Err(it),
+                    }
                 }));
             }
             Err(CallError::NotExecuted | CallError::Failed(_)) => CallEnd::Refused,
