@@ -292,7 +292,11 @@ impl Loader<'_> {
             return;
         };
         self.set_damaged(key, stub, data.is_none());
-        let is_open = |it: &Load| it.version == version && it.stage == LoadStage::Reading;
+        // A slow read outlasts its load, and then serves the next one. Otherwise no load of a disk
+        // that is always so slow would end.
+        let is_open = |load: &Load| {
+            load.version == version && matches!(load.stage, LoadStage::Queued | LoadStage::Reading)
+        };
         if self.loads.by_key.get(key).is_some_and(is_open) {
             self.finish(key, data, out);
         }

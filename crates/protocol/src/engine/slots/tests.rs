@@ -4,7 +4,8 @@
 use crate::blob::Blob;
 use crate::engine::tests::{Fixture, id, is_refusal, ranked, request, sent_to, view};
 use crate::engine::{
-    Effect, Headroom, Input, Msg, Offloaded, RecordSink, RecoveredRecords, Selection, WindowUpdate,
+    Effect, Headroom, Input, KeyVersion, Msg, Offloaded, RecordSink, RecoveredRecords, Selection,
+    WindowUpdate,
 };
 use crate::stub::tests::large;
 use crate::stub::{DAMAGED, Stub};
@@ -131,6 +132,23 @@ fn a_restore_ends_the_wait_for_the_store_cache() {
     let want = Msg::Want { key: key.clone() };
     let effects = shard.hear("b@h", Msg::Offer { key, gen_, ver });
     assert!(sent_to("b@h", &effects).contains(&&want), "{effects:?}");
+}
+
+#[test]
+fn a_read_that_outlasts_its_load_serves_the_next_one() {
+    let mut shard = with_stubs(1, buffers(1, 0));
+    let version = KeyVersion {
+        key: shard.key.clone(),
+        gen_: Epoch(1),
+        ver: 1,
+    };
+    let fetch = Msg::Fetch(version.clone());
+    let read = loads(shard.hear("b@h", fetch.clone())).remove(0);
+    (0..20).for_each(|_| drop(shard.step(Input::Tick)));
+    assert_eq!(loads(shard.hear("b@h", fetch)), []);
+    let effects = shard.step(loaded(read, Some(large(b'a'))));
+    let fetched = Msg::Fetched(version, Some(large(b'a')));
+    assert_eq!(sent_to("b@h", &effects), [&fetched]);
 }
 
 #[test]
