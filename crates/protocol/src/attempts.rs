@@ -82,8 +82,7 @@ pub enum Ruling {
 pub enum MessageId {
     /// A request, by the id of its client, or else by that of its node.
     Request(RequestId),
-    /// A send, by its stream and a hash of its time and its call. Release 0.2.18 has the number of
-    /// the send in place of the hash, so each release counts only its own attempts.
+    /// A send, by its stream and its number.
     Send(u64, u64),
     /// One round of a timer, by its name and its time.
     Timer(SmolStr, u64),

@@ -1,12 +1,10 @@
 //! Decides which requests, sends and timers may have been on a lost node. The rule is in
 //! `attempts.rs`. This file touches no state.
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
-
 use super::super::attempts::{Candidate, MessageId};
 use super::super::conditions::ClusterConditions;
 use super::super::engine::Request;
-use super::super::sends::Delivery;
+use super::super::sends::{Delivery, NUMBERS_PER_MS};
 use super::super::snapshot::StoredTimer;
 use super::super::types::Epoch;
 
@@ -26,18 +24,14 @@ impl Candidate {
     /// If the sender's node was lost too, the delivery says so. Otherwise the request does, unless
     /// it has timed out meanwhile. So a receiver that was activated after a loss also suspects all
     /// sends from before.
-    ///
-    /// Nothing here depends on the number of the send, which changes when the receiver's floor
-    /// passes it. Equal sends share an id, but the outcome of each drops the evidence before the
-    /// next one begins.
     pub fn send(
         delivery: &Delivery,
         request: &Request,
         (gen_, conditions): (Epoch, &ClusterConditions),
     ) -> Self {
-        let since_ms = delivery.made_ms;
+        let since_ms = delivery.number / NUMBERS_PER_MS;
         let is_older = gen_ >= conditions.last_loss.0 && since_ms <= conditions.last_loss.1;
-        let id = MessageId::Send(delivery.stream, xxh3_64_with_seed(&delivery.call, since_ms));
+        let id = MessageId::Send(delivery.stream, delivery.number);
         Self::new(id, request, delivery.is_on_probation || is_older, since_ms)
     }
 
@@ -64,7 +58,6 @@ mod tests {
     use super::super::super::attempts::{AttemptLog, Ruling};
     use super::super::super::blob::Blob;
     use super::super::super::defect::{Defect, Planted, breaks};
-    use super::super::super::sends::NUMBERS_PER_MS;
     use super::super::super::types::{ActorKind, Key};
     use super::*;
 
@@ -73,21 +66,6 @@ mod tests {
         let mut conditions = ClusterConditions::default();
         (conditions.last_loss, conditions.is_repairing) = ((Epoch(5), 10_000), is_repairing);
         conditions
-    }
-
-    fn made_at(made_ms: u64) -> Delivery {
-        Delivery {
-            from: Key::new(ActorKind(1), "a"),
-            stream: 1,
-            number: made_ms * NUMBERS_PER_MS,
-            after: None,
-            made_ms,
-            call: Blob::EMPTY,
-            has_or_else: false,
-            wants_result: false,
-            is_on_probation: false,
-            forgotten: Vec::new(),
-        }
     }
 
     fn ruling(message: &Candidate, conditions: &ClusterConditions) -> Option<Ruling> {
@@ -140,28 +118,20 @@ mod tests {
     }
 
     #[test]
-    fn a_send_that_is_renumbered_keeps_its_evidence_and_its_probation() {
-        let conditions = after_loss(false);
-        let candidate =
-            |delivery| Candidate::send(&delivery, &Request::default(), (Epoch(5), &conditions));
-        let first = candidate(made_at(9_000));
-        let renumbered = Delivery {
-            number: 15_000 * NUMBERS_PER_MS,
-            ..made_at(9_000)
-        };
-        assert_eq!(candidate(renumbered), first);
-        let other_call = Delivery {
-            call: Blob::from(b"other"),
-            ..made_at(9_000)
-        };
-        assert_ne!(candidate(other_call).id, first.id);
-        assert_ne!(candidate(made_at(9_001)).id, first.id);
-    }
-
-    #[test]
     fn a_send_from_before_a_loss_is_on_probation_if_its_receiver_was_activated_since() {
         let of = |made_ms, gen_| {
-            let delivery = made_at(made_ms);
+            let delivery = Delivery {
+                from: Key::new(ActorKind(1), "a"),
+                stream: 1,
+                number: made_ms * NUMBERS_PER_MS,
+                after: None,
+                made_ms,
+                call: Blob::EMPTY,
+                has_or_else: false,
+                wants_result: false,
+                is_on_probation: false,
+                forgotten: Vec::new(),
+            };
             let (request, conditions) = (Request::default(), after_loss(true));
             ruling(
                 &Candidate::send(&delivery, &request, (Epoch(gen_), &conditions)),
