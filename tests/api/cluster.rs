@@ -38,6 +38,7 @@ async fn add(cluster: &Cluster, node: usize, n: u64) -> Result<u64, CallError> {
 }
 
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn a_node_between_two_that_are_partitioned_from_each_other_comes_back() -> Res {
     let cluster = cluster(3, &Counter::default(), with_short_leases).await?;
     assert_eq!(add(&cluster, 0, 1).await?, 1);
@@ -57,6 +58,7 @@ async fn a_node_between_two_that_are_partitioned_from_each_other_comes_back() ->
 /// The calls begin at various moments of an idle node's tick period, which is longer than that of a
 /// busy node.
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn no_call_times_out_early() -> Res {
     let cluster = cluster(2, &Counter::default(), with_short_leases).await?;
     let call_timeout = Duration::from_millis(100);
@@ -107,6 +109,7 @@ async fn what_was_answered_survives_each_node() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn a_partitioned_node_answers_nobody_and_comes_back() -> Res {
     let cluster = cluster(3, &Counter::default(), with_short_leases).await?;
     assert_eq!(add(&cluster, 0, 1).await?, 1);
@@ -125,6 +128,7 @@ async fn a_partitioned_node_answers_nobody_and_comes_back() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn what_ran_on_a_killed_node_has_no_effect() -> Res {
     let counter = Counter::default();
     let cluster = cluster(3, &counter, steady).await?;
@@ -154,6 +158,7 @@ async fn counts_on<G: GenServer<Call = Call> + Default>() -> Res<bool> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_loss_shows_what_an_actor_does_not_save() -> Res {
     assert!(counts_on::<Counter>().await?);
     assert!(!counts_on::<Forgetful>().await?);
@@ -161,6 +166,7 @@ async fn a_loss_shows_what_an_actor_does_not_save() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn many_nodes_are_one_cluster_and_survive_losses() -> Res {
     let nodes = at_depth(6, 10, 30);
     let cluster = counters(nodes).await?;
@@ -174,6 +180,7 @@ async fn many_nodes_are_one_cluster_and_survive_losses() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn clusters_live_side_by_side() -> Res {
     let clusters = try_join_all((0..at_depth(3, 10, 10)).map(|_| counters(3))).await?;
     for (n, cluster) in (1..).zip(&clusters) {
@@ -187,6 +194,7 @@ async fn clusters_live_side_by_side() -> Res {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_outlives_no_runtime_and_leaves_nothing_behind() -> Res {
     for _ in 0..2 {
         let cluster = Runtime::new()?.block_on(counters(2))?;

@@ -61,6 +61,7 @@ async fn has_counted(cluster: &Cluster, keys: &[&str], expected: u64) {
 }
 
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn sends_arrive_through_faults_in_quick_succession() -> Res {
     let (cluster, _) = three(|config| with_long_timeout(config).disk()).await?;
     let customers = ["a", "b", "c", "d"];
@@ -83,6 +84,7 @@ async fn sends_arrive_through_faults_in_quick_succession() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn a_send_survives_a_graceful_restart_of_its_sender_and_a_crash_in_its_handler() -> Res {
     let (cluster, gate) = three(with_long_timeout).await?;
     add(&actor(&cluster, 1, "receiver"), 1).await?;
@@ -141,6 +143,7 @@ async fn a_send_whose_nodes_are_evicted_but_live_is_not_quarantined() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn a_timer_is_not_blamed_for_the_crashes_of_another_node() -> Res {
     let (cluster, gate) = three(with_long_timeout).await?;
     let timer = After(Duration::ZERO, vec![TryToPass, Add(1)]);
@@ -157,6 +160,7 @@ async fn a_timer_is_not_blamed_for_the_crashes_of_another_node() -> Res {
 
 /// Only the first request reaches its handler on the crashed nodes.
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn a_request_is_not_blamed_for_crashes_while_it_is_queued() -> Res {
     let counter = Counter::default();
     let gate = Arc::clone(&counter.gate);

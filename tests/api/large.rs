@@ -90,6 +90,7 @@ impl GenServer for Shelves {
 
 /// A map that is deserialized again has another order, which would make the next patch useless.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_refusal_reloads_only_a_state_that_it_has_changed() -> Res {
     let cluster = cluster(2, &Shelves, steady).await?;
     let shelf = cluster.node(0).actor::<Shelves>("one");

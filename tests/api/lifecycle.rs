@@ -95,6 +95,7 @@ fn all_who_ask_hear_why_a_node_stopped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_stops_when_any_actor_of_its_inside_ends_and_another_can_start() {
     alone(async {
         let mut ended = 0;
@@ -203,6 +204,7 @@ fn record_of(name: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow"]
 fn who_waits_for_an_answer_of_a_node_that_ends_hears_that_it_got_lost() {
     alone(async {
         let node = start("a").await;

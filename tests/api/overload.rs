@@ -273,12 +273,14 @@ fn overload(suspicion: &str, goes_on: bool) -> Res {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flood_is_refused_while_a_stopped_node_is_evicted() -> Res {
     let suspicion = at_depth("8000", "20000", "20000");
     reexec::in_roles(serve, || overload(suspicion, false))
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flood_is_refused_while_a_stopped_node_stays_a_member() -> Res {
     reexec::in_roles(serve, || overload("120000", true))
 }

@@ -100,6 +100,7 @@ async fn a_request_evens_the_load_and_no_call_or_cast_is_lost_or_handled_twice()
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_request_ends_while_actors_are_passivated_and_activated_again() -> Res {
     let idle = Duration::from_millis(300);
     let builder = move |config| steady(Config { idle, ..config });
@@ -143,6 +144,7 @@ async fn actors_move_by_themselves_but_in_a_test_only_if_it_asks() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn locality_outranks_balance() -> Res {
     let cluster = start().await?;
     let caller = |key: usize| if key < 10 { 2 } else { 0 };
@@ -163,6 +165,7 @@ async fn locality_outranks_balance() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_actor_that_is_never_idle_moves_with_its_timer_and_its_followers() -> Res {
     let cluster = start().await?;
     let repeat = Every(Duration::from_millis(100), add_and_cast());
@@ -197,6 +200,7 @@ async fn an_actor_that_is_never_idle_moves_with_its_timer_and_its_followers() ->
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_request_reports_an_actor_that_stays_because_its_handler_waits() -> Res {
     let shared = Counter::default();
     let cluster = cluster(3, &shared, steady).await?;
@@ -219,6 +223,7 @@ async fn a_request_reports_an_actor_that_stays_because_its_handler_waits() -> Re
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_node_that_has_left_says_that_it_cannot_rebalance() -> Res {
     let cluster = start().await?;
     cluster.node(0).leave().await?;

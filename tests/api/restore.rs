@@ -97,11 +97,13 @@ async fn due_timers_wait_for_the_repeated_import_of_a_node_that_died() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn due_timers_wait_for_a_repeated_import_that_replaces() -> Res {
     restore_through_a_kill_and_a_power_loss(true).await
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_failed_import_raises_an_alarm_until_its_actors_are_resumed() -> Res {
     let cluster = three().await?;
     let (importer, other) = (cluster.node(0), cluster.node(1));
@@ -138,6 +140,7 @@ async fn a_failed_import_raises_an_alarm_until_its_actors_are_resumed() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_paused_actor_takes_calls_keeps_its_old_events_and_is_exported_with_its_timers() -> Res {
     let old = solo(Account).await?;
     actor::<Account>(&old, "ann").call(Call::Emit).await?;
@@ -176,6 +179,7 @@ async fn send_waits_for_ann(node: &Node) -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_replaced_actor_takes_no_send_until_its_import_has_succeeded() -> Res {
     let (node, ann) = (solo(Account).await?, line("ann", &[]));
     let lines = format!("{ann}bad\n");
@@ -189,6 +193,7 @@ async fn a_replaced_actor_takes_no_send_until_its_import_has_succeeded() -> Res 
 
 /// Such a shell resumes each actor that has jobs, but does not ask for the pause.
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_actor_with_jobs_is_paused_also_by_a_shell_of_the_previous_release() -> Res {
     let (old, node) = (solo(Account).await?, solo(Account).await?);
     actor::<Account>(&old, "ann").call(Call::Start).await?;
@@ -223,6 +228,7 @@ async fn an_actor_with_jobs_is_paused_also_by_a_shell_of_the_previous_release() 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_actor_is_resumed_before_all_lines_are_durable_or_after_a_cold_start() -> Res {
     let cluster = three().await?;
     let node = cluster.node(0);

@@ -101,16 +101,19 @@ async fn restart_under_load(owner: usize, (callers, len): (u64, usize)) -> Res {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn graceful_restarts_of_a_third_node_fail_none_of_many_callers() -> Res {
     restart_under_load(0, (512, 0)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_graceful_restart_of_the_owner_fails_none_of_many_callers() -> Res {
     restart_under_load(2, (512, 0)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn graceful_restarts_lose_no_long_reply() -> Res {
     restart_under_load(2, (32, 70_000)).await
 }
@@ -118,6 +121,7 @@ async fn graceful_restarts_lose_no_long_reply() -> Res {
 /// Each wave has several times the bytes that fill the reply cache. No further request follows that
 /// could acknowledge them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn an_actor_continues_after_its_replies_have_filled_the_cache() -> Res {
     let cluster = start(0).await?;
     let counter = cluster.node(1).actor::<Counter>(KEY);

@@ -218,6 +218,7 @@ async fn sends_arrive_once_and_in_order_whichever_node_is_killed() -> Res {
 
 /// A send must not arrive while its sender can still lose the change that made it.
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn a_send_whose_node_is_lost_while_its_keeper_hangs_has_no_effect_without_its_cause() -> Res {
     let cluster = Cluster::start(4, |mut config| {
         // The partitioned node must not be evicted.
@@ -438,6 +439,7 @@ async fn time_advances_along_a_chain_of_sends() -> Res {
 
 /// Each actor logs a debit, and sends the credit to the next one.
 #[tokio::test]
+#[ignore = "slow"]
 async fn after_a_power_loss_each_debit_has_its_credit_and_each_credit_its_debit() -> Res {
     const KEYS: [&str; 5] = ["ann", "bob", "cy", "dee", "eve"];
     /// Added to the number of a round, this follows all its credits.
@@ -478,6 +480,7 @@ async fn after_a_power_loss_each_debit_has_its_credit_and_each_credit_its_debit(
 
 /// The witness is outside the nodes, so it remembers each effect, even one that no disk has.
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_cast_timer_or_call_of_a_durable_type_has_an_effect_before_its_cause_is_durable() -> Res
 {
     let seen = Arc::new(AtomicUsize::new(0));

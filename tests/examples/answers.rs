@@ -13,6 +13,7 @@ use statekeeper_harness::process::Res;
 use tokio::net::TcpListener;
 
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn a_browser_gets_each_word_once_although_the_node_is_killed() -> Res<()> {
     if !Browser::is_there("an answer in a browser") {
         return Ok(());

@@ -27,6 +27,7 @@ const TEST: &str = "examples::chat::two_browsers_see_the_same_lines_while_nodes_
 const LINES: usize = 200;
 
 #[test]
+#[ignore = "slow"]
 fn two_browsers_see_the_same_lines_while_nodes_are_killed() -> Res<()> {
     reexec::in_roles(run_node, drive)
 }

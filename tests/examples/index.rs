@@ -53,6 +53,7 @@ fn the_index_follows_each_change_and_deletion_under_simulated_faults() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_index_outgrows_one_state_and_survives_a_kill() -> Res {
     const LISTINGS: u64 = 300;
     let builder = |config| {

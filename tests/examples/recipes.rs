@@ -187,6 +187,7 @@ async fn whichever_node_is_killed_the_recipes_hold() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn two_accounts_that_pay_each_other_at_the_same_time_both_come_to_an_end() -> Res {
     let (cluster, _dir) = start().await?;
     pay_each_other(&cluster.node(FRONT), 2, |number| {
@@ -214,6 +215,7 @@ fn simulate(test: impl AsyncFn(Sim) -> Res) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_accepted_payment_is_credited_once_under_simulated_faults() {
     simulate(async |sim| {
         let client = async |from: usize| {
@@ -260,6 +262,7 @@ async fn bags(sim: &Sim) -> Res<Vec<(u64, u64)>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn of_two_bids_for_one_sword_one_wins_and_each_refused_bidder_learns_why() {
     simulate(async |sim| {
         let refusal = async |names, price| bid(&sim, names, price).await.unwrap_err();
@@ -277,6 +280,7 @@ fn of_two_bids_for_one_sword_one_wins_and_each_refused_bidder_learns_why() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_trades_neither_lose_nor_duplicate_gold_or_swords_under_simulated_faults() {
     simulate(async |sim| {
         let client = async |buyer| {
@@ -302,6 +306,7 @@ fn random_trades_neither_lose_nor_duplicate_gold_or_swords_under_simulated_fault
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_guide_shows_the_recipes_as_they_are_tested() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     for (recipe, page) in [

@@ -23,6 +23,7 @@ const WANTED: u64 = 20;
 const IN_STOCK: u64 = 500;
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn each_order_buys_once_while_a_backend_is_killed() -> Res {
     let cluster = Cluster::start(4, |config| {
         match BACKENDS.contains(&number_of(&config.name)) {

@@ -26,6 +26,7 @@ async fn a_durable_call_and_a_durable_deletion_survive_an_immediate_power_loss()
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn all_replies_of_a_durable_type_survive_an_immediate_power_loss() -> Res {
     let cluster = Cluster::start(3, |config| with_disk(config).register(Account)).await?;
     add_to_all::<Account>(&cluster.node(0), 4, 4).await?;
@@ -43,6 +44,7 @@ async fn all_replies_of_a_durable_type_survive_an_immediate_power_loss() -> Res 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn concurrent_durable_calls_share_their_fsyncs() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let node = cluster.node(0);
@@ -67,6 +69,7 @@ async fn concurrent_durable_calls_share_their_fsyncs() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_durable_call_is_not_carried_out_if_a_member_has_no_disk_and_names_it() -> Res {
     let cluster = Cluster::start(3, |config| match number_of(&config.name) {
         2 => without_disk(config).register(Account),

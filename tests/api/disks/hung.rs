@@ -25,6 +25,7 @@ async fn kept_by(owner: &Node, keeper: &Node) -> Res<[String; 2]> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_hung_disk_delays_only_the_actors_with_a_copy_on_it() -> Res {
     let (cluster, data) = three_with_data(with_disk).await?;
     let [node, other, hung] = [0, 1, 2].map(|at| cluster.node(at));

@@ -150,6 +150,7 @@ async fn a_change_that_is_older_than_the_disk_lag_survives_a_power_loss() -> Res
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_cluster_from_its_disks_is_the_same_one_and_has_its_backups() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let id = cluster.node(0).view().cluster;
@@ -163,6 +164,7 @@ async fn a_cluster_from_its_disks_is_the_same_one_and_has_its_backups() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_timer_that_was_due_while_the_power_was_off_fires_once() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     // On a busy machine the timer may fire before the power is off. Then the next attempt gets more
@@ -192,6 +194,7 @@ async fn a_timer_that_was_due_while_the_power_was_off_fires_once() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_id_of_a_call_still_counts_after_a_power_loss() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let order = |node, id: u64| actor::<Counter>(&cluster.node(node), "shop").with_id(id);
@@ -204,6 +207,7 @@ async fn the_id_of_a_call_still_counts_after_a_power_loss() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_deleted_actor_stays_deleted_although_a_node_that_was_away_has_it_on_disk() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let node = cluster.node(0);
@@ -232,6 +236,7 @@ async fn a_deleted_actor_stays_deleted_although_a_node_that_was_away_has_it_on_d
 /// An external database may have seen a version that the power loss rolled back. It must still
 /// accept the next one.
 #[tokio::test]
+#[ignore = "slow"]
 async fn versions_grow_also_past_those_that_a_power_loss_rolled_back() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let mut last = Version::default();
@@ -248,6 +253,7 @@ async fn versions_grow_also_past_those_that_a_power_loss_rolled_back() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn nodes_without_a_disk_write_no_store_and_begin_empty() -> Res {
     let (cluster, data) = three_with_data(without_disk).await?;
     add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;

@@ -91,6 +91,7 @@ fn has_alarm(nodes: &[Node], kind: AlarmKind) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_cluster_holds_more_than_its_memory_through_a_failover_and_a_power_loss() -> Res {
     const ALL: Range<usize> = 0..2 * FILLING;
     let _turn = TURN.lock().await;
@@ -333,7 +334,6 @@ async fn beside_one_full_disk_overwrites_end_with_full_and_reads_go_on() -> Res 
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn an_owner_passivates_actors_for_a_keeper_with_less_memory() -> Res {
     let _turn = TURN.lock().await;
     let (cluster, _) = start_with_data(2, limited).await?;

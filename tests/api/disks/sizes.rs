@@ -70,6 +70,7 @@ fn bytes_in(store_dir: &Path) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_largest_state_comes_back_with_its_last_small_change() -> Res {
     let cluster = Cluster::start(3, |config| with_disk(config).register(Shelf)).await?;
     let (node, first) = (cluster.node(0), noise(1, VALUE_BYTES_MAX - 1_024));
@@ -87,6 +88,7 @@ async fn the_largest_state_comes_back_with_its_last_small_change() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_files_stay_below_their_limit_under_many_changes_and_nothing_is_lost() -> Res {
     const SHELVES: u64 = 12;
     const ROUNDS: u64 = 40;
@@ -118,6 +120,7 @@ async fn the_files_stay_below_their_limit_under_many_changes_and_nothing_is_lost
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn at_the_limit_answers_go_on_and_the_node_says_so_and_restarts_fix_it() -> Res {
     let builder = |config| with_disk(config).register(Shelf).disk_max(LIMIT);
     let cluster = Cluster::start(2, builder).await?;
@@ -150,6 +153,7 @@ async fn at_the_limit_answers_go_on_and_the_node_says_so_and_restarts_fix_it() -
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_limit_that_is_too_small_is_refused() {
     let refused = Cluster::start(2, |config| with_disk(config).disk_max(LIMIT - 1)).await;
     let error = refused.expect_err("the limit is too small").to_string();

@@ -198,6 +198,7 @@ async fn a_solo_node_refuses_the_store_of_a_member() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_store_of_a_solo_node_can_bootstrap_a_cluster() -> Res {
     let solo = tempdir()?;
     run("node1", solo.path(), 1).await?;

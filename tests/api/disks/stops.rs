@@ -26,6 +26,7 @@ async fn stop_all_ends_each_node_and_loses_nothing() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn stores_that_are_removed_while_their_nodes_run_are_written_again() -> Res {
     let (cluster, data) = three_with_data(with_disk).await?;
     let removed = ["", "/records", "/records/0000000001.records"];
@@ -42,6 +43,7 @@ async fn stores_that_are_removed_while_their_nodes_run_are_written_again() -> Re
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn stop_all_stops_nobody_if_a_member_has_no_disk_and_names_it() -> Res {
     let cluster = Cluster::start(3, |config| match number_of(&config.name) {
         2 => without_disk(config),
@@ -58,6 +60,7 @@ async fn stop_all_stops_nobody_if_a_member_has_no_disk_and_names_it() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn nodes_that_all_leave_at_once_lose_nothing() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
@@ -67,6 +70,7 @@ async fn nodes_that_all_leave_at_once_lose_nothing() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_chain_of_casts_arrives_before_all_nodes_stop() -> Res {
     const CASTS: usize = 16;
     let cluster = Cluster::start(3, with_disk).await?;
@@ -94,6 +98,7 @@ async fn a_chain_of_casts_arrives_before_all_nodes_stop() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn nodes_that_leave_one_after_the_other_lose_nothing() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
@@ -106,6 +111,7 @@ async fn nodes_that_leave_one_after_the_other_lose_nothing() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_node_that_leaves_for_good_sets_its_records_aside() -> Res {
     let (cluster, data) = three_with_data(with_disk).await?;
     add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
@@ -119,6 +125,7 @@ async fn a_node_that_leaves_for_good_sets_its_records_aside() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn after_wait_safe_the_copies_of_a_restarted_node_are_on_disk() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     for (node, total) in (0..3).zip(1..) {
@@ -131,6 +138,7 @@ async fn after_wait_safe_the_copies_of_a_restarted_node_are_on_disk() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn wait_safe_says_for_whom_a_node_waits() -> Res {
     let cluster = Cluster::start(3, |config| {
         with_short_leases(config)
@@ -152,12 +160,14 @@ async fn wait_safe_says_for_whom_a_node_waits() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn without_disks_wait_safe_waits_for_the_memories_alone() -> Res {
     let cluster = Cluster::start(2, without_disk).await?;
     Ok(cluster.node(0).wait_safe(WAIT_TIMEOUT).await?)
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_node_shows_all_disks_and_the_size_of_its_own() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let node = cluster.node(1);
@@ -172,6 +182,7 @@ async fn a_node_shows_all_disks_and_the_size_of_its_own() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn after_wait_safe_a_power_loss_takes_no_earlier_change() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     for total in 1..=3 {

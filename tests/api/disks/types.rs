@@ -70,6 +70,7 @@ async fn a_type_that_stays_off_the_disk_does_not_come_back() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_frontend_does_not_write_the_backups_of_a_type_that_stays_off_the_disk() -> Res {
     let (cluster, data) = three_with_data(|config| match number_of(&config.name) {
         0 => with_disk(config).register(Cache),
@@ -80,6 +81,7 @@ async fn a_frontend_does_not_write_the_backups_of_a_type_that_stays_off_the_disk
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_type_that_stays_off_the_disk_still_survives_a_node() -> Res {
     let cluster = Cluster::start(3, |config| with_disk(config).register(Cache)).await?;
     add_to_all::<Cache>(&cluster.node(0), 1, 1).await?;
@@ -88,6 +90,7 @@ async fn a_type_that_stays_off_the_disk_still_survives_a_node() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_type_that_the_next_release_takes_off_the_disk_does_not_come_back() -> Res {
     let release = Release::default();
     let (cluster, data) = release
@@ -110,6 +113,7 @@ async fn a_type_that_the_next_release_takes_off_the_disk_does_not_come_back() ->
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_type_that_nobody_registers_is_kept_and_exported_under_its_name() -> Res {
     let release = Release::default();
     let (cluster, data) = release

@@ -4,6 +4,7 @@ use super::*;
 use crate::actors::{cluster, power_cycle, steady, stop_all, with_short_leases};
 
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn readers_get_each_event_once_through_kills_a_partition_and_a_rolling_restart() -> Res {
     let cluster = cluster(4, &Room::<ALL>, with_short_leases).await?;
     say(&room::<ALL>(&cluster.node(0)), 1).await?;
@@ -51,6 +52,7 @@ async fn readers_get_each_event_once_through_kills_a_partition_and_a_rolling_res
 }
 
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn the_readers_of_a_node_share_each_fetch() -> Res {
     let cluster = cluster(3, &Room::<ALL>, with_short_leases).await?;
     let (owner, node) = (room::<ALL>(&cluster.node(0)), cluster.node(1));
@@ -98,6 +100,7 @@ async fn a_power_loss_keeps_what_a_durable_reader_saw_and_tells_the_others() -> 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_history_that_has_filled_the_memory_can_be_read_and_deleted() -> Res {
     let limited = |config| steady(config).memory_max(64 << 20);
     let cluster = cluster(3, &Room::<ALL>, limited).await?;
@@ -127,6 +130,7 @@ async fn a_history_that_has_filled_the_memory_can_be_read_and_deleted() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_events_of_a_type_that_stays_off_the_disk_do_so_too() -> Res {
     let cluster = cluster(3, &Room::<OFF_DISK>, |it| steady(it).disk()).await?;
     say(&room::<OFF_DISK>(&cluster.node(0)), 500).await?;

@@ -34,6 +34,7 @@ async fn a_refused_first_call_creates_no_actor() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_retry_hears_the_same_refusal_and_never_that_it_was_carried_out() -> Res {
     let cluster = Hall::default().cluster(steady).await?;
     let ask = async |node| {

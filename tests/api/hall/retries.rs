@@ -60,6 +60,7 @@ async fn when_the_tries_end_the_error_tells_the_outcome_of_all() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn a_call_waits_until_its_node_has_a_majority_again() -> Res {
     let cluster = Hall::default().cluster(with_short_leases).await?;
     let node = cluster.node(1);

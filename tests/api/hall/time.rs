@@ -70,6 +70,7 @@ async fn timers_are_set_changed_and_cancelled_by_name_and_fire_in_order() -> Res
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn rounds_go_on_in_step_after_errors_panics_and_the_loss_of_their_node() -> Res {
     let hall = Hall::default();
     let cluster = hall.cluster(steady).await?;

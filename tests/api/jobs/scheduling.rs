@@ -52,6 +52,7 @@ fn rebalancing(config: Config) -> NodeBuilder {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn waiting_jobs_move_to_idle_nodes_and_none_begins_twice() -> Res {
     let (cluster, outside) = cluster(rebalancing).await?;
     fan_out(&cluster.node(0), 90).await?;
@@ -62,6 +63,7 @@ async fn waiting_jobs_move_to_idle_nodes_and_none_begins_twice() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn jobs_that_wait_for_the_limit_of_their_type_move_too() -> Res {
     let (cluster, outside) = cluster(rebalancing).await?;
     start_limited(&cluster.node(0), 12).await?;
@@ -73,6 +75,7 @@ async fn jobs_that_wait_for_the_limit_of_their_type_move_too() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_operator_spreads_running_jobs_also_without_automatic_rebalancing() -> Res {
     let (cluster, outside) = cluster(|it| steady(it).jobs_max(20)).await?;
     fan_out(&cluster.node(0), 30).await?;
@@ -90,6 +93,7 @@ async fn an_operator_spreads_running_jobs_also_without_automatic_rebalancing() -
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_node_that_stops_lets_its_attempts_finish_and_begins_none() -> Res {
     // The drain leaves the attempts enough time on a busy machine.
     let (cluster, outside) = cluster(|it| steady(it).drain(Duration::from_secs(10))).await?;
@@ -114,6 +118,7 @@ async fn a_node_that_stops_lets_its_attempts_finish_and_begins_none() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_retry_keeps_the_id_through_a_kill_and_an_export() -> Res {
     let (cluster, outside) = cluster(steady).await?;
     let tuned = |to| Call::StartTuned(wait("done"), to);
@@ -144,6 +149,7 @@ async fn a_retry_keeps_the_id_through_a_kill_and_an_export() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_failure_of_a_discarded_job_says_that_it_must_not_be_retried() -> Res {
     let (node, _outside) = solo(Node::builder("test")).await?;
     start(&actor(&node, "ann"), wait("done")).await?;

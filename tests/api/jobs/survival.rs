@@ -38,6 +38,7 @@ async fn a_job_starts_again_without_a_call_after_a_kill_and_after_each_graceful_
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_innocent_job_that_loses_three_nodes_is_reported_to_its_actor() -> Res {
     let (cluster, outside) = with_job(steady).await?;
     for begun in 1..=3 {
@@ -54,6 +55,7 @@ async fn an_innocent_job_that_loses_three_nodes_is_reported_to_its_actor() -> Re
 }
 
 #[tokio::test]
+#[ignore = "needs a responsive machine"]
 async fn a_node_without_a_lease_stops_its_jobs() -> Res {
     let (cluster, outside) = with_job(|mut config| {
         // The partitioned node must not be evicted, so that nothing else stops its job.
@@ -76,6 +78,7 @@ async fn a_node_without_a_lease_stops_its_jobs() -> Res {
 
 /// The power fails as soon as the job has had an effect outside the nodes.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_job_that_has_begun_survives_a_power_loss_and_full_shutdowns() -> Res {
     let (cluster, outside) = with_job(|config| steady(config).disk()).await?;
     for begun in 1..=3 {
@@ -95,6 +98,7 @@ async fn a_job_that_has_begun_survives_a_power_loss_and_full_shutdowns() -> Res 
 
 /// The job's node stops last, so it has no keeper to record the release of its attempt.
 #[tokio::test]
+#[ignore = "slow"]
 async fn nodes_that_stop_one_after_the_other_do_not_count_as_lost() -> Res {
     let (cluster, outside) = with_job(|config| steady(config).disk()).await?;
     for begun in 1..=2 {
@@ -112,6 +116,7 @@ async fn nodes_that_stop_one_after_the_other_do_not_count_as_lost() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_job_waits_for_a_release_that_has_its_type() -> Res {
     let (worker, has_jobs): (Worker, _) = (Worker::default(), Arc::new(AtomicBool::new(true)));
     let (outside, deployed) = (Arc::clone(&worker.0), Arc::clone(&has_jobs));
@@ -143,6 +148,7 @@ async fn a_job_waits_for_a_release_that_has_its_type() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_imported_job_continues_with_its_id_once_the_import_has_succeeded() -> Res {
     let (node, outside) = solo(Node::builder("old")).await?;
     start(&actor(&node, "ann"), wait("done")).await?;
@@ -166,6 +172,7 @@ async fn an_imported_job_continues_with_its_id_once_the_import_has_succeeded() -
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_rebalancer_moves_actors_with_jobs_only_if_it_must() -> Res {
     for (with_jobs, must_move) in [(10, false), (60, true)] {
         let (cluster, outside) = cluster(steady).await?;

@@ -91,6 +91,7 @@ async fn until_a_state_fits(node: &Node) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_full_cluster_delivers_its_backlog_and_then_grows_again() -> Res {
     let (stage, reached) = watch::channel(0);
     let builder = move |config| limited(config).register(Depot(reached.clone()));
@@ -162,6 +163,7 @@ impl<const IS_LIMITED: bool> GenServer for Room<IS_LIMITED> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn one_event_under_a_lowered_retention_frees_a_full_cluster() -> Res {
     let (release, released) = watch::channel(1);
     let builder = move |config| match *released.borrow() {

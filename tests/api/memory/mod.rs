@@ -167,6 +167,7 @@ async fn the_replies_to_reads_do_not_fill_a_full_cluster_further() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_write_to_a_full_keeper_is_not_done_and_a_timer_waits_for_headroom() -> Res {
     let sized = |config: Config| {
         let is_small = number_of(&config.name) == 1;
@@ -218,6 +219,7 @@ async fn a_write_to_a_full_keeper_is_not_done_and_a_timer_waits_for_headroom() -
 
 #[tokio::test]
 #[cfg(target_os = "linux")]
+#[ignore = "slow"]
 async fn the_memory_of_the_program_counts_against_the_budget() -> Res {
     let own = std::hint::black_box(vec![1_u8; BUDGET as usize]);
     let node = limited(Config::new("crowded")).solo().start().await?;
@@ -231,6 +233,7 @@ async fn the_memory_of_the_program_counts_against_the_budget() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_budget_too_small_for_any_node_is_refused() {
     let started = limited(Config::new("tiny"))
         .memory_max(BUDGET - 1)
@@ -313,6 +316,7 @@ async fn a_cold_start_without_the_memory_for_its_records_says_what_it_needs_and_
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn alarms_rise_before_the_limits_of_a_state_of_actors_and_of_the_disk() -> Res {
     let builder = |mut config: Config| {
         (config.actors_max, config.timings) = (400, STEADY);

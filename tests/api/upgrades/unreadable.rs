@@ -107,6 +107,7 @@ async fn an_unreadable_timer_send_and_job_are_reported_and_can_be_discarded() ->
 
 /// Bob has no state, so any node may activate it for the next delivery.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_discarded_send_is_refused_also_on_another_node() -> Res {
     let cluster = with_old_work().await?;
     let (node, _) = reported(&cluster, "bob", UnreadableKind::Send).await;
@@ -117,6 +118,7 @@ async fn a_discarded_send_is_refused_also_on_another_node() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn unreadable_work_survives_an_export_and_continues_under_a_release_that_reads_it() -> Res {
     let lines = export(&with_old_work().await?.node(1)).await?;
     let cluster = Cluster::start(3, release(2)).await?;
@@ -138,6 +140,7 @@ async fn unreadable_work_survives_an_export_and_continues_under_a_release_that_r
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_timer_waits_for_the_rollback_and_a_discarded_job_gets_its_failed_call() -> Res {
     let cluster = Cluster::start(3, release(1)).await?;
     let node = cluster.node(0);
@@ -165,6 +168,7 @@ async fn a_timer_waits_for_the_rollback_and_a_discarded_job_gets_its_failed_call
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_actors_of_a_removed_type_are_reported_kept_imported_and_deleted() -> Res {
     let cluster = Cluster::start(3, release(1)).await?;
     for key in ["ann", "bob"] {
@@ -196,6 +200,7 @@ async fn the_actors_of_a_removed_type_are_reported_kept_imported_and_deleted() -
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_unreadable_or_else_call_waits_for_a_release_that_reads_it() -> Res {
     let cluster = Cluster::start(3, release(2)).await?;
     let lines = old_work().replace("Refund", "Remind");
@@ -210,6 +215,7 @@ async fn an_unreadable_or_else_call_waits_for_a_release_that_reads_it() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_type_is_renamed_with_an_export_and_an_import() -> Res {
     let cluster = Cluster::start(3, |it| steady(it).disk().register(Hasty)).await?;
     let (node, call) = (cluster.node(0), |to| HastyCall::Try(0, to));
@@ -247,6 +253,7 @@ impl GenServer for Renamed {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn each_typed_value_of_a_line_is_converted_and_a_mistake_is_named() -> Res {
     let node = solo(statekeeper_harness::wallet::later::Wallet::<3>).await?;
     let lines = old_work()
@@ -322,6 +329,7 @@ impl GenServer for Hasty {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_send_or_a_timer_that_could_never_be_read_is_refused_at_once() -> Res {
     let hasty = solo(Hasty).await?;
     for way in 0..3 {

@@ -44,6 +44,7 @@ async fn a_migrated_actor_runs_only_on_nodes_that_can_read_it_and_no_call_fails(
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn after_a_rollback_a_migrated_actor_waits_and_then_moves_to_the_first_upgraded_node() -> Res
 {
     let cluster = Cluster::start(3, release(2)).await?;
@@ -90,6 +91,7 @@ async fn after_a_rollback_a_migrated_actor_waits_and_then_moves_to_the_first_upg
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn states_and_events_are_migrated_when_read_and_a_command_rewrites_the_states() -> Res {
     let cluster = Cluster::start(3, release(1)).await?;
     for (key, euros) in [("ann", 5), ("bob", 7), ("cy", 1), ("rich", u64::MAX)] {
@@ -128,6 +130,7 @@ async fn states_and_events_are_migrated_when_read_and_a_command_rewrites_the_sta
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_old_node_leaves_a_new_event_to_the_upgraded_ones() -> Res {
     let cluster = Cluster::start(3, release(1)).await?;
     cluster.upgrade(0, release(2)).await?;
@@ -172,6 +175,7 @@ impl GenServer for Faulty {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_sends_to_an_actor_whose_migration_panics_or_is_too_large_wait_for_a_fix() -> Res {
     let cluster = Cluster::start(3, release(1)).await?;
     for (key, euros) in [("ann", 1), ("bob", 2)] {

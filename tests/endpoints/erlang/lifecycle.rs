@@ -45,6 +45,7 @@ fn monitors_and_links_of_a_name_outlast_a_crash_and_end_with_the_listener() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_spawned_function_is_a_process_that_links_and_monitors_see_end() {
     with_shell(|_, _, shell| {
         shell.check(&[
@@ -82,6 +83,7 @@ fn ticks_keep_a_connection_that_is_idle_and_one_under_backpressure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn casts_count_although_their_sender_has_hung_up() {
     with_shell(|epmd, scene, shell| {
         let casts = "gen_server:cast({lab, N}, wait), gen_server:cast({lab, N}, {open, 2}), rpc:call(N, lab, echo, [1]), disconnect_node(N)";
@@ -95,6 +97,7 @@ fn casts_count_although_their_sender_has_hung_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_listener_registers_when_epmd_comes_when_it_comes_back_and_when_its_name_is_free() {
     let Some(mut epmd) = Epmd::start() else {
         return;
@@ -122,6 +125,7 @@ fn a_listener_registers_when_epmd_comes_when_it_comes_back_and_when_its_name_is_
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_closing_listener_executes_and_answers_what_it_has_read() {
     with_shell(|_, scene, shell| {
         let asked = "monitor_node(N, true), gen_server:cast({lab, N}, wait), Last = gen_server:send_request({lab, N}, {echo, 1}), net_adm:ping(N)";

@@ -129,6 +129,7 @@ fn an_unknown_outcome_is_told_as_such() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_key_makes_a_request_count_once_on_whichever_node() {
     let three = Three::start(steady);
     let keyed = |line: &str, key: &str| Request::new(line).header("idempotency-key", key);
@@ -181,6 +182,7 @@ fn lists_continue_page_by_page_on_any_node_and_places_name_owner_and_keepers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stream_has_each_new_state_whichever_node_is_lost_and_ends_when_its_own_leaves() {
     let three = Three::start(steady);
     let [a, b, c] = &three.apis;

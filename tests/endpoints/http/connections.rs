@@ -70,6 +70,7 @@ fn a_refusal_before_the_body_has_arrived_leaves_the_connection_usable() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_body_gets_its_refusal_and_need_not_be_sent() {
     let (_runtime, _node, api) = solo(|it| it);
     let large = post("/servers/account/a", &" ".repeat(8 << 20));
@@ -83,6 +84,7 @@ fn a_large_body_gets_its_refusal_and_need_not_be_sent() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_draining_node_answers_and_closes_each_connection() {
     let (runtime, node) = start_solo(Node::builder("solo").drain(WAIT_TIMEOUT));
     let api = Api::open(&runtime, &node, |it| it);
@@ -111,6 +113,7 @@ fn a_draining_node_answers_and_closes_each_connection() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hundreds_of_clients_connect_before_the_server_accepts_one() {
     let runtime = Runtime::new().expect("a runtime");
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"));
@@ -125,6 +128,7 @@ fn hundreds_of_clients_connect_before_the_server_accepts_one() {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "slow"]
 fn a_client_that_does_not_read_holds_little_memory_in_the_kernel() {
     let runtime = Runtime::new().expect("a runtime");
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"));
@@ -153,6 +157,7 @@ fn a_client_that_does_not_read_holds_little_memory_in_the_kernel() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_client_that_half_closes_gets_its_reply_from_a_retry() {
     let (_runtime, _node, api) = solo(|it| it);
     let add = post("/servers/account/a", r#"{"Add": 1}"#).header("idempotency-key", "1");
@@ -166,6 +171,7 @@ fn a_client_that_half_closes_gets_its_reply_from_a_retry() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_request_may_have_a_hundred_headers() {
     let (runtime, node) = start_solo(Node::builder("solo"));
     let own = own_server(&runtime, &node);
@@ -178,6 +184,7 @@ fn a_request_may_have_a_hundred_headers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_the_server_refuses_or_closes_is_counted() {
     let (runtime, node, api) = solo(|it| it);
     let own = own_server(&runtime, &node);

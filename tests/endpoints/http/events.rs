@@ -159,6 +159,7 @@ fn a_stream_reports_dropped_events_and_a_deletion_and_goes_on() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stream_resumes_on_another_node_after_its_last_id() {
     let Three {
         cluster, runtime, ..
@@ -248,6 +249,7 @@ fn chromium_resumes_a_stream_that_has_ended_before_its_first_event() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_dashboard_shows_the_latest_events_of_the_selected_actor() -> Res {
     if !Browser::is_there("events on the dashboard") {
         return Ok(());

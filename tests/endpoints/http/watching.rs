@@ -193,6 +193,7 @@ fn a_node_that_has_stopped_is_not_alive() {
 }
 
 #[test]
+#[ignore = "needs a responsive machine"]
 fn a_node_without_a_majority_lives_is_not_ready_and_has_an_alarm_until_it_is_back() {
     let Three {
         apis: [a, b, _],
@@ -237,6 +238,7 @@ fn a_node_without_a_majority_lives_is_not_ready_and_has_an_alarm_until_it_is_bac
 }
 
 #[test]
+#[ignore = "slow"]
 fn too_few_nodes_for_the_backups_are_an_alarm() {
     let runtime = Runtime::new().expect("a runtime");
     let cluster = Cluster::start(3, |mut config| {

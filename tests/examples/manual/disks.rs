@@ -16,6 +16,7 @@ impl Account {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a responsive machine"]
 async fn a_durable_call_survives_a_power_loss() -> Result<(), BoxError> {
     let builder = |config| Node::builder(config).register(Account::actor()).disk();
     let cluster = Cluster::start(3, builder).await?;

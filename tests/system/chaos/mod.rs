@@ -210,11 +210,13 @@ mod planted {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn answers_before_the_backup_are_found() {
         assert_detected("ReplyBeforeAck", 3, &[Fault::UnplugLong]);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn retries_that_are_carried_out_again_are_found() {
         assert_detected("NoDedup", 3, &[Fault::FreezeShort]);
     }

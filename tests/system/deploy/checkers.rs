@@ -36,6 +36,7 @@ fn check(what: &str, probe: &[&str], checker: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn systemd_knows_every_setting_of_the_unit() {
     // The validator checks that the binary exists.
     let sandbox = Sandbox::new();
@@ -51,6 +52,7 @@ fn systemd_knows_every_setting_of_the_unit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn kubernetes_knows_every_field_of_its_file() {
     let validate = ["python3", "-m", "kubernetes_validate", "--strict"];
     let probe = [&validate[..], &["--version"]].concat();
@@ -59,6 +61,7 @@ fn kubernetes_knows_every_field_of_its_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_image_builds_a_binary_or_an_example_by_its_name() {
     // As cargo does, the mock puts an example into a directory of its own.
     let cargo = r#"cargo() { to=target/release; [ "$4" = --bin ] || to=$to/examples; mkdir -p $to; echo "$4 $5" >"$to/$5"; }"#;
@@ -82,11 +85,13 @@ fn the_image_builds_a_binary_or_an_example_by_its_name() {
 /// Kubernetes runs a hook at each stop, including a full shutdown. With `leave` in the hook, the
 /// pods would empty their volumes.
 #[test]
+#[ignore = "slow"]
 fn the_pods_stop_by_sigterm_alone() {
     assert!(!files::pods_have_hooks());
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_platform_lets_a_node_drain_and_leave_before_it_kills() {
     let help = Sandbox::new().run(&["--help"], "").stdout;
     let (_, option) = help.split_once("--http-drain <MS>").expect("the option");

@@ -17,6 +17,7 @@ const OF_PROMETHEUS: [&str; 2] = ["job", "instance"];
 type Names = BTreeMap<String, BTreeSet<String>>;
 
 #[test]
+#[ignore = "slow"]
 fn the_dashboard_shows_each_metric_and_label_of_a_node_and_no_other() {
     let metrics = metrics_of_a_node();
     let mut shown = Names::new();

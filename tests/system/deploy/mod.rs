@@ -221,6 +221,7 @@ fn systemd_starts_a_node_again_that_hangs_and_no_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn when_most_containers_vanish_at_once_their_successors_recover_from_their_stores() {
     let Some(containers) = Containers::new() else {
         return;
@@ -234,6 +235,7 @@ fn when_most_containers_vanish_at_once_their_successors_recover_from_their_store
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_same_containers_run_an_example_and_its_guardian_reports_a_crash() {
     let Some(containers) = Containers::new() else {
         return;
@@ -256,6 +258,7 @@ fn the_same_containers_run_an_example_and_its_guardian_reports_a_crash() {
 /// Nobody can know that the containers are gone for good: their successors have different names and
 /// different stores.
 #[test]
+#[ignore = "slow"]
 fn when_most_containers_vanish_with_their_volumes_the_others_show_the_command_that_helps() {
     let Some(containers) = Containers::new() else {
         return;
@@ -278,6 +281,7 @@ fn when_most_containers_vanish_with_their_volumes_the_others_show_the_command_th
 }
 
 #[test]
+#[ignore = "slow"]
 fn pods_go_through_a_year_without_a_loss() {
     if let Some(pods) = Pods::new() {
         simulate_a_year(&pods);
@@ -287,6 +291,7 @@ fn pods_go_through_a_year_without_a_loss() {
 /// Two of three pods are lost at once, and come back. The pods that were removed earlier, as the
 /// file describes, do not.
 #[test]
+#[ignore = "slow"]
 fn pods_that_were_scaled_down_are_not_waited_for() {
     let Some(pods) = Pods::new() else { return };
     (0..5).for_each(|_| pods.start());

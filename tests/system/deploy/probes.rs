@@ -50,6 +50,7 @@ fn curl(url: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_pod_that_waits_for_others_is_alive_but_not_ready() {
     let Some(pods) = Pods::new().filter(|_| has("curl")) else {
         return;
@@ -100,6 +101,7 @@ fn with_one_full_volume_all_pods_return_to_the_service() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn prometheus_reads_the_metrics_of_a_pod_that_is_not_ready_and_nothing_else() {
     let Some(pods) = Pods::new().filter(|_| has("curl")) else {
         return;
@@ -118,6 +120,7 @@ fn prometheus_reads_the_metrics_of_a_pod_that_is_not_ready_and_nothing_else() {
 
 /// Swarm uses the image's health check, and lets a container discover only those that pass it.
 #[test]
+#[ignore = "slow"]
 fn a_container_that_waits_for_others_is_healthy_for_the_image_but_not_for_compose() {
     let Some(containers) = Containers::new().filter(|_| has("curl") && has("busybox")) else {
         return;
@@ -134,6 +137,7 @@ fn a_container_that_waits_for_others_is_healthy_for_the_image_but_not_for_compos
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_machine_that_waits_for_others_is_alive_but_not_ready() {
     let for_balancer = UNIT.lines().find(|line| line.starts_with("#Environment="));
     let settings = &for_balancer.expect("a line to add")[1..];

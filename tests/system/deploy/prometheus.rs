@@ -163,6 +163,7 @@ fn prometheus_scrapes_through_a_rotation_and_alerts_on_a_lost_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_manual_shows_the_alerts_of_the_file() {
     let manual = include_str!("../../../docs/monitoring.md");
     let (_, block) = manual.split_once("```yaml\n").expect("the rules");

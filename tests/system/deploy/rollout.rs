@@ -52,6 +52,7 @@ impl Rollout {
 }
 
 #[test]
+#[ignore = "slow"]
 fn kubernetes_leaves_the_update_to_the_script() {
     let set = files::resource("StatefulSet", "app");
     assert_eq!(set["spec"]["updateStrategy"]["type"], "OnDelete");
@@ -60,6 +61,7 @@ fn kubernetes_leaves_the_update_to_the_script() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_pod_is_replaced_after_all_have_confirmed_that_it_is_safe() {
     let rollout = Rollout::run("");
     rollout.completes(&["app-2", "app-1", "app-0"]);
@@ -69,6 +71,7 @@ fn each_pod_is_replaced_after_all_have_confirmed_that_it_is_safe() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_update_continues_when_the_pod_that_is_down_is_back() {
     for state in ["terminating", "missing", "starting"] {
         Rollout::run(&format!("pod app-0 new {state}")).completes(&["app-2", "app-1"]);
@@ -76,6 +79,7 @@ fn an_interrupted_update_continues_when_the_pod_that_is_down_is_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_outdated_pod_that_is_down_goes_first() {
     for state in ["crashed", "stuck"] {
         Rollout::run(&format!("pod app-0 old {state}")).completes(&["app-0", "app-2", "app-1"]);
@@ -83,11 +87,13 @@ fn an_outdated_pod_that_is_down_goes_first() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bad_release_stops_at_one_pod() {
     Rollout::run("wanted_revision=bad").aborts(&["app-2"], "app-2 is not ready");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bad_release_is_undone_even_if_the_other_pods_are_too_few_to_be_safe() {
     let setup = "wanted_revision=old; pod app-2 bad crashed
         on_wait_safe() { grep -q ready app-2; }";
@@ -95,12 +101,14 @@ fn a_bad_release_is_undone_even_if_the_other_pods_are_too_few_to_be_safe() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_pod_is_replaced_while_two_are_down() {
     let rollout = Rollout::run("pod app-0 old stuck; pod app-1 old crashed");
     rollout.aborts(&[], "app-0 and app-1 are not ready");
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_pod_with_a_process_is_replaced_while_copies_are_missing() {
     for state in ["ready", "stuck"] {
         let unsafe_cluster = "on_wait_safe() { echo 'not safe yet' >&2; false; }";
@@ -111,17 +119,20 @@ fn no_pod_with_a_process_is_replaced_while_copies_are_missing() {
 
 /// The other nodes repair the loss within seconds, long before Kubernetes notices it.
 #[test]
+#[ignore = "slow"]
 fn no_pod_is_replaced_while_a_lost_one_is_still_listed_as_ready() {
     Rollout::run("pod app-1 old lost").aborts(&[], "wait_safe has failed on app-1");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_pod_that_fails_during_wait_safe_is_noticed() {
     let setup = "on_wait_safe() { [ $(now) != 0 ] || pod app-0 new crashed; }";
     Rollout::run(setup).aborts(&[], "app-0 is not ready");
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_update_waits_for_the_controller_and_for_the_api_server() {
     for setup in [
         "is_observed() { [ $(now) -ge 6 ]; }",

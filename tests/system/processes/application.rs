@@ -132,6 +132,7 @@ fn the_routes_of_the_application_and_the_http_api_share_one_port() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_binary_is_its_own_guardian_and_has_all_tools() {
     let cluster = start(3, |_, spec| {
         spec.option("--lease", "300000")
@@ -194,6 +195,7 @@ fn the_binary_is_its_own_guardian_and_has_all_tools() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_nodes_of_a_local_cluster_get_the_flags_of_the_application() {
     let sandbox = Sandbox::new();
     let mut command = sandbox.command(bank());
@@ -213,6 +215,7 @@ fn all_nodes_of_a_local_cluster_get_the_flags_of_the_application() {
 
 /// The test re-executes itself as a program with a `main` of its own.
 #[test]
+#[ignore = "slow"]
 fn a_node_of_any_program_leaves_on_a_signal() {
     const IS_PROGRAM: &str = "STATEKEEPER_TEST_LEAVES";
     const READY: &str = "the signal handlers are installed";

@@ -59,7 +59,7 @@ impl Project {
         project.sh(&format!(
             "tar -c -C '{clone}' --exclude ./target --exclude ./.git . | tar -x -C ../.."
         ));
-        // Only the nightly depth compiles in the container.
+        // Only the depth `deep` compiles in the container.
         let binary = at_depth(binary(), binary(), "");
         project.sh(&format!(
             "cd ../.. && tests/system/deploy/docker/base_images.sh {name} '{binary}'"

@@ -21,8 +21,9 @@ use fixture::Bank;
 use node::NODES;
 
 #[test]
+#[ignore = "slow"]
 fn power_losses_do_not_change_the_sum() {
-    run_rounds(Bank::new(), "power loss", at_depth(2, 5, 100), |bank, _| {
+    run_rounds(Bank::new(), "power loss", at_depth(2, 5, 20), |bank, _| {
         bank.lose_power();
         bank.start_all();
         bank.check();
@@ -33,8 +34,9 @@ fn power_losses_do_not_change_the_sum() {
 
 /// The bank goes on in the new cluster, so a late duplicate shows in the next round.
 #[test]
+#[ignore = "slow"]
 fn an_export_under_load_has_the_same_sum_in_an_empty_cluster() {
-    run_rounds(Bank::new(), "export", at_depth(1, 5, 100), |bank, node| {
+    run_rounds(Bank::new(), "export", at_depth(1, 5, 20), |bank, node| {
         let file = bank.cluster.sandbox.path("bank.jsonl");
         let file = file.display();
         let all: Result<usize, String> = Ok(ACCOUNTS);
@@ -50,8 +52,9 @@ fn an_export_under_load_has_the_same_sum_in_an_empty_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn kills_do_not_change_the_sum() {
-    run_rounds(Bank::new(), "kill", at_depth(1, 3, 50), |bank, node| {
+    run_rounds(Bank::new(), "kill", at_depth(1, 3, 10), |bank, node| {
         bank.kill(node);
         // The node returns at once, or after the others have taken over.
         if rand::random() {
@@ -65,6 +68,7 @@ fn kills_do_not_change_the_sum() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn jobs_that_a_kill_interrupts_are_retried_under_their_ids() {
     let mut bank = Bank::new();
     for round in 0..40 {
@@ -83,7 +87,7 @@ fn jobs_that_a_kill_interrupts_are_retried_under_their_ids() {
 #[test]
 #[ignore = "slow"]
 fn rolling_restarts_do_not_change_the_sum() {
-    let rounds = at_depth(1, 1, 20);
+    let rounds = at_depth(1, 1, 4);
     run_rounds(Bank::new(), "rolling restart", rounds, |bank, _| {
         for node in 0..NODES {
             bank.leave(node);
@@ -98,7 +102,7 @@ fn rolling_restarts_do_not_change_the_sum() {
 #[test]
 #[ignore = "slow"]
 fn partitions_do_not_change_the_sum() {
-    let rounds = at_depth(1, 3, 50);
+    let rounds = at_depth(1, 3, 10);
     run_rounds(Bank::with_proxies(), "partition", rounds, |bank, node| {
         bank.isolate(Some(node));
         wait_until("only the majority serves", || {

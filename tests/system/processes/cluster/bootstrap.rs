@@ -41,6 +41,7 @@ fn totals(nodes: &[Arc<Node>], player: &str) -> Vec<u64> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_with_one_list_that_start_at_the_same_instant_are_one_cluster() {
     let all = ["a", "b", "c", "d", "e", "f"];
     for round in 0..rounds() {
@@ -56,6 +57,7 @@ fn nodes_with_one_list_that_start_at_the_same_instant_are_one_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_request_waits_for_a_node_on_the_list_that_starts_after_it() {
     let cluster = Cluster::empty(Sandbox::new());
     let spec = |name| {
@@ -94,6 +96,7 @@ fn restart_two_of_three(cluster: &Cluster, end: impl Fn(&Node) + Sync) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_of_three_that_are_killed_and_restarted_find_the_node_that_has_the_data() {
     let names = ["a", "b", "c"];
     let cluster = Cluster::empty(Sandbox::new());
@@ -104,6 +107,7 @@ fn two_of_three_that_are_killed_and_restarted_find_the_node_that_has_the_data() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_of_three_that_are_stopped_and_restarted_find_the_third() {
     let cluster = Cluster::start(3);
     restart_two_of_three(&cluster, |node| {
@@ -112,6 +116,7 @@ fn two_of_three_that_are_stopped_and_restarted_find_the_third() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_waits_for_others_says_for_whom_and_goes_on_without_them_when_told() {
     let names = ["a", "b", "c"];
     // The refusal comes after the suspicion timeout.
@@ -133,6 +138,7 @@ fn a_node_that_waits_for_others_says_for_whom_and_goes_on_without_them_when_told
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_name_that_nodes_of_two_hosts_have_is_not_enough_to_forget_one() {
     let cluster = Cluster::empty(Sandbox::new());
     let others = "x@127.0.0.8:9,x@127.0.0.9:9";
@@ -149,6 +155,7 @@ fn a_name_that_nodes_of_two_hosts_have_is_not_enough_to_forget_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_refuse_and_no_disks_nobody_answers_after_a_loss_until_it_is_accepted_on_any_node() {
     let names = ["a", "b", "c"];
     let cluster = Cluster::empty(Sandbox::new());

@@ -15,6 +15,7 @@ fn drill(node: &Node, line: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_drill_in_a_cluster_of_one_machine_loses_nothing_leaves_nothing_and_starts_its_node_again() {
     let cluster = Cluster::empty(Sandbox::new());
     let node = Node::start(&cluster.sandbox, Spec::new("--cluster=3"));
@@ -48,6 +49,7 @@ fn a_drill_in_a_cluster_of_one_machine_loses_nothing_leaves_nothing_and_starts_i
 }
 
 #[test]
+#[ignore = "slow"]
 fn of_two_drills_at_once_one_kills_and_tells_the_line_that_starts_its_node_and_two_nodes_bear_none()
 {
     let cluster = Cluster::start(3);
@@ -79,6 +81,7 @@ fn of_two_drills_at_once_one_kills_and_tells_the_line_that_starts_its_node_and_t
 /// The drill waits for the disk of the frozen node until that node is evicted. The two remaining
 /// nodes then hold all copies.
 #[test]
+#[ignore = "slow"]
 fn a_drill_kills_nobody_if_a_node_is_lost_while_it_prepares() {
     let cluster = Cluster::with_short_leases(3);
     let a = cluster.node("a");

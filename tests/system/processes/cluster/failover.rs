@@ -29,6 +29,7 @@ fn a_node_alone_refuses_and_says_what_to_do() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn players_survive_the_owners_node_then_the_keepers_node_and_then_both_come_back() {
     // When the last node suspends, its pending requests wait this long, and block the shell.
     let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| {
@@ -62,6 +63,7 @@ fn players_survive_the_owners_node_then_the_keepers_node_and_then_both_come_back
 }
 
 #[test]
+#[ignore = "slow"]
 fn four_nodes_lose_one_after_the_other_down_to_two_and_go_on() {
     let cluster = Cluster::start(4);
     let players = load::players("player", 12);
@@ -117,6 +119,7 @@ fn a_player_is_brought_back_by_whichever_node_is_asked() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_survivor_of_two_answers_nobody_and_goes_on_with_the_other_restarted() {
     let cluster = Cluster::unguarded(2);
     let (a, b) = (cluster.node("a"), cluster.node("b"));
@@ -144,6 +147,7 @@ fn the_survivor_of_two_answers_nobody_and_goes_on_with_the_other_restarted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_request_during_a_failover_waits_for_it() {
     let cluster = Cluster::start(3);
     let player = cluster.player_on("a", "b");
@@ -157,6 +161,7 @@ fn a_request_during_a_failover_waits_for_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn restarted_nodes_find_their_cluster_by_themselves_again_and_again() {
     let cluster = Cluster::start(3);
     let players = load::players("player", 10);
@@ -175,6 +180,7 @@ fn restarted_nodes_find_their_cluster_by_themselves_again_and_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restarted_node_whose_port_was_taken_joins_by_connect() {
     let cluster = Cluster::start(3);
     let a = cluster.node("a");
@@ -188,6 +194,7 @@ fn a_restarted_node_whose_port_was_taken_joins_by_connect() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn thousands_of_players_survive_their_node() {
     let count = at_depth(200, 1_500, 1_500);
     let cluster = Cluster::start(3);
@@ -207,6 +214,7 @@ fn thousands_of_players_survive_their_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn losing_a_player_and_its_keeper_at_once_is_said_loudly() {
     let cluster = Cluster::start_with(Sandbox::new(), 5, |spec| spec.flag("--no-disk"));
     let (lost, kept) = (cluster.player_on("a", "b"), cluster.player_on("a", "c"));
@@ -221,6 +229,7 @@ fn losing_a_player_and_its_keeper_at_once_is_said_loudly() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_can_refuse_to_go_on_after_a_loss() {
     let refuse = |spec: Spec| spec.option("--on-possible-loss", "refuse");
     let cluster = Cluster::start_with(Sandbox::new(), 5, refuse);
@@ -245,6 +254,7 @@ fn nodes_can_refuse_to_go_on_after_a_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_clock_went_back_comes_back_all_the_same() {
     let cluster = Cluster::start(3);
     assert_eq!(cluster.node("a").reward("player1", 5), "5");

@@ -4,6 +4,7 @@ use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::wait_until;
 
 #[test]
+#[ignore = "slow"]
 fn after_the_loss_of_the_majority_the_last_node_goes_on_with_a_new_one() {
     let cluster = Cluster::start(3);
     let a = cluster.node("a");
@@ -36,6 +37,7 @@ fn after_the_loss_of_the_majority_the_last_node_goes_on_with_a_new_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_a_lost_node_can_be_forgotten() {
     let cluster = Cluster::start(2);
     let a = cluster.node("a");

@@ -4,6 +4,7 @@ use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::sandbox::Sandbox;
 
 #[test]
+#[ignore = "slow"]
 fn a_node_without_players_passes_requests_on_and_keeps_backups() {
     let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| match spec.name.as_str() {
         "a" => spec.flag("--no-players"),

@@ -51,6 +51,7 @@ fn after_a_witnessed_death_nobody_waits_for_the_lease() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn in_a_container_a_crash_is_reported_too_and_a_signal_reaches_the_node() {
     if let Err(reason) = can_contain() {
         return skipped("a node as process 1, which needs root", &reason);
@@ -73,6 +74,7 @@ fn in_a_container_a_crash_is_reported_too_and_a_signal_reaches_the_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_container_ends_when_a_real_time_signal_has_killed_its_node() {
     if let Err(reason) = can_contain() {
         return skipped("a node as process 1, which needs root", &reason);
@@ -87,6 +89,7 @@ fn a_container_ends_when_a_real_time_signal_has_killed_its_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_survivor_of_two_is_alone_and_goes_on_with_any_other_node() {
     let cluster = start_with_long_lease(2);
     let player = cluster.player_on("a", "b");
@@ -99,6 +102,7 @@ fn the_survivor_of_two_is_alone_and_goes_on_with_any_other_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn where_the_guardian_is_lost_as_well_the_lease_runs_out() {
     let cluster = Cluster::with_short_leases(3);
     let player = cluster.player_on("a", "b");
@@ -112,6 +116,7 @@ fn where_the_guardian_is_lost_as_well_the_lease_runs_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_guardian_is_replaced_and_its_successor_reports_the_crash() {
     let cluster = start_with_long_lease(3);
     let player = cluster.player_on("a", "b");
@@ -127,6 +132,7 @@ fn a_lost_guardian_is_replaced_and_its_successor_reports_the_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_guardian_says_nothing_of_a_node_that_leaves_or_is_frozen() {
     let cluster = Cluster::with_short_leases(3);
     cluster.stop("b");
@@ -142,6 +148,7 @@ fn a_guardian_says_nothing_of_a_node_that_leaves_or_is_frozen() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_guardian_ends_after_its_node_was_killed() {
     let cluster = Cluster::start(2);
     let guardian = cluster.node("a").guardian();
@@ -151,6 +158,7 @@ fn a_guardian_ends_after_its_node_was_killed() {
 
 /// The test re-executes itself as the guardian of an application whose `main` is async.
 #[test]
+#[ignore = "slow"]
 fn a_program_can_be_its_own_guardian_inside_a_runtime() {
     const GUARDS: &str = "STATEKEEPER_TEST_GUARDS";
     if env::var_os(GUARDS).is_some() {

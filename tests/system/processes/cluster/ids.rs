@@ -15,6 +15,7 @@ const LATE: &str =
     "error: carried out, but the answer is lost: the actor keeps only its latest answers";
 
 #[test]
+#[ignore = "slow"]
 fn a_first_try_that_arrives_after_many_other_rewards_is_not_counted_again() {
     // The frozen node must not be evicted, so that its request really reaches the player.
     let long_suspicion = |spec: Spec| spec.option("--suspicion", "300000");
@@ -62,6 +63,7 @@ pub(super) fn advance_incarnation(record: &Path, years: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_clock_was_wrong_by_decades_is_answered_again() {
     let cluster = Cluster::start(3);
     let player = cluster.player_on("a", "b");

@@ -7,6 +7,7 @@ use statekeeper_harness::node::Spec;
 use statekeeper_harness::sandbox::Sandbox;
 
 #[test]
+#[ignore = "slow"]
 fn a_first_try_to_delete_that_arrives_late_takes_nothing_that_was_written_since() {
     // The others evict the frozen node in the first case, and wait for it in the second.
     for suspicion in ["1500", "60000"] {

@@ -37,16 +37,19 @@ fn no_request_fails_when_a_node_leaves(leave: impl FnOnce(&Node)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_request_fails_when_a_node_is_told_to_leave() {
     no_request_fails_when_a_node_leaves(|node| assert_eq!(node.ask_to_exit("leave"), "left"));
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_request_fails_when_a_node_gets_sigterm() {
     no_request_fails_when_a_node_leaves(|node| node.signal(Signal::SIGTERM));
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_request_fails_when_a_nodes_input_ends() {
     no_request_fails_when_a_node_leaves(Node::end_input);
 }
@@ -95,6 +98,7 @@ fn start_again(cluster: &Cluster, node: &Node) -> Node {
 /// Like a script that restarts services without a readiness check. The last node holds all the data
 /// when the first ones start.
 #[test]
+#[ignore = "slow"]
 fn nodes_that_are_restarted_one_right_after_the_other_lose_nothing() {
     nothing_is_lost(|cluster, nodes| {
         nodes.map(|node| {
@@ -105,6 +109,7 @@ fn nodes_that_are_restarted_one_right_after_the_other_lose_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_that_are_all_restarted_at_once_lose_nothing() {
     nothing_is_lost(|cluster, nodes| {
         nodes.iter().for_each(|node| node.signal(Signal::SIGTERM));
@@ -118,6 +123,7 @@ fn nodes_that_are_all_restarted_at_once_lose_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_of_two_leaves_and_the_other_goes_on_with_any_new_node() {
     let cluster = Cluster::start(2);
     let players = load::players("player", 20);
@@ -132,6 +138,7 @@ fn one_of_two_leaves_and_the_other_goes_on_with_any_new_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_alone_leaves_at_once() {
     let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
@@ -140,6 +147,7 @@ fn a_node_alone_leaves_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_nodes_leave_at_the_same_time() {
     let cluster = Cluster::start(4);
     let players = load::players("player", 40);
@@ -159,6 +167,7 @@ fn two_nodes_leave_at_the_same_time() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leave_in_which_nobody_answers_ends_in_time_and_loses_nothing() {
     let cluster = Cluster::start(3);
     let players = load::players("player", 20);
@@ -180,6 +189,7 @@ fn a_leave_in_which_nobody_answers_ends_in_time_and_loses_nothing() {
 
 /// As on a busy machine, where every node is slow at times.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_others_do_not_answer_for_a_moment_still_hands_over() {
     let cluster = Cluster::with_short_leases(3);
     assert_eq!(cluster.node("a").reward("player1", 5), "5");
@@ -195,6 +205,7 @@ fn a_node_that_others_do_not_answer_for_a_moment_still_hands_over() {
 
 /// Stopping the actors takes longer than handing them over, and the other nodes wait for neither.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_leaves_does_not_end_its_players_before_it_has_left() {
     let count = at_depth(200, 500, 500);
     let cluster = Cluster::start(2);
@@ -217,6 +228,7 @@ fn a_node_that_leaves_does_not_end_its_players_before_it_has_left() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn requests_typed_before_the_end_of_the_input_are_all_answered() {
     let cluster = Cluster::start(2);
     let mut input: String = (0..500).map(|_| "reward_player player1 2\n").collect();

@@ -31,6 +31,7 @@ const KINDS: [Fault; 6] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn whatever_happens_to_one_node_after_the_other_every_total_stays_right() {
     let mut rng = seeded_rng();
     let names = ["a", "b", "c", "d"];

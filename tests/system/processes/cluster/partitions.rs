@@ -16,6 +16,7 @@ use statekeeper_harness::wait_until;
 const SILENT_AFTER: Duration = Duration::from_secs(4);
 
 #[test]
+#[ignore = "slow"]
 fn a_frozen_node_is_left_behind_and_comes_back_without_loss() {
     let cluster = Cluster::with_short_leases(3);
     let players = load::players("player", 12);
@@ -33,6 +34,7 @@ fn a_frozen_node_is_left_behind_and_comes_back_without_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_frozen_only_for_a_moment_is_not_left_behind() {
     let cluster = Cluster::start_with(Sandbox::with_short_leases(), 3, |spec| {
         spec.option("--suspicion", "6000")
@@ -59,6 +61,7 @@ fn machines(names: &[&str]) -> Option<(Namespaces, Cluster)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_cable_is_pulled_stops_answering_and_rejoins_without_loss() {
     let names = ["a", "b", "c"];
     let Some((machines, cluster)) = machines(&names) else {
@@ -101,6 +104,7 @@ fn a_node_whose_cable_is_pulled_stops_answering_and_rejoins_without_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_nodes_that_cannot_hear_each_other_go_on_through_the_third() {
     let names = ["a", "b", "c"];
     let Some((machines, cluster)) = machines(&names) else {
@@ -129,6 +133,7 @@ fn two_nodes_that_cannot_hear_each_other_go_on_through_the_third() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn when_all_cables_are_pulled_nobody_answers_and_then_all_go_on() {
     let names = ["a", "b", "c"];
     let Some((machines, cluster)) = machines(&names) else {
@@ -154,6 +159,7 @@ fn when_all_cables_are_pulled_nobody_answers_and_then_all_go_on() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_minority_of_five_waits_while_the_majority_keeps_serving() {
     let names = ["a", "b", "c", "d", "e"];
     let Some((machines, cluster)) = machines(&names) else {

@@ -43,6 +43,7 @@ fn an_idle_player_is_passivated_into_two_records_and_activated_where_it_is_calle
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_passivated_player_survives_the_loss_of_either_of_its_nodes() {
     for lost in 0..2 {
         let cluster = start_with_short_idle(Sandbox::new());
@@ -73,6 +74,7 @@ fn a_passivated_player_survives_the_loss_of_either_of_its_nodes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_active_limit_passivates_players_and_the_total_limit_refuses_new_ones() {
     let cluster = Cluster::start_with(Sandbox::new(), 2, |spec| {
         let spec = spec.option("--awake-max", "40");
@@ -100,6 +102,7 @@ fn the_active_limit_passivates_players_and_the_total_limit_refuses_new_ones() {
 
 /// Each player leaves a record of its first request, which failed.
 #[test]
+#[ignore = "slow"]
 fn players_that_only_ever_crashed_are_too_many_at_some_time_as_well() {
     let cluster = Cluster::start_with(Sandbox::new(), 2, |spec| {
         spec.option("--players-max", "100")

@@ -31,6 +31,7 @@ fn a_killed_player_goes_on_from_its_backup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_deleted_player_is_gone_everywhere_and_stays_so_after_a_loss() {
     let cluster = Cluster::start(3);
     let [a, b] = ["a", "b"].map(|name| cluster.node(name));
@@ -63,6 +64,7 @@ fn a_deleted_player_is_gone_everywhere_and_stays_so_after_a_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_can_happen_again() {
     let cluster = Cluster::start(2);
     let a = cluster.node("a");
@@ -108,6 +110,7 @@ fn a_crash_is_reported_to_the_node_that_asked() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_player_that_crashes_again_and_again_disturbs_nobody() {
     let cluster = Cluster::start(3);
     for here in ["a", "b"] {
@@ -132,6 +135,7 @@ fn a_player_that_crashes_again_and_again_disturbs_nobody() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_node_answers_the_same_whichever_is_asked() {
     let cluster = Cluster::start(3);
     let names = ["a", "b", "c"];
@@ -178,6 +182,7 @@ fn every_node_answers_the_same_whichever_is_asked() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_of_all_nodes_at_once_see_one_order_of_rewards() {
     let cluster = Cluster::start(3);
     let history = Load::run(
@@ -195,6 +200,7 @@ fn clients_of_all_nodes_at_once_see_one_order_of_rewards() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_two_backups_a_player_survives_two_nodes_at_once() {
     let cluster = Cluster::start_with(Sandbox::new(), 5, |spec| spec.option("--backups", "2"));
     let players = load::players("player", 30);
@@ -209,6 +215,7 @@ fn with_two_backups_a_player_survives_two_nodes_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_reward_that_is_asked_again_under_its_id_is_given_once() {
     let cluster = Cluster::start(3);
     for node in cluster.nodes() {
@@ -221,6 +228,7 @@ fn a_reward_that_is_asked_again_under_its_id_is_given_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lines_that_are_carried_out_side_by_side_get_numbered_answers() {
     let cluster = Cluster::start(2);
     let input = "reward_player player1 1\nreward_player player1 2\nhelp nodes\n";

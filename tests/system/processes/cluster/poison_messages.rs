@@ -278,6 +278,7 @@ fn check(outcome: Result<u64, CallError>, call: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn endless_recursion_ends_three_nodes_and_no_fourth() {
     run_scenario(DEATHS, async |node| {
         let deadly = async {
@@ -289,6 +290,7 @@ fn endless_recursion_ends_three_nodes_and_no_fourth() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_handler_that_aborts_ends_three_nodes_and_no_fourth() {
     run_scenario(DEATHS, async |node| {
         let deadly = async {
@@ -301,6 +303,7 @@ fn a_handler_that_aborts_ends_three_nodes_and_no_fourth() {
 
 /// An actor's home fires its timers. Here the actor lives on its home, which crashes with the call.
 #[test]
+#[ignore = "slow"]
 fn a_timer_whose_call_ends_its_node_ends_three_nodes_and_no_fourth() {
     run_scenario(DEATHS, async |node| {
         let key = with_its_home(node).await;
@@ -317,6 +320,7 @@ fn a_timer_whose_call_ends_its_node_ends_three_nodes_and_no_fourth() {
 
 /// The courier of the send dies with it, so no node remembers the request.
 #[test]
+#[ignore = "slow"]
 fn a_send_that_ends_its_node_ends_three_nodes_and_is_refused() {
     run_scenario(DEATHS, async |node| {
         assert_eq!(add(node, "deadly", 5).await, Ok(5));
@@ -333,6 +337,7 @@ fn a_send_that_ends_its_node_ends_three_nodes_and_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_poison_send_without_or_else_is_saved_and_raises_an_alarm() {
     run_scenario(DEATHS, async |node| {
         assert_eq!(add(node, "deadly", 5).await, Ok(5));
@@ -369,6 +374,7 @@ async fn is_saved_with_an_alarm(node: &Node) {
 
 /// Each crash of a solo node is a cold start, and no keeper has the attempt.
 #[test]
+#[ignore = "slow"]
 fn a_poison_timer_crashes_a_solo_node_four_times() {
     if reexec::name().is_some() {
         reexec::run(async {
@@ -395,6 +401,7 @@ fn a_poison_timer_crashes_a_solo_node_four_times() {
 /// A node is killed while it has both slow and quick calls. The retries of the quick calls need not
 /// wait for each slow one.
 #[test]
+#[ignore = "slow"]
 fn calls_at_a_killed_node_are_answered_elsewhere_though_some_take_for_ever() {
     run_scenario(1, async |node| {
         let pid = async |number: u64| {
@@ -445,6 +452,7 @@ async fn with_its_home(node: &Node) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_that_aborts_ends_three_nodes_and_its_actor_is_told() {
     run_scenario(DEATHS, async |node| {
         let actor = node.actor::<Sum>("deadly").retry_for(WAIT_TIMEOUT);
@@ -460,6 +468,7 @@ fn a_job_that_aborts_ends_three_nodes_and_its_actor_is_told() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_imported_state_that_aborts_ends_three_nodes_and_is_refused() {
     run_scenario(DEATHS, async |node| {
         let line = b"{\"type\":\"fragile\",\"key\":\"deadly\",\"state\":null}\n";

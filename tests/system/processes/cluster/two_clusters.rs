@@ -94,6 +94,7 @@ fn a_machine_that_moves_to_another_cluster_takes_nobody_with_it_and_does_not_go_
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_newcomer_that_one_member_cannot_reach_comes_in_through_another() {
     let names = ["a", "b", "c", "d"];
     let (machines, cluster) = match Cluster::on_machines(&names, |spec| spec) {

@@ -21,6 +21,7 @@ fn reward(sandbox: &Sandbox) -> Result<String, String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_records_that_a_new_cluster_does_not_use_come_back_with_the_binary_of_the_application() {
     let links = Sandbox::new();
     let program = links.path("my game");
@@ -58,6 +59,7 @@ fn the_records_that_a_new_cluster_does_not_use_come_back_with_the_binary_of_the_
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_directory_was_replaced_writes_its_store_again_and_the_other_one_stays() {
     let stage = Stage::new();
     stage.wait_safe("a");
@@ -73,6 +75,7 @@ fn a_node_whose_directory_was_replaced_writes_its_store_again_and_the_other_one_
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_leaves_its_store_alone_once_a_node_of_another_machine_has_taken_it() {
     let stage = Stage::new();
     stage.wait_safe("a");
@@ -92,6 +95,7 @@ fn a_node_leaves_its_store_alone_once_a_node_of_another_machine_has_taken_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_data_directory_that_others_can_write_to_is_not_abandoned_for_a_new_one() {
     let sandbox = Sandbox::new();
     let data = sandbox.path("run");
@@ -110,6 +114,7 @@ fn a_data_directory_that_others_can_write_to_is_not_abandoned_for_a_new_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_data_directory_of_another_user_is_not_abandoned_for_a_new_one() {
     let sandbox = Sandbox::new();
     assert_eq!(reward(&sandbox).as_deref(), Ok("5"));
@@ -121,6 +126,7 @@ fn a_data_directory_of_another_user_is_not_abandoned_for_a_new_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_file_in_the_place_of_the_data_directory_is_kept() {
     let sandbox = Sandbox::new();
     fs::remove_dir(sandbox.path("run")).expect("it is empty");

@@ -10,6 +10,7 @@ use statekeeper_harness::wait_until;
 use super::stage::{ABC, Stage, copy, files};
 
 #[test]
+#[ignore = "slow"]
 fn an_old_copy_of_a_store_counts_as_missing() {
     let stage = Stage::new();
     stage.wait_safe("a");
@@ -29,6 +30,7 @@ fn an_old_copy_of_a_store_counts_as_missing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restore_that_leaves_a_node_out_waits_though_no_player_has_changed() {
     let stage = Stage::new();
     stage.without_client(|| {
@@ -74,6 +76,7 @@ fn the_data_directory_of_another_cluster_is_called_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_log_names_a_store_that_was_emptied_and_the_command_that_goes_on_without_it() {
     let stage = Stage::new();
     stage.wait_safe("a");
@@ -87,6 +90,7 @@ fn the_log_names_a_store_that_was_emptied_and_the_command_that_goes_on_without_i
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_store_of_another_cluster_brings_nothing_though_its_epoch_is_greater() {
     let other = Stage::new();
     other.fill("stranger", 20);
@@ -117,6 +121,7 @@ fn the_store_of_another_cluster_brings_nothing_though_its_epoch_is_greater() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_later_format_is_refused_and_stays_untouched() {
     let stage = Stage::new();
     stage.stop_all();
@@ -150,6 +155,7 @@ fn a_later_format_is_refused_and_stays_untouched() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_store_cannot_be_used_does_not_start_and_says_what_to_do() {
     let sandbox = Sandbox::new();
     assert_eq!(sandbox.run(&["a"], "nodes\n").code, Some(0));

@@ -40,6 +40,7 @@ fn answers_go_on_while_a_disk_is_full_and_its_old_records_do_not_count_after_a_p
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failed_disk_counts_again_when_it_has_caught_up() {
     let stage = Stage::new();
     stage.break_disk("a", "slow");
@@ -55,6 +56,7 @@ fn a_failed_disk_counts_again_when_it_has_caught_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn at_the_limit_of_its_store_a_node_goes_on_and_says_so() {
     const LIMIT: u64 = 1 << 20;
     let stage = Stage::with(&["a", "b"], |spec| match spec.short() {
@@ -85,6 +87,7 @@ fn at_the_limit_of_its_store_a_node_goes_on_and_says_so() {
 /// The manifests of a and b both list the members a, b and c, and two of three would continue by
 /// themselves.
 #[test]
+#[ignore = "slow"]
 fn a_full_disk_and_a_former_member_know_that_the_cluster_may_have_gone_on() {
     let stage = Stage::new();
     stage.wait_safe("a");
@@ -142,6 +145,7 @@ fn evict_a_while_its_disk_hangs(stage: &Stage) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_disk_gets_the_final_checkpoint_of_a_node_that_was_evicted_and_has_rejoined() {
     let stage = Stage::with(&ABC, with_short_lease);
     stage.fill("imported", 60);

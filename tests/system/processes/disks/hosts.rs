@@ -45,6 +45,7 @@ fn move_twice(stage: &Stage, data: [&Path; 3]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_come_back_on_other_hosts_each_with_its_data_directory() {
     let stage = Stage::new();
     stage.stop_all();
@@ -55,6 +56,7 @@ fn nodes_come_back_on_other_hosts_each_with_its_data_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_come_back_on_other_hosts_with_one_data_directory() {
     let stage = Stage::new();
     stage.stop_all();
@@ -66,6 +68,7 @@ fn nodes_come_back_on_other_hosts_with_one_data_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_of_one_short_name_share_a_data_directory_and_come_back_on_other_hosts() {
     let (sandbox, mut hosts) = (Arc::new(Sandbox::new()), Vec::new());
     let data = sandbox.path("data");

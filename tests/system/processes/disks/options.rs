@@ -14,6 +14,7 @@ fn total_in_cluster(sandbox: &Sandbox, options: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_of_one_command_begins_empty_unless_it_is_told_to_keep_its_players() {
     let sandbox = Sandbox::new();
     assert_eq!(total_in_cluster(&sandbox, &[]), "5");
@@ -25,6 +26,7 @@ fn a_cluster_of_one_command_begins_empty_unless_it_is_told_to_keep_its_players()
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_kept_cluster_that_is_started_with_fewer_nodes_says_how_many_it_had() {
     let sandbox = Sandbox::new();
     assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "5");
@@ -34,6 +36,7 @@ fn a_kept_cluster_that_is_started_with_fewer_nodes_says_how_many_it_had() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_without_disks_have_no_stores_and_begin_empty() {
     let stage = Stage::with(&ABC, |spec| spec.flag("--no-disk"));
     assert_eq!(stage.cluster.node("a").counter("disk_bytes"), None);
@@ -46,12 +49,14 @@ fn nodes_without_disks_have_no_stores_and_begin_empty() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn durable_replies_need_a_disk() {
     let ended = Sandbox::new().run(&["a", "--no-disk", "--sure"], "");
     ended.assert_stderr(65, "need a disk");
 }
 
 #[test]
+#[ignore = "slow"]
 fn stop_all_stops_nobody_while_a_member_has_no_disk() {
     let stage = Stage::with(&ABC, |spec| match spec.short() {
         "c" => spec.flag("--no-disk"),

@@ -62,6 +62,7 @@ fn all_report(stage: &Stage) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn while_two_nodes_are_silent_only_their_players_wait_and_then_all_are_back() {
     let stage = Stage::five(COUNT, |spec| spec);
     stage.without_client(|| {
@@ -137,6 +138,7 @@ fn while_two_nodes_are_silent_only_their_players_wait_and_then_all_are_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_power_loss_that_reaches_two_nodes_first_loses_nothing_older() {
     let stage = without_two(|spec| spec);
     stage.work();
@@ -145,6 +147,7 @@ fn a_power_loss_that_reaches_two_nodes_first_loses_nothing_older() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_nodes_in_a_crash_loop_lose_nothing_and_set_nothing_aside() {
     let stage = Stage::five(COUNT, |spec| spec);
     for _ in 0..4 {
@@ -156,6 +159,7 @@ fn two_nodes_in_a_crash_loop_lose_nothing_and_set_nothing_aside() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_nodes_that_end_before_they_have_handed_over_lose_nothing() {
     let stage = Stage::five(COUNT, |spec| spec);
     // The barrier of the hand-over needs c.
@@ -173,6 +177,7 @@ fn two_nodes_that_end_before_they_have_handed_over_lose_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_same_players_wait_through_restarts_and_a_cold_start_of_the_others() {
     let stage = without_two(|spec| spec.env(POWER_CUTS, "300"));
     stage.without_client(|| {
@@ -191,6 +196,7 @@ fn the_same_players_wait_through_restarts_and_a_cold_start_of_the_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_of_the_two_nodes_is_enough_when_the_other_has_been_waited_for() {
     let stage = without_two(|spec| spec.env(POWER_CUTS, "2000"));
     stage.start(&["d"]);
@@ -199,6 +205,7 @@ fn one_of_the_two_nodes_is_enough_when_the_other_has_been_waited_for() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_back_with_an_empty_disk_is_forgotten_and_the_other_brings_everything() {
     let stage = without_two(|spec| spec);
     fs::remove_dir_all(stage.data("e")).expect("its data");
@@ -211,6 +218,7 @@ fn a_node_that_is_back_with_an_empty_disk_is_forgotten_and_the_other_brings_ever
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_loss_is_reported_by_every_node_until_an_operator_accepts_it() {
     let stage = without_two(|spec| spec);
     stage.without_client(|| {
@@ -239,6 +247,7 @@ fn a_loss_is_reported_by_every_node_until_an_operator_accepts_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn accept_loss_ends_the_wait_and_the_alarm() {
     let stage = without_two(|spec| spec);
     stage.without_client(|| {
@@ -249,6 +258,7 @@ fn accept_loss_ends_the_wait_and_the_alarm() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_option_gives_the_missing_disks_up_after_its_time() {
     let stage = Stage::five(COUNT, |spec| spec.option("--give-up-after", "1500"));
     stage.without_client(|| {

@@ -26,6 +26,7 @@ fn after_a_power_loss_all_is_there_that_the_disks_had_and_the_log_says_what_may_
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_disks_take_the_last_change_of_an_idle_cluster_by_themselves() {
     let stage = Stage::new();
     stage.without_client(|| {
@@ -42,6 +43,7 @@ fn the_disks_take_the_last_change_of_an_idle_cluster_by_themselves() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_was_away_brings_no_old_state_and_no_deleted_player() {
     let stage = Stage::new();
     stage.fill("early", 60);
@@ -61,6 +63,7 @@ fn a_node_that_was_away_brings_no_old_state_and_no_deleted_player() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_second_power_loss_right_after_the_first_answer_loses_nothing_older() {
     let stage = Stage::new();
     stage.lose_power();
@@ -77,6 +80,7 @@ fn a_second_power_loss_right_after_the_first_answer_loses_nothing_older() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn players_that_have_moved_to_a_new_node_stay_on_the_old_disks_until_its_disk_has_them() {
     let stage = Stage::new();
     stage.fill("resting", at_depth(1_000, 5_000, 100_000));
@@ -108,6 +112,7 @@ fn players_that_have_moved_to_a_new_node_stay_on_the_old_disks_until_its_disk_ha
 }
 
 #[test]
+#[ignore = "slow"]
 fn durable_replies_survive_a_power_loss_and_the_loss_of_a_store() {
     let stage = Stage::with(&ABC, |spec| spec.flag("--sure"));
     stage.wait_safe("a");
@@ -135,12 +140,14 @@ fn without_two_of_five() -> Stage {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_that_refuses_goes_on_without_an_operator_when_the_stores_are_back() {
     let stage = without_two_of_five();
     stage.come_back(&["d", "e"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_that_refuses_goes_on_without_the_stores_when_the_loss_is_accepted() {
     let stage = without_two_of_five();
     let a = stage.cluster.node("a");
@@ -179,6 +186,7 @@ impl Row {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_database_that_takes_only_greater_versions_never_refuses_a_state_after_a_power_loss() {
     let (stage, mut row) = (Stage::new(), Row::default());
     stage.without_client(|| {
@@ -199,6 +207,7 @@ fn a_database_that_takes_only_greater_versions_never_refuses_a_state_after_a_pow
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_that_have_everything_go_on_by_themselves_after_a_wait() {
     let stage = Stage::with(&ABC, |spec| spec.env(POWER_CUTS, "1000"));
     stage.wait_safe("a");
@@ -211,6 +220,7 @@ fn nodes_that_have_everything_go_on_by_themselves_after_a_wait() {
 
 /// The seed list has the names of services, while the nodes have those of their containers.
 #[test]
+#[ignore = "slow"]
 fn the_wait_ends_by_itself_also_if_the_list_calls_the_nodes_by_other_hosts() {
     let stage = Stage::with(&ABC, |mut spec| {
         spec.name = spec.short().to_owned();

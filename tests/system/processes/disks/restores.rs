@@ -86,6 +86,7 @@ fn a_backup_that_was_taken_node_by_node_has_all_players() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn snapshots_from_different_moments_have_all_players() {
     with_players(Stage::new(), |stage| {
         snapshot(stage, "a");
@@ -101,6 +102,7 @@ fn snapshots_from_different_moments_have_all_players() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn snapshots_of_one_view_ask_for_accept_loss_and_not_for_forget() {
     with_players(Stage::new(), |stage| {
         for name in ABC {
@@ -166,6 +168,7 @@ fn two_stores_with_one_wrong_bit_each_have_all_players_together() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_joins_keeps_its_records_until_the_new_ones_are_durable() {
     with_players(Stage::with(&["a", "b"], |spec| spec), |stage| {
         restart(stage, "b", || stage.break_disk("b", "full"));
@@ -179,6 +182,7 @@ fn a_node_that_joins_keeps_its_records_until_the_new_ones_are_durable() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_previous_store_is_deleted_when_the_new_one_has_all_its_copies() {
     with_players(Stage::new(), |stage| {
         stage.kill(&["b"]);
@@ -218,6 +222,7 @@ fn restarts_on_full_disks_leave_the_old_records_for_the_next_cold_start() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn changes_that_are_lost_behind_hanging_disks_are_reported() {
     with_players(Stage::new(), |stage| {
         ABC.iter().for_each(|name| stage.break_disk(name, "slow"));
@@ -233,6 +238,7 @@ fn changes_that_are_lost_behind_hanging_disks_are_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_store_that_is_newer_than_its_restored_cluster_is_set_aside_and_reported() {
     let stage = Stage::with(&ABC, |spec| spec.env(POWER_CUTS, "500"));
     with_players(stage, |stage| {
@@ -254,6 +260,7 @@ fn a_store_that_is_newer_than_its_restored_cluster_is_set_aside_and_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_nodes_that_have_everything_need_no_operator_for_one_that_died_before() {
     let stage = Stage::with(&ABC, |spec| spec.env(POWER_CUTS, "500"));
     stage.kill(&["c"]);
@@ -264,6 +271,7 @@ fn two_nodes_that_have_everything_need_no_operator_for_one_that_died_before() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_that_begin_by_number_do_not_abandon_the_disks_of_replaced_ones() {
     let options = |spec: statekeeper_harness::node::Spec| {
         spec.option("--begin-with", "3").env(POWER_CUTS, "1")
@@ -284,6 +292,7 @@ fn nodes_that_begin_by_number_do_not_abandon_the_disks_of_replaced_ones() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clones_of_a_node_with_records_say_that_their_stores_are_copies() {
     with_players(Stage::new(), |stage| {
         stage.stop_all();

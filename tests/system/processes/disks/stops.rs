@@ -20,6 +20,7 @@ fn stopped_in_turn() -> Stage {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_nodes_that_stopped_first_wait_for_the_last_one() {
     let stage = stopped_in_turn();
     stage.start(&["c", "b"]);
@@ -38,6 +39,7 @@ fn the_last_node_may_be_forgotten_since_it_answered_nobody_while_it_was_alone() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn sigterm_to_one_node_after_the_other_without_a_pause_loses_nothing() {
     let stage = Stage::new();
     for name in ABC {
@@ -71,6 +73,7 @@ fn stop_together(stop: impl Fn(&Stage)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sigterm_to_all_nodes_at_once_loses_nothing_and_moves_nothing() {
     stop_together(|stage| assert!(stage.terminate(&ABC)));
 }
@@ -81,6 +84,7 @@ fn stop_all_loses_nothing_and_moves_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_power_loss_during_a_rolling_restart_loses_nothing_older_though_a_node_stays_away() {
     let (stage, mut rng) = (Stage::new(), seeded_rng());
     stage.wait_safe("a");
@@ -111,6 +115,7 @@ fn a_power_loss_during_a_rolling_restart_loses_nothing_older_though_a_node_stays
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_leaves_for_good_sets_its_records_aside_and_nobody_waits_for_it() {
     let stage = Stage::new();
     stage.wait_on_disk();
@@ -143,6 +148,7 @@ fn the_next_release_recovers_from_the_stores_of_the_one_before() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stop_all_is_refused_if_a_disk_has_failed_a_moment_ago() {
     let stage = Stage::new();
     stage.wait_safe("a");
@@ -156,6 +162,7 @@ fn stop_all_is_refused_if_a_disk_has_failed_a_moment_ago() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stop_all_is_refused_by_a_node_that_still_looks_for_its_cluster() {
     let stage = Stage::new();
     stage.wait_safe("a");

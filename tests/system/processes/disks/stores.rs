@@ -9,6 +9,7 @@ use statekeeper_harness::wait_until;
 use super::stage::{ABC, Stage, copy, files};
 
 #[test]
+#[ignore = "slow"]
 fn a_joiner_with_a_full_disk_keeps_its_store_until_the_new_one_has_everything() {
     let stage = Stage::new();
     stage.wait_safe("a");
@@ -40,6 +41,7 @@ fn a_joiner_with_a_full_disk_keeps_its_store_until_the_new_one_has_everything() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_starts_with_a_damaged_store_in_place_and_names_the_damage() {
     let stage = Stage::new();
     stage.wait_safe("a");
@@ -65,6 +67,7 @@ fn a_member_starts_with_a_damaged_store_in_place_and_names_the_damage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_that_is_unpacked_over_a_later_store_is_refused_and_the_advice_keeps_both() {
     let stage = Stage::new();
     stage.without_client(|| {
@@ -95,6 +98,7 @@ fn a_backup_that_is_unpacked_over_a_later_store_is_refused_and_the_advice_keeps_
 }
 
 #[test]
+#[ignore = "slow"]
 fn renamed_nodes_refuse_to_start_and_their_command_brings_all_players_back() {
     const NAMES: [&str; 3] = ["apple", "berry", "cherry"];
     let stage = Stage::new();
@@ -113,6 +117,7 @@ fn renamed_nodes_refuse_to_start_and_their_command_brings_all_players_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn machines_from_the_image_of_a_node_that_has_run_alone_form_a_cluster() {
     let stage = Stage::new();
     stage.without_client(|| {

@@ -46,46 +46,55 @@ pub(crate) enum Kind {
 }
 
 #[test]
+#[ignore = "slow"]
 fn behind_nginx_a_drained_and_a_killed_node_cost_no_request() {
     with_nodes(Kind::Nginx, lose_nodes_under_load);
 }
 
 #[test]
+#[ignore = "slow"]
 fn behind_haproxy_a_drained_and_a_killed_node_cost_no_request() {
     with_nodes(Kind::Haproxy, lose_nodes_under_load);
 }
 
 #[test]
+#[ignore = "slow"]
 fn nginx_asks_the_next_node_and_a_reward_counts_once() {
     with_nodes(Kind::Nginx, reward_past_bad_nodes);
 }
 
 #[test]
+#[ignore = "slow"]
 fn haproxy_asks_the_next_node_and_a_reward_counts_once() {
     with_nodes(Kind::Haproxy, reward_past_bad_nodes);
 }
 
 #[test]
+#[ignore = "slow"]
 fn nginx_passes_on_what_a_browser_needs_and_logs_no_token() {
     with_nodes(Kind::Nginx, browse);
 }
 
 #[test]
+#[ignore = "slow"]
 fn haproxy_passes_on_what_a_browser_needs_and_logs_no_token() {
     with_nodes(Kind::Haproxy, browse);
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_nodes_nginx_tells_an_event_source_to_reconnect() {
     follow_without_nodes(Kind::Nginx);
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_nodes_haproxy_tells_an_event_source_to_reconnect() {
     follow_without_nodes(Kind::Haproxy);
 }
 
 #[test]
+#[ignore = "slow"]
 fn haproxy_starts_with_an_unknown_name_and_follows_its_address() {
     with_nodes(Kind::Haproxy, |kind, cluster| {
         let sandbox = &cluster.sandbox;

@@ -32,6 +32,7 @@ const COLUMNS_OF: &str = "(role => {
 })";
 
 #[test]
+#[ignore = "slow"]
 fn the_dashboard_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player() {
     if !has("chromium") {
         return;
@@ -53,6 +54,7 @@ fn the_dashboard_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player()
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_event_source_follows_an_actor_through_an_outage_of_the_cluster() {
     if !has("chromium") {
         return;

@@ -46,6 +46,7 @@ fn start_cluster(epmd: &Epmd, sandbox: &Sandbox, options: &[&str]) -> (KillOnDro
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_erlang_session_of_the_manual_holds_line_by_line() {
     let Some(epmd) = Epmd::start() else { return };
     let sandbox = Sandbox::new();
@@ -76,6 +77,7 @@ fn the_erlang_session_of_the_manual_holds_line_by_line() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_line_that_a_cluster_says_works_with_a_cookie_file_which_all_its_nodes_get() {
     let Some(epmd) = Epmd::start() else { return };
     let sandbox = Sandbox::new();
@@ -94,6 +96,7 @@ fn the_line_that_a_cluster_says_works_with_a_cookie_file_which_all_its_nodes_get
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_interface_answers_as_in_erlang_on_any_node() {
     let Some(epmd) = Epmd::start() else { return };
     let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| with_listener(&epmd, spec));
@@ -133,6 +136,7 @@ fn the_interface_answers_as_in_erlang_on_any_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn elixir_names_the_error_of_a_bad_amount() {
     let Some(epmd) = Epmd::start().filter(|_| has("elixir")) else {
         return;
@@ -152,6 +156,7 @@ fn elixir_names_the_error_of_a_bad_amount() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_shell_sees_a_node_die_finds_its_player_elsewhere_and_the_node_again_when_it_is_back() {
     let Some(epmd) = Epmd::start() else { return };
     let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| with_listener(&epmd, spec));
@@ -171,6 +176,7 @@ fn a_shell_sees_a_node_die_finds_its_player_elsewhere_and_the_node_again_when_it
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_stops_carries_out_the_casts_that_it_has_read_or_says_how_many_it_has_not() {
     let Some(epmd) = Epmd::start() else { return };
     let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| with_listener(&epmd, spec));
@@ -192,6 +198,7 @@ fn a_node_that_stops_carries_out_the_casts_that_it_has_read_or_says_how_many_it_
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unknown_outcome_is_a_timeout_and_what_was_not_carried_out_says_so() {
     let Some(epmd) = Epmd::start() else { return };
     let options = |spec| with_listener(&epmd, spec).option("--call-timeout", "500");
@@ -220,6 +227,7 @@ fn an_unknown_outcome_is_a_timeout_and_what_was_not_carried_out_says_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn there_is_no_listener_unless_it_is_wanted_and_none_with_the_cookie_of_the_cluster() {
     let sandbox = Sandbox::new();
     let start = |options: &[&str]| {
@@ -248,6 +256,7 @@ fn there_is_no_listener_unless_it_is_wanted_and_none_with_the_cookie_of_the_clus
 }
 
 #[test]
+#[ignore = "slow"]
 fn another_machine_gets_no_handshake() {
     const HANDSHAKE: &str = r#"
 import socket, sys

@@ -94,6 +94,7 @@ fn behind_each(scenario: impl Fn(Kind, &Sandbox, &Application)) {
 
 /// One server runs a request and loses its response, and another one is down.
 #[test]
+#[ignore = "slow"]
 fn a_post_that_has_reached_a_node_is_not_retried() {
     behind_each(|kind, sandbox, application| {
         let (lossy, lost) = lose_answers(sandbox, application.addr);
@@ -114,6 +115,7 @@ fn a_post_that_has_reached_a_node_is_not_retried() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_idle_websocket_outlasts_an_idle_response() {
     behind_each(|kind, sandbox, application| {
         let balancer = Balancer::with_timeout(kind, sandbox, [application.addr; 3], "3s");

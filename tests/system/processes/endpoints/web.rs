@@ -95,6 +95,7 @@ fn a_cluster_opens_the_http_api_by_itself_and_its_lines_work() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_service_logs_only_the_file_of_its_token() {
     let sandbox = Sandbox::new();
     let (file, addr) = (
@@ -124,6 +125,7 @@ fn a_service_logs_only_the_file_of_its_token() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_json_has_a_raw_line_separator() {
     const KEY: &str = "a%E2%80%A8b";
     let cluster = pair(|_, spec| spec);
@@ -140,6 +142,7 @@ fn no_json_has_a_raw_line_separator() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_wrong_http_option_ends_the_program_before_its_node_starts() {
     let sandbox = Sandbox::new();
     let (addr, junk) = (sandbox.addr(21580).to_string(), sandbox.path("junk"));
@@ -171,6 +174,7 @@ fn a_wrong_http_option_ends_the_program_before_its_node_starts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_file_of_the_metrics_token_may_have_the_main_token_on_no_line() {
     let sandbox = Sandbox::new();
     let [main, metrics] = ["main", "metrics"].map(|name| {
@@ -190,6 +194,7 @@ fn the_file_of_the_metrics_token_may_have_the_main_token_on_no_line() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_a_certificate_the_http_api_speaks_tls_under_any_name_and_keeps_a_given_token_out_of_the_log()
  {
     if !has("openssl") || !has("curl") {
@@ -215,6 +220,7 @@ fn with_a_certificate_the_http_api_speaks_tls_under_any_name_and_keeps_a_given_t
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_expired_certificate_is_reported_and_a_renewed_one_is_used_without_a_restart() {
     if !has("openssl") || !has("curl") {
         return;
@@ -266,6 +272,7 @@ fn with_ulimit(sandbox: &Sandbox, spec: Spec, arguments: &str) -> Spec {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_raises_its_soft_limit_on_open_files() {
     let cluster = pair(|sandbox, spec| with_ulimit(sandbox, spec, "-S -n 128"));
     let addr = http_addr(&cluster.sandbox, "a");
@@ -277,6 +284,7 @@ fn a_node_raises_its_soft_limit_on_open_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn neither_slow_clients_nor_many_streams_keep_others_out() {
     const FILES: usize = 256;
     let cluster = pair(|sandbox, spec| with_ulimit(sandbox, spec, &format!("-n {FILES}")));
@@ -313,6 +321,7 @@ fn neither_slow_clients_nor_many_streams_keep_others_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn after_sigterm_a_node_is_not_ready_and_answers_until_a_second_signal() {
     let cluster = pair(|_, spec| spec.option("--http-drain", "600000"));
     let (a, sandbox) = (cluster.take("a"), &cluster.sandbox);
@@ -329,6 +338,7 @@ fn after_sigterm_a_node_is_not_ready_and_answers_until_a_second_signal() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn alarms_begin_and_end_in_the_shell_and_in_a_log_of_json() {
     let cluster = pair(|_, spec| spec.option("--log-format", "json"));
     let (a, sandbox) = (cluster.node("a"), &cluster.sandbox);

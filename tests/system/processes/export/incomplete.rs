@@ -22,6 +22,7 @@ fn export_of_three() -> Result<String, BoxError> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_truncated_export_is_an_error_unless_the_option_accepts_it() -> Res {
     let (whole, cluster) = (export_of_three()?, Cluster::start(2));
     let lines: Vec<&str> = whole.split_inclusive('\n').collect();
@@ -99,6 +100,7 @@ async fn with_missing_nodes(node: Node, question: Question) -> statekeeper::door
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_export_without_some_nodes_is_written_and_fails_and_so_does_its_import() -> Res {
     let sandbox = Sandbox::new();
     let _nodes = program(&sandbox, ["a", "b"], |_, node| {

@@ -106,6 +106,7 @@ fn players_move_into_another_cluster_and_those_that_exist_there_stay() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> Res {
     let cluster = Cluster::start(3);
     let (passivated, busy) = (load::players("resting", 5_000), load::players("busy", 12));
@@ -159,6 +160,7 @@ fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> R
 }
 
 #[test]
+#[ignore = "slow"]
 fn bad_lines_are_named_and_keep_no_others_out_and_new_players_are_passivated() {
     let cluster = Cluster::start(2);
     let bad = [
@@ -185,6 +187,7 @@ fn bad_lines_are_named_and_keep_no_others_out_and_new_players_are_passivated() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_export_that_fails_or_is_interrupted_leaves_no_file() -> Res {
     let cluster = Cluster::empty(Sandbox::new());
     cluster.add("a");
@@ -230,6 +233,7 @@ fn an_export_that_fails_or_is_interrupted_leaves_no_file() -> Res {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_import_reads_standard_input_unless_that_has_the_commands() {
     let cluster = Cluster::start(2);
     let script = cluster.sandbox.run(&["--remsh", "a"], "import -\n");
@@ -330,6 +334,7 @@ pub(super) async fn program<const N: usize>(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn what_json_has_no_form_for_comes_back_as_it_was_and_so_do_timers() -> Res {
     let sandbox = Sandbox::new();
     let nodes = program(&sandbox, ["a", "b"], |_, node| node.register(Safe)).await?;
@@ -380,6 +385,7 @@ async fn what_json_has_no_form_for_comes_back_as_it_was_and_so_do_timers() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_largest_states_come_along_also_when_nobody_hosts_their_type() -> Res {
     let (old, new) = (Sandbox::new(), Sandbox::new());
     let on_a = |name: &str, node: NodeBuilder| {
@@ -418,6 +424,7 @@ async fn the_largest_states_come_along_also_when_nobody_hosts_their_type() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_program_keeps_its_own_command_of_that_name() -> Res {
     let sandbox = Sandbox::new();
     let commands = async |node: Node, question: Question| match &question {

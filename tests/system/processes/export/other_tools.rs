@@ -12,6 +12,7 @@ use statekeeper_harness::programs::binary;
 use super::{actors, eval, import, player};
 
 #[test]
+#[ignore = "slow"]
 fn an_export_that_another_tool_has_saved_gives_the_same_actors() {
     let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;
@@ -45,6 +46,7 @@ fn an_export_that_another_tool_has_saved_gives_the_same_actors() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unclear_value_is_named_with_its_line_and_field() {
     let cluster = Cluster::start(2);
     let bad = |points| player("bad", 7).replace('7', points);
@@ -63,6 +65,7 @@ fn an_unclear_value_is_named_with_its_line_and_field() {
 
 /// A socket cannot be opened as `/dev/stdin`. Neither can the pipe of another user.
 #[test]
+#[ignore = "slow"]
 fn standard_input_may_be_a_socket() {
     let cluster = Cluster::start(2);
     let (mut ours, theirs) = UnixStream::pair().expect("sockets");

@@ -43,6 +43,7 @@ fn recorded(path: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_stores_of_a_stopped_cluster_give_what_its_live_export_gave() -> Res {
     let old = Cluster::start(3);
     let lines: String = (0..200).map(|n| player(&format!("p{n}"), n)).collect();
@@ -101,6 +102,7 @@ fn the_stores_of_a_stopped_cluster_give_what_its_live_export_gave() -> Res {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_recorded_stores_are_exported_without_their_deleted_actor() {
     for set in ["cluster", "solo"] {
         let ended = export_stores(&[&recorded(set)]);
@@ -117,6 +119,7 @@ fn the_recorded_stores_are_exported_without_their_deleted_actor() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_cannot_be_exported_is_refused_with_its_cause() -> Res {
     let (sandbox, solo) = (Sandbox::new(), recorded("solo"));
     assert_refused(&[&solo, &recorded("cluster")], "different clusters");

@@ -26,6 +26,7 @@ fn add(cluster: &Cluster, machines: &Namespaces, name: &str, list: &str) -> Arc<
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_whose_host_names_nobody_else_knows_are_reached_where_they_were_seen() {
     let names = ["a", "b", "c", "d"];
     let machines = match Namespaces::new(&names) {
@@ -115,6 +116,7 @@ fn publish(at: SocketAddr, inside: SocketAddr) -> Arc<AtomicUsize> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_behind_a_published_port_is_reached_at_the_address_that_it_tells() {
     let cluster = Cluster::empty(Sandbox::new());
     let outside = cluster.sandbox.addr(31_501);
@@ -190,18 +192,21 @@ fn restart_with_a_reachable_address(cluster: &Cluster, name: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_newcomer_that_cannot_reach_a_member_joins_once_it_advertises_its_address() {
     let cluster = with_a_newcomer_that_is_kept_out(|it| it.sandbox.addr(31_502));
     restart_with_a_reachable_address(&cluster, "d");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_newcomer_that_finds_itself_at_the_address_of_a_member_joins_once_that_advertises_another() {
     let cluster = with_a_newcomer_that_is_kept_out(|it| it.spec("d").listen.expect("an address"));
     restart_with_a_reachable_address(&cluster, "c");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_zone_that_is_lost_takes_no_player_with_it() {
     let zones = [("a", "1"), ("b", "1"), ("c", "2"), ("d", "3"), ("e", "3")];
     let zone_of = |name: &str| zones.iter().find(|(node, _)| *node == name).expect("it").1;

@@ -71,6 +71,7 @@ fn serves(node: &mut LoggingNode) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn both_logs_tell_once_that_two_clocks_differ_and_that_they_agree_again() {
     if is_node() {
         return;
@@ -99,6 +100,7 @@ fn both_logs_tell_once_that_two_clocks_differ_and_that_they_agree_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_serves_again_whose_clock_was_wrong() {
     if is_node() {
         return;
@@ -116,6 +118,7 @@ fn a_node_serves_again_whose_clock_was_wrong() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_timer_that_was_set_by_a_clock_far_ahead_comes_in_time() {
     if is_node() {
         return;

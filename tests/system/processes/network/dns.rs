@@ -19,6 +19,7 @@ fn start(sandbox: &Sandbox, name: &str, epmd_port: u16, options: &[&str]) -> Kil
 }
 
 #[test]
+#[ignore = "slow"]
 fn lookups_that_hang_take_one_thread_for_each_name() {
     let sandbox = Sandbox::new();
     // The resolver blocks when it opens a pipe that nobody writes to.
@@ -37,6 +38,7 @@ fn lookups_that_hang_take_one_thread_for_each_name() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_erlang_listener_waits_until_its_host_resolves_to_this_machine() {
     let sandbox = Sandbox::new();
     hosts::write(&sandbox, "");

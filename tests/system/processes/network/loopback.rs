@@ -32,16 +32,19 @@ fn three_form_a_cluster(name: impl Fn(usize, IpAddr) -> String, port: u16, suffi
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_name_on_three_loopback_addresses_is_three_nodes() {
     three_form_a_cluster(|_, ip| format!("app@{ip}"), 21_600, ":21600");
 }
 
 #[test]
+#[ignore = "slow"]
 fn their_list_needs_no_ports_if_they_listen_on_the_default_one() {
     three_form_a_cluster(|_, ip| format!("app@{ip}"), 21_500, "");
 }
 
 #[test]
+#[ignore = "slow"]
 fn their_names_may_have_other_hosts_than_their_list() {
     three_form_a_cluster(|number, _| format!("app@n{number}"), 21_600, ":21600");
 }

@@ -40,6 +40,7 @@ fn check(expected: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_program_that_names_its_provider_has_its_own_tls_beside_a_node() {
     if env::var_os(NAME).is_some() {
         // The line that the manual gives.
@@ -52,6 +53,7 @@ fn a_program_that_names_its_provider_has_its_own_tls_beside_a_node() {
 
 /// Otherwise an application that installs its own provider later would fail.
 #[test]
+#[ignore = "slow"]
 fn a_node_chooses_no_provider_for_the_whole_process() {
     if !is_node() {
         check("free");

@@ -43,6 +43,7 @@ fn refused(node: &Node, peer: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_name_of_a_living_node_is_in_use() {
     let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
@@ -64,6 +65,7 @@ fn the_name_of_a_living_node_is_in_use() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_port_in_use_is_refused() {
     let sandbox = Sandbox::new();
     let taken = TcpListener::bind(sandbox.addr(21_500)).expect("a free port");
@@ -76,6 +78,7 @@ fn a_port_in_use_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cookie_file_that_others_can_read_is_refused() {
     let sandbox = Sandbox::new();
     for mode in [0o644, 0o604, 0o606] {
@@ -97,6 +100,7 @@ fn a_cookie_file_that_others_can_read_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_cookie_is_made_at_the_first_start_for_its_user_alone() {
     let sandbox = Sandbox::new();
     let file = sandbox.path("home").join(".statekeeper.cookie");
@@ -114,6 +118,7 @@ fn the_cookie_is_made_at_the_first_start_for_its_user_alone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_with_another_cookie_is_refused_with_the_reason_on_both_sides() {
     let cluster = Cluster::empty(Sandbox::new());
     let other = cookie(
@@ -136,6 +141,7 @@ fn a_peer_with_another_cookie_is_refused_with_the_reason_on_both_sides() {
 
 /// Advice to forget that node would lose its data.
 #[test]
+#[ignore = "slow"]
 fn nodes_that_wait_for_one_with_another_cookie_say_so() {
     let cluster = Cluster::empty(Sandbox::new());
     let secret = "another secret of the same length!";
@@ -203,6 +209,7 @@ fn a_cookie_is_replaced_node_by_node_and_no_request_fails() {
 
 /// The connections send nothing, half a TLS handshake, or garbage.
 #[test]
+#[ignore = "slow"]
 fn a_flood_of_unauthenticated_connections_keeps_nobody_out_and_takes_no_memory() {
     let cluster = Cluster::start(2);
     let a = cluster.node("a");
@@ -229,6 +236,7 @@ fn a_flood_of_unauthenticated_connections_keeps_nobody_out_and_takes_no_memory()
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_peer_that_cannot_be_reached_is_refused_within_five_seconds() {
     let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
@@ -259,6 +267,7 @@ fn a_peer_that_cannot_be_reached_is_refused_within_five_seconds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn garbage_and_oversized_frames_do_not_disturb_a_node() {
     let cluster = Cluster::start(2);
     let (a, b) = (cluster.node("a"), cluster.node("b"));

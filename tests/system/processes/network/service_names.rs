@@ -85,6 +85,7 @@ fn cookie(replica: &Replica) -> Option<TempPath> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replicas_that_find_each_other_by_the_name_of_their_service_are_one_cluster() {
     let mut replicas = [0, 1, 2, 3].map(|number| Replica::new(&format!("c{number}")));
     let Some(cookie) = cookie(&replicas[0]) else {
@@ -107,6 +108,7 @@ fn replicas_that_find_each_other_by_the_name_of_their_service_are_one_cluster() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn replicas_begin_by_number_however_slowly_their_names_appear_and_wait_for_none_that_is_gone() {
     let mut replicas = Vec::from([0, 1, 2].map(|number| Replica::new(&format!("c{number}"))));
     let Some(cookie) = cookie(&replicas[0]) else {

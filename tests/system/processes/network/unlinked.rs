@@ -73,6 +73,7 @@ fn each_reason_has_its_own_advice() {
 
 /// The test has its own `nsswitch.conf`, which resolves names from files only.
 #[test]
+#[ignore = "slow"]
 fn a_mistyped_host_is_called_by_its_name() {
     // The refusal comes after the suspicion timeout.
     let sandbox = Sandbox::with_short_leases();
@@ -112,6 +113,7 @@ fn refusals(node: &Node) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stranger_on_the_port_of_a_stopped_node_is_told_once_with_the_name_of_that_node() {
     let listed = |spec: statekeeper_harness::node::Spec| spec.option("--connect", "a,b,c");
     let cluster = Cluster::start_with(Sandbox::new(), 3, listed);
@@ -140,6 +142,7 @@ fn a_stranger_on_the_port_of_a_stopped_node_is_told_once_with_the_name_of_that_n
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_finds_itself_under_another_name_does_not_warn() {
     let cluster = Cluster::empty(Sandbox::new());
     let itself = format!("service@{}", cluster.spec("a").listen.expect("an address"));

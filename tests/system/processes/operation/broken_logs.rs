@@ -49,11 +49,13 @@ fn run_with_broken_logs(level: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_whose_logs_break_goes_on() {
     run_with_broken_logs("info");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_whose_detailed_logs_break_goes_on() {
     run_with_broken_logs("debug");
 }

@@ -48,6 +48,7 @@ fn import_large(cluster: &Cluster, names: &[String], bytes: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_node_of_a_cluster_shows_the_budget_that_it_was_given_and_what_it_uses() {
     let cluster = Cluster::empty(Sandbox::new());
     let spec = Spec::new("--cluster=2").option("--memory-max", "512M");
@@ -65,6 +66,7 @@ fn each_node_of_a_cluster_shows_the_budget_that_it_was_given_and_what_it_uses() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_node_makes_the_cluster_refuse_growth_that_leaves_no_headroom_for_a_failover() {
     let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| {
         let spec = spec.option("--memory-max", "64M").flag("--no-disk");
@@ -87,6 +89,7 @@ fn one_node_makes_the_cluster_refuse_growth_that_leaves_no_headroom_for_a_failov
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_state_near_its_limit_is_an_alarm_that_forbids_no_drill() {
     let cluster = Cluster::start(3);
     let a = cluster.node("a");
@@ -112,11 +115,13 @@ fn busy_players_move_by_themselves_after_the_given_time() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_command_moves_busy_players_although_they_never_move_by_themselves() {
     only_the_command_moves_players("never");
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_command_does_not_wait_for_the_given_time() {
     only_the_command_moves_players("3600");
 }

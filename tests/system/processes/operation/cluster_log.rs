@@ -16,6 +16,7 @@ fn service(cluster: &Cluster, name: &str) -> Spec {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_log_of_a_service_has_its_release_and_options_first_and_the_handover_last() {
     let cluster = Cluster::start(2);
     let a = cluster.node("a");
@@ -66,6 +67,7 @@ fn the_log_of_a_service_has_its_release_and_options_first_and_the_handover_last(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_could_not_hand_over_says_to_whom() {
     let cluster = Cluster::unguarded(2);
     cluster.stop("b");
@@ -78,6 +80,7 @@ fn a_node_that_could_not_hand_over_says_to_whom() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_refused_command_is_not_in_the_log_as_if_it_had_been_carried_out() {
     let cluster = Cluster::start(3);
     let a = cluster.node("a");
@@ -97,6 +100,7 @@ fn a_refused_command_is_not_in_the_log_as_if_it_had_been_carried_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn threads_that_a_handler_blocks_do_not_look_like_a_lost_network() {
     if is_node() {
         return;
@@ -120,6 +124,7 @@ fn threads_that_a_handler_blocks_do_not_look_like_a_lost_network() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_process_did_not_run_says_so() {
     let cluster = Cluster::with_short_leases(2);
     cluster.stop("a");

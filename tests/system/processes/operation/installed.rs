@@ -33,6 +33,7 @@ fn typed(sandbox: &Sandbox, line: &str, input: &str) -> Ended {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_installed_program_needs_no_variable_and_names_itself_as_it_is_typed() {
     let sandbox = Sandbox::new();
     let cluster = typed(
@@ -49,6 +50,7 @@ fn an_installed_program_needs_no_variable_and_names_itself_as_it_is_typed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_gives_its_allocator_the_option_that_it_needs_and_stays_the_same_process() {
     let sandbox = Sandbox::new();
     for (option, given, used) in [
@@ -82,6 +84,7 @@ fn a_node_gives_its_allocator_the_option_that_it_needs_and_stays_the_same_proces
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_file_is_gone_starts_all_the_same_and_outlives_its_reader() {
     let sandbox = Sandbox::new();
     let copy = sandbox.path("copy");

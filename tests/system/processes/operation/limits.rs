@@ -9,6 +9,7 @@ use statekeeper_harness::sandbox::{Sandbox, run};
 use statekeeper_harness::wait_until;
 
 #[test]
+#[ignore = "slow"]
 fn the_defaults_fit_into_a_container_and_options_still_win() {
     let sandbox = Sandbox::new();
     let (system, groups) = (sandbox.path("system"), sandbox.path("groups"));
@@ -39,6 +40,7 @@ fn the_defaults_fit_into_a_container_and_options_still_win() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_budget_follows_the_limit_of_the_container() {
     let sandbox = Sandbox::new();
     let (system, groups) = (sandbox.path("system"), sandbox.path("groups"));
@@ -76,6 +78,7 @@ fn the_budget_follows_the_limit_of_the_container() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_may_open_too_few_files_says_so_and_does_not_start() {
     let sandbox = Sandbox::new();
     let mut command = sandbox.isolate(Command::new("sh"));

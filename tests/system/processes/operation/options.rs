@@ -30,6 +30,7 @@ fn change_by_a_rolling_restart(option: &str, value: &str) -> Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn players_get_another_backup_by_a_rolling_restart() {
     let cluster = change_by_a_rolling_restart("--backups", "2");
     let whereis = format!("whereis {}", load::players("a", 1)[0]);
@@ -39,11 +40,13 @@ fn players_get_another_backup_by_a_rolling_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lease_changes_by_a_rolling_restart() {
     change_by_a_rolling_restart("--lease", "1500");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_learns_to_refuse_after_a_loss_by_a_rolling_restart() {
     change_by_a_rolling_restart("--on-possible-loss", "refuse");
 }

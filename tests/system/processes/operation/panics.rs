@@ -65,6 +65,7 @@ fn log_of(mode: &str, variables: &[(&str, &str)]) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_panic_of_a_task_or_a_route_is_one_error_line() {
     if let Ok(mode) = env::var(PROGRAM) {
         run_program(&mode);

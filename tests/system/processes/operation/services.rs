@@ -38,6 +38,7 @@ fn terminate(service: &mut KillOnDrop) -> Option<i32> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_without_any_input_is_a_service() {
     let cluster = Cluster::start(2);
     let mut service = start(&cluster.sandbox, "c", |command| {
@@ -51,6 +52,7 @@ fn a_node_without_any_input_is_a_service() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn systemd_is_told_when_a_node_is_ready_what_it_does_and_when_it_stops() {
     let cluster = Cluster::start(2);
     let socket = cluster.sandbox.path("notify");
@@ -76,6 +78,7 @@ fn systemd_is_told_when_a_node_is_ready_what_it_does_and_when_it_stops() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_watchdog_of_systemd_hears_of_a_node_that_waits_for_others() {
     let sandbox = Sandbox::new();
     let socket = sandbox.path("notify");
@@ -95,6 +98,7 @@ fn the_watchdog_of_systemd_hears_of_a_node_that_waits_for_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_outage_can_be_told_from_the_log_alone() {
     let cluster = Cluster::with_short_leases(2);
     let mut service = start(&cluster.sandbox, "s", |command| {

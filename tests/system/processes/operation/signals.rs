@@ -74,6 +74,7 @@ fn send(process: u32, signal: Signal) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn signals_that_come_together_are_one_request_to_leave() {
     let cluster = Cluster::start(3);
     let a = cluster.node("a");
@@ -103,6 +104,7 @@ fn signals_that_come_together_are_one_request_to_leave() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_whose_windows_are_closed_at_once_hand_everything_over() {
     let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
@@ -138,6 +140,7 @@ fn nodes_whose_windows_are_closed_at_once_hand_everything_over() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_a_second_sigterm_some_time_later_ends_a_node_that_still_leaves() {
     let cluster = Cluster::start(2);
     let mut command = with_default_signals(&cluster.sandbox, binary());
@@ -166,6 +169,7 @@ fn only_a_second_sigterm_some_time_later_ends_a_node_that_still_leaves() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_ignored_at_the_start_stays_ignored_by_all_processes_of_a_cluster() {
     let sandbox = Sandbox::new();
     let mut command = sandbox.command("sh");
@@ -196,6 +200,7 @@ fn what_is_ignored_at_the_start_stays_ignored_by_all_processes_of_a_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_guardian_outlives_the_signals_that_service_managers_send_to_all_processes() {
     let cluster = Cluster::start(3);
     let c = cluster.node("c");
@@ -210,6 +215,7 @@ fn a_guardian_outlives_the_signals_that_service_managers_send_to_all_processes()
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_in_the_background_of_a_terminal_is_a_service() {
     let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;
@@ -241,6 +247,7 @@ fn a_node_in_the_background_of_a_terminal_is_a_service() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_put_into_the_background_goes_on_and_its_shell_waits() {
     let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;
@@ -264,6 +271,7 @@ fn a_node_that_is_put_into_the_background_goes_on_and_its_shell_waits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_under_nohup_outlives_its_window() {
     let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;

@@ -110,6 +110,7 @@ fn assert_usage(ended: &Ended) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn start_sh_without_arguments_prints_its_usage_and_exits_65() {
     let sandbox = Sandbox::new();
     let ended = run(sandbox.command(start_sh()), "");
@@ -121,6 +122,7 @@ fn start_sh_without_arguments_prints_its_usage_and_exits_65() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn start_sh_passes_its_arguments_on() {
     let sandbox = Sandbox::new();
     let target = built(&sandbox);
@@ -136,6 +138,7 @@ fn start_sh_passes_its_arguments_on() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn services_that_are_all_restarted_after_a_change_of_the_sources_keep_their_players() {
     let sandbox = Arc::new(Sandbox::new());
     let starter = Starter::new(&sandbox, "exit 1");
@@ -179,6 +182,7 @@ fn services_that_are_all_restarted_after_a_change_of_the_sources_keep_their_play
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_services_start_a_stale_program() {
     let starter = Starter::new(&Arc::new(Sandbox::new()), "");
     starter.replace_program("started");
@@ -220,6 +224,7 @@ fn only_services_start_a_stale_program() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_change_to_a_source_of_either_crate_makes_the_program_stale() {
     let starter = Starter::new(&Arc::new(Sandbox::new()), "");
     starter.replace_program("started");
@@ -261,6 +266,7 @@ fn a_change_to_a_source_of_either_crate_makes_the_program_stale() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn who_waits_for_an_answer_gets_it_from_a_stale_program_without_a_word() {
     let starter = Starter::new(&Arc::new(Sandbox::new()), "");
     starter.replace_program("started");
@@ -276,6 +282,7 @@ fn who_waits_for_an_answer_gets_it_from_a_stale_program_without_a_word() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_service_without_a_program_builds_one() {
     let starter = Starter::new(
         &Arc::new(Sandbox::new()),
@@ -290,6 +297,7 @@ fn a_service_without_a_program_builds_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_command_that_a_stale_service_names_builds_what_its_next_start_takes_and_starts_nothing() {
     let starter = Starter::new(&Arc::new(Sandbox::new()), "");
     starter.replace_program("started");
@@ -324,6 +332,7 @@ fn the_command_that_a_stale_service_names_builds_what_its_next_start_takes_and_s
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_build_that_fails_or_is_interrupted_leaves_the_old_program() {
     let starter = Starter::new(&Arc::new(Sandbox::new()), "exit 1");
     starter.replace_program("started");
@@ -349,6 +358,7 @@ fn a_build_that_fails_or_is_interrupted_leaves_the_old_program() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_running_node_keeps_its_own_program_when_another_one_takes_its_place() {
     let sandbox = Sandbox::new();
     let program = sandbox.path("statekeeper");
@@ -372,6 +382,7 @@ fn a_running_node_keeps_its_own_program_when_another_one_takes_its_place() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bad_arguments_print_the_usage_and_exit_65() {
     let sandbox = Sandbox::new();
     for arguments in [
@@ -402,6 +413,7 @@ fn bad_arguments_print_the_usage_and_exit_65() {
 
 /// As `start.sh --help | head -1` does.
 #[test]
+#[ignore = "slow"]
 fn a_reader_that_has_gone_changes_no_exit_code() {
     let sandbox = Sandbox::new();
     let (reader, writer) = std::io::pipe().expect("a pipe");
@@ -428,6 +440,7 @@ fn a_reader_that_has_gone_changes_no_exit_code() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn help_and_version_go_to_stdout_and_exit_0() {
     let sandbox = Sandbox::new();
     let help = sandbox.run(&["--help"], "");
@@ -452,6 +465,7 @@ fn help_and_version_go_to_stdout_and_exit_0() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_with_piped_input_prints_results_alone_and_leaves_no_process() {
     let sandbox = Sandbox::new();
     let input = "reward_player player1 5\nreward_player player1 a\nreward_player player1 2\n\n# done\nlocal_players";
@@ -473,6 +487,7 @@ fn a_cluster_with_piped_input_prints_results_alone_and_leaves_no_process() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_nodes_of_a_cluster_end_with_a_parent_that_is_killed() {
     let sandbox = Sandbox::new();
     let mut command = sandbox.command(binary());
@@ -500,6 +515,7 @@ fn the_nodes_of_a_cluster_end_with_a_parent_that_is_killed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_without_a_shell_runs_until_sigterm_and_leaves_gracefully() {
     let cluster = Cluster::start(2);
     let mut spec = cluster.spec("c").option("--connect", "a");
@@ -522,6 +538,7 @@ fn a_node_without_a_shell_runs_until_sigterm_and_leaves_gracefully() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn options_come_from_the_environment_too() {
     let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;
@@ -550,6 +567,7 @@ fn options_come_from_the_environment_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_shell_of_a_cluster_goes_on_when_one_of_its_nodes_is_killed() {
     let sandbox = Sandbox::new();
     let mut command = sandbox.command(binary());

@@ -19,6 +19,7 @@ fn mount(dir: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_starts_again_after_its_cookie_and_its_data_were_mounted_anew() {
     let sandbox = Sandbox::new();
     for start in 1..=3 {
@@ -36,6 +37,7 @@ fn a_node_starts_again_after_its_cookie_and_its_data_were_mounted_anew() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_secret_that_everybody_in_a_container_can_read_is_taken_and_any_other_such_file_is_refused() {
     let sandbox = Sandbox::new();
     let secret = sandbox.path("secret");

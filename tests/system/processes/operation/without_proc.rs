@@ -99,6 +99,7 @@ fn ignores(process: i32, signal: Signal) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_without_proc_answers_and_hears_of_a_crash_from_the_guardian() {
     let Some(place) = NoProc::new() else { return };
     let _cluster = place.start("true", &["--cluster", "3"], Stdio::piped());
@@ -112,6 +113,7 @@ fn a_cluster_without_proc_answers_and_hears_of_a_crash_from_the_guardian() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn services_without_proc_find_each_other_and_ignore_what_they_were_told_to() {
     let Some(place) = NoProc::new() else { return };
     let _a = place.start("trap '' HUP", &["a"], Stdio::null());

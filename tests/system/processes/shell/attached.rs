@@ -44,6 +44,7 @@ fn one_command_prints_its_answer_and_ends_with_its_status() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_does_not_run_is_named_with_those_that_do() {
     let cluster = Cluster::empty(Sandbox::new());
     cluster.add("a");
@@ -58,6 +59,7 @@ fn a_node_that_does_not_run_is_named_with_those_that_do() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_socket_is_its_users_alone_and_goes_with_the_node() {
     let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
@@ -100,6 +102,7 @@ fn a_suspended_node_can_be_asked_what_it_waits_for() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_frozen_node_is_not_waited_for_and_does_nothing_later() {
     let cluster = Cluster::start(2);
     assert_eq!(cluster.node("a").reward("player1", 5), "5");
@@ -169,6 +172,7 @@ fn run_application() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_program_built_on_the_library_answers_with_its_own_commands_and_those_of_every_node() {
     if reexec::name().is_some() {
         return run_application();

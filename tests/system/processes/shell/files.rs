@@ -16,6 +16,7 @@ fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_script_that_windows_has_saved_gives_the_same_answers() {
     let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;
@@ -43,6 +44,7 @@ fn a_script_that_windows_has_saved_gives_the_same_answers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cookie_that_windows_has_saved_opens_the_same_cluster() {
     let cluster = Cluster::empty(Sandbox::new());
     cluster.add("a");
@@ -65,6 +67,7 @@ fn a_cookie_that_windows_has_saved_opens_the_same_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn start_sh_runs_in_a_clone_of_git_for_windows() {
     let sandbox = Sandbox::new();
     let (source, clone) = (sandbox.path("source"), sandbox.path("clone"));

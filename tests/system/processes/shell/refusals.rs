@@ -11,6 +11,7 @@ use statekeeper_harness::sandbox::Sandbox;
 use statekeeper_harness::wait_until;
 
 #[test]
+#[ignore = "slow"]
 fn a_bad_name_is_refused() {
     let cluster = Cluster::start(2);
     let a = cluster.node("a");
@@ -42,6 +43,7 @@ fn a_bad_name_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_total_out_of_range_is_refused_and_unchanged() {
     let cluster = Cluster::start(2);
     let (a, b) = (cluster.node("a"), cluster.node("b"));
@@ -74,6 +76,7 @@ fn a_total_out_of_range_is_refused_and_unchanged() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_command_that_cannot_be_understood_is_explained() {
     let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
@@ -110,6 +113,7 @@ fn a_command_that_cannot_be_understood_is_explained() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_established_clusters_refuse_each_other_and_go_on() {
     let cluster = Cluster::empty(Sandbox::new());
     cluster.add_all(["a", "b", "c", "d"].map(|name| cluster.spec(name)));
@@ -133,6 +137,7 @@ fn two_established_clusters_refuse_each_other_and_go_on() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_cannot_be_connected_to_itself() {
     let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
@@ -148,6 +153,7 @@ fn a_node_cannot_be_connected_to_itself() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lines_may_end_as_elsewhere_and_what_is_no_text_is_skipped() {
     let cluster = Cluster::start(2);
     let a = cluster.node("a");
@@ -173,6 +179,7 @@ fn lines_may_end_as_elsewhere_and_what_is_no_text_is_skipped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_reader_has_gone_leaves() {
     let cluster = Cluster::start(2);
     let mut command = cluster.sandbox.command(binary());

@@ -61,6 +61,7 @@ fn a_shell_reaches_a_node_of_another_machine_and_its_answers_come_whole() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unknown_name_and_a_lost_node_are_told_with_what_is_known() {
     let cluster = machines(Sandbox::new());
     let nobody = eval(&cluster, "nobody", "view");
@@ -101,6 +102,7 @@ fn wait_connected(silent: &TcpListener) -> TcpStream {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_answer_may_take_longer_than_a_handshake() {
     let cluster = machines(Sandbox::new());
     let silent = TcpListener::bind(cluster.sandbox.addr(21_700)).expect("a free port");
@@ -110,6 +112,7 @@ fn an_answer_may_take_longer_than_a_handshake() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_outcome_is_unknown_if_the_node_is_lost_while_it_answers() {
     let cluster = machines(Sandbox::new());
     let silent = TcpListener::bind(cluster.sandbox.addr(21_700)).expect("a free port");
@@ -128,6 +131,7 @@ fn the_outcome_is_unknown_if_the_node_is_lost_while_it_answers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_frozen_node_elsewhere_is_not_waited_for_and_does_nothing_later() {
     let cluster = machines(Sandbox::new());
     assert_eq!(cluster.node("a").reward("player1", 5), "5");

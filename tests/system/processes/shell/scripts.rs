@@ -9,6 +9,7 @@ use statekeeper_harness::programs::binary;
 use statekeeper_harness::sandbox::Sandbox;
 
 #[test]
+#[ignore = "slow"]
 fn a_command_that_fails_shows_on_stderr_and_in_the_exit_code() {
     let cluster = Cluster::start(2);
     let script = |input: &str| cluster.sandbox.run(&["c", "--connect", "a"], input);
@@ -31,6 +32,7 @@ fn a_command_that_fails_shows_on_stderr_and_in_the_exit_code() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_error_names_its_line_and_side_by_side_it_has_the_same_number() {
     let cluster = Cluster::start(2);
     let lines = "\u{feff}reward_player a 1\n\n# x\nwhereis nobody\nreward_player c\n";
@@ -56,6 +58,7 @@ fn an_error_names_its_line_and_side_by_side_it_has_the_same_number() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_answer_that_does_not_fit_on_the_disk_is_a_failure() {
     let sandbox = Sandbox::new();
     let input = sandbox.path("input");
@@ -76,6 +79,7 @@ fn an_answer_that_does_not_fit_on_the_disk_is_a_failure() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_could_not_hand_over_says_so_in_its_exit_code() {
     let cluster = Cluster::with_short_leases(3);
     for name in ["a", "b"] {

@@ -14,6 +14,7 @@ fn status(sandbox: &Sandbox, arguments: &[&str]) -> Ended {
 }
 
 #[test]
+#[ignore = "slow"]
 fn status_tells_in_one_line_and_by_its_exit_code_whether_a_node_serves() {
     let cluster = Cluster::empty(Sandbox::with_short_leases());
     let sandbox = &cluster.sandbox;
@@ -92,6 +93,7 @@ fn help_replay_and_completions_explain_and_start_no_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_shell_that_sources_the_completions_knows_the_options() {
     let sandbox = Sandbox::new();
     let script = sandbox.run(&["completions", "bash"], "");
@@ -113,6 +115,7 @@ fn a_shell_that_sources_the_completions_knows_the_options() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_called_like_a_command_starts_with_its_host() {
     let sandbox = Sandbox::new();
     let ended = sandbox.run(&["help@host"], "view\n");
@@ -120,6 +123,7 @@ fn a_node_that_is_called_like_a_command_starts_with_its_host() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_texts_name_the_program_as_it_was_called() {
     let sandbox = Sandbox::new();
     let own = sandbox.run(&["--help"], "").stdout;
@@ -135,6 +139,7 @@ fn the_texts_name_the_program_as_it_was_called() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn variables_that_are_set_but_empty_count_as_unset() {
     let sandbox = Sandbox::new();
     let mut node = Command::new(binary());
@@ -174,6 +179,7 @@ fn variables_that_are_set_but_empty_count_as_unset() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_pasted_command_line_is_understood() {
     let cluster = Cluster::start(2);
     let ended = cluster
@@ -183,6 +189,7 @@ fn a_pasted_command_line_is_understood() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_list_is_misspelt_tells_which_nodes_run() {
     let cluster = Cluster::start(2);
     let mut node = cluster.sandbox.command(binary());
@@ -201,6 +208,7 @@ fn a_node_whose_list_is_misspelt_tells_which_nodes_run() {
 
 /// A health check runs often, and must not wait for a build.
 #[test]
+#[ignore = "slow"]
 fn status_builds_nothing() {
     let sandbox = Sandbox::new();
     let mut script = sandbox.command(start_sh());

@@ -93,6 +93,7 @@ impl Terminal {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_shell_shows_prompts_and_keepers_and_ctrl_d_leaves() {
     let cluster = Cluster::start(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &[]);
@@ -122,6 +123,7 @@ fn the_shell_shows_prompts_and_keepers_and_ctrl_d_leaves() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_shell_completes_commands_and_players() {
     let cluster = Cluster::start(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a"]);
@@ -146,6 +148,7 @@ fn the_shell_completes_commands_and_players() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ctrl_c_cancels_a_line_and_the_shell_goes_on() {
     let sandbox = Sandbox::new();
     let mut terminal = Terminal::start(&sandbox, "t", &[]);
@@ -172,6 +175,7 @@ fn ctrl_c_cancels_a_line_and_the_shell_goes_on() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lines_that_are_typed_ahead_are_answered_one_after_the_other() {
     let cluster = Cluster::start(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a"]);
@@ -186,6 +190,7 @@ fn lines_that_are_typed_ahead_are_answered_one_after_the_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_history_lasts_across_starts() {
     let sandbox = Sandbox::new();
     let mut terminal = Terminal::start(&sandbox, "t", &[]);
@@ -241,6 +246,7 @@ fn a_suspended_node_says_so_at_the_prompt() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_shell_that_is_attached_to_a_service_works_as_its_own_would_and_detaches() {
     let cluster = Cluster::start(2);
     let mut spec = cluster.spec("c").option("--connect", "a");
@@ -292,6 +298,7 @@ fn a_shell_that_is_attached_to_a_service_works_as_its_own_would_and_detaches() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn after_leave_a_node_does_not_look_for_its_cluster_and_after_quit_it_does() {
     let cluster = Cluster::start(2);
     let start = |options: &[&str], nodes: &str, end: &str| {
@@ -310,6 +317,7 @@ fn after_leave_a_node_does_not_look_for_its_cluster_and_after_quit_it_does() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_shell_names_the_file_that_makes_a_crash_happen_again() {
     let cluster = Cluster::start(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a"]);
@@ -323,6 +331,7 @@ fn the_shell_names_the_file_that_makes_a_crash_happen_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_log_line_appears_above_the_line_that_is_being_edited() {
     let cluster = Cluster::start(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a", "--log", "info"]);

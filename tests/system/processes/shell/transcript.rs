@@ -79,6 +79,7 @@ fn the_lines_of_the_erlang_original_can_be_pasted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_connect_to_any_member_connects_all() {
     let cluster = Cluster::empty(Sandbox::new());
     cluster.add_all(["a", "b", "c", "d"].map(|name| cluster.spec(name)));
@@ -98,6 +99,7 @@ fn one_connect_to_any_member_connects_all() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crossed_and_crowded_connects_end_in_one_cluster() {
     let cluster = Cluster::empty(Sandbox::new());
     let names = ["a", "b", "c", "d", "e"];

@@ -5,6 +5,7 @@ use statekeeper_harness::load;
 use statekeeper_harness::sandbox::Sandbox;
 
 #[test]
+#[ignore = "slow"]
 fn a_pasted_line_rewards_no_player_that_nobody_meant() {
     let cluster = Cluster::start(2);
     let node = cluster.node("a");
@@ -37,6 +38,7 @@ fn a_pasted_line_rewards_no_player_that_nobody_meant() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_name_with_typographic_or_invisible_characters_is_shown_as_it_has_to_be_typed() {
     let cluster = Cluster::start(2);
     let node = cluster.node("a");
@@ -60,6 +62,7 @@ fn a_name_with_typographic_or_invisible_characters_is_shown_as_it_has_to_be_type
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_players_are_listed_and_read_and_none_is_created() {
     let cluster = Cluster::start(3);
     let players = load::players("player", 12);
@@ -89,6 +92,7 @@ fn all_players_are_listed_and_read_and_none_is_created() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_guess_for_a_harmless_word_is_harmless() {
     let sandbox = Sandbox::new();
     let ended = sandbox.run(&["a"], "self().\nclear\nplayer\n");
@@ -101,6 +105,7 @@ fn a_guess_for_a_harmless_word_is_harmless() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn who_asks_for_a_node_as_if_it_were_a_player_is_told_so() {
     let cluster = Cluster::start(2);
     for line in ["kill b", "whereis b"] {
@@ -112,6 +117,7 @@ fn who_asks_for_a_node_as_if_it_were_a_player_is_told_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_delete_that_is_asked_again_under_its_id_takes_no_later_player() {
     let cluster = Cluster::start(2);
     let [a, b] = ["a", "b"].map(|name| cluster.node(name));

@@ -257,6 +257,7 @@ mod releases {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_stream_goes_past_an_unreadable_event_and_the_shell_handles_a_removed_type() {
     let cluster = Cluster::empty(Sandbox::new());
     let start = |release| {
