@@ -33,6 +33,10 @@ pub trait HasInterface: GenServer {
 #[derive(Default)]
 #[must_use]
 pub struct Interface {
+    #[cfg_attr(
+        not(feature = "openapi"),
+        allow(dead_code, reason = "only the document shows it")
+    )]
     pub(super) about: &'static str,
     pub(super) methods: Vec<ErasedMethod>,
     #[cfg(feature = "openapi")]
