@@ -38,9 +38,9 @@ struct Deployment {
 const OLD_LIBRARY: u8 = u8::MAX;
 
 fn spec(cluster: &Cluster, name: &str, release: u8) -> Spec {
-    let program = match release {
-        OLD_LIBRARY => previous_wallets(),
-        _ => wallets(),
+    let (program, release) = match release {
+        OLD_LIBRARY => (previous_wallets(), 1),
+        _ => (wallets(), release),
     };
     let spec = cluster.spec_among(name, &NODES).program(program);
     let spec = with_http(&cluster.sandbox, spec).flag("--http-proxy");
@@ -227,7 +227,7 @@ fn after_a_rollback_halfway_the_migrated_actors_wait_for_a_further_upgrade() {
     it.wait_for_state("new", "/cents", 200);
 }
 
-/// The module's name lets CI run this together with the other tests that build that release.
+/// The filter `releases::` selects this with the other tests of rolling upgrades.
 mod releases {
     use super::*;
 
