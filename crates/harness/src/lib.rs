@@ -1,4 +1,4 @@
-//! What the tests, the checks of the protocol and the benchmarks share.
+//! The code that the tests, the checks of the protocol and the benchmarks share.
 //!
 //! In a process test, each node is a process of the built binary, in a sandbox that isolates it
 //! from other tests and from the user's nodes.

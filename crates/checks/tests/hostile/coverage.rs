@@ -6,7 +6,7 @@ use statekeeper_protocol::engine::Msg;
 use statekeeper_protocol::shard::FrameLinks;
 use statekeeper_protocol::types::NodeId;
 
-/// What the shards must send in [`CASE_SEEDS`] runs.
+/// The traffic that the shards must send in [`CASE_SEEDS`] runs.
 const CASES: [&str; 8] = [
     "cached replies",
     "open ids",

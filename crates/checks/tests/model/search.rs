@@ -61,7 +61,7 @@ impl Size {
     }
 }
 
-/// Which state a search visits next.
+/// The order in which a search visits the states.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
     /// Finds the shortest counterexample. A large search would need gigabytes for its queue.

@@ -1,4 +1,4 @@
-//! What has happened on the way to a state, for the situations that leave no trace in it.
+//! Records the events on the way to a state, for the situations that leave no trace in it.
 
 use std::hash::{Hash, Hasher};
 

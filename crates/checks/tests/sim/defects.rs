@@ -26,7 +26,7 @@ const PLANS_MAX: usize = 1_000_000;
 struct Recorded {
     kind: String,
     seed: u64,
-    /// What the plan of a run needs to be worth a try, such as `gentle=false` or `keys>8`.
+    /// A search tries only the plans that meet these, such as `gentle=false` or `keys>8`.
     conditions: Vec<String>,
     /// Some words of the violation. If there are none, any violation counts.
     words: String,

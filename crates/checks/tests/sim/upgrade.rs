@@ -22,7 +22,7 @@ const RESTART_MAX_MS: u64 = 60_000;
 /// The interval at which the operator looks at the cluster.
 pub const POLL_MS: u64 = 100;
 
-/// What must occur in each kind of run.
+/// The cases that must occur in each kind of run.
 pub const CASES: [&str; 2] = ["mixed views", "completed upgrades"];
 
 /// The upgrade of one cluster.

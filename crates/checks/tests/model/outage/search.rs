@@ -20,7 +20,7 @@ use crate::hashing::{FoldHasher, fingerprint};
 /// A broken promise, and the trace that leads to it.
 pub(super) type Failure = (Violation, String);
 
-/// What can happen when several members are missing.
+/// A situation that a search can reach when several members are missing.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Situation {
     /// The survivors serve no key. All other situations are within an outage.

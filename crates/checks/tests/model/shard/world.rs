@@ -123,7 +123,7 @@ pub enum Action {
     Install(u8),
 }
 
-/// What an event does to a node.
+/// The state of a node after an event, with its outputs.
 struct Transition {
     node: Shared<Node>,
     outputs: Vec<Output>,

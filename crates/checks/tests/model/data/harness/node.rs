@@ -112,7 +112,7 @@ impl Node {
     }
 }
 
-/// What a step of a node puts out. Messages and copies come with their receivers.
+/// The output of one step of a node. Messages and copies come with their receivers.
 #[derive(Default)]
 pub(super) struct Output {
     pub effects: Vec<Effect>,
