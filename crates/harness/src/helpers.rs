@@ -64,13 +64,17 @@ pub fn seeded_rng() -> Rng {
 
 /// Whether that program is on the `PATH`. If not, reports the test as skipped.
 pub fn has(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_there = std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
+    let is_there = is_on_path(program);
     if !is_there {
         let test = thread::current().name().unwrap_or_default().to_owned();
         skipped::skipped(&test, &format!("there is no '{program}' on the PATH"));
     }
     is_there
+}
+
+pub(crate) fn is_on_path(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|dir| dir.join(program).is_file())
 }
 
 /// Ignores poisoning, so that a test that panicked with a lock held can still print its

@@ -146,7 +146,7 @@ fn the_binary_is_its_own_guardian_and_has_all_tools() {
             .ask(r#"call account ann {"deposit": {"amount": 5}}"#),
         "5"
     );
-    statekeeper_harness::node::wait_guarded(cluster.node("a").pid());
+    cluster.node("a").guardian();
     cluster.kill9("a");
     assert_eq!(eval("read account ann").stdout, "5\n");
     cluster.wait_serving();

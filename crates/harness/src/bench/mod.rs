@@ -60,8 +60,7 @@ pub fn main(
 
 /// Whether a program exists. If not, this prints that its measurements are skipped.
 pub fn is_installed(program: &str) -> bool {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let is_there = env::split_paths(&path).any(|dir| dir.join(program).is_file());
+    let is_there = crate::helpers::is_on_path(program);
     if !is_there {
         eprintln!("SKIPPED: {program}, which is not installed");
     }

@@ -202,7 +202,7 @@ fn thousands_of_players_survive_their_node() {
     for player in load::players("player", count) {
         assert_eq!(a.reward(&player, 3), "3");
     }
-    statekeeper_harness::node::wait_guarded(a.pid());
+    a.guardian();
     cluster.kill9("a");
     let (b, c) = (cluster.node("b"), cluster.node("c"));
     for (number, player) in load::players("player", count).iter().enumerate() {

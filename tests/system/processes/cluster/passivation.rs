@@ -6,8 +6,8 @@ use statekeeper_harness::sandbox::Sandbox;
 use statekeeper_harness::{wait_for, wait_until};
 
 /// Three nodes with a short idle timeout.
-fn start_with_short_idle(sandbox: Sandbox) -> Cluster {
-    Cluster::start_with(sandbox, 3, |spec| spec.option("--idle", "300"))
+fn start_with_short_idle() -> Cluster {
+    Cluster::start_with(Sandbox::new(), 3, |spec| spec.option("--idle", "300"))
 }
 
 /// The nodes that hold the records of a passivated player. None if it is not passivated.
@@ -21,7 +21,7 @@ fn keepers_if_passivated(node: &Node, player: &str) -> Option<Vec<String>> {
 
 #[test]
 fn an_idle_player_is_passivated_into_two_records_and_activated_where_it_is_called() {
-    let cluster = start_with_short_idle(Sandbox::new());
+    let cluster = start_with_short_idle();
     let (a, c) = (cluster.node("a"), cluster.node("c"));
     for (number, player) in (0..12).map(|n| (n, format!("player{n}"))) {
         assert_eq!(a.reward(&player, 5 + number), (5 + number).to_string());
@@ -46,7 +46,7 @@ fn an_idle_player_is_passivated_into_two_records_and_activated_where_it_is_calle
 #[ignore = "slow"]
 fn a_passivated_player_survives_the_loss_of_either_of_its_nodes() {
     for lost in 0..2 {
-        let cluster = start_with_short_idle(Sandbox::new());
+        let cluster = start_with_short_idle();
         let a = cluster.node("a");
         let players: Vec<String> = (0..20).map(|n| format!("player{n}")).collect();
         a.create_players(&players, 5);

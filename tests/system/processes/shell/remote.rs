@@ -10,8 +10,8 @@ use statekeeper_harness::sandbox::{Ended, Sandbox};
 use statekeeper_harness::{wait_for, wait_until};
 
 /// Two nodes in one cluster. Each has its own data directory, as on two machines.
-fn machines(sandbox: Sandbox) -> Cluster {
-    let cluster = Cluster::empty(sandbox);
+fn machines() -> Cluster {
+    let cluster = Cluster::empty(Sandbox::new());
     let nodes = cluster.add_all(["a", "b"].map(|name| cluster.with_own_data(cluster.spec(name))));
     cluster.connect("a", &format!("b@{}", nodes[1].addr()));
     cluster
@@ -31,7 +31,7 @@ fn eval(cluster: &Cluster, node: &str, command: &str) -> Ended {
 
 #[test]
 fn a_shell_reaches_a_node_of_another_machine_and_its_answers_come_whole() {
-    let cluster = machines(Sandbox::new());
+    let cluster = machines();
     let b = cluster.node("b");
     // Only b lists the players on b. The full list of names needs several records.
     let player = |number: u32| format!("{}-{number:03}", "x".repeat(200));
@@ -63,7 +63,7 @@ fn a_shell_reaches_a_node_of_another_machine_and_its_answers_come_whole() {
 #[test]
 #[ignore = "slow"]
 fn an_unknown_name_and_a_lost_node_are_told_with_what_is_known() {
-    let cluster = machines(Sandbox::new());
+    let cluster = machines();
     let nobody = eval(&cluster, "nobody", "view");
     let reported = [
         "no node called nobody runs here; there are: a@",
@@ -104,7 +104,7 @@ fn wait_connected(silent: &TcpListener) -> TcpStream {
 #[test]
 #[ignore = "slow"]
 fn an_answer_may_take_longer_than_a_handshake() {
-    let cluster = machines(Sandbox::new());
+    let cluster = machines();
     let silent = TcpListener::bind(cluster.sandbox.addr(21_700)).expect("a free port");
     let slow = eval(&cluster, "b", &slow_command(&silent));
     slow.assert_stderr(1, "no answer from");
@@ -114,7 +114,7 @@ fn an_answer_may_take_longer_than_a_handshake() {
 #[test]
 #[ignore = "slow"]
 fn the_outcome_is_unknown_if_the_node_is_lost_while_it_answers() {
-    let cluster = machines(Sandbox::new());
+    let cluster = machines();
     let silent = TcpListener::bind(cluster.sandbox.addr(21_700)).expect("a free port");
     let command = slow_command(&silent);
     let lost = thread::scope(|scope| {
@@ -133,7 +133,7 @@ fn the_outcome_is_unknown_if_the_node_is_lost_while_it_answers() {
 #[test]
 #[ignore = "slow"]
 fn a_frozen_node_elsewhere_is_not_waited_for_and_does_nothing_later() {
-    let cluster = machines(Sandbox::new());
+    let cluster = machines();
     assert_eq!(cluster.node("a").reward("player1", 5), "5");
     cluster.stop("b");
     let silent = eval(&cluster, "b", "reward_player player1 1");
