@@ -82,7 +82,8 @@ pub enum Ruling {
 pub enum MessageId {
     /// A request, by the id of its client, or else by that of its node.
     Request(RequestId),
-    /// A send, by its stream and its number.
+    /// A send, by its stream and a hash of its time and its call. Below level 2, the number of the
+    /// send stands in place of the hash.
     Send(u64, u64),
     /// One round of a timer, by its name and its time.
     Timer(SmolStr, u64),
@@ -196,6 +197,11 @@ impl AttemptLog {
             && !message.has_waited
             && !planted.has(Defect::PoisonRetriedAtOnce);
         Some((if waits { Ruling::Later } else { ruling }, evidence))
+    }
+
+    /// Whether there is evidence against a message.
+    pub fn contains(&self, id: &MessageId) -> bool {
+        self.0.iter().any(|(known, ..)| known == id)
     }
 
     /// Replaces the evidence against a message.

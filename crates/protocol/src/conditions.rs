@@ -38,6 +38,8 @@ pub struct ClusterConditions {
     pub restored_at: Epoch,
     /// The actor types whose schema differs between members, as during an upgrade.
     pub mixed: Vec<ActorKind>,
+    /// The lowest protocol level among the members. None before the first view.
+    level: Option<u8>,
     lost_at: Epoch,
     off_disk: Vec<ActorKind>,
 }
@@ -86,10 +88,16 @@ impl ClusterConditions {
             lived: lived.take(LEFT_MAX).collect(),
             left: recently_left.take(LEFT_MAX).collect(),
             members: view.ids().cloned().collect(),
+            level: members.clone().map(|member| member.level).min(),
             lost_at: view.lost_at(),
             restored_at,
             off_disk: members.flat_map(|it| it.off_disk.clone()).collect(),
         }
+    }
+
+    /// What [`View::has_level`] says of the view.
+    pub fn has_level(&self, level: u8) -> bool {
+        self.level.is_none_or(|lowest| lowest >= level)
     }
 
     /// The current epoch for an actor whose owner has the generation `gen_`. Its shard may have

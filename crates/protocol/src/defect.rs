@@ -140,6 +140,8 @@ defects! {
     PoisonRetriedAtOnce,
     /// A poison message is never quarantined, however many nodes have died with it.
     PoisonRetriedForever,
+    /// A send that gets a new number loses the evidence against it.
+    RenumberingDropsEvidence,
     /// Suspicion counts as evidence: a message on probation is quarantined without an attempt.
     BlamedWithoutAttempt,
     /// One attempt whose node was lost quarantines a message.
@@ -464,7 +466,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 153);
+        assert_eq!(Defect::ALL.len(), 154);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -175,7 +175,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
                     ..HandlerInput::new(&delivery.call, delivery.made_ms)
                 };
                 let conditions = this_node.transport.conditions();
-                let message = Candidate::send(delivery, request, (instance.gen_, &conditions));
+                let log = self.backup.attempts();
+                let id = log.id_of_send(delivery, &conditions, Planted::NONE);
+                let message = Candidate::send(id, delivery, request, (instance.gen_, &conditions));
                 let handled = match is_page(instance.key.kind()) {
                     true => Ok(self.handle(hosting, instance, this_node, input).await),
                     false => {

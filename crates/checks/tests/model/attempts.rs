@@ -4,7 +4,7 @@
 //! The [`AttemptLog`] and the [`ClusterConditions`] are the shipped code. One actor has one send on
 //! probation. Its owner may crash, leave, hand the actor over, or be evicted and live on. The power
 //! may fail, and the actor then returns to its last checkpoint. An evicted node rejoins at any
-//! time, and no further node is evicted before it has.
+//! time, and no further node is evicted before it has. The send has a new number in each view.
 
 use statekeeper_protocol::attempts::{AttemptLog, Candidate, Evidence, NODES_MAX, Ruling};
 use statekeeper_protocol::blob::Blob;
@@ -120,7 +120,7 @@ impl Attempts {
         let delivery = Delivery {
             from: Key::new(ActorKind(1), "sender"),
             stream: 1,
-            number: 1,
+            number: s.view.epoch.0,
             after: None,
             made_ms: 0,
             call: Blob::EMPTY,
@@ -131,7 +131,13 @@ impl Attempts {
         };
         let mut conditions = s.conditions.clone();
         conditions.me = Some(s.owner().id);
-        let message = Candidate::send(&delivery, &Request::default(), (s.view.epoch, &conditions));
+        let id = s.actor.log.id_of_send(&delivery, &conditions, self.planted);
+        let message = Candidate::send(
+            id,
+            &delivery,
+            &Request::default(),
+            (s.view.epoch, &conditions),
+        );
         let judged = s
             .actor
             .log
@@ -307,6 +313,7 @@ fn each_planted_defect_of_attempts_is_found() {
         (Defect::EvictionIsEvidence, false, 2, EVIDENCE),
         (Defect::RollbackIsEvidence, false, 2, DOUBT),
         (Defect::PoisonRetriedForever, true, 0, BOUNDED),
+        (Defect::RenumberingDropsEvidence, true, 0, BOUNDED),
         (Defect::PoisonRetriedAtOnce, true, 0, WAITS),
     ] {
         super::search::assert_violates(model(is_poison, faults, defect.into()), property);

@@ -166,13 +166,13 @@ impl Run {
         // An operator may just have accepted a loss, in a view that some members still lack.
         self.idle(5_000, is_whole)?;
         let cluster = &self.cluster;
-        if !cluster.plan.has_disks && cluster.checker.losses.allowed {
-            // Without disks, each member reports what it has seen: see `possible_loss.rs`.
-            return Ok(());
-        }
         let reports = cluster.processes.values();
         let reports = Vec::from_iter(reports.map(|it| it.members.possible_loss()));
         let on_disk = &cluster.checker.on_disk;
+        if !cluster.plan.has_disks && cluster.checker.losses.allowed {
+            // Without disks, each member reports what it has seen: see `possible_loss.rs`.
+            return on_disk.verdict(&[&reports.concat()], true);
+        }
         on_disk.verdict(&reports, cluster.may_need_operator())
     }
 

@@ -1,10 +1,13 @@
 //! Decides which requests, sends and timers may have been on a lost node. The rule is in
 //! `attempts.rs`. This file touches no state.
 
-use super::super::attempts::{Candidate, MessageId};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::super::attempts::{AttemptLog, Candidate, MessageId};
 use super::super::conditions::ClusterConditions;
+use super::super::defect::{Defect, Planted};
 use super::super::engine::Request;
-use super::super::sends::{Delivery, NUMBERS_PER_MS};
+use super::super::sends::Delivery;
 use super::super::snapshot::StoredTimer;
 use super::super::types::Epoch;
 
@@ -25,13 +28,13 @@ impl Candidate {
     /// it has timed out meanwhile. So a receiver that was activated after a loss also suspects all
     /// sends from before.
     pub fn send(
+        id: MessageId,
         delivery: &Delivery,
         request: &Request,
         (gen_, conditions): (Epoch, &ClusterConditions),
     ) -> Self {
-        let since_ms = delivery.number / NUMBERS_PER_MS;
+        let since_ms = delivery.made_ms;
         let is_older = gen_ >= conditions.last_loss.0 && since_ms <= conditions.last_loss.1;
-        let id = MessageId::Send(delivery.stream, delivery.number);
         Self::new(id, request, delivery.is_on_probation || is_older, since_ms)
     }
 
@@ -53,12 +56,37 @@ impl Candidate {
     }
 }
 
+impl AttemptLog {
+    /// The id under which this log keeps the evidence against a send.
+    ///
+    /// The number of a send changes when the receiver's floor passes it, so the id is a hash. Equal
+    /// sends share it, but the outcome of each drops the evidence before the next one begins.
+    /// Members below level 2 know only the number. Evidence keeps the id that it has begun with.
+    pub fn id_of_send(
+        &self,
+        delivery: &Delivery,
+        conditions: &ClusterConditions,
+        planted: Planted,
+    ) -> MessageId {
+        let hash = xxh3_64_with_seed(&delivery.call, delivery.made_ms);
+        let by_hash = MessageId::Send(delivery.stream, hash);
+        let by_number = MessageId::Send(delivery.stream, delivery.number);
+        let may_hash = conditions.has_level(2) && !planted.has(Defect::RenumberingDropsEvidence);
+        match self.contains(&by_hash) || may_hash && !self.contains(&by_number) {
+            true => by_hash,
+            false => by_number,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::super::super::attempts::{AttemptLog, Ruling};
+    use super::super::super::attempts::{Evidence, Ruling};
     use super::super::super::blob::Blob;
-    use super::super::super::defect::{Defect, Planted, breaks};
-    use super::super::super::types::{ActorKind, Key};
+    use super::super::super::defect::breaks;
+    use super::super::super::sends::NUMBERS_PER_MS;
+    use super::super::super::types::{ActorKind, ClusterId, Key, Member, NodeId};
+    use super::super::super::view::View;
     use super::*;
 
     /// The conditions after a loss in epoch 5, at the time 10,000.
@@ -66,6 +94,26 @@ mod tests {
         let mut conditions = ClusterConditions::default();
         (conditions.last_loss, conditions.is_repairing) = ((Epoch(5), 10_000), is_repairing);
         conditions
+    }
+
+    fn made_at(made_ms: u64) -> Delivery {
+        Delivery {
+            from: Key::new(ActorKind(1), "a"),
+            stream: 1,
+            number: made_ms * NUMBERS_PER_MS,
+            after: None,
+            made_ms,
+            call: Blob::EMPTY,
+            has_or_else: false,
+            wants_result: false,
+            is_on_probation: false,
+            forgotten: Vec::new(),
+        }
+    }
+
+    fn candidate(delivery: &Delivery, gen_: u64, conditions: &ClusterConditions) -> Candidate {
+        let id = AttemptLog::default().id_of_send(delivery, conditions, Planted::NONE);
+        Candidate::send(id, delivery, &Request::default(), (Epoch(gen_), conditions))
     }
 
     fn ruling(message: &Candidate, conditions: &ClusterConditions) -> Option<Ruling> {
@@ -118,25 +166,48 @@ mod tests {
     }
 
     #[test]
+    fn a_send_that_is_renumbered_keeps_its_evidence_and_its_probation() {
+        let conditions = after_loss(false);
+        let candidate = |delivery| candidate(&delivery, 5, &conditions);
+        let first = candidate(made_at(9_000));
+        let renumbered = Delivery {
+            number: 15_000 * NUMBERS_PER_MS,
+            ..made_at(9_000)
+        };
+        assert_eq!(candidate(renumbered), first);
+        let other_call = Delivery {
+            call: Blob::from(b"other"),
+            ..made_at(9_000)
+        };
+        assert_ne!(candidate(other_call).id, first.id);
+        assert_ne!(candidate(made_at(9_001)).id, first.id);
+    }
+
+    #[test]
+    fn evidence_against_a_send_survives_the_upgrade_to_level_2() {
+        let [old, new] = [1, 2].map(|level| {
+            let me = NodeId::new("a@h", 1);
+            let member = Member {
+                level,
+                ..Member::new(me.clone(), "")
+            };
+            ClusterConditions::default().next(&me, &View::alone(ClusterId(1), member), &[], 0)
+        });
+        let delivery = made_at(9_000);
+        let mut log = AttemptLog::default();
+        let id = log.id_of_send(&delivery, &old, Planted::NONE);
+        assert_eq!(id, MessageId::Send(delivery.stream, delivery.number));
+        assert_ne!(log.id_of_send(&delivery, &new, Planted::NONE), id);
+        log.set(&id, Evidence::default().with_attempt(&old), 0);
+        assert_eq!(log.id_of_send(&delivery, &new, Planted::NONE), id);
+    }
+
+    #[test]
     fn a_send_from_before_a_loss_is_on_probation_if_its_receiver_was_activated_since() {
         let of = |made_ms, gen_| {
-            let delivery = Delivery {
-                from: Key::new(ActorKind(1), "a"),
-                stream: 1,
-                number: made_ms * NUMBERS_PER_MS,
-                after: None,
-                made_ms,
-                call: Blob::EMPTY,
-                has_or_else: false,
-                wants_result: false,
-                is_on_probation: false,
-                forgotten: Vec::new(),
-            };
-            let (request, conditions) = (Request::default(), after_loss(true));
-            ruling(
-                &Candidate::send(&delivery, &request, (Epoch(gen_), &conditions)),
-                &conditions,
-            )
+            let delivery = made_at(made_ms);
+            let conditions = after_loss(true);
+            ruling(&candidate(&delivery, gen_, &conditions), &conditions)
         };
         assert_eq!(
             [of(9_000, 5), of(9_000, 4), of(11_000, 5)],

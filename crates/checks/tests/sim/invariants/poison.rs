@@ -43,6 +43,12 @@ impl Poison {
         }
     }
 
+    /// A send gets a new number, and its evidence from before the upgrade names the old one. So
+    /// only its first run still counts.
+    pub fn is_renumbered_at_level_1(&mut self, message: Message) {
+        self.kills.entry(message).and_modify(|kills| *kills = 1);
+    }
+
     pub fn quarantined(&mut self, message: Message) -> Verdict {
         self.quarantined.insert(message);
         match self.evidence.contains(&message) || self.attempts.get(&message) >= Some(&2) {

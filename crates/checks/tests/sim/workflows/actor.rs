@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::LazyLock;
 
-use statekeeper_protocol::attempts::{Candidate, Evidence};
+use statekeeper_protocol::attempts::{Candidate, Evidence, MessageId};
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::dedup::DEDUP_WINDOW_LEN;
@@ -235,6 +235,12 @@ impl Actor {
         let accepted = self.send_state().acceptance().outcome();
         Turn::Done(match self.screen(&delivery, cx) {
             Screening::Reply(SendReply::Decided(ReceiptOutcome::BelowFloor(floor))) => {
+                let by_number = MessageId::Send(delivery.stream, delivery.number);
+                if self.backup.attempts().contains(&by_number) {
+                    cx.checker
+                        .poison
+                        .is_renumbered_at_level_1(decode(&delivery.call));
+                }
                 let outcome = ReceiptOutcome::BelowFloor(floor.max(number_at(cx.now_ms)));
                 self.reply(request, SendReply::Decided(outcome).outcome(), cx)
             }
@@ -245,7 +251,9 @@ impl Actor {
                 self.commit(request, accepted, change, cx)
             }
             Screening::Handle => {
-                let candidate = Candidate::send(&delivery, request, (self.gen_, cx.conditions));
+                let log = self.backup.attempts();
+                let id = log.id_of_send(&delivery, cx.conditions, cx.plan.planted);
+                let candidate = Candidate::send(id, &delivery, request, (self.gen_, cx.conditions));
                 let mut handler = Handler::of(decode(&delivery.call), Some(candidate));
                 (handler.delivery, handler.reply) = (Some(delivery), accepted);
                 return self.judge(handler, cx);
