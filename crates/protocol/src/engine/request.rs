@@ -96,9 +96,10 @@ impl Request {
         self.id.is_some() || self.once
     }
 
-    /// Whether both are attempts of the same request.
+    /// Whether both are attempts of one node's request. A client's id alone does not say so, since
+    /// the client may wait on two nodes.
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        self.has_id() && (self.id, self.ids().once) == (other.id, other.ids().once)
+        self.id.is_some() && (self.id, self.ids().once) == (other.id, other.ids().once)
     }
 }
 

@@ -117,6 +117,22 @@ mod tests {
     use crate::engine::{CallAnswer, Engine, Msg, Request};
 
     #[test]
+    fn the_retry_of_a_former_owner_does_not_take_the_answer_of_a_local_caller() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        let local = Request {
+            payload: data("an id of 16 bytes"),
+            once: true,
+            ..Request::default()
+        };
+        assert_eq!(runs(&shard.ask(7, local.clone())), 1);
+        let retry = Request {
+            again: true,
+            ..local
+        };
+        assert_eq!(runs(&shard.hear("c@h", shard.forward(5, retry))), 1);
+    }
+
+    #[test]
     fn requests_beyond_the_bound_are_refused_as_overloaded() {
         // This node does not own the key, so the requests wait for the home's answer.
         let mut shard = Fixture::of("c@h");
