@@ -27,8 +27,8 @@ use crate::app::target::ShellTarget;
 const FIND_MAX: Duration = Duration::from_secs(3);
 /// The timeout for the graceful shutdown after the shell ends, in which this node and the others of
 /// `--cluster` leave. The process then exits regardless. `docker stop` kills after 10 s, and the
-/// line editor may take half a second before this timeout starts. The node's own timeout ends
-/// earlier, so that the node can report what it has not handed over.
+/// line editor may take half a second before this timeout starts. A node that has all this
+/// time reaches its own timeout first, and so reports what it has not handed over.
 const SHUTDOWN_MAX: Duration = Node::LEAVE_MAX.saturating_add(Duration::from_millis(400));
 const _: () = assert!(SHUTDOWN_MAX.as_millis() + shell::editor::CLOSE_MAX.as_millis() < 9_000);
 /// The timeout for a leave when all nodes that could take over are also shutting down.

@@ -43,7 +43,7 @@ pub enum RebalanceError {
     /// Actors were still moving after five minutes.
     #[error("actors were still moving after five minutes; ask again to move the rest")]
     TimedOut,
-    /// The moves of some actors have timed out for ten seconds. All others have moved.
+    /// The moves of some actors have timed out for ten seconds. The cluster may still be uneven.
     #[error(
         "some actors have stayed, because their calls did not finish in time for a move; see 'slow_handlers', and ask again when they have"
     )]

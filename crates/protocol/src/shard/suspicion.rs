@@ -26,7 +26,8 @@ impl Candidate {
     ///
     /// If the sender's node was lost too, the delivery says so. Otherwise the request does, unless
     /// it has timed out meanwhile. So a receiver that was activated after a loss also suspects all
-    /// sends from before.
+    /// sends from before. Their handler's time decides that, since their number may change. It
+    /// includes the sends of a timer that was overdue.
     pub fn send(
         id: MessageId,
         delivery: &Delivery,
@@ -61,7 +62,9 @@ impl AttemptLog {
     ///
     /// The number of a send changes when the receiver's floor passes it, so the id is a hash. Equal
     /// sends share it, but the outcome of each drops the evidence before the next one begins.
-    /// Members below level 2 know only the number. Evidence keeps the id that it has begun with.
+    ///
+    /// Members below level 2 know only the number, and let evidence under a hash expire. Evidence
+    /// keeps the id that it has begun with.
     pub fn id_of_send(
         &self,
         delivery: &Delivery,
