@@ -5,9 +5,8 @@
 //!   cargo test --test all                      all but the slow ones
 //!   cargo test --test all system::processes::  those of one module
 //! ```
-//! The unit tests of single rules are beside those rules, in `src`. There are two other test
-//! executables: `budget` has a counting allocator, and `interleavings` has loom's locks. The
-//! protocol crate has its own.
+//! The unit tests of single rules are beside those rules, in `src`. `budget` is an executable of
+//! its own for its counting allocator, and `interleavings` for loom's locks.
 
 mod actors;
 mod api;

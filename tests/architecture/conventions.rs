@@ -176,6 +176,13 @@ fn unit_tests_end_their_file_or_are_the_tests_module_of_their_folder() {
 }
 
 #[test]
+fn no_unit_test_is_ignored_since_only_cargo_test_runs_them() {
+    for (path, text) in all_sources().iter().filter(|(path, _)| is_shipped(path)) {
+        assert!(!text.contains("#[ignore"), "{}", path.display());
+    }
+}
+
+#[test]
 fn no_file_of_tests_is_much_longer_than_600_lines() {
     let is_long = |(path, text): &(PathBuf, String)| {
         let tests = match path.to_string_lossy().contains("tests") {

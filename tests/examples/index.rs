@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use statekeeper::VALUE_BYTES_MAX;
 use statekeeper::testing::{Cluster, Simulation};
-use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::depth::seeds_at_depth;
 use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use crate::actors::{Res, steady};
@@ -32,7 +32,7 @@ fn the_index_follows_each_change_and_deletion_under_simulated_faults() {
     let simulation = Simulation::new()
         .register(Listing::actor())
         .register(Index::actor());
-    simulation.run(0..at_depth(5, 20, 500), async |sim| {
+    simulation.run(seeds_at_depth(5, 20, 500), async |sim| {
         let (mut all, minute) = (BTreeMap::new(), Duration::from_secs(60));
         for title in 0..40 {
             let (key, price) = (sim.random(0..15).to_string(), sim.random(0..100));

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use statekeeper::testing::{Cluster, Sim, Simulation};
 use statekeeper::{CallError, Node};
 use statekeeper_harness::WAIT_TIMEOUT;
-use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::depth::{at_depth, seeds_at_depth};
 use tempfile::TempDir;
 
 use crate::actors::{Res, number_of, steady};
@@ -202,16 +202,17 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// Runs a test under simulated faults. No run may end early, as it would with a quarantined call.
 fn simulate(test: impl AsyncFn(Sim) -> Res) {
-    let (seeds, mut ended) = (at_depth(20, 60, 1_000), 0);
+    let seeds = seeds_at_depth(20, 60, 1_000);
+    let mut ended = 0;
     let simulation = Simulation::new()
         .register(Account::actor())
         .register(Trader::actor());
-    simulation.run(0..seeds, async |sim| {
+    simulation.run(seeds.clone(), async |sim| {
         test(sim).await?;
         ended += 1;
         Ok(())
     });
-    assert_eq!(ended, seeds);
+    assert_eq!(ended, seeds.count());
 }
 
 #[test]
@@ -263,7 +264,7 @@ async fn bags(sim: &Sim) -> Res<Vec<(u64, u64)>> {
 
 #[test]
 #[ignore = "slow"]
-fn of_two_bids_for_one_sword_one_wins_and_each_refused_bidder_learns_why() {
+fn of_two_simulated_bids_for_one_sword_one_wins_and_each_refused_bidder_learns_why() {
     simulate(async |sim| {
         let refusal = async |names, price| bid(&sim, names, price).await.unwrap_err();
         assert_eq!(refusal(["ann", "cy"], 101).await, "no gold");

@@ -287,7 +287,7 @@ impl Node {
     #[track_caller]
     pub fn assert_points(&self, players: &[String], points: i64) {
         for player in players {
-            assert_eq!(self.points(player), points, "{player}");
+            assert_eq!(self.points(player), points, "the points of {player}");
         }
     }
 

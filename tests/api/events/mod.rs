@@ -17,7 +17,7 @@ use statekeeper::{
     Answer, CallError, Context, EVENT_BYTES_MAX, Event, EventPage, GenServer, History,
     HistoryError, Node, Position, ReplyTo, Retention, Server,
 };
-use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::depth::seeds_at_depth;
 use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use crate::actors::exports::export;

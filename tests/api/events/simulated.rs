@@ -1,5 +1,7 @@
 //! Events in the simulation.
 
+use std::ops::Range;
+
 use futures_util::future::try_join;
 
 use super::*;
@@ -7,11 +9,11 @@ use super::*;
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// A writer emits events that fill several pages, and a reader follows them through the faults.
-fn follow_through_faults(simulation: Simulation, seeds: u64) {
+fn follow_through_faults(simulation: Simulation, seeds: Range<u64>) {
     const CALLS: u64 = 40;
     simulation
         .register(<Room>::default)
-        .run(0..seeds, async |sim| {
+        .run(seeds, async |sim| {
             let room = sim.actor::<Room>("kitchen").retry_for(10 * MINUTE);
             let write = async {
                 for _ in 0..CALLS {
@@ -43,7 +45,7 @@ fn follow_through_faults(simulation: Simulation, seeds: u64) {
 
 #[test]
 fn a_reader_gets_each_event_once_under_simulated_faults() {
-    follow_through_faults(Simulation::new(), at_depth(30, 100, 2_000));
+    follow_through_faults(Simulation::new(), seeds_at_depth(30, 100, 2_000));
 }
 
 #[cfg(debug_assertions)]
@@ -52,13 +54,13 @@ fn a_reader_gets_each_event_once_under_simulated_faults() {
 fn the_simulation_finds_a_read_of_events_that_are_not_backed_up() {
     use statekeeper::protocol::defect::Defect;
 
-    follow_through_faults(Simulation::new().plant(Defect::CommittedReadAtOnce), 500);
+    follow_through_faults(Simulation::new().plant(Defect::CommittedReadAtOnce), 0..500);
 }
 
 #[test]
 fn events_expire_without_a_call() {
     let simulation = Simulation::new().register(Room::<ONE_MINUTE>::default);
-    simulation.run(0..at_depth(5, 20, 200), async |sim| {
+    simulation.run(seeds_at_depth(5, 20, 200), async |sim| {
         let room = sim.actor::<Room<ONE_MINUTE>>("kitchen");
         let room = room.retry_for(10 * MINUTE);
         let began = sim.now();

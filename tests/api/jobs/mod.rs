@@ -16,7 +16,7 @@ use statekeeper::{
     Answer, Context, GenServer, JOBS_MAX, Job, JobContext, JobFailure, JobType, Node, NodeBuilder,
     ReplyTo, Server,
 };
-use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::depth::seeds_at_depth;
 use statekeeper_harness::until;
 
 use crate::actors::{self, Res};

@@ -9,7 +9,7 @@ use statekeeper::{
     Answer, BoxError, CallError, Context, GenServer, Job, JobContext, JobFailure, ReplyTo,
     SendResult,
 };
-use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::depth::seeds_at_depth;
 
 use crate::actors::Res;
 
@@ -140,7 +140,7 @@ fn a_request_takes_effect_once_in_each_reliable_delivery_under_simulated_faults(
         ("written job", "written"),
         ("relay", "relayed"),
     ];
-    simulation().run(0..at_depth(5, 20, 500), async |sim| {
+    simulation().run(seeds_at_depth(5, 20, 500), async |sim| {
         for (how, line) in steps {
             sim.resume_faults();
             pass(&sim, how, line).await?;

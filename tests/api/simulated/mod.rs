@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::depth::seeds_at_depth;
 
 use crate::actors::Res;
 
@@ -20,7 +20,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 
 /// The seeds that a correct application must pass.
 fn seeds() -> Range<u64> {
-    0..at_depth(20, 60, 1_000)
+    seeds_at_depth(20, 60, 1_000)
 }
 
 /// The message of a run that must fail with these words.

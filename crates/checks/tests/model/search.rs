@@ -1,5 +1,5 @@
 //! The search of a [`Model`]: it checks each `always` property, and asserts that each `sometimes`
-//! property is reached. Its result depends only on the model and on `TEST_DEPTH`.
+//! property is reached. Its result depends only on the model and on the depth.
 //!
 //! A search that cannot afford all states visits the nearest ones, and then takes seeded random
 //! walks to distant ones. Stateright's checkers do not combine the two, and lose the trace when an
@@ -18,7 +18,7 @@ use stateright::{Expectation, Model, Property};
 use crate::hashing::{Fingerprints, fingerprint};
 
 /// An exhaustive search fails beyond this many states.
-pub(crate) const STATES_MAX: usize = 5_000_000;
+pub(crate) const STATES_MAX: usize = 50_000_000;
 
 /// A violation must be among this many states, so that its search is short.
 pub(crate) const VIOLATION_STATES_MAX: usize = 200_000;
@@ -50,7 +50,7 @@ pub(crate) enum Size {
     Small,
     /// At `TEST_DEPTH=deep`.
     Medium,
-    /// At no depth.
+    /// Only if `EXHAUSTIVE` is set, since all these scenarios together take hours.
     Large,
 }
 
@@ -58,6 +58,7 @@ impl Size {
     /// Whether the current depth visits all states.
     pub(crate) fn is_exhaustive(self) -> bool {
         at_depth(false, self == Self::Small, self != Self::Large)
+            || std::env::var_os("EXHAUSTIVE").is_some()
     }
 }
 

@@ -5,20 +5,16 @@
 //! | `SEED` | the first seed; without `SEEDS`, the only one |
 //! | `SEEDS` | how many seeds are run |
 
-use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
-use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::depth::{at_depth, new_seed};
 use statekeeper_harness::skipped::say;
-
-/// New seeds begin below this one, so that they are short enough to read.
-const FIRST_MAX: u64 = 1_000_000_000_000;
 
 /// The seeds of the calling test: `count` of them, unless the variables say otherwise.
 pub(crate) fn choose(count: u64) -> Range<u64> {
     let given = number("SEED");
     let count = number("SEEDS").unwrap_or(if given.is_some() { 1 } else { count });
-    let first = given.unwrap_or_else(|| at_depth(1, 1, RandomState::new().hash_one(0) % FIRST_MAX));
+    let first = given.unwrap_or_else(|| at_depth(1, 1, new_seed()));
     if at_depth(false, false, true) {
         say(&format!(
             "replay all: SEEDS={count} {}\n",

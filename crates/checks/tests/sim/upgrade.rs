@@ -104,6 +104,7 @@ impl Cluster {
 
     /// Counts what a newly installed view shows of the upgrade.
     pub(super) fn count_levels(&mut self, view: &View) {
+        self.checker.poison.has_seen_level_1 |= !view.has_level(2);
         if is_mixed(view) {
             self.count("mixed views");
         } else if let Some(upgrade) = &mut self.upgrade

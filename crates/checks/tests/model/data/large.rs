@@ -128,7 +128,7 @@ fn everything_with_passivation_that_fits() {
 
 /// The configurations of the executable specification, and further ones for the real shard.
 #[test]
-fn everything_that_fits() {
+fn the_largest_scenarios_hold() {
     let three = Cfg {
         slow_reports: false,
         ..THREE

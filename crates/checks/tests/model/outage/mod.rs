@@ -147,7 +147,7 @@ fn check_scenario(config: Config, situations: &[Situation]) {
     assert_holds(
         &config,
         situations,
-        Some(at_depth(FIRST, NEAREST, 6 * NEAREST)),
+        Some(at_depth(FIRST, NEAREST, 10 * NEAREST)),
     );
 }
 

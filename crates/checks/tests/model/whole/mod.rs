@@ -318,7 +318,7 @@ fn after_the_loss_of_a_majority_the_survivor_goes_on_with_those_that_are_back() 
 
 /// More deviations at once.
 #[test]
-fn everything_that_fits() {
+fn the_largest_scenarios_hold() {
     let one = Budget {
         requests: 1,
         ..NOTHING

@@ -1,5 +1,5 @@
 //! I8 of `docs/ARCHITECTURE.md`: a call has a known outcome, unless a node is lost or loses its
-//! lease meanwhile, an outage lasts, a disk fails a durable call, or the call times out.
+//! lease meanwhile, its actor is unavailable, a disk fails a durable call, or the call times out.
 
 use super::super::workflows::messages::Message;
 use super::Verdict;

@@ -22,6 +22,8 @@ pub struct Poison {
     /// How many nodes each poison message has killed.
     kills: BTreeMap<Message, usize>,
     quarantined: BTreeSet<Message>,
+    /// Whether a view has had a member below level 2.
+    pub has_seen_level_1: bool,
 }
 
 impl Poison {
@@ -43,10 +45,12 @@ impl Poison {
         }
     }
 
-    /// A send gets a new number, and its evidence from before the upgrade names the old one. So
-    /// only its first run still counts.
-    pub fn is_renumbered_at_level_1(&mut self, message: Message) {
-        self.kills.entry(message).and_modify(|kills| *kills = 1);
+    /// A send gets a new number, and its evidence names the old one. If that evidence is from
+    /// before the upgrade, only its first run still counts.
+    pub fn renumbered_with_old_evidence(&mut self, message: Message) {
+        if self.has_seen_level_1 {
+            self.kills.entry(message).and_modify(|kills| *kills = 1);
+        }
     }
 
     pub fn quarantined(&mut self, message: Message) -> Verdict {

@@ -237,9 +237,8 @@ impl Actor {
             Screening::Reply(SendReply::Decided(ReceiptOutcome::BelowFloor(floor))) => {
                 let by_number = MessageId::Send(delivery.stream, delivery.number);
                 if self.backup.attempts().contains(&by_number) {
-                    cx.checker
-                        .poison
-                        .is_renumbered_at_level_1(decode(&delivery.call));
+                    let call: Call = decode(&delivery.call);
+                    cx.checker.poison.renumbered_with_old_evidence(call.message);
                 }
                 let outcome = ReceiptOutcome::BelowFloor(floor.max(number_at(cx.now_ms)));
                 self.reply(request, SendReply::Decided(outcome).outcome(), cx)

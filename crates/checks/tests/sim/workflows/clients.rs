@@ -1,5 +1,7 @@
 //! The clients of the simulated application: callers, which never retry, and readers of events.
 
+use statekeeper_protocol::defect::Planted;
+use statekeeper_protocol::engine::Proof;
 use statekeeper_protocol::history::{
     HistoryGap, HistoryPage, HistoryReader, Position, ReadProgress,
 };
@@ -17,6 +19,7 @@ use crate::sim::invariants::CallEnd;
 #[derive(Debug)]
 pub struct ClientCall {
     message: Message,
+    account: usize,
     began: u64,
     /// None unless the call is durable.
     durable_since: Option<DurableSince>,
@@ -95,7 +98,9 @@ impl Cluster {
         // A graceful shutdown may fail the calls of its own node.
         let is_stopping = self.processes[&p].node.shutdown.is_some();
         // A retransmission that finds its key unavailable cannot rule out an earlier attempt.
-        let is_in_outage = !self.processes[&p].members.view().outages().is_empty();
+        let view = self.processes[&p].members.view();
+        let is_in_outage = matches!(outcome, Err(CallError::Unknown))
+            && Proof::of(view, Planted::NONE).is_lacking(&account(call.account), None);
         let end = match outcome {
             Ok(_) if call.is_answered => {
                 self.count("durable answers");
@@ -214,6 +219,7 @@ impl Cluster {
         };
         let waiting = ClientCall {
             message: call.message,
+            account: to,
             began: self.now,
             durable_since: is_durable.then(|| self.begin_durable(p)).flatten(),
             is_answered: false,
