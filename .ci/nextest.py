@@ -20,10 +20,11 @@ REPEATED_MAX = 5
 VERDICT = re.compile(
     r"SEED=|\bseed \d|minimal failing input"
     r"|panicked at \S*(/ledger\.rs|/load\.rs|deploy/clients\.rs|/upgrades/mod\.rs)"
+    r"|panicked at .*\n.*\b(acknowledged|lost|points|twice|undone)\b"
 )
 
 # The tests that use no real time, or whose every assertion is such a check.
-NEVER_REPEATED = re.compile(r"\b(architecture|simulated|chaos|bank)::")
+NEVER_REPEATED = re.compile(r"\b(architecture|simulated|chaos|bank|releases)::|power_loss")
 
 
 @dataclass
@@ -40,6 +41,8 @@ class Failure:
         >>> Failure("statekeeper::all", "api::a", "panicked at src/ledger.rs").may_repeat()
         False
         >>> Failure("statekeeper::all", "api::a", "STATEKEEPER_TEST_SEED=7").may_repeat()
+        False
+        >>> Failure("statekeeper::all", "api::a", "panicked at a.rs\\n1 is lost").may_repeat()
         False
         >>> Failure("statekeeper::all", "system::chaos::a", "").may_repeat()
         False
