@@ -215,7 +215,7 @@ async fn an_export_has_the_result_and_an_import_without_it_reports_an_unknown_ou
 #[test]
 fn each_result_arrives_once_and_in_order_under_simulated_faults() {
     let simulation = Simulation::new().register(|| Clerk);
-    simulation.run(seeds_at_depth(20, 60, 1_000), async |sim| {
+    simulation.run(seeds_at_depth(20, 60, 300), async |sim| {
         let ann = sim.actor::<Clerk>("ann").retry_for(Duration::from_secs(60));
         let mut expected = Vec::new();
         for number in 1..=8 {

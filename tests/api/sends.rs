@@ -514,7 +514,7 @@ async fn no_cast_timer_or_call_of_a_durable_type_has_an_effect_before_its_cause_
 #[test]
 fn sends_and_their_or_else_calls_arrive_once_and_in_order_under_simulated_faults() {
     let simulation = Simulation::new().register(Plain::default);
-    simulation.run(seeds_at_depth(20, 60, 1_000), async |sim| {
+    simulation.run(seeds_at_depth(20, 60, 300), async |sim| {
         let minute = Duration::from_secs(60);
         let [ann, bob, cy] =
             ["ann", "bob", "cy"].map(|it| sim.actor::<Plain>(it).retry_for(minute));

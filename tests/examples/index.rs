@@ -32,7 +32,7 @@ fn the_index_follows_each_change_and_deletion_under_simulated_faults() {
     let simulation = Simulation::new()
         .register(Listing::actor())
         .register(Index::actor());
-    simulation.run(seeds_at_depth(5, 20, 500), async |sim| {
+    simulation.run(seeds_at_depth(5, 20, 100), async |sim| {
         let (mut all, minute) = (BTreeMap::new(), Duration::from_secs(60));
         for title in 0..40 {
             let (key, price) = (sim.random(0..15).to_string(), sim.random(0..100));

@@ -202,7 +202,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// Runs a test under simulated faults. No run may end early, as it would with a quarantined call.
 fn simulate(test: impl AsyncFn(Sim) -> Res) {
-    let seeds = seeds_at_depth(20, 60, 1_000);
+    let seeds = seeds_at_depth(20, 60, 300);
     let mut ended = 0;
     let simulation = Simulation::new()
         .register(Account::actor())

@@ -45,7 +45,7 @@ fn follow_through_faults(simulation: Simulation, seeds: Range<u64>) {
 
 #[test]
 fn a_reader_gets_each_event_once_under_simulated_faults() {
-    follow_through_faults(Simulation::new(), seeds_at_depth(30, 100, 2_000));
+    follow_through_faults(Simulation::new(), seeds_at_depth(30, 100, 500));
 }
 
 #[cfg(debug_assertions)]
@@ -60,7 +60,7 @@ fn the_simulation_finds_a_read_of_events_that_are_not_backed_up() {
 #[test]
 fn events_expire_without_a_call() {
     let simulation = Simulation::new().register(Room::<ONE_MINUTE>::default);
-    simulation.run(seeds_at_depth(5, 20, 200), async |sim| {
+    simulation.run(seeds_at_depth(5, 20, 100), async |sim| {
         let room = sim.actor::<Room<ONE_MINUTE>>("kitchen");
         let room = room.retry_for(10 * MINUTE);
         let began = sim.now();

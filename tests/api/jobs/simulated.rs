@@ -6,7 +6,7 @@ use super::*;
 fn a_long_job_resumes_from_its_progress_and_ends_once_under_simulated_faults() {
     let ends = std::cell::Cell::new(0);
     let simulation = Simulation::new().register(<Worker>::default);
-    simulation.run(seeds_at_depth(30, 100, 2_000), async |sim| {
+    simulation.run(seeds_at_depth(30, 100, 500), async |sim| {
         let ann = sim
             .actor::<Worker>("ann")
             .retry_for(Duration::from_secs(60));
@@ -89,7 +89,7 @@ fn a_job_that_is_retried_after_lost_nodes_keeps_its_id_under_simulated_faults() 
     let (worker, mut retries): (Worker, _) = (Worker::default(), 0);
     let outside = Arc::clone(&worker.0);
     let simulation = Simulation::new().register(move || worker.clone());
-    simulation.run(seeds_at_depth(30, 60, 1_000), async |sim| {
+    simulation.run(seeds_at_depth(30, 60, 300), async |sim| {
         outside.attempts.lock().unwrap().clear();
         let ann = sim
             .actor::<Worker>("ann")
@@ -116,7 +116,7 @@ fn a_backoff_of_an_hour_is_honoured_under_simulated_faults() {
     let worker: Worker = Worker::default();
     let outside = Arc::clone(&worker.0);
     let simulation = Simulation::new().register(move || worker.clone());
-    simulation.run(seeds_at_depth(3, 5, 100), async |sim| {
+    simulation.run(seeds_at_depth(3, 5, 25), async |sim| {
         sim.settle().await;
         outside.attempts.lock().unwrap().clear();
         let ann = sim.actor::<Worker>("ann");

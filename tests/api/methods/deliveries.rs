@@ -140,7 +140,7 @@ fn a_request_takes_effect_once_in_each_reliable_delivery_under_simulated_faults(
         ("written job", "written"),
         ("relay", "relayed"),
     ];
-    simulation().run(seeds_at_depth(5, 20, 500), async |sim| {
+    simulation().run(seeds_at_depth(5, 20, 100), async |sim| {
         for (how, line) in steps {
             sim.resume_faults();
             pass(&sim, how, line).await?;

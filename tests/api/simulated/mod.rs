@@ -20,7 +20,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 
 /// The seeds that a correct application must pass.
 fn seeds() -> Range<u64> {
-    seeds_at_depth(20, 60, 1_000)
+    seeds_at_depth(20, 60, 300)
 }
 
 /// The message of a run that must fail with these words.

@@ -4,7 +4,7 @@ use super::*;
 
 /// Passivations, concurrent with several other events.
 #[test]
-fn everything_with_passivation_that_fits() {
+fn the_largest_scenarios_with_passivation_hold() {
     let table = [
         (
             Cfg {
