@@ -122,6 +122,11 @@ impl Probation {
         !layout.view().contains(id) && !self.left.contains(id)
     }
 
+    /// Whether requests are still sent one at a time.
+    fn is_in_turn(&self, tick: u64) -> bool {
+        self.since.is_some_and(|since| tick < since + TURN_TICKS)
+    }
+
     /// Whether the next request must wait for the one on trial, which may still crash its node.
     fn is_trying(&self, forwards: &Forwards, tick: u64) -> bool {
         let Some(trial) = &self.trial else {
@@ -156,9 +161,12 @@ impl TrialRunner<'_> {
         for (token, request) in returned {
             let key = self.router.slots.touch(self.router.cx, &request.key, out);
             // A member that is short of memory or cannot read the state would redirect to this node
-            // for ever.
+            // for ever. So would a home whose grant to this node was lost, until this node claims
+            // the key. Only the time tells that from a passivation.
             let cx = self.router.cx;
-            let gives_way = !cx.headroom.short.is_empty() || has_older_host(cx, &key);
+            let gives_way = !cx.headroom.short.is_empty()
+                || has_older_host(cx, &key)
+                || !self.probation.is_in_turn(cx.tick);
             if !request.needs_trial || gives_way || self.router.slots.is_owned(key) {
                 self.router.retry(&key, request.pending, None, out);
                 self.end_trial(token, out);
@@ -275,6 +283,7 @@ mod tests {
 
     use std::collections::BTreeSet;
 
+    use super::TURN_TICKS;
     use crate::engine::tests::*;
     use crate::engine::{
         BarrierProgress, CallAnswer, Effect, Engine, Headroom, Input, Msg, Request,
@@ -398,6 +407,24 @@ mod tests {
         assert_eq!(sent_to("c@h", &shard.claimed("c@h")), [&named]);
         let effects = answer(&mut shard, "c@h", token, CallAnswer::Elsewhere(id("a@h")));
         assert_eq!(runs(&effects), 1);
+    }
+
+    #[test]
+    fn a_request_on_probation_claims_its_key_if_the_home_keeps_naming_this_node() {
+        let mut shard = with_requests_at_b(&[7]);
+        install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+        let mut effects = sync(&mut shard, &["a@h", "c@h", "d@h"]);
+        let claimed_at = (0..3 * TURN_TICKS).find(|_| {
+            if let [(_, token, _)] = forwards(&effects)[..] {
+                let redirect = CallAnswer::Elsewhere(id("e@h"));
+                if begins_with_claim("a@h", &answer(&mut shard, "a@h", token, redirect)) {
+                    return true;
+                }
+            }
+            effects = shard.step(Input::Tick);
+            false
+        });
+        assert_eq!(claimed_at, Some(TURN_TICKS));
     }
 
     #[test]
