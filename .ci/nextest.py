@@ -23,7 +23,7 @@ VERDICT = re.compile(
     r"|panicked at .*\n.*\b(acknowledged|lost|points|twice|undone)\b"
 )
 
-# The tests that use no real time, or whose every assertion is such a check.
+# These tests use no real time, or their purpose is such a check.
 NEVER_REPEATED = re.compile(r"\b(architecture|simulated|chaos|bank|releases)::|power_loss")
 
 

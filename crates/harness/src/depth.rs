@@ -8,7 +8,7 @@ use std::ops::Range;
 /// New seeds begin below this one, so that they are short enough to read.
 const FIRST_SEED_MAX: u64 = 1_000_000_000_000;
 
-/// So many seeds for the current depth. They are the same in each run, but new at `deep`.
+/// Returns as many seeds as the current depth asks for. They are fixed, but new at `deep`.
 pub fn seeds_at_depth(quick: u64, merge: u64, deep: u64) -> Range<u64> {
     let first = at_depth(0, 0, new_seed());
     first..first + at_depth(quick, merge, deep)

@@ -95,7 +95,7 @@ impl ClusterConditions {
         }
     }
 
-    /// What [`View::has_level`] says of the view.
+    /// Whether all members have this protocol level, or a later one: see [`View::has_level`].
     pub fn has_level(&self, level: u8) -> bool {
         self.level.is_none_or(|lowest| lowest >= level)
     }

@@ -50,7 +50,7 @@ pub(crate) enum Size {
     Small,
     /// At `TEST_DEPTH=deep`.
     Medium,
-    /// Only if `EXHAUSTIVE` is set, since all these scenarios together take hours.
+    /// No depth visits all states, unless `EXHAUSTIVE` is set.
     Large,
 }
 
