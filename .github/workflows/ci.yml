@@ -26,7 +26,7 @@ jobs:
       volumes: [/var/lib/docker]
     env:
       # Without stages, the script chooses them by the version.
-      STAGES: ${{ github.event_name == 'schedule' && 'deep' || inputs.stages }}
+      STAGES: ${{ github.event_name == 'schedule' && 'deep image' || inputs.stages }}
     defaults:
       run:
         shell: bash
