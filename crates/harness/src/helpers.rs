@@ -4,6 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::depth::new_seed;
 use crate::rng::Rng;
 use crate::skipped;
 
@@ -50,8 +51,7 @@ pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 
 /// The seed in that variable, or else a random one.
 pub fn seed(variable: &str) -> u64 {
-    let random = u64::from(rand::random::<u32>());
-    std::env::var(variable).map_or(random, |seed| seed.parse().expect("a number"))
+    std::env::var(variable).map_or(new_seed(), |seed| seed.parse().expect("a number"))
 }
 
 /// An RNG whose seed a failed test prints.
