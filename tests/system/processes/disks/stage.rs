@@ -147,7 +147,10 @@ impl Stage {
     /// Imports so many players, which the client then changes and deletes like the others.
     pub(super) fn fill(&self, prefix: &str, count: usize) {
         let names = players(prefix, count);
-        self.import(&names, 1);
+        // Each command must end within the timeout of a shell, also on a busy machine.
+        for batch in names.chunks(10_000) {
+            self.import(batch, 1);
+        }
         lock(&self.ledger).imported(names);
     }
 
