@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::actors::account::{self, Account, Call};
 use crate::actors::exports::{export, page, pages};
+use crate::actors::text::Text;
 use crate::actors::{Res, cluster, solo, steady};
 
 /// More actors than one request of an import has.
@@ -58,6 +59,23 @@ async fn an_import_replaces_an_actor_only_if_asked() -> Res {
     assert_eq!(add(&node, 0, 0).await?, 11);
     assert_eq!(node.import_replacing(&lines[..]).await?.existed, 1);
     assert_eq!(add(&node, 0, 0).await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_last_line_of_an_actor_wins_although_batches_are_concurrent() -> Res {
+    let node = solo(Text).await?;
+    // Each line fills a batch, and the later ones are faster.
+    let lens = (4..10).rev().map(|step| step * 110_000);
+    let line = |len| {
+        format!(
+            "{{\"type\":\"text\",\"key\":\"k\",\"state\":\"{}\"}}\n",
+            "x".repeat(len)
+        )
+    };
+    let lines: String = lens.chain([1]).map(line).collect();
+    assert_eq!(node.import_replacing(lines.as_bytes()).await?.existed, 6);
+    assert_eq!(node.actor::<Text>("k").state().await?.as_deref(), Some("x"));
     Ok(())
 }
 

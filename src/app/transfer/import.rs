@@ -5,30 +5,27 @@
 //! Imported timers, sends and jobs are paused until all lines are durable: see
 //! `protocol/src/shard/import_pause.rs`.
 
-use std::collections::VecDeque;
+use std::collections::HashSet;
 
 use statekeeper::Version;
 use statekeeper::transfer::{
-    BATCH_ACTORS_MAX, CONTENT_BYTES_MAX, Imported, NOT_UNDERSTOOD, PAGE_TYPES, Saved,
-    TransferReply, TransferRequest,
+    BATCH_ACTORS_MAX, Imported, NOT_UNDERSTOOD, PAGE_TYPES, Saved, TransferReply, TransferRequest,
 };
-use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
+use tokio::task::JoinSet;
 
 use super::client::{TransferClient, run_blocking, unexpected};
 use super::line;
 use super::progress::Progress;
-use super::split::{ActorText, Splitter};
+use super::reader::{BATCH_BYTES, ExportReader, LineReader};
+use super::split::ActorText;
 use super::trailer::CompletenessCheck;
 use crate::app::language::render;
 use crate::app::target::ShellTarget;
-use crate::http::text::TextDecoder;
 
-/// Batch size: a request ends with the line that brings it to this many bytes. In MessagePack
-/// they are less than 1 MiB, even if all are floats.
-const BATCH_BYTES: usize = 400 << 10;
-
-/// The longest line. JSON escapes a control character in six bytes.
-const LINE_BYTES_MAX: usize = 8 * CONTENT_BYTES_MAX;
+/// A further batch is sent while those in flight weigh less than this. Each actor weighs more than
+/// its line, since the node activates it.
+const IN_FLIGHT_BYTES: usize = 5 * BATCH_BYTES;
+const ACTOR_BYTES: usize = 2 << 10;
 
 /// How many bad lines are reported individually.
 const NAMED_MAX: usize = 3;
@@ -60,17 +57,21 @@ pub(crate) struct NamedLines {
     named: Vec<(Number, String)>,
 }
 
-type ExportReader<'a> = &'a mut (dyn AsyncRead + Send + Unpin);
+/// The batches in flight. No two have a line of the same actor, so such lines keep their order.
+#[derive(Default)]
+struct BatchesInFlight {
+    tasks: JoinSet<EndedBatch>,
+    keys: HashSet<String>,
+    bytes: usize,
+    /// Whether a batch has ended.
+    has_begun: bool,
+}
 
-/// Reads an export actor by actor.
-struct LineReader<'a> {
-    input: BufReader<ExportReader<'a>>,
-    decoder: TextDecoder,
-    splitter: Splitter,
-    /// The actors that were read, and not taken yet.
-    ready: VecDeque<ActorText>,
-    has_ended: bool,
-    check: CompletenessCheck,
+struct EndedBatch {
+    keys: Vec<String>,
+    bytes: usize,
+    tally: ImportTally,
+    result: Result<(), String>,
 }
 
 /// Imports all lines. An error means that the import was interrupted, and says how far it came.
@@ -90,13 +91,14 @@ pub(crate) async fn read_all(
             begun => Some(begun?),
         };
         import_all(
-            &mut client,
+            place,
             &mut lines,
             replaces,
             &mut tally,
             Progress::new("read", Some(place)),
         )
         .await?;
+        client.record_progress();
         tally.check = std::mem::take(&mut lines.check);
         let is_whole =
             tally.refused.count == 0 && (allows_incomplete || tally.check.gap().is_none());
@@ -146,17 +148,25 @@ async fn sync(client: &mut TransferClient<'_>, request: TransferRequest) -> Resu
 }
 
 async fn import_all(
-    client: &mut TransferClient<'_>,
+    place: &ShellTarget,
     lines: &mut LineReader<'_>,
     replaces: bool,
     tally: &mut ImportTally,
     mut progress: Progress,
 ) -> Result<(), String> {
+    let mut in_flight = BatchesInFlight::default();
     loop {
-        let batch = lines.next_batch().await?;
-        if batch.is_empty() {
-            return Ok(());
-        }
+        let batch = match lines.next_batch().await {
+            Ok(batch) if !batch.is_empty() => batch,
+            end => {
+                while in_flight.end_next(tally).await? {}
+                return end.map(drop);
+            }
+        };
+        let bytes = batch
+            .iter()
+            .map(|actor| actor.text.len() + ACTOR_BYTES)
+            .sum();
         let parse = |it: ActorText| (it.line, line::read(&it.text, it.line));
         let read = run_blocking(move || Vec::from_iter(batch.into_iter().map(parse))).await;
         let mut open = Vec::new();
@@ -182,17 +192,53 @@ async fn import_all(
                 Err(reason) => tally.refused.add(number, reason),
             }
         }
-        while !open.is_empty() {
-            let before = open.len();
-            let later = send_batch(client, &mut open, replaces, tally).await?;
-            if open.len() < before {
+        let keys = Vec::from_iter(open.iter().map(|(_, saved)| saved.key.clone()));
+        // The first batch goes alone, with its short retry timeout.
+        while in_flight.bytes >= IN_FLIGHT_BYTES
+            || !in_flight.has_begun && !in_flight.tasks.is_empty()
+            || keys.iter().any(|key| in_flight.keys.contains(key))
+        {
+            in_flight.end_next(tally).await?;
+        }
+        let has_begun = in_flight.has_begun;
+        in_flight.keys.extend(keys.iter().cloned());
+        in_flight.bytes += bytes;
+        let place = place.clone();
+        in_flight.tasks.spawn(async move {
+            let mut client = TransferClient::new(&place);
+            if has_begun {
                 client.record_progress();
             }
-            if let Some(reason) = later {
-                client.pause(reason).await?;
+            let mut tally = ImportTally::default();
+            let result = import_batch(&mut client, open, replaces, &mut tally).await;
+            EndedBatch {
+                keys,
+                bytes,
+                tally,
+                result,
             }
+        });
+    }
+}
+
+/// Sends actors to the node until each has an outcome.
+async fn import_batch(
+    client: &mut TransferClient<'_>,
+    mut open: Vec<(Number, Saved)>,
+    replaces: bool,
+    tally: &mut ImportTally,
+) -> Result<(), String> {
+    while !open.is_empty() {
+        let before = open.len();
+        let later = send_batch(client, &mut open, replaces, tally).await?;
+        if open.len() < before {
+            client.record_progress();
+        }
+        if let Some(reason) = later {
+            client.pause(reason).await?;
         }
     }
+    Ok(())
 }
 
 /// Sends actors to the node. Those that need a retry stay in `open`, and the reason for one of them
@@ -292,68 +338,42 @@ async fn resume_all(
     Ok(())
 }
 
-impl<'a> LineReader<'a> {
-    fn new(from: ExportReader<'a>) -> Self {
-        Self {
-            // Each read of a file is a round trip to another thread.
-            input: BufReader::with_capacity(BATCH_BYTES, from),
-            decoder: TextDecoder::default(),
-            splitter: Splitter::default(),
-            ready: VecDeque::new(),
-            has_ended: false,
-            check: CompletenessCheck::default(),
+impl BatchesInFlight {
+    /// Waits for the end of a batch, and adds its outcomes. Returns false if none is in flight.
+    async fn end_next(&mut self, tally: &mut ImportTally) -> Result<bool, String> {
+        let Some(ended) = self.tasks.join_next().await else {
+            return Ok(false);
+        };
+        let ended = ended.map_err(|error| error.to_string())?;
+        self.bytes -= ended.bytes;
+        self.has_begun = true;
+        for key in &ended.keys {
+            self.keys.remove(key);
         }
-    }
-
-    /// None at the end of the input.
-    async fn next_line(&mut self) -> Result<Option<ActorText>, String> {
-        while self.ready.is_empty() && !self.has_ended {
-            self.read_more().await?;
+        tally.new += ended.tally.new;
+        tally.existed += ended.tally.existed;
+        tally.refused.merge(ended.tally.refused);
+        tally.unreadable.merge(ended.tally.unreadable);
+        tally.to_resume.extend(ended.tally.to_resume);
+        if ended.result.is_err() {
+            // The error says how many actors have arrived.
+            while Box::pin(self.end_next(tally)).await == Ok(true) {}
         }
-        let next = self.ready.pop_front();
-        if let Some(actor) = &next {
-            self.check.add(&actor.text);
-        }
-        Ok(next)
-    }
-
-    async fn read_more(&mut self) -> Result<(), String> {
-        if let Some(ActorText { line, text }) = self.splitter.open()
-            && text.len() >= LINE_BYTES_MAX
-        {
-            return Err(format!("line {line} is longer than any actor; remove it"));
-        }
-        let bytes = self.input.fill_buf().await;
-        let bytes = bytes.map_err(|error| format!("the input cannot be read: {error}"))?;
-        let (len, text) = (bytes.len(), self.decoder.decode(bytes));
-        self.input.consume(len);
-        self.splitter.push(&text, &mut self.ready);
-        if len == 0 {
-            let (last, is_array_open) = self.splitter.finish();
-            self.ready.extend(last);
-            (self.has_ended, self.check.is_array_open) = (true, is_array_open);
-        }
-        Ok(())
-    }
-
-    /// Reads the lines for one request. Empty at the end of the input.
-    async fn next_batch(&mut self) -> Result<Vec<ActorText>, String> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
-        while batch.len() < BATCH_ACTORS_MAX
-            && bytes < BATCH_BYTES
-            && let Some(actor) = self.next_line().await?
-        {
-            bytes += actor.text.len();
-            batch.push(actor);
-        }
-        Ok(batch)
+        ended.result.map(|()| true)
     }
 }
 
 impl NamedLines {
     fn add(&mut self, line: Number, reason: String) {
-        self.count += 1;
-        self.named.push((line, reason));
+        self.merge(Self {
+            count: 1,
+            named: vec![(line, reason)],
+        });
+    }
+
+    fn merge(&mut self, other: Self) {
+        self.count += other.count;
+        self.named.extend(other.named);
         self.named.sort_unstable();
         self.named.truncate(NAMED_MAX);
     }

@@ -10,6 +10,7 @@
 //! | `job.rs` | the jobs in a line |
 //! | `history.rs` | the events in a line |
 //! | `sends.rs` | the sends and the high-water marks in such a line |
+//! | `reader.rs` | reads an export in batches |
 //! | `split.rs` | finds the actors in a file that another tool may have reformatted |
 //! | `trailer.rs` | the header and the trailer, which reveal an incomplete export |
 //! | `output.rs` | writes the lines with the header and the trailer |
@@ -24,6 +25,7 @@ mod job;
 mod line;
 mod output;
 mod progress;
+mod reader;
 mod sends;
 mod split;
 pub(crate) mod stores;
