@@ -132,6 +132,10 @@ pub struct Vitals {
     pub offloaded_damaged: u64,
     /// Its reads of offloaded copies.
     pub loads: LoadCounts,
+    /// How far its background work is behind. This is the longest delay of a timer that waits for
+    /// memory, of a send, or of a job that waits for its turn.
+    #[doc(alias = "lag")]
+    pub work_behind_ms: u64,
 }
 
 /// The reads of offloaded copies on one node: for calls, repairs, exports and the scrub.
@@ -268,7 +272,7 @@ pub enum AlarmKind {
     MemoryHigh = 8,
     /// The memory is full, and writes that create or grow a state are refused.
     MemoryFull,
-    /// This node could not take over its share of a lost node.
+    /// This node could not take over its share of a lost node, in memory or on its disk.
     NoFailoverRoom,
     /// This node has reached 80 % of its limit of actors.
     ActorsNearLimit,
@@ -291,6 +295,8 @@ pub enum AlarmKind {
     /// This node has found something stored that the running release
     /// [cannot read](crate::Node::unreadable).
     Unreadable,
+    /// Timers, sends or jobs wait for memory, and are more than 30 seconds behind.
+    WorkBehind,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -319,6 +325,7 @@ impl AlarmKind {
         Self::PoisonMessage,
         Self::ImportPaused,
         Self::Unreadable,
+        Self::WorkBehind,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -343,6 +350,7 @@ impl AlarmKind {
             Self::PoisonMessage => "poison_message",
             Self::ImportPaused => "import_paused",
             Self::Unreadable => "unreadable",
+            Self::WorkBehind => "work_behind",
             Self::Other => "other",
         }
     }

@@ -17,7 +17,7 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::engine::{
-    COMMITTED_READ, HISTORY_READ, IMPORT, MAINTENANCE, Request, SENDS, history_reply,
+    COMMITTED_READ, HISTORY_READ, IMPORT, MAINTENANCE, Request, SENDS, WorkClass, history_reply,
 };
 use crate::protocol::jobs::JobRequest;
 use crate::protocol::sends::SendRequest;
@@ -287,6 +287,18 @@ pub(crate) fn request(
 #[inline]
 pub(crate) fn is_plain(request: &Request) -> bool {
     request.call().first() == Some(&CALL)
+}
+
+/// Who waits for a request. `is_internal`: whether it comes from an actor or a task of the node.
+#[inline]
+pub(crate) fn class_of(request: &Request, is_internal: bool) -> WorkClass {
+    match request.call().first().copied() {
+        Some(OF_HANDLER) => WorkClass::Nested,
+        Some(requests::WATCH) => WorkClass::Watch,
+        Some(IMPORT | MAINTENANCE | SENDS) => WorkClass::Background,
+        _ if is_internal => WorkClass::Background,
+        _ => WorkClass::Client,
+    }
 }
 
 /// Checks that the actor will deserialize the same call.

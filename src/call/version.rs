@@ -13,3 +13,23 @@ pub struct Version {
     /// Counts the changes.
     pub number: u64,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::shard::requests::watch_reply;
+    use crate::protocol::types::Epoch;
+
+    #[test]
+    fn the_reply_of_a_home_is_a_version() {
+        let reply = watch_reply((Epoch(3), 1 << 40));
+        let answer = crate::call::read_outcome(&reply).expect("an answer");
+        assert_eq!(
+            crate::encoding::read(answer),
+            Ok(Version {
+                generation: 3,
+                number: 1 << 40
+            })
+        );
+    }
+}

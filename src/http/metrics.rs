@@ -156,6 +156,11 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             seconds(Some(it.jobs_oldest_ms)),
         ),
         (
+            "work_behind_seconds",
+            "How far timers, sends and jobs are behind.",
+            seconds(Some(it.work_behind_ms)),
+        ),
+        (
             "jobs_highest_attempt",
             "The highest attempt of a current job.",
             count(it.jobs_highest_attempt),

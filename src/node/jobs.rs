@@ -4,6 +4,7 @@
 use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, sleep, timeout};
@@ -160,7 +161,9 @@ pub(super) async fn release(shared: &Shared) {
         let transport = &shared.this_node.transport;
         transport.ask(task.key.borrowed(), request, None).ok()
     };
-    let begun = Vec::from_iter(shared.jobs().close().into_iter().filter_map(release));
+    let mut tasks = shared.jobs().close();
+    tasks.retain(|task| !task.is_passivated.load(Relaxed));
+    let begun = Vec::from_iter(tasks.into_iter().filter_map(release));
     let answered = async {
         for call in begun {
             let _ = call.outcome().await;

@@ -19,6 +19,7 @@ use crate::util::sync::lock;
 use crate::vitals::{Alarm, Vitals};
 
 use super::Node;
+use super::alarms::lag;
 use super::jobs::{self, JobInfo};
 use super::sends::{self, WaitingSends};
 use super::slow_handlers::{self, SlowHandler};
@@ -100,6 +101,7 @@ impl Node {
             offloaded: offload.records,
             offloaded_bytes: offload.bytes,
             offloaded_damaged: offload.damaged,
+            work_behind_ms: lag::behind_ms(shared),
             loads: shared
                 .disk
                 .writer()
@@ -297,6 +299,7 @@ mod tests {
             jobs_waiting: 44,
             jobs_max: 45,
             jobs_oldest_ms: 46,
+
             jobs_highest_attempt: 47,
             job_attempts: 48,
             job_errors: 49,
@@ -310,6 +313,11 @@ mod tests {
             unreadable: 53,
             ..with_jobs.clone()
         };
+        let with_lag = Vitals {
+            alarms: vec![alarm(&AlarmKind::WorkBehind)],
+            work_behind_ms: 60,
+            ..with_unreadable.clone()
+        };
         let write = |vitals: &Vitals| {
             let mut bytes = Vec::new();
             encoding::append(vitals, &mut bytes).unwrap();
@@ -320,6 +328,7 @@ mod tests {
                 (_, 0, _) => "sends_delivered",
                 (.., 0) => "jobs_running",
                 _ if vitals.unreadable == 0 => "unreadable",
+                _ if vitals.work_behind_ms == 0 => "work_behind_ms",
                 _ => return bytes,
             };
             if let rmpv::Value::Map(fields) = encoding::read(&bytes).unwrap() {
@@ -341,6 +350,7 @@ mod tests {
                 ("with sends", with_sends),
                 ("with jobs", with_jobs),
                 ("with unreadable items", with_unreadable),
+                ("with work behind", with_lag),
             ],
             write,
             |bytes| encoding::read(bytes).ok(),

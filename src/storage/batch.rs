@@ -17,11 +17,11 @@
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::file::FileFormat;
 use super::file::seed;
 use crate::protocol::codec;
 use crate::protocol::durability::Manifest;
 use crate::protocol::engine::{RecordSink, WindowUpdate};
-use crate::protocol::stub::is_stub;
 use crate::protocol::types::{ActorKind, Epoch, KeyRef};
 
 /// The batch size limit in bytes. A batch is held in memory as a whole, and a shard does nothing
@@ -78,7 +78,7 @@ impl<'a> StoreEntry<'a> {
 #[derive(Clone, Default, Debug)]
 pub(crate) struct WriteBatch {
     bytes: Vec<u8>,
-    pub(super) has_stubs: bool,
+    pub(super) format: FileFormat,
 }
 
 impl WriteBatch {
@@ -88,7 +88,7 @@ impl WriteBatch {
         codec::write(manifest, &mut written).expect("the codec can serialize every manifest");
         let mut batch = Self {
             bytes: vec![MANIFEST],
-            has_stubs: false,
+            format: FileFormat::Snapshots,
         };
         batch.add_with_length(&written);
         batch.bytes.extend_from_slice(&CHECK);
@@ -108,7 +108,7 @@ impl WriteBatch {
     /// it.
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
-        self.has_stubs = false;
+        self.format = FileFormat::Snapshots;
         self.bytes.shrink_to(2 * FULL_BYTES);
     }
 
@@ -150,7 +150,9 @@ impl WriteBatch {
 impl RecordSink for WriteBatch {
     #[inline]
     fn put(&mut self, kind: ActorKind, name: &str, gen_: Epoch, ver: u64, data: &[u8]) {
-        self.has_stubs |= is_stub(data) && !name.is_empty();
+        if !name.is_empty() {
+            self.format = self.format.max(FileFormat::of(data));
+        }
         self.add_name(RECORD, kind, name);
         self.bytes.extend_from_slice(&gen_.0.to_le_bytes());
         self.bytes.extend_from_slice(&ver.to_le_bytes());

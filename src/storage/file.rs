@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   header: title │ log id │ first live file │ end of the previous file │ checksum
-//!   title:  "statekeeper records, format 1\n", or format 2 if the file may contain stubs
+//!   title:  "statekeeper records, format 1\n", or a later format if the file may contain stubs
 //!   frame:  magic │ length │ time │ durable bytes before it │ checksum │ records
 //! ```
 //! A torn tail is normal after a power loss. A change in bytes that were fsynced is corruption.
@@ -14,9 +14,34 @@ use std::ops::Range;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The latest format that this release reads. A file has it only if it may contain stubs, which
-/// an earlier release would take for corrupt states.
-const FORMAT: u32 = 2;
+use crate::protocol::stub::{Stub, is_stub};
+
+/// What a file may contain. A file has the earliest format that fits, so that as many releases as
+/// possible read it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(super) enum FileFormat {
+    /// Only snapshots.
+    #[default]
+    Snapshots = 1,
+    /// Also stubs, which release 0.2.17 would take for corrupt states.
+    Stubs,
+    /// Also stubs of actors with sends or jobs, which release 0.2.18 would not wake.
+    StubsWithWork,
+}
+
+impl FileFormat {
+    const ALL: [Self; 3] = [Self::Snapshots, Self::Stubs, Self::StubsWithWork];
+
+    /// The format that a record needs.
+    #[inline]
+    pub(super) fn of(data: &[u8]) -> Self {
+        match is_stub(data) {
+            false => Self::Snapshots,
+            true if Stub::read(data).is_some_and(|stub| stub.needs_wake_ups) => Self::StubsWithWork,
+            true => Self::Stubs,
+        }
+    }
+}
 
 /// The length of a file header.
 pub(super) const HEADER_LEN: usize = 64;
@@ -33,8 +58,7 @@ const MAGIC: [u8; 4] = *b"\xf5sk\xf6";
 /// The header of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct FileHeader {
-    /// Whether the file may contain stubs.
-    pub(super) has_stubs: bool,
+    pub(super) format: FileFormat,
     /// The log id: a random number that all files of one store share. It is 0 in the files of
     /// release 0.2.7 and earlier.
     pub(super) store: u64,
@@ -56,7 +80,7 @@ pub(super) enum HeaderError {
 impl FileHeader {
     pub(super) fn to_bytes(self, number: u64) -> [u8; HEADER_LEN] {
         let mut bytes = [0; HEADER_LEN];
-        let title = format!("{TITLE}{}\n", if self.has_stubs { FORMAT } else { 1 });
+        let title = format!("{TITLE}{}\n", self.format as u32);
         bytes[..title.len()].copy_from_slice(title.as_bytes());
         bytes[32..40].copy_from_slice(&self.store.to_le_bytes());
         bytes[40..48].copy_from_slice(&self.first.to_le_bytes());
@@ -67,19 +91,22 @@ impl FileHeader {
     }
 
     pub(super) fn read(bytes: &[u8], number: u64) -> Result<Self, HeaderError> {
-        let with = |has_stubs| {
+        let with = |format| {
             bytes.get(..HEADER_LEN).map(|bytes| Self {
-                has_stubs,
+                format,
                 store: number_at(bytes, 32),
                 first: number_at(bytes, 40),
                 before: number_at(bytes, 48),
             })
         };
         // The checksum still matches if only the title is damaged. One flipped bit there turns a 1
-        // into a 3, which must not pass for a later format.
+        // into a 5, which must not pass for a later format.
         let has_check = |head: &Self| head.to_bytes(number)[56..] == bytes[56..HEADER_LEN];
-        let whole = [false, true].into_iter().filter_map(with).find(has_check);
-        match (whole, format_after(bytes, TITLE).filter(|it| *it > FORMAT)) {
+        let whole = FileFormat::ALL.into_iter().filter_map(with).find(has_check);
+        match (
+            whole,
+            format_after(bytes, TITLE).filter(|it| *it > FileFormat::ALL.len() as u32),
+        ) {
             (Some(head), _) if bytes.starts_with(&head.to_bytes(number)) => Ok(head),
             (None, Some(format)) => Err(HeaderError::Later(format)),
             _ => Err(HeaderError::Damaged),
@@ -299,7 +326,7 @@ mod tests {
     #[test]
     fn the_header_names_the_format_in_words() {
         let head = FileHeader {
-            has_stubs: false,
+            format: FileFormat::Snapshots,
             store: 5,
             first: 3,
             before: 99,
@@ -311,7 +338,7 @@ mod tests {
         assert_eq!(FileHeader::read(&bytes[..63], 7), Err(HeaderError::Damaged));
         assert_eq!(FileHeader::read(b"", 7), Err(HeaderError::Damaged));
         let head = FileHeader {
-            has_stubs: true,
+            format: FileFormat::Stubs,
             ..head
         };
         assert!(

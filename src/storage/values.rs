@@ -21,6 +21,9 @@ use crate::protocol::stub::Stub;
 const SUFFIX: &str = ".values";
 const TITLE: &[u8] = b"statekeeper values, format 2\n";
 
+/// Makes snapshots durable, and returns their stubs.
+pub(crate) type ValueWriter<'a> = &'a mut dyn FnMut(&[&[u8]]) -> Vec<Option<Stub>>;
+
 /// How many more bytes the value files may take.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ValueCapacity {
@@ -129,6 +132,11 @@ impl ValueFiles {
         self.open = Some((file, number, len));
         self.close_if(|_| len >= len_max);
         Ok(stubs)
+    }
+
+    /// The highest number of a file so far.
+    pub(super) fn last(&self) -> u32 {
+        self.last
     }
 
     /// Deletes a closed file in `dir`.

@@ -14,7 +14,7 @@ use std::thread;
 
 use crate::sim::run::{Counts, Simulate, run};
 use crate::sim::runner::{format_failure, run_all};
-use crate::sim::{memory, moves, outages, power, upgrade, workflows};
+use crate::sim::{activations, memory, moves, outages, power, upgrade, workflows};
 use statekeeper_harness::depth::at_depth;
 use statekeeper_protocol::defect::Planted;
 
@@ -162,6 +162,9 @@ const BACKLOG_CASES: [&str; 6] = [
 ];
 const BACKLOG_SEEDS: u64 = 16;
 
+/// Twelve consecutive seeds have each source of work under each condition.
+const ACTIVATION_SEEDS: u64 = 24;
+
 /// Simulates `count` seeds. If there are at least `case_seeds`, they must cover all `cases`, and
 /// those of upgrades.
 fn simulate_all(simulate: Simulate, count: u64, (cases, case_seeds): (&[&str], u64)) {
@@ -253,6 +256,19 @@ fn a_full_cluster_works_off_its_backlog() {
     let seeds = at_depth(2, BACKLOG_SEEDS, DEEP_FACTOR * BACKLOG_SEEDS);
     let cases = (&BACKLOG_CASES[..], BACKLOG_SEEDS);
     simulate_all(workflows::run_until_full, seeds, cases);
+}
+
+#[test]
+fn work_on_offloaded_actors_stays_within_the_budget_and_ends() {
+    let seeds = seeds::choose(at_depth(
+        4,
+        ACTIVATION_SEEDS,
+        DEEP_FACTOR * ACTIVATION_SEEDS,
+    ));
+    let simulate = |seed| activations::run(seed, Planted::NONE, false);
+    if let Err((seed, failure)) = run_all(seeds, simulate) {
+        panic!("{}", format_failure(seed, &failure));
+    }
 }
 
 #[test]

@@ -217,6 +217,14 @@ defects! {
     WriteWithoutKeeper,
     /// A write that frees at least what it adds is refused like any other growth.
     NoReserve,
+    /// A home admits each activation at once, whatever memory it takes.
+    ActivationsUncounted,
+    /// A full keeper refuses the copy that its owner needs in order to passivate.
+    AdmittedCopyRefused,
+    /// The stub of an actor with sends or jobs gets no wake-up.
+    StubNotWoken,
+    /// A home grants a watched key to a peer, and does not notify the watchers.
+    GrantForgetsWatchers,
     /// A full member drops a surplus record before its new holders have acknowledged it.
     SurplusDroppedEarly,
 

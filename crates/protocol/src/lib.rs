@@ -41,6 +41,8 @@
 //! - **Admission control** (`memory.rs`). An owner commits a write that grows a state only if each
 //!   member that will store the state has reported headroom for it. A write that frees at least
 //!   what it adds may also use a *reserve*.
+//! - **Activation credit** (`engine/queues/activations.rs`). A home grants a passivated actor only
+//!   if its owner and its keepers have reported headroom for the record. Other claims wait.
 //! - **Full members** (`engine/epoch/headroom.rs`). A keeper refuses the copies that do not fit, so
 //!   the barrier stays incomplete and the cluster is *degraded*. A read then needs only so many
 //!   copies that their loss would be reported, and a newcomer is still admitted.
@@ -150,7 +152,8 @@
 //! - **Repair** (`engine/slots/repair.rs`). A shard sends the missing copies in small batches
 //!   (re-replication), and retransmits them until they are acknowledged.
 //! - **Offers** (`engine/replication/offers.rs`). Repair offers the version of a record first. The
-//!   receiver asks one holder for the bytes, and only if it lacks them.
+//!   receiver asks one holder for the bytes, and only if it lacks them. A passivation offers its
+//!   keepers only the dedup window.
 //! - **Barrier** (`engine/epoch/barrier.rs`). When all its copies are acknowledged, a node sends
 //!   *Done* to all members. A Done reports whether its sender has the receiver's Done; if not, the
 //!   receiver retransmits that. The barrier is complete when every member's Done has arrived. The
@@ -272,7 +275,7 @@
 //! - **Courier** (`sends/courier.rs`). The node of an actor takes the steps for it. Each pair of
 //!   actors has its own batch and backoff. Settling and forgetting are lazy.
 //! - **Wake-ups** (`engine/containers/wake_ups.rs`). The home of a key wakes the actor periodically
-//!   while it has sends, high-water marks or jobs. Under memory pressure it limits their bytes.
+//!   while it has sends, high-water marks or jobs. Each wake-up needs activation credit.
 //! - **Export pause** (`sends/pause.rs`). All couriers stand still while any member exports, so an
 //!   export has the cause of each send that has taken effect in it.
 //! - **Import pause** (`shard/import_pause.rs`). The timers, sends and jobs of an imported actor
@@ -281,7 +284,7 @@
 //!   up before it runs, and only the latest may call the actor or end the job. A poison job
 //!   fails.
 //! - **Watchers** (`shard/watchers.rs`). A node that has asked for the version of an actor is
-//!   notified once of the next change. Meanwhile the actor is not passivated.
+//!   notified once of the next change. If the actor is passivated, its home keeps the watchers.
 //!
 //! # Events
 //!

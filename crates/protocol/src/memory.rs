@@ -30,6 +30,9 @@
 //! member with stubs also limits the active actors of its peers. If such a member cannot offload,
 //! a changed record stays in its memory. The first write of an activation then counts as growth.
 //!
+//! Each report also grants a credit for activations, which the homes spend: see
+//! `engine/queues/activations.rs`.
+//!
 //! [`MemoryLedger`] owns the credits. `engine/epoch/headroom.rs` describes what a shard does about
 //! a full member.
 
@@ -37,7 +40,7 @@ use serde::{Deserialize, Serialize};
 
 use super::SHARDS;
 use super::codec::is_default;
-use super::engine::Headroom;
+use super::engine::{ActivationCredit, Headroom, WorkClass};
 use super::placement::{Placement, mix};
 use super::types::{Key, NodeId};
 use super::view::View;
@@ -50,11 +53,24 @@ pub const OFFLOAD: u64 = 40;
 /// repair. So the copies displace no active actor. Before its first stub, [`PASSIVATE`] applies.
 const PAUSE_REPAIR: u64 = 55;
 
-/// Repair goes on all the same while the node could offload less than this percentage.
+/// Repair and activations go on above their watermarks while the node is about to free less than
+/// this percentage, since a wait would not help.
 const BACKLOG_MIN: u64 = 5;
 
 /// Watermark: above this percentage of its budget, a node passivates actors.
 pub const PASSIVATE: u64 = 70;
+
+/// Watermarks: activations may take a member to these percentages, without and with its active
+/// actors. So they leave headroom for growth.
+const ACTIVATE: (u64, u64) = (75, 85);
+
+/// Background work leaves this last percentage of that headroom to clients, so that they do not
+/// wait behind it for a slow disk. It still gets this fraction of their credit.
+const CLIENTS_ONLY: u64 = 3;
+const BACKGROUND_SHARE_MIN: u64 = 8;
+
+/// The calls of handlers may take a member further by this percentage.
+const NESTED_RESERVE: u64 = 5;
 
 /// Watermark: above this percentage, not counting the active actors, no state may grow.
 pub const GROW: u64 = 80;
@@ -81,8 +97,8 @@ const LAST_RESERVE_SHARE: u64 = 8;
 /// it does not flap with each buffer.
 const RESUME: u64 = 3;
 
-/// Under memory pressure, the wake-ups of a shard activate this fraction of the budget in a tick.
-/// For a node, that is a hundredth in a second.
+/// While memory is short, the repeated wake-ups of a shard activate this fraction of the budget in
+/// a tick. For a node, that is a hundredth in a second.
 const WAKE_UP_SHARE: u64 = 4_000;
 
 /// The reads under way for clients take about this fraction of the budget, and the background
@@ -159,7 +175,17 @@ impl Usage {
     /// The memory limit of the active actors.
     pub fn active_max(&self) -> u64 {
         let headroom = self.watermark(PASSIVATE).saturating_sub(self.fixed());
-        headroom.max(self.watermark(ACTIVE_MIN))
+        headroom.max(self.active_min())
+    }
+
+    /// The memory that active actors may always take. Near the hard limit, idle ones must not keep
+    /// offloaded ones from being loaded.
+    fn active_min(&self) -> u64 {
+        let left = (self.offloaded > 0).then(|| {
+            self.watermark(HARD)
+                .saturating_sub(self.used.saturating_sub(self.active))
+        });
+        self.watermark(ACTIVE_MIN).min(left.unwrap_or(u64::MAX) / 4)
     }
 
     /// Whether the member is under memory pressure: it passivates actors to save memory, or is
@@ -203,6 +229,23 @@ impl Usage {
                     .saturating_sub(self.offloadable?),
             ),
         )
+    }
+
+    /// How many more bytes activations may take, if the watermarks are higher by `reserve` points.
+    fn activation_headroom(&self, reserve: u64) -> u64 {
+        let total = self.fixed().saturating_add(self.active);
+        let with_active = self.watermark(ACTIVATE.1 + reserve).saturating_sub(total);
+        let mut least = self
+            .watermark(BACKLOG_MIN + reserve)
+            .saturating_sub(self.offloadable.unwrap_or(0))
+            .saturating_sub(self.active.saturating_sub(self.active_max()));
+        if self.offloaded > 0 {
+            // A loaded record may stay in memory.
+            least = least.min(self.watermark(HARD).saturating_sub(self.used) / 4);
+        }
+        self.headroom(ACTIVATE.0 + reserve)
+            .min(with_active)
+            .max(least)
     }
 
     /// How many more bytes fit below that percentage.
@@ -282,6 +325,8 @@ struct Account {
     usage: Option<Usage>,
     /// By how many bytes the writes of this node may still grow the member's memory.
     credit: u64,
+    /// The portion of the credit that the growth by background work leaves to clients.
+    for_clients: u64,
     /// The credit of the writes that draw on the reserve. None if the reserve is used up.
     reserve_credit: Option<u64>,
     /// Whether the member is full, or the cluster must not grow.
@@ -359,7 +404,12 @@ impl MemoryLedger {
     ///
     /// # Errors
     /// The write must be refused. No credit was spent.
-    pub fn admit_write(&mut self, key: &Key, cost: WriteCost) -> Result<(), NoHeadroom> {
+    pub fn admit_write(
+        &mut self,
+        key: &Key,
+        cost: WriteCost,
+        class: WorkClass,
+    ) -> Result<(), NoHeadroom> {
         let grows = cost.adds > cost.frees;
         let holders = self.placement.first(key.hash(), self.backups + 1);
         let peers = self
@@ -369,8 +419,12 @@ impl MemoryLedger {
         let accounts = peers.map(|(_, account)| account).chain([&mut self.own]);
         let accounts: smallvec::SmallVec<[_; 4]> =
             accounts.filter(|it| it.usage.is_some()).collect();
+        let usable = |account: &Account| match grows && class.is_background() {
+            true => account.credit.saturating_sub(account.for_clients),
+            false => account.credit,
+        };
         let credit = |account: &Account| match grows {
-            true => Some(account.credit).filter(|_| !account.is_full),
+            true => Some(usable(account)).filter(|_| !account.is_full),
             false => account.reserve_credit,
         };
         if grows && self.spare == Some(0) || accounts.iter().any(|it| credit(it).is_none()) {
@@ -385,8 +439,10 @@ impl MemoryLedger {
                 account.credit <= account.reserve_credit.unwrap_or(0),
                 "a write that frees memory has at least the credit of one that grows"
             );
-            account.credit = spend(account.credit);
-            account.reserve_credit = account.reserve_credit.map(spend);
+            account.credit -= cost.adds.min(usable(account));
+            account.reserve_credit = account
+                .reserve_credit
+                .map(|credit| spend(credit).max(account.credit));
         }
         self.spare = self.spare.map(|it| if grows { spend(it) } else { it });
         Ok(())
@@ -407,6 +463,12 @@ impl MemoryLedger {
     /// from which it would take over most.
     pub fn after_failover(&self) -> u64 {
         self.needs_after_failover(self.peers.len(), &self.own())
+    }
+
+    /// How many more bytes this node would offload after the loss of the member from which it would
+    /// take over most.
+    pub fn offloaded_after_failover(&self) -> u64 {
+        self.takeover(self.peers.len(), &self.own(), |lost| lost.offloaded)
     }
 
     /// Whether this node would be full after the loss of a member.
@@ -451,7 +513,13 @@ impl MemoryLedger {
         };
         // Half, since a copy also occupies a buffer.
         let share = |headroom: u64| usize::try_from(headroom / 2).unwrap_or(usize::MAX) / SHARDS;
-        let pressed = self.own.usage.filter(Usage::is_under_pressure);
+        let pressed = self
+            .own
+            .usage
+            .filter(|own| own.is_under_pressure() || own.offloaded > 0);
+        let credit = |(member, account): (&NodeId, &Account)| {
+            Some(self.activation_credit(member, &account.usage?, member == me))
+        };
         let refetching = self
             .own
             .usage
@@ -472,7 +540,28 @@ impl MemoryLedger {
             for_wake_ups: pressed.map(|own| (own.budget / WAKE_UP_SHARE) as usize),
             for_loads: self.own.usage.map(|own| share(own.budget / LOADS_SHARE)),
             for_refetches: refetching.map_or(0, |own| share(own.budget / LOADS_SHARE)),
+            credits: all().filter_map(credit).collect(),
             ..Headroom::default()
+        }
+    }
+
+    /// What the report of a member grants each shard of this node. Between two pings, the member's
+    /// own homes get a third of its headroom, in two samples. Its peers share another third.
+    fn activation_credit(&self, member: &NodeId, usage: &Usage, is_own: bool) -> ActivationCredit {
+        let shares = 3 * SHARDS * if is_own { 2 } else { self.peers.len() };
+        let share = |bytes: u64| (bytes / shares as u64) as i64;
+        let headroom = usage.activation_headroom(0);
+        let above_share = headroom.saturating_sub(usage.watermark(CLIENTS_ONLY));
+        let for_background = above_share
+            .saturating_mul(2)
+            .clamp(headroom / BACKGROUND_SHARE_MIN, headroom);
+        ActivationCredit {
+            member: member.clone(),
+            background_bytes: share(for_background / 2),
+            sample: usage.sample,
+            bytes: share(headroom / 2),
+            reserve_bytes: share(usage.activation_headroom(NESTED_RESERVE) - headroom),
+            has_stubs: usage.offloaded > 0,
         }
     }
 
@@ -490,9 +579,12 @@ impl MemoryLedger {
         let reserve = usage
             .headroom(COPY)
             .max(usage.hard_headroom() / LAST_RESERVE_SHARE);
+        // Background work also waits for the disk before clients have to.
+        let backlog = usage.to_offload().min(usage.watermark(BACKLOG_MIN));
         Account {
             usage: Some(usage),
             credit: share(headroom),
+            for_clients: share(backlog.max(headroom / 4)),
             reserve_credit: (reserve > 0).then(|| share(reserve)),
             is_full,
             active_max: (usage.offloaded > 0).then(|| self.active_max_for(&usage)),
@@ -505,36 +597,40 @@ impl MemoryLedger {
         let share = |bytes: u64| bytes / 2 / self.backups.max(1) as u64;
         (self.own().active + share(keeper.watermark(PASSIVATE - ACTIVE_MIN)))
             .saturating_sub(share(keeper.pinned()))
-            .max(keeper.watermark(ACTIVE_MIN))
+            .max(keeper.active_min())
     }
 
     /// The memory that the member at position `at` needs after the worst-case loss of another
-    /// member. The survivors share the lost records evenly, unless they already have all records,
-    /// or zones decide. An allocator rounds each size up by at most an eighth.
+    /// member. An allocator rounds each size up by at most an eighth.
     fn needs_after_failover(&self, at: usize, member: &Usage) -> u64 {
+        // The lost member's records stay in memory, unless this one can offload them.
+        let share = self.takeover(at, member, |lost| match member.offloadable {
+            Some(_) => lost.stored.saturating_sub(lost.offloadable.unwrap_or(0)),
+            None => lost.stored.saturating_add(lost.offloaded),
+        });
+        member
+            .pinned()
+            .saturating_add(share)
+            .saturating_add(share / 8)
+    }
+
+    /// The most of another member's `bytes` that the member at position `at` would take over. The
+    /// survivors share the lost records evenly, unless they already have all, or zones decide.
+    fn takeover(&self, at: usize, member: &Usage, bytes: impl Fn(Usage) -> u64) -> u64 {
         debug_assert!(
             self.heirs.is_empty() || self.heirs.len() == self.peers.len() + 1,
             "the heirs belong to the installed view"
         );
         let survivors = self.peers.len();
-        // The lost member's records stay in memory, unless this one can offload them.
-        let stored = |lost: Usage| match member.offloadable {
-            Some(_) => lost.stored.saturating_sub(lost.offloadable.unwrap_or(0)),
-            None => lost.stored.saturating_add(lost.offloaded),
-        };
         let share = |(lost, usage): (usize, Usage)| match self.heirs.get(lost) {
-            Some(heirs) => stored(usage) / SAMPLES * heirs[at],
-            None if survivors > self.backups => stored(usage) / survivors as u64,
+            Some(heirs) => bytes(usage) / SAMPLES * heirs[at],
+            None if survivors > self.backups => bytes(usage) / survivors as u64,
             None => 0,
         };
         let others = self.reports().filter(|(other, _)| *other != at);
         // Until another member has reported, assume that it stores as much as this one.
         let assumed = || share((usize::MAX, *member));
-        let share = others.map(share).max().unwrap_or_else(assumed);
-        member
-            .pinned()
-            .saturating_add(share)
-            .saturating_add(share / 8)
+        others.map(share).max().unwrap_or_else(assumed)
     }
 
     fn failover_headroom(&self, at: usize, member: &Usage) -> u64 {
@@ -597,7 +693,7 @@ mod tests {
     impl MemoryLedger {
         /// Admits a write that only grows a state.
         fn admit(&mut self, key: &Key, adds: u64) -> Result<(), NoHeadroom> {
-            self.admit_write(key, WriteCost { adds, frees: 0 })
+            self.admit_write(key, WriteCost { adds, frees: 0 }, WorkClass::Client)
         }
     }
 
@@ -658,23 +754,35 @@ mod tests {
         let cost = |adds, frees| WriteCost { adds, frees };
         let mut full = ledger(&[usage(810_000); 3]);
         let key = key(&full, 1, true);
-        assert_eq!(full.admit_write(&key, cost(2, 1)), Err(NoHeadroom::Full));
-        // Half of the reserve, shared by three members.
-        assert_eq!(full.admit_write(&key, cost(9_999, 9_999)), Ok(()));
-        assert_eq!(full.admit_write(&key, cost(1, 1)), Ok(()));
         assert_eq!(
-            full.admit_write(&key, cost(1, 1)),
+            full.admit_write(&key, cost(2, 1), WorkClass::Client),
+            Err(NoHeadroom::Full)
+        );
+        // Half of the reserve, shared by three members.
+        assert_eq!(
+            full.admit_write(&key, cost(9_999, 9_999), WorkClass::Client),
+            Ok(())
+        );
+        assert_eq!(
+            full.admit_write(&key, cost(1, 1), WorkClass::Client),
+            Ok(())
+        );
+        assert_eq!(
+            full.admit_write(&key, cost(1, 1), WorkClass::Client),
             Err(NoHeadroom::NoCredit)
         );
         let mut beyond = ledger(&[usage(902_000); 3]);
-        assert_eq!(beyond.admit_write(&key, cost(1_000, 1_000)), Ok(()));
         assert_eq!(
-            beyond.admit_write(&key, cost(1, 9)),
+            beyond.admit_write(&key, cost(1_000, 1_000), WorkClass::Client),
+            Ok(())
+        );
+        assert_eq!(
+            beyond.admit_write(&key, cost(1, 9), WorkClass::Client),
             Err(NoHeadroom::NoCredit)
         );
         let mut exhausted = ledger(&[usage(950_000); 3]);
         assert_eq!(
-            exhausted.admit_write(&key, cost(1, 9)),
+            exhausted.admit_write(&key, cost(1, 9), WorkClass::Client),
             Err(NoHeadroom::Full)
         );
     }
@@ -726,6 +834,23 @@ mod tests {
     }
 
     #[test]
+    fn growth_in_the_background_leaves_credit_to_clients() {
+        let mut ledger = ledger(&[usage(0), usage(0)]);
+        let key = Key::new(ActorKind(1), "k");
+        let cost = WriteCost {
+            adds: 1_000_000,
+            frees: 0,
+        };
+        let classes = [
+            WorkClass::Background,
+            WorkClass::Background,
+            WorkClass::Client,
+        ];
+        let admitted = classes.map(|class| ledger.admit_write(&key, cost, class));
+        assert_eq!(admitted, [Ok(()), Err(NoHeadroom::NoCredit), Ok(())]);
+    }
+
+    #[test]
     fn a_keeper_with_stubs_limits_the_active_actors_of_an_owner() {
         let active_max = |stored, offloaded, offloadable| {
             let owner = Usage {
@@ -745,7 +870,8 @@ mod tests {
         assert_eq!(active_max(750_000, 0, None), 600_000, "its own limit");
         assert_eq!(active_max(750_000, 1, Some(200_000)), 160_000);
         assert_eq!(active_max(750_000, 1, None), 60_000);
-        assert_eq!(active_max(900_000, 1, None), 30_000, "it still serves");
+        assert_eq!(active_max(830_000, 1, None), 30_000, "it still serves");
+        assert_eq!(active_max(910_000, 1, None), 10_000, "near the hard limit");
     }
 
     #[test]

@@ -54,6 +54,9 @@ pub struct Stub {
     window: Option<Blob>,
     #[serde(default, skip_serializing_if = "codec::is_default")]
     is_paused: bool,
+    /// Whether the actor has sends, high-water marks or jobs. Release 0.2.18 would not wake it.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub needs_wake_ups: bool,
 }
 
 impl Stub {
@@ -71,6 +74,7 @@ impl Stub {
             timer: snapshot::timer(snapshot),
             window: None,
             is_paused: snapshot::is_paused(snapshot),
+            needs_wake_ups: snapshot::needs_wake_ups(snapshot),
         })
     }
 
@@ -156,12 +160,9 @@ pub(crate) fn without_place(data: &[u8]) -> Blob {
     stub.to_blob()
 }
 
-/// Whether the content of a snapshot lets a stub replace it. One whose sends or jobs need wake-ups
-/// would soon be loaded again.
+/// Whether the content of a snapshot lets a stub replace it.
 pub fn may_replace(data: &[u8]) -> bool {
-    !snapshot::is_stateless(data)
-        && !snapshot::needs_wake_ups(data)
-        && snapshot::split_at_window(data).is_some()
+    !snapshot::is_stateless(data) && snapshot::split_at_window(data).is_some()
 }
 
 /// The length of a record's snapshot, wherever that is.
@@ -183,6 +184,12 @@ pub fn schema_version(data: &[u8]) -> u32 {
 /// As [`snapshot::timer`], for any record.
 pub fn timer(data: &[u8]) -> Option<(u64, u64)> {
     Stub::read(data).map_or_else(|| snapshot::timer(data), |it| it.timer)
+}
+
+/// As [`snapshot::needs_wake_ups`], for any record.
+#[inline]
+pub(crate) fn needs_wake_ups(data: &[u8]) -> bool {
+    Stub::read(data).map_or_else(|| snapshot::needs_wake_ups(data), |it| it.needs_wake_ups)
 }
 
 /// As [`snapshot::is_paused`], for any record.

@@ -52,6 +52,18 @@ pub(super) fn no_failover_headroom(shared: &Shared) -> Option<String> {
     })
 }
 
+pub(super) fn no_failover_space(shared: &Shared) -> Option<String> {
+    let free = shared.disk.writer()?.values().capacity?;
+    let needed = shared.memory().ledger().offloaded_after_failover();
+    (needed > free).then(|| {
+        format!(
+            "after the loss of another node this one would offload {} more, and its disk has space for {}, so some actors may then lack a backup; free disk space, raise the limit (--disk-max), add a node, or delete actors",
+            Mib(needed),
+            Mib(free)
+        )
+    })
+}
+
 pub(super) fn no_headroom_for_copies(shared: &Shared) -> Option<String> {
     let names = names(&shared.memory().refusing(&shared.me()));
     (!names.is_empty()).then(|| {
@@ -82,7 +94,7 @@ pub(super) fn disk_near_limit(shared: &Shared) -> Option<String> {
     };
     let cause = status
         .error
-        .or_else(|| (status.has_capacity == Some(false)).then(no_capacity));
+        .or_else(|| (status.capacity == Some(0)).then(no_capacity));
     let has_candidates = shared.offload_counts().offloadable_bytes > 0;
     let is_needed = usage.offloaded > 0 || usage.is_under_pressure() && has_candidates;
     if let Some(cause) = cause.filter(|_| is_needed) {

@@ -4,6 +4,7 @@
 //! time, as when a node joins. Their alarms are debounced: they are raised only when the cause
 //! persists. `limits.rs` has the causes that concern memory and the other limits.
 
+pub(super) mod lag;
 mod limits;
 
 use std::convert::Infallible;
@@ -103,6 +104,7 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::ImportPaused
         | AlarmKind::Unreadable
         // After a cold start or an import, sends are old although they leave at once.
+        | AlarmKind::WorkBehind
         | AlarmKind::SendsStuck => DEBOUNCE,
         AlarmKind::PossibleLoss
         | AlarmKind::DiskFull
@@ -138,7 +140,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         }
         AlarmKind::MemoryHigh => limits::memory_high(shared),
         AlarmKind::MemoryFull => limits::memory_full(shared),
-        AlarmKind::NoFailoverRoom => limits::no_failover_headroom(shared),
+        AlarmKind::NoFailoverRoom => limits::no_failover_headroom(shared).or_else(|| limits::no_failover_space(shared)),
         AlarmKind::ActorsNearLimit => limits::actors_near_limit(shared),
         AlarmKind::DiskNearLimit => limits::disk_near_limit(shared),
         AlarmKind::StateNearLimit => limits::state_near_limit(shared),
@@ -171,6 +173,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         }
         AlarmKind::ImportPaused => import_paused(shared),
         AlarmKind::Unreadable => unreadable::cause(shared),
+        AlarmKind::WorkBehind => lag::work_behind(shared),
         AlarmKind::Other => None,
     }
 }

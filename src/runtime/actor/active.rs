@@ -105,7 +105,8 @@ impl<G: GenServer> ActiveActor<G> {
         let ver = match &mut self.content {
             ActorContent::Live(live) => {
                 if let Some(table) = live.backup.take_jobs_for_tasks() {
-                    list::update_tasks(&self.hosting, instance, this_node, table);
+                    let bytes = ran.data().map_or(instance.bytes(), |data| data.len());
+                    list::update_tasks(&self.hosting, (instance, bytes), this_node, table);
                 }
                 live.backup.ver()
             }

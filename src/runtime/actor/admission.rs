@@ -80,7 +80,7 @@ impl WriteAdmission<'_> {
             if missing_copy > 0 || is_new && memory.is_degraded() {
                 cost.frees = 0;
             }
-            memory.admit(&self.instance.key, cost)?;
+            memory.admit(&self.instance.key, cost, request.class)?;
         }
         if outdates_stubs {
             self.instance.set_may_be_offloaded(false);

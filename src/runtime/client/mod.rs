@@ -179,7 +179,7 @@ impl Calls for NodeTransport {
     fn ask(
         &self,
         key: KeyRef<'_>,
-        request: Request,
+        mut request: Request,
         time_limit: Option<Duration>,
     ) -> Result<StartedCall, CallError> {
         let (shared, is_handler) = (&*self.node()?, matches!(self, Self::Internal(_)));
@@ -193,6 +193,7 @@ impl Calls for NodeTransport {
             true => (None, None),
             false => (call::of_handler(&request), ExistenceProbe::of(&request)),
         };
+        request.class = call::class_of(&request, is_handler);
         let is_durable_probe = request.is_durable && probe.is_some();
         let durable_since = is_durable_probe.then(|| shared.members.conditions().epoch);
         let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&shard.this_node)));

@@ -2,6 +2,9 @@
 //! start. If the records do not fit into memory, the node stops and reports how much it needs: a
 //! partly loaded store would lose records silently. A node that joins loads its previous stores in
 //! the same way, as a cache.
+//!
+//! A log may have more snapshots than its node had in memory at one time. So a store with value
+//! files offloads records while it is read.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -16,7 +19,7 @@ use crate::protocol::durability::{Manifest, ValueGc};
 use crate::protocol::engine::{RecoveredRecords, SLOT_BYTES};
 use crate::protocol::memory::PASSIVATE;
 use crate::protocol::stub::is_stub;
-use crate::storage::{Contents, Error, StoreEntry, read_store};
+use crate::storage::{Contents, Error, StoreEntry, ValueWriter, read_store};
 
 use super::{WriterThread, log_damage};
 use crate::runtime::inbox::messages::{Loaded, ToDisks, ToShard};
@@ -40,7 +43,12 @@ impl WriterThread {
             .first()
             .map(|shard| Arc::clone(&shard.this_node));
         let mut footprint = Footprint::new(this_node.as_ref().map(|it| &it.memory));
-        match (self.read(&mut footprint), footprint.shortage()) {
+        let mut created = Vec::new();
+        let read = self.read(&mut footprint, &mut created);
+        if read.is_err() || footprint.shortage().is_some() {
+            self.store.delete_values(&created);
+        }
+        match (read, footprint.shortage()) {
             (Ok(_), Some(reason)) => ToDisks::TooLarge(reason),
             (Ok(loaded), None) => ToDisks::Loaded(Some(Box::new(loaded))),
             (Err(error), _) => {
@@ -74,10 +82,15 @@ impl WriterThread {
     }
 
     /// Reads the current and the previous stores. A replacement that failed on the disk is treated
-    /// as done.
-    fn read(&mut self, footprint: &mut Footprint<'_>) -> Result<Loaded, Error> {
+    /// as done. `created` gets the numbers of the value files that this writes.
+    fn read(
+        &mut self,
+        footprint: &mut Footprint<'_>,
+        created: &mut Vec<u32>,
+    ) -> Result<Loaded, Error> {
         let (mut records, mut previous) = (RecordsByShard::new(), RecordsByShard::new());
         let (mut contents, has_values) = (Contents::default(), self.store.has_values());
+        let offloads = has_values && self.to_clear.is_none();
         let dirs = match &self.to_clear {
             Some((manifest, sets_aside)) => {
                 contents.found.manifest.clone_from(manifest);
@@ -88,8 +101,14 @@ impl WriterThread {
                 }
             }
             None => {
-                let take = |entry: &StoreEntry<'_>| footprint.take(&mut records, entry);
-                contents = read_final(has_values, |take| self.store.read(take), take)?;
+                contents =
+                    self.store
+                        .with_value_writer(self.budget(), created, |store, write| {
+                            let take = |entry: &StoreEntry<'_>| {
+                                footprint.take(&mut records, entry, offloads.then_some(&mut *write))
+                            };
+                            read_final(has_values, |take| store.read(take), take)
+                        })?;
                 footprint.end_store(&records);
                 self.store.link_previous_values()?;
                 self.store.previous(false)?
@@ -98,8 +117,14 @@ impl WriterThread {
         for dir in dirs {
             // A removal applies only to its own store.
             let mut own = RecordsByShard::new();
-            let take = |entry: &StoreEntry<'_>| footprint.take(&mut own, entry);
-            let old = read_final(has_values, |take| read_store(&dir, take), take)?;
+            let old = self
+                .store
+                .with_value_writer(self.budget(), created, |_, write| {
+                    let take = |entry: &StoreEntry<'_>| {
+                        footprint.take(&mut own, entry, offloads.then_some(&mut *write))
+                    };
+                    read_final(has_values, |take| read_store(&dir, take), take)
+                })?;
             footprint.end_store(&own);
             if contents.add_previous(&old) {
                 previous.merge(own);
@@ -162,7 +187,7 @@ fn read_cache(
         let mut own = RecordsByShard::new();
         let take = |entry: &StoreEntry<'_>| match entry {
             StoreEntry::Record { data, .. } if age > 0 && !is_stub(data) => {}
-            _ => footprint.take(&mut own, entry),
+            _ => footprint.take(&mut own, entry, None),
         };
         let contents = read_final(has_values, |take| read_store(dir, take), take).ok()?;
         footprint.end_store(&own);
@@ -192,6 +217,11 @@ fn give_cache(shards: &[Arc<ShardHandle>], cached: RecordsByShard) {
 /// then accepts calls with ids.
 const FILLED_MAX: u64 = 97;
 const FILLED_WRITABLE: u64 = 92;
+
+/// The percentage from which a cold start offloads records. Those with sends or jobs need a format
+/// that 0.2.18 cannot read, so they follow only when the node might not start otherwise.
+const OFFLOAD_FROM: u64 = 60;
+const OFFLOAD_WORK_FROM: u64 = 85;
 
 /// The resident memory is sampled again after this many bytes of records.
 const MEASURE_EVERY: usize = 512 * 1024;
@@ -229,7 +259,12 @@ impl<'a> Footprint<'a> {
     }
 
     /// Handles the next entry of a store. It goes into `records` while there is memory for it.
-    fn take(&mut self, records: &mut RecordsByShard, entry: &StoreEntry<'_>) {
+    fn take(
+        &mut self,
+        records: &mut RecordsByShard,
+        entry: &StoreEntry<'_>,
+        write: Option<ValueWriter<'_>>,
+    ) {
         let bytes = match *entry {
             StoreEntry::Record { data, .. } => SLOT_BYTES + data.len(),
             StoreEntry::Removal { .. } => 0,
@@ -245,7 +280,7 @@ impl<'a> Footprint<'a> {
         records.take(entry);
         self.unmeasured += bytes;
         if let Some((memory, budget)) = self.limit.filter(|_| self.unmeasured >= MEASURE_EVERY) {
-            self.unmeasured = 0;
+            let added = std::mem::take(&mut self.unmeasured);
             let counted = self.before + records.bytes();
             let used = memory.charged().unwrap_or(counted);
             if used > budget / 100 * FILLED_MAX {
@@ -253,6 +288,12 @@ impl<'a> Footprint<'a> {
                 let records = std::mem::replace(records, RecordsByShard::new()).0;
                 for (key, bytes) in records.into_iter().flat_map(RecoveredRecords::into_sizes) {
                     self.count(key.hash(), bytes);
+                }
+            } else if let Some(write) = write.filter(|_| used > budget / 100 * OFFLOAD_FROM) {
+                let with_work = used > budget / 100 * OFFLOAD_WORK_FROM;
+                let fullest = records.0.iter_mut().max_by_key(|shard| shard.bytes());
+                if let Some(shard) = fullest {
+                    shard.offload(SHARDS * added, with_work, write);
                 }
             }
         }

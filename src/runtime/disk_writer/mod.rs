@@ -115,8 +115,8 @@ pub(crate) struct DiskWriter {
 /// The status of the value files, for the shards and the alarms.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ValueStatus {
-    /// Whether the disk can take more records. None before the first checkpoint.
-    pub(crate) has_capacity: Option<bool>,
+    /// How many more bytes may be offloaded. None before the first checkpoint.
+    pub(crate) capacity: Option<u64>,
     /// The error of the last write, if it has failed.
     pub(crate) error: Option<String>,
     /// The files whose stubs must move.
@@ -303,7 +303,8 @@ struct WriterThread {
 
 impl WriterThread {
     fn run(mut self, commands: &Receiver<WriterCommand>) {
-        for command in commands {
+        let mut queued = None;
+        while let Some(command) = queued.take().or_else(|| commands.recv().ok()) {
             let answer = match command {
                 WriterCommand::End(last, reply_tx) => {
                     let is_done = self.end(last);
@@ -328,7 +329,7 @@ impl WriterThread {
                     continue;
                 }
                 WriterCommand::Offload(shard, records) => {
-                    self.offload(shard, records);
+                    queued = self.offload(shard, records, commands);
                     continue;
                 }
                 WriterCommand::Detach => {

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc::Receiver;
 
 use crate::log::warn;
 use crate::protocol::blob::Blob;
@@ -14,18 +15,34 @@ use crate::protocol::types::Key;
 use crate::storage::{Error, ValueCapacity};
 use crate::util::sync::lock;
 
-use super::{WriterThread, faults};
+use super::{WriterCommand, WriterThread, faults};
 use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::report::cluster_log::TARGET;
-use crate::runtime::shard::handle::ShardHandle;
+use crate::runtime::shard::handle::{ShardHandle, shard_of};
 
 /// The value files are checked for removal and truncation at every so many checkpoints.
 const CHECKED_EVERY: u64 = 8;
 
 impl WriterThread {
     /// Writes the snapshots and the stubs that a shard has chosen, and answers it. What does not
-    /// fit, or cannot be written, stays as it is.
-    pub(super) fn offload(&mut self, shard: usize, records: Vec<(Key, Blob)>) {
+    /// fit, or cannot be written, stays as it is. The shards whose records are next among the
+    /// `commands` share the fsync (group commit). Returns the command that follows those.
+    pub(super) fn offload(
+        &mut self,
+        shard: usize,
+        mut records: Vec<(Key, Blob)>,
+        commands: &Receiver<WriterCommand>,
+    ) -> Option<WriterCommand> {
+        let mut shards = vec![shard];
+        let next = loop {
+            match commands.try_recv() {
+                Ok(WriterCommand::Offload(shard, more)) => {
+                    shards.push(shard);
+                    records.extend(more);
+                }
+                other => break other.ok(),
+            }
+        };
         let written = self.write_values(records);
         let error = written.as_ref().err().map(Error::to_string);
         let before = std::mem::replace(&mut lock(&self.gauges.values).error, error.clone());
@@ -33,7 +50,12 @@ impl WriterThread {
             warn!(target: TARGET, node = %self.node, "{error}; passivated actors stay in memory until the disk accepts them");
         }
         self.gauges.bytes.store(self.store.bytes(), Relaxed);
-        self.tell(shard, ToShard::Offloaded(written.unwrap_or_default()));
+        let mut written = written.unwrap_or_default();
+        for shard in shards {
+            let own = written.extract_if(.., |record| shard_of(record.key.borrowed()) == shard);
+            self.tell(shard, ToShard::Offloaded(own.collect()));
+        }
+        next
     }
 
     fn write_values(&mut self, mut records: Vec<(Key, Blob)>) -> Result<Vec<Offloaded>, Error> {
@@ -87,7 +109,7 @@ impl WriterThread {
         let mut status = lock(&self.gauges.values);
         // Without work, no later write would clear the error.
         status.error.take_if(|_| !has_work);
-        (status.has_capacity, status.to_clean) = (Some(!is_short), to_clean);
+        (status.capacity, status.to_clean) = (Some(capacity.for_offloading), to_clean);
     }
 
     /// Whether a compaction of the log would free much of the store, or let offloading resume.
@@ -116,7 +138,7 @@ impl WriterThread {
         of_node.unwrap_or_default()
     }
 
-    fn budget(&self) -> u64 {
+    pub(super) fn budget(&self) -> u64 {
         let of_node = self
             .shards
             .first()

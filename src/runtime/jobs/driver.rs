@@ -3,6 +3,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -13,6 +14,7 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::gen_server::job_type::{AttemptFuture, AttemptStart};
 use crate::protocol::jobs::{JobReply, JobRequest, JobTable};
+use crate::protocol::stub::OFFLOAD_BYTES_MIN;
 use crate::protocol::types::{DurableSince, Key};
 use crate::util::sync::lock;
 
@@ -37,17 +39,23 @@ pub(crate) type RunAttempt = Arc<dyn Fn(AttemptStart) -> AttemptFuture<'static> 
 /// Makes the tasks of a node match the jobs of one of its actors.
 pub(crate) fn update(
     this_node: &ThisNode,
-    key: &Key,
+    (key, record_bytes): (&Key, usize),
     table: &JobTable,
     limit_of: TypeLimit,
     run: &RunAttempt,
 ) {
+    // A small record would be in memory without its jobs too.
+    let record_bytes = match record_bytes {
+        ..OFFLOAD_BYTES_MIN => 0,
+        bytes => bytes / table.0.len().max(1),
+    };
     for (guard, registration) in this_node.jobs.update(key, table, limit_of) {
         let driver = JobDriver {
             guard,
             transport: Arc::clone(&this_node.transport),
             attempts: Arc::clone(&this_node.attempts),
             run: Arc::clone(run),
+            record_bytes,
         };
         let task = Abortable::new(driver.drive(), registration);
         this_node.transport.spawn(task.map(drop).boxed());
@@ -59,6 +67,8 @@ struct JobDriver {
     transport: Arc<dyn CallTransport>,
     attempts: Arc<NodeAttempts>,
     run: RunAttempt,
+    /// This job's share of the record that its attempts keep in memory.
+    record_bytes: usize,
 }
 
 impl JobDriver {
@@ -83,8 +93,11 @@ impl JobDriver {
         let (JobGuard { jobs, task }, transport) = (&self.guard, &self.transport);
         let _permit = jobs
             .permits
-            .acquire(&task.place, transport.now_ms(), |it| task.set_waiting(it))
+            .acquire(&task.place, self.record_bytes, transport.now_ms(), |it| {
+                task.set_waiting(it)
+            })
             .await;
+        task.is_passivated.store(false, Relaxed);
         let is_restart = lock(&task.status).attempt > 0;
         if is_restart {
             transport
@@ -267,6 +280,7 @@ mod tests {
             transport: Arc::new(actor),
             attempts,
             run: Arc::new(run),
+            record_bytes: 0,
         };
         driver.drive().now_or_never();
         *lock(&seen)

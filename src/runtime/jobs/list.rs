@@ -18,7 +18,7 @@ use crate::runtime::this_node::ThisNode;
 #[cold]
 pub(crate) fn update_tasks<G: GenServer>(
     hosting: &Arc<Hosting<G>>,
-    instance: &Instance,
+    (instance, record_bytes): (&Instance, usize),
     this_node: &ThisNode,
     table: &JobTable,
 ) {
@@ -29,7 +29,13 @@ pub(crate) fn update_tasks<G: GenServer>(
     });
     let limit_of =
         |job: &StoredJob| type_of::<G>(job).map_or(("", u32::MAX), |it| (it.name, it.concurrency));
-    driver::update(this_node, &instance.key, table, limit_of, &run);
+    driver::update(
+        this_node,
+        (&instance.key, record_bytes),
+        table,
+        limit_of,
+        &run,
+    );
 }
 
 /// Checks the changes that a handler makes to these jobs.

@@ -1,11 +1,12 @@
 //! The limits on the jobs that run on a node: one for each job type, and one for all.
 //!
 //! An attempt needs a *permit* of its type, and then one of the node. Both are granted in order. So
-//! a job that waits for its type takes nothing from the other types.
+//! a job that waits for its type takes nothing from the other types. A running job keeps the
+//! record of its actor in memory, so it last needs its share of that.
 
 use std::collections::BTreeMap;
 use std::future::pending;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -16,6 +17,9 @@ use crate::util::sync::lock;
 /// The default limit of the jobs that run on a node.
 const RUNNING_MAX: u32 = 10_000;
 
+/// Into how many permits the memory for running jobs is divided.
+const MEMORY_PERMITS: u32 = 1 << 20;
+
 /// The stages of a [`QueuePlace`]. Any other value is the Unix time since which its job waits.
 const IDLE: u64 = u64::MAX;
 const RUNS: u64 = u64::MAX - 1;
@@ -24,6 +28,8 @@ const RUNS: u64 = u64::MAX - 1;
 pub(crate) struct JobPermits {
     semaphore: Semaphore,
     max: AtomicU32,
+    memory: Semaphore,
+    bytes_max: AtomicUsize,
     /// One queue for each job type that this node has seen. The application lists them.
     queues: Mutex<BTreeMap<JobTypeId, Arc<JobQueue>>>,
 }
@@ -46,7 +52,7 @@ pub(crate) struct QueuePlace {
 /// Counts a job from its request for a permit until it is dropped.
 pub(crate) struct JobPermit<'a> {
     place: &'a QueuePlace,
-    permits: [Option<SemaphorePermit<'a>>; 2],
+    permits: [Option<SemaphorePermit<'a>>; 3],
 }
 
 impl Default for JobPermits {
@@ -54,6 +60,8 @@ impl Default for JobPermits {
         Self {
             semaphore: Semaphore::new(RUNNING_MAX as usize),
             max: AtomicU32::new(RUNNING_MAX),
+            memory: Semaphore::new(MEMORY_PERMITS as usize),
+            bytes_max: AtomicUsize::new(usize::MAX),
             queues: Mutex::default(),
         }
     }
@@ -66,6 +74,11 @@ impl JobPermits {
         let before = self.max.swap(max as u32, Relaxed);
         self.semaphore.forget_permits(before as usize);
         self.semaphore.add_permits(max);
+    }
+
+    /// Sets the memory for the records of running jobs.
+    pub(crate) fn set_bytes_max(&self, bytes: usize) {
+        self.bytes_max.store(bytes.max(1), Relaxed);
     }
 
     pub(crate) fn max(&self) -> usize {
@@ -99,27 +112,35 @@ impl JobPermits {
     pub(crate) async fn acquire<'a>(
         &'a self,
         place: &'a QueuePlace,
+        record_bytes: usize,
         now_ms: u64,
         waits: impl Fn(&str),
     ) -> JobPermit<'a> {
+        let memory_share = record_bytes as f64 / self.bytes_max.load(Relaxed) as f64;
         let limits = [
             (
                 &place.queue.semaphore,
+                1,
                 "this node runs as many jobs of its type as it may",
             ),
-            (&self.semaphore, "this node runs as many jobs as it may"),
+            (&self.semaphore, 1, "this node runs as many jobs as it may"),
+            (
+                &self.memory,
+                (memory_share.min(1.0) * f64::from(MEMORY_PERMITS)) as u32,
+                "the actors of running jobs take as much memory as they may",
+            ),
         ];
         place.queue.count.fetch_add(1, Relaxed);
         place.stage.store(now_ms, Relaxed);
         let mut permit = JobPermit {
             place,
-            permits: [None, None],
+            permits: [None, None, None],
         };
-        for (at, (semaphore, reason)) in limits.into_iter().enumerate() {
-            if semaphore.available_permits() == 0 {
+        for (at, (semaphore, count, reason)) in limits.into_iter().enumerate() {
+            if semaphore.available_permits() < count as usize {
                 waits(reason);
             }
-            let Ok(acquired) = semaphore.acquire().await else {
+            let Ok(acquired) = semaphore.acquire_many(count).await else {
                 drop(permit);
                 waits("this node stops");
                 return pending().await;
@@ -133,6 +154,7 @@ impl JobPermits {
     /// Grants no further permit. From now on the [load](Self::load) has only the running jobs.
     pub(crate) fn close(&self) {
         self.semaphore.close();
+        self.memory.close();
         self.queues().iter().for_each(|it| it.semaphore.close());
     }
 

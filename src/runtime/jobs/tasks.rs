@@ -1,8 +1,8 @@
-//! The jobs of a node's active actors: a task for each, and their counts. `driver.rs` has what a
-//! task does.
+//! The jobs of a node's actors: a task for each, and their counts. `driver.rs` has what a task
+//! does.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -71,6 +71,8 @@ pub(crate) struct JobTask {
     pub(crate) started_ms: u64,
     pub(crate) status: Mutex<JobStatus>,
     pub(crate) place: QueuePlace,
+    /// Whether its actor was passivated since its last attempt, so that none is open.
+    pub(crate) is_passivated: AtomicBool,
     is_paused: bool,
     abort: AbortHandle,
 }
@@ -189,6 +191,7 @@ impl NodeJobs {
                     waits_for: Some("starting".into()),
                 }),
                 place,
+                is_passivated: AtomicBool::new(false),
                 is_paused: job.is_paused,
                 abort,
             });
@@ -208,6 +211,15 @@ impl NodeJobs {
     /// Stops the jobs of an actor that this node no longer owns.
     pub(crate) fn stop(&self, key: &Key) {
         self.stop_where(key, |_| true);
+    }
+
+    /// Leaves the waiting jobs of a passivated actor in their queues. Those that an import has
+    /// paused stop, since the resumption starts them again.
+    pub(crate) fn record_passivation(&self, key: &Key) {
+        self.stop_where(key, |task| {
+            task.is_passivated.store(true, Relaxed);
+            task.is_paused
+        });
     }
 
     /// Stops one job. If its actor still has it, the next update starts it again.

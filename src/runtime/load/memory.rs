@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use crate::config::{self, memory::RssReader};
 use crate::protocol::SHARDS;
 use crate::protocol::durability::DiskStatus;
-use crate::protocol::engine::Headroom;
+use crate::protocol::engine::{Headroom, WorkClass};
 use crate::protocol::memory::{Gauge, MemoryLedger, NoHeadroom, PASSIVATE, Usage, WriteCost};
 use crate::protocol::shard::FRAME_BYTES;
 use crate::protocol::types::{Key, NodeId, NodeName};
@@ -50,6 +50,10 @@ const DROPPED_PERCENT: u64 = 1;
 /// buffers meanwhile.
 const COURIER_SHARE: u64 = 64;
 
+/// While members have stubs, the records of actors with running jobs take at most this fraction of
+/// the budget.
+const RUNNING_JOBS_SHARE: u64 = 8;
+
 /// The pages of all members for one step of an export take at most this fraction of the budget.
 /// The share is small, since an export copies each page several times.
 const EXPORT_SHARE: u64 = 256;
@@ -66,7 +70,7 @@ const DIRTY_PAGES_SHARE: u64 = 32;
 
 /// The records that the shards offload at once take at most this fraction of the budget. One write
 /// has at most so many bytes, since a checkpoint waits for it.
-const OFFLOAD_SHARE: u64 = 64;
+const OFFLOAD_SHARE: u64 = 32;
 const OFFLOADED_AT_ONCE_MAX: usize = 4 << 20;
 
 /// Each kind of buffer for clients may always take this fraction of the budget.
@@ -149,6 +153,23 @@ impl NodeMemory {
     /// How many bytes of sends the courier may work on at once.
     pub(crate) fn for_courier(&self) -> usize {
         self.share(COURIER_SHARE)
+    }
+
+    /// How many bytes the records of actors with running jobs may take. Without stubs, they would
+    /// be in memory anyway.
+    pub(crate) fn for_running_jobs(&self) -> usize {
+        match self.has_stubs() {
+            true => self.share(RUNNING_JOBS_SHARE),
+            false => usize::MAX,
+        }
+    }
+
+    /// Whether any member has offloaded records.
+    pub(crate) fn has_stubs(&self) -> bool {
+        lock(&self.state)
+            .limits
+            .as_ref()
+            .is_some_and(|limits| limits.headroom.has_stubs())
     }
 
     /// How many bytes the feeds of all actors may buffer.
@@ -340,7 +361,12 @@ impl NodeMemory {
     ///
     /// # Errors
     /// The write must be refused.
-    pub(crate) fn admit(&self, key: &Key, cost: WriteCost) -> Result<(), NoHeadroom> {
-        lock(&self.state).ledger.admit_write(key, cost)
+    pub(crate) fn admit(
+        &self,
+        key: &Key,
+        cost: WriteCost,
+        class: WorkClass,
+    ) -> Result<(), NoHeadroom> {
+        lock(&self.state).ledger.admit_write(key, cost, class)
     }
 }

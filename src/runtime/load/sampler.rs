@@ -70,6 +70,10 @@ impl LoadSampler {
         counts.offloadable = shared.can_offload().then_some(offload.offloadable_bytes);
         memory.sample(&me, counts, status == Status::Syncing, &disks);
         self.heap.sample(&memory.usage());
+        shared
+            .jobs()
+            .permits
+            .set_bytes_max(memory.for_running_jobs());
         let feeds = &shared.subscriptions.feeds;
         feeds.bytes_max.store(memory.for_feeds(), Relaxed);
         feeds.reads.bytes_max.store(memory.for_clients(), Relaxed);
@@ -124,9 +128,7 @@ impl Shared {
     fn can_offload(&self) -> bool {
         let has_capacity = self.disk.writer().is_some_and(|writer| {
             let status = writer.values();
-            status.has_capacity != Some(false)
-                && status.error.is_none()
-                && writer.trouble().is_none()
+            status.capacity != Some(0) && status.error.is_none() && writer.trouble().is_none()
         });
         has_capacity && !self.disk.failed().contains(&self.name)
     }

@@ -161,7 +161,6 @@ impl ActiveActors {
     /// Stops the actor of that generation, if it is active here, because the shard no longer owns
     /// it.
     pub(super) fn release(&mut self, key: &Key, gen_: Epoch) {
-        self.shared.jobs().stop(key);
         if !self.are_retired
             && let Some(actor) = self.get(key, gen_)
         {

@@ -17,7 +17,7 @@ use tokio::task;
 
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{
-    CallAnswer, Holdings, Located, OffloadCounts, Page, REQUEST_BYTES, Request, Selection,
+    CallAnswer, Holdings, Located, OffloadCounts, Page, REQUEST_BYTES, Request, Selection, WorkLag,
 };
 use crate::protocol::shard::requests;
 use crate::protocol::types::{ActorKind, Key, KeyRef};
@@ -56,6 +56,7 @@ pub(crate) struct ActorCounts {
     /// How many actors of the shard, whose home is this node, are paused by an import.
     pub(crate) paused: usize,
     pub(crate) offload: OffloadCounts,
+    pub(crate) lag: WorkLag,
 }
 
 /// The state that the clients, actors and driver of one shard share.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use super::batch::{StoreEntry, WriteBatch};
 use super::dir::{delete, is_file_of, private_file, sync_dir};
 use super::error::{Error, at};
-use super::file::{self, FRAME_HEADER_LEN, FileHeader, FrameStamp, HEADER_LEN};
+use super::file::{self, FRAME_HEADER_LEN, FileFormat, FileHeader, FrameStamp, HEADER_LEN};
 use super::files::{self, Files};
 use super::limit::Limit;
 use super::newest::Newest;
@@ -42,8 +42,8 @@ pub(crate) struct Store {
     files: Files,
     /// The last file, if it accepts more batches.
     open: Option<File>,
-    /// Whether that file has the format for stubs.
-    takes_stubs: bool,
+    /// The format of that file.
+    format: FileFormat,
     values: ValueFiles,
     /// A store that was set aside, until its value files are linked into this one.
     to_link: Option<PathBuf>,
@@ -79,7 +79,7 @@ impl Store {
             limit,
             files: Files::none(),
             open: None,
-            takes_stubs: false,
+            format: FileFormat::Snapshots,
             values: ValueFiles::default(),
             to_link: None,
             compaction: None,
@@ -328,10 +328,10 @@ impl Store {
     }
 
     fn append(&mut self, batch: &mut WriteBatch) -> Result<(), Error> {
-        if batch.has_stubs && !self.takes_stubs {
-            self.begin_file_with(self.files.first, true)?;
+        if batch.format > self.format {
+            self.begin_file_with(self.files.first, batch.format)?;
         } else if self.open.is_none() || self.files.last_len() >= ROTATE_AT_BYTES {
-            self.begin_file_with(self.files.first, self.takes_stubs)?;
+            self.begin_file_with(self.files.first, self.format)?;
         }
         if self.files.last_len() == HEADER_LEN as u64 {
             self.newest().write(&self.dir)?;
@@ -359,22 +359,21 @@ impl Store {
 
     /// Starts the next file. Files before `first` are obsolete from then on.
     fn begin_file(&mut self, first: u64) -> Result<(), Error> {
-        self.begin_file_with(first, false)
+        self.begin_file_with(first, FileFormat::Snapshots)
     }
 
-    /// Starts the next file. It has the format for stubs only with `has_stubs`, so that an earlier
-    /// release can read a store without any.
-    fn begin_file_with(&mut self, first: u64, has_stubs: bool) -> Result<(), Error> {
+    /// Starts the next file, in this format.
+    fn begin_file_with(&mut self, first: u64, format: FileFormat) -> Result<(), Error> {
         self.sync()?;
         self.store_dir.create_records()?;
         let head = FileHeader {
-            has_stubs,
+            format,
             store: self.files.store,
             first,
             before: self.files.on_disk,
         };
         self.open = Some(create_file(&self.dir, self.files.next, head)?);
-        self.takes_stubs = has_stubs;
+        self.format = format;
         self.files.push(HEADER_LEN as u64);
         Ok(())
     }

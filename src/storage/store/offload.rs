@@ -13,7 +13,7 @@ use std::path::Path;
 use super::Store;
 use crate::protocol::stub::Stub;
 use crate::storage::error::Error;
-use crate::storage::values::{self, ValueCapacity, ValueFiles};
+use crate::storage::values::{self, ValueCapacity, ValueFiles, ValueWriter};
 
 /// The free space for the log, as a multiple of the memory budget: one for the writes that fill the
 /// memory, and one for a compaction. The log's size is no part of it, since that depends on the
@@ -71,6 +71,38 @@ impl Store {
         self.store_dir.ensure_present()?;
         self.store_dir.create_records()?;
         self.values.append(&self.dir, snapshots, file_bytes(budget))
+    }
+
+    /// Lets `read` write value files while it reads the log. They must leave the usual reserves.
+    /// Without the space, or after an error, it gets no stubs. `created` gets the new files.
+    pub(crate) fn with_value_writer<T>(
+        &mut self,
+        budget: u64,
+        created: &mut Vec<u32>,
+        read: impl FnOnce(&mut Self, ValueWriter<'_>) -> T,
+    ) -> T {
+        let mut capacity = self.capacity_for_values(budget, 0).for_offloading;
+        let mut values = std::mem::take(&mut self.values);
+        let dir = self.dir.clone();
+        let first = values.last() + 1;
+        let result = read(self, &mut |snapshots| {
+            let bytes = snapshots.iter().map(|snapshot| snapshot.len() as u64).sum();
+            capacity = capacity.saturating_sub(bytes);
+            let written =
+                (capacity > 0).then(|| values.append(&dir, snapshots, file_bytes(budget)));
+            written.and_then(Result::ok).unwrap_or_default()
+        });
+        created.extend(first..=values.last());
+        self.values = values;
+        result
+    }
+
+    /// Deletes value files that no stub names. A compaction deletes any that is left.
+    pub(crate) fn delete_values(&mut self, numbers: &[u32]) {
+        self.values.close_if(|number| numbers.contains(&number));
+        for number in numbers {
+            let _ = self.values.delete(&self.dir, *number);
+        }
     }
 
     /// Gives this store the value files of the previous ones, whose records may join it.

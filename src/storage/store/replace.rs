@@ -23,7 +23,7 @@ use crate::protocol::durability::Manifest;
 use crate::storage::batch::WriteBatch;
 use crate::storage::dir::{create, remove, rename};
 use crate::storage::error::{Error, at};
-use crate::storage::file::{self, FRAME_HEADER_LEN, FileHeader, HEADER_LEN};
+use crate::storage::file::{self, FRAME_HEADER_LEN, FileFormat, FileHeader, HEADER_LEN};
 use crate::storage::files::{self, Files};
 use crate::storage::layout::{ASIDE, PREVIOUS, TRASH, delete_store, move_to_next, previous_stores};
 use crate::storage::newest::Newest;
@@ -127,7 +127,7 @@ impl Store {
             link_all(&old, dir)?;
         }
         let head = FileHeader {
-            has_stubs: false,
+            format: FileFormat::Snapshots,
             store,
             first: number,
             before: 0,
@@ -162,7 +162,7 @@ impl Store {
         self.unsynced.iter_mut().for_each(Vec::clear);
         (self.files, self.open, self.has_records) = (Files::none(), None, false);
         (self.compaction, self.compacted_bytes, self.has_lost) = (None, 0, false);
-        (self.has_failed_sync, self.takes_stubs) = (false, false);
+        (self.has_failed_sync, self.format) = (false, FileFormat::Snapshots);
         Ok(moved)
     }
 }

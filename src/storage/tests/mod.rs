@@ -278,10 +278,10 @@ fn a_simulated_power_loss_drops_all_that_was_not_synced() -> Result<(), Error> {
 fn the_files_of_a_later_release_are_left_alone() {
     let data = Data::new();
     run(&data, &[("a", "1")]);
-    replace(&data.file(2), "statekeeper records, format 3\n...");
+    replace(&data.file(2), "statekeeper records, format 4\n...");
     assert!(matches!(
         data.refused(),
-        Error::NewerFormat { format: 3, .. }
+        Error::NewerFormat { format: 4, .. }
     ));
 }
 

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use super::*;
 use crate::protocol::durability::MemberEntry;
 use crate::protocol::types::{NodeId, StoreId};
-use crate::storage::file::FileHeader;
+use crate::storage::file::{FileFormat, FileHeader};
 use crate::storage::{store_of_old_name, unused_stores};
 
 /// Does what `tar -x` does: it overwrites, and removes nothing.
@@ -20,7 +20,7 @@ fn run_earlier_release(data: &Data, node: &str, file: Option<u64>) {
     replace(&data.disk().join("folder"), label);
     if let Some(number) = file {
         let head = FileHeader {
-            has_stubs: false,
+            format: FileFormat::Snapshots,
             store: 0,
             first: 1,
             before: 0,

@@ -32,14 +32,19 @@ fn value_file(data: &Data, stub: &Stub) -> PathBuf {
 }
 
 #[test]
-fn only_a_log_file_with_stubs_has_the_new_format() -> Result<(), Error> {
+fn a_log_file_has_the_earliest_format_that_fits_its_records() -> Result<(), Error> {
     let data = Data::new();
     let formats = || Vec::from_iter(data.files().iter().map(|(_, bytes)| bytes[28]));
     let (mut store, ..) = data.open();
     write(&mut store, &[("a", "1")]);
     assert_eq!(formats(), b"1");
-    offload(&mut store, "b")?;
+    let mut stub = offload(&mut store, "b")?;
     assert_eq!(formats(), b"12");
+    stub.needs_wake_ups = true;
+    let mut batch = WriteBatch::default();
+    batch.put(KIND, "c", Epoch(1), 1, &stub.to_blob());
+    store.write(&mut batch)?;
+    assert_eq!(formats(), b"123");
     store.begin_compaction()?;
     write(&mut store, &[("a", "1")]);
     store.end_compaction(&[].into())?;

@@ -307,6 +307,8 @@ struct UrgentRequest {
     #[serde(default, skip_serializing_if = "is_default")]
     is_durable: bool,
     #[serde(default, skip_serializing_if = "is_default")]
+    class: crate::protocol::engine::WorkClass,
+    #[serde(default, skip_serializing_if = "is_default")]
     is_urgent: bool,
 }
 
@@ -355,6 +357,7 @@ fn a_call_may_be_urgent() {
             fingerprint: 0,
             is_on_probation: false,
             is_durable: false,
+            class: Default::default(),
             is_urgent,
         },
     };

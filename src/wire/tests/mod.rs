@@ -3,7 +3,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `recorded.rs` | the golden files of each release |
-//! | `samples.rs`, `calls.rs`, `frames.rs`, `load.rs`, `stored.rs` | the messages that those files record |
+//! | `samples.rs`, `calls.rs`, `frames.rs`, `load.rs`, `members.rs`, `stored.rs` | the messages that those files record |
 //! | `later.rs` | compatibility with what a later release may add |
 
 mod calls;
@@ -12,6 +12,7 @@ mod history;
 mod jobs;
 mod later;
 mod load;
+mod members;
 pub(crate) mod recorded;
 mod samples;
 mod sends;

@@ -4,8 +4,8 @@
 //!
 //! We must read each recorded message, and write the same bytes. So a field of a later release has
 //! its default in the old samples (`samples.rs`), and gets a new sample.
-//! `RECORD_WIRE=1 cargo test --lib recorded` regenerates `next`. At a release, copy `next` to a
-//! directory with the name of the release. That copy never changes.
+//! `RECORD_WIRE=1 cargo test -p statekeeper --lib recorded` regenerates `next`. At a release, copy
+//! `next` to a directory with the name of the release. That copy never changes.
 
 use std::fmt::{Debug, Write};
 use std::fs;

@@ -122,6 +122,7 @@ fn requests_about_sends_are_read_and_written_as_recorded() {
         }],
         busy: vec![(7, NUMBER), (u64::MAX, u64::MAX)],
         wants_marks: true,
+        ..Collect::default()
     };
     let query = SendRequest::Query {
         receiver: account("b"),
@@ -160,6 +161,7 @@ fn replies_about_sends_are_read_and_written_as_recorded() {
         }],
         marks: vec![mark_id()],
         is_urgent: true,
+        ..Collected::default()
     };
     let outcomes = [
         ("Accepted", ReceiptOutcome::Accepted),

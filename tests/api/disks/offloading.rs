@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use statekeeper::config::Config;
@@ -330,6 +331,42 @@ async fn beside_one_full_disk_overwrites_end_with_full_and_reads_go_on() -> Res 
         set(&text, 'b', BYTES).await.is_ok()
     })
     .await;
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_cold_start_offloads_the_snapshots_of_its_log_that_do_not_fit() -> Res {
+    const ALL: Range<usize> = 0..3 * FILLING / 2;
+    static MEMORY_MAX: AtomicU64 = AtomicU64::new(BUDGET);
+    let _turn = TURN.lock().await;
+    let builder = |config| limited(config).memory_max(MEMORY_MAX.load(Relaxed));
+    let (cluster, _) = start_with_data(2, builder).await?;
+    // With the larger budget all states stay in memory, and so in the log.
+    for (letter, next_budget) in [('a', 16 * BUDGET), ('b', BUDGET)] {
+        write(&cluster.node(0), ALL, letter).await?;
+        stop_all(&cluster).await?;
+        MEMORY_MAX.store(next_budget, Relaxed);
+        cluster.power_on().await?;
+    }
+    check(&cluster.node(1), ALL, Some('b')).await
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_alarm_says_that_the_disks_lack_the_space_for_a_failover() -> Res {
+    let _turn = TURN.lock().await;
+    let (cluster, _) = three_with_data(|config| limited(config).disk_max(5 * BUDGET)).await?;
+    let node = cluster.node(0);
+    let is_raised = || {
+        node.alarms().iter().any(|alarm| {
+            alarm.kind == AlarmKind::NoFailoverRoom && alarm.text.contains("--disk-max")
+        })
+    };
+    write(&node, 0..FILLING / 4, 'a').await?;
+    assert!(!is_raised());
+    write(&node, FILLING / 4..3 * FILLING, 'a').await?;
+    until("the alarm is raised", async || is_raised()).await;
     Ok(())
 }
 

@@ -96,7 +96,9 @@ fn some_data(rng: &mut Rng) -> Blob {
 fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
     match msg {
         Msg::OwnerIs { key, .. } => *key = some_key(rng, all),
-        Msg::Claim { key, passivations } => match rng.between(0, 2) {
+        Msg::Claim {
+            key, passivations, ..
+        } => match rng.between(0, 2) {
             0 => *key = some_key(rng, all),
             _ => *passivations = number(rng, *passivations),
         },
@@ -132,7 +134,7 @@ fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
         },
         Msg::PutAck { key, gen_, ver }
         | Msg::HoldAck { key, gen_, ver }
-        | Msg::Offer { key, gen_, ver }
+        | Msg::Offer { key, gen_, ver, .. }
         | Msg::Sync(KeyVersion { key, gen_, ver })
         | Msg::Synced(KeyVersion { key, gen_, ver })
         | Msg::Erase { key, gen_, ver } => match rng.between(0, 3) {
@@ -190,6 +192,7 @@ fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
         Msg::Fetch(version) => version.ver = number(rng, version.ver),
         Msg::Fetched(_, data) => *data = rng.percent(50).then(|| some_data(rng)),
         Msg::Full { key }
+        | Msg::Overloaded { key }
         | Msg::Unavailable { key }
         | Msg::Reserve { key, .. }
         | Msg::Want { key }
@@ -244,10 +247,11 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
     let data = some_data(rng);
     let token = number(rng, 3);
     let node = rng.pick(nodes).expect("there are nodes");
-    match rng.between(0, 33) {
+    match rng.between(0, 34) {
         0 => Msg::Claim {
             key,
             passivations: token,
+            class: Default::default(),
         },
         1 => Msg::OwnerIs { key, owner: node },
         2 => Msg::Grant {
@@ -359,7 +363,13 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
             latest: RequestId(token.into()),
             distances: vec![ver, token],
         }),
-        26 => Msg::Offer { key, gen_, ver },
+        26 => Msg::Offer {
+            key,
+            gen_,
+            ver,
+            window: rng.percent(50).then_some((data, token)),
+        },
+        34 => Msg::Overloaded { key },
         27 => Msg::Want { key },
         28 => Msg::Sync(KeyVersion { key, gen_, ver }),
         29 => Msg::Synced(KeyVersion { key, gen_, ver }),

@@ -10,7 +10,7 @@ use statekeeper_protocol::defect::{Defect, Planted};
 
 use super::cluster::Cluster;
 use super::run::{Simulate, run};
-use super::{memory, moves, outages, power, workflows};
+use super::{activations, memory, moves, outages, power, workflows};
 use crate::seeds::number;
 
 /// The test reads this file when it runs, so a new seed needs no build.
@@ -74,6 +74,7 @@ fn is_found(defect: Defect, recorded: &Recorded) -> bool {
         "full_stores" => (memory::run_with_disks, 500),
         "workflows" => (workflows::run, 512),
         "backlog" => (workflows::run_until_full, 128),
+        "activations" => (activations::run, 128),
         _ => panic!("{FILE}: '{kind}' is no kind of run"),
     };
     // A search among workflows stays in the scenario of the recorded seed.

@@ -24,10 +24,12 @@
 //! - In the runs of [`moves`] actors move, and in those of [`memory`] the members have no headroom
 //!   for the copies of a lost one.
 //! - The runs of [`workflows`] have other actors and clients, with sends, jobs, timers and events.
-//! - A run of any kind may begin with an [`upgrade`]. `defects.rs` shows that the runs can fail.
+//! - Each of those runs may begin with an [`upgrade`]. `defects.rs` shows that the runs can fail.
+//! - The runs of [`activations`] have many offloaded actors, and a small driver of their own.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
+pub mod activations;
 pub mod actor;
 pub mod actors;
 pub mod calls;

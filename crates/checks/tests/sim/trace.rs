@@ -121,6 +121,7 @@ pub fn message(msg: &Msg, has_workflows: bool) -> String {
         | Msg::RecoverKey { .. }
         | Msg::Report { .. }
         | Msg::Full { .. }
+        | Msg::Overloaded { .. }
         | Msg::Unavailable { .. }
         | Msg::Reserve { .. }
         | Msg::Offer { .. }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper_protocol::blob::Blob;
-use statekeeper_protocol::engine::{Headroom, Offloaded};
+use statekeeper_protocol::engine::{ActivationCredit, Headroom, Offloaded};
 use statekeeper_protocol::shard::Input;
 use statekeeper_protocol::stub::{self, Stub};
 use statekeeper_protocol::types::Key;
@@ -18,6 +18,9 @@ const SNAPSHOTS_PER_FILE: usize = 3;
 
 /// The buffers of a shard have room for about two snapshots.
 const BUFFER_BYTES: usize = 2_000;
+
+/// The credit of a tick suffices for about two activations.
+const CREDIT_BYTES: i64 = 30_000;
 
 /// A slow read takes up to so many milliseconds, which is longer than a node waits for its disk.
 const SLOW_READ_MS: u64 = 1_500;
@@ -116,7 +119,18 @@ impl Cluster {
         if self.plan.offloads == 0 {
             return;
         }
+        // The activations of this home wait for credit at some ticks.
+        let has_credit = self.side_rng.percent(70);
+        let credit = self.processes.get(&p).map(|process| ActivationCredit {
+            member: process.id().clone(),
+            sample: self.now,
+            bytes: i64::from(has_credit) * CREDIT_BYTES,
+            background_bytes: i64::from(has_credit) * CREDIT_BYTES,
+            reserve_bytes: 0,
+            has_stubs: true,
+        });
         let headroom = Headroom {
+            credits: Vec::from_iter(credit),
             for_loads: Some(BUFFER_BYTES),
             for_repair: self.side_rng.percent(30).then_some(0),
             for_refetches: BUFFER_BYTES,

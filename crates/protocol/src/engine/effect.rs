@@ -106,6 +106,10 @@ pub enum Effect {
     },
     /// The node of this actor reports that the actor has changed.
     Changed(Key),
+    /// Only watch requests wait for this passivated actor, whose home this node is.
+    Watched(Key),
+    /// This home has granted the record with this generation and version.
+    Granted(Key, (Epoch, u64)),
     /// The peer is in an older epoch: send it our view.
     ShowView(NodeId),
     /// The peer is in a later epoch: ask it for its view.

@@ -7,7 +7,7 @@ use super::super::codec::{NotKnown, is_default};
 use super::super::dedup::OpenIds;
 use super::super::delta::Delta;
 use super::super::types::{ActorKind, Epoch, Key, NodeId};
-use super::request::{CallAnswer, Located, REQUEST_BYTES, Request};
+use super::request::{CallAnswer, Located, REQUEST_BYTES, Request, WorkClass};
 use super::selection::{Page, Selection};
 
 /// A message between the shards of two nodes. The enclosing frame carries the cluster and the
@@ -21,6 +21,9 @@ pub enum Msg {
         /// How many actors the sender had passivated when the first request began to wait for this
         /// key.
         passivations: u64,
+        /// The most urgent class of the requests that wait.
+        #[serde(default, skip_serializing_if = "is_default")]
+        class: WorkClass,
     },
     /// From the home: this member owns the key, or is to claim it, since the receiver does not host
     /// the actor type.
@@ -228,6 +231,9 @@ pub enum Msg {
         gen_: Epoch,
         /// The version.
         ver: u64,
+        /// After a passivation: the dedup window of the snapshot, and the hash of all of it.
+        #[serde(default, skip_serializing_if = "is_default")]
+        window: Option<(Blob, u64)>,
     },
     /// The sender lacks the copy that the receiver has offered.
     Want {
@@ -242,6 +248,11 @@ pub enum Msg {
     Fetch(KeyVersion),
     /// The answer to `Fetch`, with the snapshot if the sender can read that version.
     Fetched(KeyVersion, Option<Blob>),
+    /// From the home, from level 2 on: there is no memory to activate this actor for a handler.
+    Overloaded {
+        /// The key.
+        key: Key,
+    },
 }
 
 /// One version of a key.
@@ -332,6 +343,7 @@ impl Msg {
             | Self::RecoverKey { key, .. }
             | Self::Report { key, .. }
             | Self::Full { key }
+            | Self::Overloaded { key }
             | Self::Unavailable { key }
             | Self::Reserve { key, .. }
             | Self::Changed { key }
@@ -439,6 +451,7 @@ impl Msg {
             | Self::Located { .. }
             | Self::Report { .. }
             | Self::Full { .. }
+            | Self::Overloaded { .. }
             | Self::Unavailable { .. }
             | Self::Changed { .. }
             | Self::Keys { .. }
@@ -482,6 +495,7 @@ impl Msg {
             } => data.len(),
             Self::Forward { request, .. } => request.content_bytes(),
             Self::Patch(patch) => patch.delta.len(),
+            Self::Offer { window, .. } => window.as_ref().map_or(0, |(window, _)| window.len()),
             Self::ListKeys { selection, .. } => selection
                 .as_ref()
                 .map_or(0, |it| it.prefix.len() + it.after.len()),
@@ -506,11 +520,11 @@ impl Msg {
             | Self::RecoverKey { .. }
             | Self::Report { .. }
             | Self::Full { .. }
+            | Self::Overloaded { .. }
             | Self::Unavailable { .. }
             | Self::Changed { .. }
             | Self::NotKnown(_)
             | Self::Reserve { .. }
-            | Self::Offer { .. }
             | Self::Want { .. }
             | Self::Sync(_)
             | Self::Synced(_)

@@ -55,17 +55,18 @@ pub(super) use containers::bases::Bases;
 pub use containers::offloaded::{FileUse, FileUses, OffloadCounts};
 pub use containers::queue::Queue;
 pub use effect::{BarrierProgress, Effect, Effects};
-pub use epoch::headroom::Headroom;
+pub use epoch::headroom::{ActivationCredit, Headroom};
 pub use epoch::proof::Proof;
 pub use epoch::readers::{DELETE, IMPORT, MAINTENANCE, SENDS};
 pub use home::key_scan::SCANS_MAX;
 pub use input::{Input, Offloaded, Ran};
 pub use machine::Engine;
 pub use messages::{Copied, DelegatedReply, KeyVersion, Msg, Patch, Record, Report};
+pub use queues::activations::WorkLag;
 pub use queues::pending::Origin;
 pub use replication::committed_read::{COMMITTED_READ, HISTORY_READ, history_reply};
 pub(super) use replication::patch::LARGE_BYTES;
-pub use request::{CallAnswer, Located, REQUEST_BYTES, Request};
+pub use request::{CallAnswer, Located, REQUEST_BYTES, Request, WorkClass};
 pub use selection::{ListedBackup, Page, Selection};
 pub use slots::{
     CheckpointEnd, CompactionShare, Holdings, PREFETCHED, RecordSink, RecoveredRecords, SLOT_BYTES,

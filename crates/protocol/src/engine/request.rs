@@ -48,6 +48,42 @@ pub struct Request {
     /// shard can release such a reply.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_durable: bool,
+    /// Who waits for the request.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub class: WorkClass,
+}
+
+/// Who waits for a request. That decides which credit its activation uses: see `activations.rs`.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
+pub enum WorkClass {
+    /// A client of the application.
+    #[default]
+    Client,
+    /// A handler, whose actor stays in memory meanwhile.
+    Nested,
+    /// A cast, a timer, a send, a job, an import or a migration.
+    Background,
+    /// A node that asks for the version. That needs no activation: see `shard/watchers.rs`.
+    Watch,
+}
+
+impl WorkClass {
+    /// Whether neither a client nor a handler waits.
+    pub fn is_background(self) -> bool {
+        matches!(self, Self::Background | Self::Watch)
+    }
+
+    /// The requests for one key claim it with the class of the highest urgency.
+    pub(super) fn urgency(self) -> u8 {
+        match self {
+            Self::Watch => 0,
+            Self::Background => 1,
+            Self::Client => 2,
+            Self::Nested => 3,
+        }
+    }
 }
 
 impl Request {

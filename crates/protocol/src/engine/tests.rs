@@ -257,6 +257,7 @@ impl Fixture {
             Msg::Claim {
                 key: self.key.clone(),
                 passivations: 0,
+                class: Default::default(),
             },
         )
     }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::{replace, take};
 
+use super::held_bytes::BATCH_BYTES;
 use super::messages::{Collect, Delivery, HighWaterMarkId, Receipt, ReceiptOutcome, SendBatch};
 use crate::types::{DurableSince, Key};
 
@@ -23,6 +24,9 @@ pub(super) struct Backlog {
     pub(super) queries: usize,
     /// As in the last [`Collected`](super::Collected).
     pub(super) is_urgent: bool,
+    /// About how many sends the last collection has omitted, and no pair counts.
+    pub(super) omitted: u64,
+    pub(super) next_after: u64,
     /// The size of the actor's backup, as far as it is known. A collection copies that much.
     pub(super) backup_bytes: usize,
     /// The bytes that the courier has counted for the collection in progress.
@@ -92,8 +96,13 @@ impl Backlog {
         self.due = self.due.min(CollectionDue::AfterTicks(ticks));
     }
 
-    /// Begins a collection, if one is due and none is in progress.
-    pub(super) fn begin_collection(&mut self, actor: &Key) -> Option<Collect> {
+    /// Begins a collection, if one is due and none is in progress. The actor may have `batches_max`
+    /// batches under way.
+    pub(super) fn begin_collection(
+        &mut self,
+        actor: &Key,
+        batches_max: Option<u32>,
+    ) -> Option<Collect> {
         if self.due != CollectionDue::Now || self.collecting.is_some() {
             return None;
         }
@@ -124,7 +133,17 @@ impl Backlog {
             receipts: take(&mut self.receipts),
             busy,
             wants_marks: take(&mut self.wants_marks) && self.queries == 0,
+            batches_max: batches_max.map(|max| max.saturating_sub(self.batches())),
+            after: self.next_after,
         })
+    }
+
+    /// How many batches are under way.
+    pub(super) fn batches(&self) -> u32 {
+        self.pairs
+            .values()
+            .filter(|pair| pair.stage == PairStage::Busy)
+            .count() as u32
     }
 
     /// Ends the collection. Returns the marks of the sends that it was to settle.
@@ -157,7 +176,18 @@ impl Backlog {
                 false => receivers.push(batch.to),
             }
         }
-        self.pairs.retain(|_, it| it.stage != PairStage::Retried);
+        if self.omitted == 0 {
+            self.pairs.retain(|_, it| it.stage != PairStage::Retried);
+        }
+        // These may only have been omitted, so they keep their backoff.
+        for pair in self
+            .pairs
+            .values_mut()
+            .filter(|pair| pair.stage == PairStage::Retried)
+        {
+            pair.stage = PairStage::Retry;
+            self.omitted = self.omitted.saturating_sub(pair.count).max(1);
+        }
         receivers
     }
 
@@ -170,8 +200,9 @@ impl Backlog {
         self.set_due_after(BACKOFF_TICKS_MAX);
     }
 
-    /// Counts a tick. Returns whether a collection has become due.
-    pub(super) fn tick(&mut self) -> bool {
+    /// Counts a tick. Returns whether a collection has become due. With `is_skipped`, the tick does
+    /// not count for the pairs that have reached the longest backoff.
+    pub(super) fn tick(&mut self, is_skipped: bool) -> bool {
         let mut is_due = false;
         match &mut self.due {
             CollectionDue::AfterTicks(0..=1) => is_due = true,
@@ -179,6 +210,9 @@ impl Backlog {
             CollectionDue::Now | CollectionDue::Never => {}
         }
         for pair in self.pairs.values_mut() {
+            if is_skipped && matches!(pair.failure, Some((_, BACKOFF_TICKS_MAX))) {
+                continue;
+            }
             match pair.stage {
                 PairStage::Backoff(0..=1) => (pair.stage, is_due) = (PairStage::Retry, true),
                 PairStage::Backoff(ticks) => pair.stage = PairStage::Backoff(ticks - 1),
@@ -195,9 +229,10 @@ impl Backlog {
 }
 
 impl PairProgress {
-    /// The size of the calls of the batch.
+    /// The memory of the batch.
     pub(super) fn bytes(&self) -> usize {
-        self.deliveries.iter().map(|it| it.call.len()).sum()
+        let of_calls: usize = self.deliveries.iter().map(|it| it.call.len()).sum();
+        of_calls + usize::from(!self.deliveries.is_empty()) * BATCH_BYTES
     }
 
     /// Drops the batch, to wait for the receiver. Returns the size of that batch.

@@ -31,6 +31,14 @@ const RECEIPT_TICKS: u8 = 10;
 /// How many ticks a needless mark waits for the next delivery to its receiver.
 const NEEDLESS_MARK_TICKS: u8 = 30;
 
+/// While members have stubs, a retry may load both actors. The longest backoff is then longer by
+/// this factor.
+const OFFLOADED_BACKOFF_FACTOR: u8 = 10;
+
+/// How many ticks a sender with omitted sends waits until half of its batches have ended. Each
+/// collection copies its outbox.
+const OMITTED_TICKS: u8 = 30;
+
 /// The most pairs in a report.
 const REPORTED_MAX: usize = 1_000;
 
@@ -104,6 +112,8 @@ pub struct Courier {
     needless: NeedlessMarks,
     /// The limit of the lazy waits, which only models set.
     lazy_ticks_max: u8,
+    /// Counts the ticks up to [`OFFLOADED_BACKOFF_FACTOR`]. None unless members have stubs.
+    slow_ticks: Option<u8>,
     window: SendWindow<(SendRequest, Purpose)>,
     /// The facts for the next wait, each with its actor, and the least start of their requests.
     unstable: Vec<(Key, UnstableFact)>,
@@ -139,6 +149,7 @@ impl Courier {
             held: HeldBytes::unlimited(),
             needless: NeedlessMarks::default(),
             lazy_ticks_max: u8::MAX,
+            slow_ticks: None,
             window: SendWindow::new(),
             unstable: Vec::new(),
             since: None,
@@ -160,6 +171,11 @@ impl Courier {
     /// Sets the limit in bytes. The last collection may exceed it.
     pub fn set_bytes_max(&mut self, bytes: usize) {
         self.held.max = bytes.max(1);
+    }
+
+    /// Records whether any member has offloaded records.
+    pub fn set_has_stubs(&mut self, has_stubs: bool) {
+        self.slow_ticks = has_stubs.then_some(self.slow_ticks.unwrap_or(0));
     }
 
     /// Records the size of the backup of an actor that has woken the courier.
@@ -252,7 +268,12 @@ impl Courier {
             pairs.map(move |(to, pair)| ((pair.since_ms, from, to), pair))
         });
         let mut pairs = Vec::from_iter(pairs);
-        let waiting = pairs.iter().map(|(_, pair)| pair.count).sum();
+        let omitted = self.actors.iter().map(|(_, backlog)| backlog.omitted);
+        let waiting = pairs
+            .iter()
+            .map(|(_, pair)| pair.count)
+            .chain(omitted)
+            .sum();
         // A driver asks at every tick, so only the reported pairs are sorted.
         if pairs.len() > REPORTED_MAX {
             pairs.select_nth_unstable_by_key(REPORTED_MAX, |(order, _)| *order);
@@ -282,7 +303,8 @@ impl Courier {
 
     fn collect(&mut self, actor: Key) {
         if let Some(backlog) = self.actors.get_mut(&actor)
-            && let Some(asked) = backlog.begin_collection(&actor)
+            && let Some(asked) =
+                backlog.begin_collection(&actor, self.slow_ticks.and(self.held.batches_max()))
         {
             backlog.collecting_bytes = backlog.backup_bytes;
             self.held.total += backlog.collecting_bytes;
@@ -303,6 +325,8 @@ impl Courier {
             Ok(SendReply::Collected(collected)) => collected,
             other => return backlog.retry_collection(&other.err().unwrap_or_default()),
         };
+        backlog.omitted = collected.omitted;
+        backlog.next_after = collected.next_after;
         let mut receivers = backlog.take_batches(collected.batches);
         receivers.retain(|to| {
             let Some(pair) = backlog.pairs.get_mut(to) else {
@@ -317,7 +341,11 @@ impl Courier {
         });
         backlog.queries += collected.marks.len();
         backlog.is_urgent = collected.is_urgent;
-        if backlog.is_urgent && !backlog.receipts.is_empty() {
+
+        if backlog.omitted > 0 {
+            backlog.set_due_after(OMITTED_TICKS);
+        }
+        if backlog.is_urgent && !backlog.receipts.is_empty() && !is_saturated(backlog, &self.held) {
             backlog.set_due(&actor, &mut self.due);
         }
         if backlog.is_done() {
@@ -463,7 +491,16 @@ impl Courier {
                 if is_query {
                     self.end_query(&actor);
                 }
-                let ticks = NEEDLESS_MARK_TICKS.min(self.lazy_ticks_max);
+                // The receivers of a large fan-out are soon offloaded again, so they forget now.
+                let is_fan_out = self
+                    .actors
+                    .get_mut(&mark.from)
+                    .is_some_and(|backlog| backlog.omitted > 0);
+                let ticks = if is_fan_out {
+                    1
+                } else {
+                    NEEDLESS_MARK_TICKS.min(self.lazy_ticks_max)
+                };
                 self.needless.add(actor, mark, ticks);
             }
         }
@@ -537,6 +574,9 @@ impl Courier {
             number: last.number,
             outcome,
         });
+        if is_saturated(backlog, &self.held) {
+            return backlog.set_due_after(OMITTED_TICKS);
+        }
         match is_last && !backlog.is_urgent && !pair.is_crowded {
             true => backlog.set_due_after(RECEIPT_TICKS.min(self.lazy_ticks_max)),
             false => backlog.set_due(&from, &mut self.due),
@@ -548,8 +588,11 @@ impl Courier {
         for to in self.held.awaited() {
             self.collect_next_for(&to);
         }
+        self.slow_ticks = self
+            .slow_ticks
+            .map(|ticks| (ticks + 1) % OFFLOADED_BACKOFF_FACTOR);
         self.actors.retain(|actor, backlog| {
-            if backlog.tick() {
+            if backlog.tick(self.slow_ticks > Some(0)) {
                 backlog.set_due(actor, &mut self.due);
             }
             true
@@ -562,6 +605,11 @@ impl Courier {
             self.window.push(receiver, request);
         }
     }
+}
+
+/// Whether a sender has omitted sends, and more than half of the batches that it may have.
+fn is_saturated(backlog: &Backlog, held: &HeldBytes) -> bool {
+    backlog.omitted > 0 && Some(2 * backlog.batches()) > held.batches_max()
 }
 
 fn pair_of<'a>(

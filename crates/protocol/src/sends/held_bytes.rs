@@ -3,7 +3,8 @@
 //! At the limit, further collections wait in order. No batch waits for a collection, so each frees
 //! its bytes in the end. One receiver gets only a share of the limit, so that a slow one does not
 //! hold up the collections for the others. A batch beyond that share is dropped, and its sender
-//! waits in the receiver's queue until it is collected again.
+//! waits in the receiver's queue until it is collected again. While members have stubs, one sender
+//! gets a share too, and its further sends wait in its outbox.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,9 +13,18 @@ use crate::types::Key;
 /// How many receivers share the limit.
 const SHARES: usize = 8;
 
+/// The memory of a batch without its calls.
+pub(super) const BATCH_BYTES: usize = 512;
+
+/// The same with its request, on the nodes of the sender and the receiver.
+const DELIVERED_BATCH_BYTES: usize = 2_048;
+
+/// A sender may always have so many batches under way.
+const BATCHES_MIN: usize = 16;
+
 /// A batch of at most this size does not count against its receiver's share. So a few short sends
 /// need not wait for the backlog of other senders.
-const SMALL_BATCH_BYTES: usize = 1_024;
+const SMALL_BATCH_BYTES: usize = BATCH_BYTES + 1_024;
 
 /// The bytes that a courier holds.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -34,6 +44,11 @@ impl HeldBytes {
             by_receiver: BTreeMap::new(),
             queues: BTreeMap::new(),
         }
+    }
+
+    /// The most batches that one sender may have under way. None if there is no limit.
+    pub(super) fn batches_max(&self) -> Option<u32> {
+        u32::try_from(BATCHES_MIN.max(self.max / SHARES / DELIVERED_BATCH_BYTES)).ok()
     }
 
     /// Counts a batch. Returns false if its receiver already had its share.

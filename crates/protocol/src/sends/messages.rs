@@ -44,6 +44,12 @@ pub struct Collect {
     pub busy: Vec<(u64, u64)>,
     /// Whether the courier wants the high-water marks.
     pub wants_marks: bool,
+    /// The most batches that the courier takes. None if it takes all.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub batches_max: Option<u32>,
+    /// If there are more, the receivers come first whose hashes follow this one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub after: u64,
 }
 
 /// The outcome of one send. All earlier sends to that receiver were accepted.
@@ -147,6 +153,12 @@ pub struct Collected {
     pub marks: Vec<HighWaterMarkId>,
     /// Whether receipts should not wait: sends queue behind a batch, or the outbox is large.
     pub is_urgent: bool,
+    /// How many sends were left out, since the courier takes no more batches.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub omitted: u64,
+    /// The [`Collect::after`] with which those come next.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub next_after: u64,
 }
 
 /// The oldest sends of an actor to one receiver.

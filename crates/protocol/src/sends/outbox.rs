@@ -22,7 +22,7 @@
 //!
 //! This file touches no other state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
@@ -385,10 +385,19 @@ impl SendState {
         planted: Planted,
     ) -> Collected {
         let mut batches = BTreeMap::new();
+        let (chosen, next_after) = self.choose_receivers(asked).unzip();
+        let mut omitted = 0;
         let mut is_urgent = weight(&self.outbox, &[]) >= URGENT_BYTES;
         for send in &self.outbox {
             if let Ok(at) = asked.busy.binary_search_by_key(&send.to.hash(), |it| it.0) {
                 is_urgent |= send.number > asked.busy[at].1;
+                continue;
+            }
+            if chosen
+                .as_ref()
+                .is_some_and(|chosen| !chosen.contains(&send.to.hash()))
+            {
+                omitted += 1;
                 continue;
             }
             let batch = batches.entry(&send.to).or_insert_with(|| SendBatch {
@@ -436,7 +445,30 @@ impl SendState {
                 false => Vec::new(),
             },
             is_urgent,
+            omitted,
+            next_after: next_after.unwrap_or(0),
         }
+    }
+
+    /// The hashes of the receivers that get a batch, and the last of them. None if all get one.
+    /// They take turns, so that those that are away starve no others.
+    fn choose_receivers(&self, asked: &Collect) -> Option<(BTreeSet<u64>, u64)> {
+        let count_max = asked.batches_max? as usize;
+        if self.outbox.len() <= count_max {
+            return None;
+        }
+        let mut hashes = Vec::from_iter(self.outbox.iter().map(|send| send.to.hash()));
+        hashes.retain(|hash| {
+            asked
+                .busy
+                .binary_search_by_key(hash, |busy| busy.0)
+                .is_err()
+        });
+        hashes.sort_unstable_by_key(|hash| (*hash <= asked.after, *hash));
+        hashes.dedup();
+        hashes.truncate(count_max);
+        let last = hashes.last().copied().unwrap_or(asked.after);
+        Some((BTreeSet::from_iter(hashes), last))
     }
 
     /// Applies a change.

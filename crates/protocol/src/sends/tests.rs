@@ -286,7 +286,7 @@ fn collections_wait_in_order_while_the_courier_holds_its_limit_of_bytes() {
     answer(
         &mut courier,
         "a",
-        vec![batch(&outbox(vec![send("b", 500)]), 1, &calm)],
+        vec![batch(&outbox(vec![send("b", 100)]), 1, &calm)],
     );
     assert_eq!(collected(&mut courier), []);
     answer(&mut courier, "c", Vec::new());
@@ -389,4 +389,29 @@ fn a_send_behind_a_batch_makes_its_receipt_urgent() {
             .is_urgent
     };
     assert_eq!([is_urgent(1), is_urgent(2)], [true, false]);
+}
+
+#[test]
+fn receivers_take_turns_if_the_courier_takes_only_some_batches() {
+    let sender = outbox(["b", "c", "d", "b", "e"].map(|to| send(to, 1)).into());
+    let mut asked = Collect {
+        batches_max: Some(2),
+        ..Collect::default()
+    };
+    let mut receivers = Vec::new();
+    for _ in 0..4 {
+        let calm = ClusterConditions::default();
+        let collected = sender.collect((&key("a"), Epoch(1)), &asked, 0..0, &calm, Planted::NONE);
+        let taken: u64 = collected.batches.iter().map(|batch| batch.count).sum();
+        assert_eq!(taken + collected.omitted, 5);
+        receivers.extend(
+            collected
+                .batches
+                .iter()
+                .map(|batch| batch.to.name().to_owned()),
+        );
+        asked.after = collected.next_after;
+    }
+    receivers.sort_unstable();
+    assert_eq!(receivers.concat(), "bbccddee");
 }

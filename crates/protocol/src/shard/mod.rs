@@ -348,10 +348,11 @@ impl Shard {
     }
 
     /// Whether watchers or casts keep an actor active. After passivation it may change on another
-    /// node, which knows of neither. Only a move proceeds despite watchers, and notifies them to
-    /// ask again.
+    /// node, which knows of neither. `watchers.rs` has the exceptions.
     pub fn keeps_active(&self, key: &Key) -> bool {
-        let is_watched = self.watchers.has(key) && !self.engine.is_moving(key);
+        let is_watched = self.watchers.has(key)
+            && !self.engine.is_moving(key)
+            && !self.engine.passivates_watched(key);
         is_watched && !self.settings.planted.has(Defect::WatchedPassivates) || self.casts.has(key)
     }
 
@@ -434,6 +435,11 @@ impl Shard {
             return;
         }
         let is_moving = self.engine.is_moving(&key);
+        let watched = self
+            .watchers
+            .has(&key)
+            .then(|| self.engine.owned_state(&key));
+        let watched = watched.flatten().map(|(gen_, ver, _)| (gen_, ver));
         // The engine rejects the final snapshot unless it has seen all outcomes of the actor.
         if snapshot.is_none_or(|snapshot| {
             self.engine
@@ -448,10 +454,49 @@ impl Shard {
             );
             self.stateless.recheck(&key, &self.engine);
         }
-        let notifies = is_moving && !self.settings.planted.has(Defect::MoveForgetsWatchers);
-        if notifies && !self.engine.is_moving(&key) {
-            let notice = self.watchers.moved(&key);
-            notice.send(&self.me, self.engine.view(), &mut self.out);
+        let is_passivated = |before: &_| *before != watchers::version_of(&key, &self.engine);
+        let Some(before) = watched.filter(is_passivated) else {
+            return;
+        };
+        let notifies = match is_moving {
+            true => !self.settings.planted.has(Defect::MoveForgetsWatchers),
+            false => {
+                !self.engine.is_home(&key) && !self.settings.planted.has(Defect::WatchedPassivates)
+            }
+        };
+        match notifies {
+            true => self.redirect_watchers(&key),
+            false => self
+                .watchers
+                .renumber(&key, before, (before.0, before.1 + 1)),
+        }
+    }
+
+    /// Makes the watchers of an actor ask again, since it has left this node.
+    fn redirect_watchers(&mut self, key: &Key) {
+        let notice = self.watchers.moved(key);
+        notice.send(&self.me, self.engine.view(), &mut self.out);
+    }
+
+    /// Answers the watch requests for a passivated actor, and subscribes their nodes.
+    fn answer_watches(&mut self, key: &Key) {
+        // A later message of the same frame may have claimed the key.
+        if !self.engine.is_passivated(key) {
+            return;
+        }
+        let version = watchers::version_of(key, &self.engine);
+        let reply = requests::watch_reply(self.watchers.reported(key, version));
+        for request in self.engine.answer_watches(key, &reply, &mut self.out) {
+            self.watchers.read(key, &request, &self.engine);
+        }
+    }
+
+    /// Lets the watchers of a passivated actor follow the grant of this version.
+    fn follow_grant(&mut self, key: &Key, version: (Epoch, u64)) {
+        match self.engine.owns(key) {
+            Some(gen_) => self.watchers.renumber(key, version, (gen_, version.1)),
+            None if self.settings.planted.has(Defect::GrantForgetsWatchers) => {}
+            None => self.redirect_watchers(key),
         }
     }
 
@@ -565,7 +610,7 @@ impl Shard {
                 {
                     return self.stateless.recheck(&key, engine);
                 }
-                self.watchers.read(&key, &request, self.engine.view());
+                self.watchers.read(&key, &request, &self.engine);
                 Effect::Run { key, gen_, request }
             }
             Of::Stop { key, gen_ } => {
@@ -573,6 +618,11 @@ impl Shard {
                 Effect::Stop { key, gen_ }
             }
             Of::Changed(key) => Effect::Changed(key),
+            Of::Watched(key) => return self.answer_watches(&key),
+            Of::Granted(key, version) if self.watchers.has(&key) => {
+                return self.follow_grant(&key, version);
+            }
+            Of::Granted(..) => return,
             Of::ShowView(peer) | Of::WantView(peer) if self.view_exchanged_with.contains(&peer) => {
                 return;
             }

@@ -5,7 +5,7 @@ use super::super::blob::Blob;
 use super::super::codec;
 use super::super::engine::{Request, SENDS};
 use super::super::sends::SendRequest;
-use super::super::types::NodeName;
+use super::super::types::{Epoch, NodeName};
 
 /// Tag: fire the actor's timer. Its due time follows.
 const TIMER: u8 = 3;
@@ -40,6 +40,18 @@ pub fn time_of(call: &[u8]) -> Option<u64> {
 /// The request for the version of an actor. It subscribes `node` to the next change.
 pub fn watch(node: &NodeName) -> Request {
     plain([&[WATCH], node.as_str().as_bytes()].concat().into())
+}
+
+/// The reply of a home to such a request: an answer, and a MessagePack array of two numbers.
+pub fn watch_reply((gen_, ver): (Epoch, u64)) -> Blob {
+    [
+        &[0, 0x92, 0xcf][..],
+        &gen_.0.to_be_bytes(),
+        &[0xcf],
+        &ver.to_be_bytes(),
+    ]
+    .concat()
+    .into()
 }
 
 /// The node in a request that [`watch`] has made. None for any other request.

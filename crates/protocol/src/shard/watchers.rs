@@ -3,9 +3,20 @@
 //! Rule: **Watchers** (casts, timers, sends and jobs).
 //!
 //! A node that asks for the version of an actor also subscribes to its next change. It is notified
-//! once, when all keepers have that change, and then asks again. A watched actor is not passivated,
-//! and a move counts as a change. Only latency depends on this: the watching node also polls, with
-//! each new view and periodically. This file only reads the engine.
+//! once, when all keepers have that change, and then asks again. Only latency depends on this: the
+//! watching node also polls, with each new view and periodically.
+//!
+//! A watched actor is passivated only for a move, or while a member is short of memory:
+//!
+//! - *The home answers for a passivated actor,* from the version of its record, and keeps the
+//!   watchers. Each change needs its grant first.
+//! - *Watchers follow the actor.* They are notified when the home grants the key to a peer, and
+//!   when another owner passivates the actor. They then ask the next node.
+//! - *At the home, a passivation is no change.* It raises the version, and a reader that took that
+//!   for a change would activate the actor again. So the home reports the first version that it
+//!   knows to have the same value.
+//!
+//! This file only reads the engine.
 
 use std::collections::BTreeMap;
 
@@ -31,15 +42,27 @@ const WATCHED_MAX: usize = 100_000;
 /// The subscriptions to changes in one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Watchers {
-    /// The watching nodes of each actor that was asked for in this period, by [`number`].
-    young: Index<Vec<NodeName>>,
+    /// The watch of each actor that was asked for in this period, by [`number`].
+    young: Index<Watch>,
     /// The same for the actors that were last asked for in the previous period.
-    old: Index<Vec<NodeName>>,
+    old: Index<Watch>,
     /// The watched actors that have changed, with generation and version after the *first* change,
     /// since the keepers of a busy actor may never have the latest one.
     changed: BTreeMap<Key, (Epoch, u64)>,
     /// The ticks of this period.
     ticks: u64,
+}
+
+/// A generation and a version.
+type StateVersion = (Epoch, u64);
+
+/// The subscriptions to one actor.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct Watch {
+    nodes: Vec<NodeName>,
+    /// Only passivations and grants lie between these two versions.
+    first: StateVersion,
+    last: StateVersion,
 }
 
 /// A change that is backed up, and the nodes that wait for it.
@@ -51,17 +74,39 @@ pub(super) struct ChangeNotice {
 impl Watchers {
     /// Inspects a request on its way to its actor, and subscribes the member if it is a watch
     /// request.
-    pub(super) fn read(&mut self, key: &Key, request: &Request, view: &View) {
+    pub(super) fn read(&mut self, key: &Key, request: &Request, engine: &Engine) {
+        let view = engine.view();
         let Some(node) = requests::watcher(request).filter(|node| view.named(node).is_some())
         else {
             return;
         };
+        let last = version_of(key, engine);
+        let first = self.reported(key, last);
         let mut nodes = self.take(key).nodes;
         if !nodes.contains(&node) {
             nodes.push(node);
         }
         if self.len() < WATCHED_MAX {
-            self.young.insert(number(key), nodes);
+            self.young.insert(number(key), Watch { nodes, first, last });
+        }
+    }
+
+    /// The version that watchers get for a record with this one.
+    pub(super) fn reported(&self, key: &Key, version: StateVersion) -> StateVersion {
+        let watch = self.young.get(number(key)).or(self.old.get(number(key)));
+        watch
+            .filter(|watch| watch.last == version)
+            .map_or(version, |watch| watch.first)
+    }
+
+    /// Records that a passivation or a grant has given the same value another version.
+    pub(super) fn renumber(&mut self, key: &Key, before: StateVersion, after: StateVersion) {
+        let watch = self
+            .young
+            .get_mut(number(key))
+            .or(self.old.get_mut(number(key)));
+        if let Some(watch) = watch.filter(|watch| watch.last == before) {
+            watch.last = after;
         }
     }
 
@@ -94,7 +139,7 @@ impl Watchers {
         Some(self.take(key))
     }
 
-    /// Takes the watchers of an actor that has moved. They ask its next owner.
+    /// Takes the watchers of an actor that has left this node. They ask the next one.
     pub(super) fn moved(&mut self, key: &Key) -> ChangeNotice {
         self.changed.remove(key);
         self.take(key)
@@ -123,13 +168,13 @@ impl Watchers {
     }
 
     fn take(&mut self, key: &Key) -> ChangeNotice {
-        let nodes = self
+        let watch = self
             .young
             .remove(number(key))
             .or_else(|| self.old.remove(number(key)));
         ChangeNotice {
             key: key.clone(),
-            nodes: nodes.unwrap_or_default(),
+            nodes: watch.unwrap_or_default().nodes,
         }
     }
 
@@ -151,6 +196,13 @@ impl ChangeNotice {
     }
 }
 
+/// The version of `key` on this node, as its owner or its home.
+pub(super) fn version_of(key: &Key, engine: &Engine) -> StateVersion {
+    let owned = engine.owned_state(key).map(|(gen_, ver, _)| (gen_, ver));
+    let kept = || engine.record(key).map(|(gen_, ver, ..)| (gen_, ver));
+    owned.or_else(kept).unwrap_or_default()
+}
+
 /// The hash under which an actor is tracked. If two collide, the watchers of one learn of its
 /// changes by polling.
 fn number(key: &Key) -> u64 {
@@ -159,8 +211,10 @@ fn number(key: &Key) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{Pair, deliver, effects};
+    use super::super::tests::{GEN, Pair, deliver, effects};
     use super::*;
+    use crate::engine::{CallAnswer, Headroom, WorkClass};
+    use crate::shard::Input;
 
     fn watched_by(names: &[&str]) -> Pair {
         let mut pair = Pair::new();
@@ -188,6 +242,36 @@ mod tests {
         pair.change();
         deliver(&mut pair.keeper, &mut pair.owner, pair.lease);
         assert!(effects(&mut pair.owner).contains(&Effect::Changed(pair.key)));
+    }
+
+    #[test]
+    fn under_memory_pressure_the_home_reports_no_change_for_a_passivation() {
+        let mut pair = watched_by(&["a@h"]);
+        let short = vec![pair.keeper.me.clone()];
+        pair.step(Input::Headroom(Box::new(Headroom {
+            short,
+            ..Headroom::default()
+        })));
+        for _ in 0..2 {
+            assert!(pair.passivates());
+            assert_eq!(pair.settle(), []);
+            let request = Request {
+                class: WorkClass::Watch,
+                ..requests::watch(&NodeName::new("a@h"))
+            };
+            let effects = pair.step(Input::Call {
+                token: 1,
+                key: pair.key.clone(),
+                request,
+                is_inside: true,
+            });
+            let answer = CallAnswer::Reply(requests::watch_reply((GEN, 1)));
+            assert_eq!(effects, [Effect::Answer { token: 1, answer }]);
+            pair.call(Request::default(), None);
+            assert_eq!(pair.settle(), []);
+        }
+        pair.change();
+        assert_eq!(pair.settle(), [Effect::Changed(pair.key)]);
     }
 
     #[test]

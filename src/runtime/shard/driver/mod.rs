@@ -89,6 +89,8 @@ pub(super) struct Driver {
     misplaced: VecDeque<Arc<Instance>>,
     /// See [`ToShard::Evacuate`].
     is_evacuating: bool,
+    /// Whether the passivation in progress leaves the waiting jobs of its actor in their queues.
+    keeps_jobs: bool,
     sizes: Sizes,
     round: Round,
 }
@@ -142,6 +144,7 @@ impl Driver {
             paused: paused::PausedCount::default(),
             misplaced: VecDeque::new(),
             is_evacuating: false,
+            keeps_jobs: false,
             sizes: Sizes::default(),
             round: Round::default(),
             shared,
@@ -484,6 +487,7 @@ impl Driver {
             aborts: self.mover.aborts,
             scans: self.mover.scans,
             offload: self.shard.engine().offload_counts(),
+            lag: self.shard.engine().work_lag(now_ms),
             paused: self.paused.tick(self.shard.engine()),
         };
     }
@@ -583,7 +587,13 @@ impl Driver {
                 let lacks_copy = !engine.done_sent() && engine.lacks_copy(&key);
                 self.actors.queue(&key, gen_, request, lacks_copy);
             }
-            Effect::Stop { key, gen_ } => self.actors.release(&key, gen_),
+            Effect::Stop { key, gen_ } => {
+                match self.keeps_jobs {
+                    true => shared.jobs().record_passivation(&key),
+                    false => shared.jobs().stop(&key),
+                }
+                self.actors.release(&key, gen_);
+            }
             Effect::Readable { key, gen_, ver } => {
                 if let Some(actor) = self.actors.get(&key, gen_) {
                     actor

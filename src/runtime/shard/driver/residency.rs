@@ -11,6 +11,7 @@ use std::sync::Arc;
 use crate::call;
 use crate::protocol::sends::SendRequest;
 use crate::protocol::shard::{Cast, Input, requests};
+use crate::protocol::stub::OFFLOAD_BYTES_MIN;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
 use super::Driver;
@@ -102,6 +103,24 @@ impl Driver {
         }
     }
 
+    /// Passivates an actor whose jobs all wait, so that its record can be offloaded. Their tasks
+    /// stay, and activate it again for their next attempt.
+    fn try_passivate_with_jobs(&mut self, key: &Key, gen_: Epoch) {
+        let engine = self.shard.engine();
+        let is_large = engine
+            .owned_state(key)
+            .is_some_and(|(.., data)| data.len() >= OFFLOAD_BYTES_MIN);
+        if is_large
+            && self.shared.disk.writer().is_some()
+            && !engine.is_moving(key)
+            && !self.shared.jobs().runs(key)
+        {
+            self.keeps_jobs = true;
+            self.while_closed(key, gen_, Self::passivate);
+            self.keeps_jobs = false;
+        }
+    }
+
     /// Evicts actors under memory pressure, starting with those that were activated first.
     #[cold]
     fn evict(&mut self) {
@@ -124,7 +143,10 @@ impl Driver {
     fn offer(&mut self, candidate: PassivationCandidate, is_pressed: bool) {
         let key = &candidate.key;
         if let Some(gen_) = candidate.gen_.or_else(|| self.shard.engine().owns(key)) {
-            self.try_passivate(key, gen_);
+            match is_pressed && self.shared.jobs().has(key) {
+                true => self.try_passivate_with_jobs(key, gen_),
+                false => self.try_passivate(key, gen_),
+            }
             if is_pressed && candidate.gen_.is_some() && self.shard.engine().is_idle(key) {
                 self.while_closed(key, gen_, Self::unload);
             }

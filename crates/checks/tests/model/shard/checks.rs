@@ -42,6 +42,8 @@ pub const REPLY_CACHED: &str = "the reply cache answers a retransmission";
 pub const STORE_SUPPLIES: &str = "a joiner with a previous store gets an offer";
 pub const LARGE_IS_DURABLE: &str = "a large state is durable after a passivation and a read";
 pub const LOADS: &str = "a call waits for a load";
+pub const HOME_ANSWERS: &str = "a home answers a watcher of the passivated actor";
+pub const OFFERS_WINDOW: &str = "a passivation offers only the dedup window";
 pub const FETCHES: &str = "a node asks its peers for a record";
 pub const LOST: &str = "a client is told that the actor is unavailable";
 pub const DEFERS: &str = "an owner's checkpoint leaves out its large record";
@@ -197,6 +199,23 @@ fn cases() -> Vec<Property<Cfg>> {
         sometimes(LOADS, |_, w| {
             w.waits(Waiter::Client, w.view.members)
                 && any_active(w, |it| !it.values.reads.is_empty())
+        }),
+        sometimes(HOME_ANSWERS, |_, w| {
+            any_active(w, |node| {
+                node.watcher
+                    .is_some_and(|watcher| watcher.version.is_some())
+            })
+        }),
+        sometimes(OFFERS_WINDOW, |_, w| {
+            is_in_flight(w, |msg| {
+                matches!(
+                    msg,
+                    Msg::Offer {
+                        window: Some(_),
+                        ..
+                    }
+                )
+            })
         }),
         sometimes(FETCHES, |_, w| {
             is_in_flight(w, |msg| matches!(msg, Msg::Fetch(_)))

@@ -47,6 +47,7 @@ const NO_FAULTS: Cfg = Cfg {
     offloads: 0,
     disk_faults: &[],
     has_cache: false,
+    is_short: false,
     planted: Planted::NONE,
 };
 

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 
 use statekeeper_protocol::defect::Planted;
-use statekeeper_protocol::engine::{BarrierProgress, CallAnswer, Msg, Request};
+use statekeeper_protocol::engine::{
+    ActivationCredit, BarrierProgress, CallAnswer, Headroom, Msg, Request, WorkClass,
+};
 use statekeeper_protocol::shard::{
     Deadline, Effect, FrameHead, FrameMessage, Input, Leased, OpenLinks, Settings, Shard,
     ShardFrame, requests,
@@ -50,6 +52,10 @@ pub struct Watcher {
     pub knows: Val,
     /// Whether the watcher has asked since the last notification.
     has_asked: bool,
+    /// The fingerprint of the last version that a home has reported for the passivated actor.
+    pub version: Option<u64>,
+    /// Whether that version was new, so that the next request must read the state.
+    reads: bool,
 }
 
 /// The observable output of a node.
@@ -82,6 +88,7 @@ pub struct Node {
     /// By token.
     pub waiters: BTreeMap<u64, Waiter>,
     pub is_leased: bool,
+    pub is_short: bool,
     pub disk: Disk,
     pub values: ValueFile,
     /// Whether the node knew its record to be damaged when it installed the view.
@@ -100,6 +107,7 @@ impl Node {
             watcher: None,
             waiters: BTreeMap::new(),
             is_leased: true,
+            is_short: false,
             disk: Disk::default(),
             values: ValueFile::default(),
             was_damaged: false,
@@ -137,6 +145,25 @@ impl Node {
             false => self.call_of(Waiter::Client, actor::request(op)),
         };
         self.handle(call);
+    }
+
+    /// Reports that the last member is short of memory. Each sample but the first grants credit.
+    pub fn report_memory(&mut self, sample: u64) {
+        let credit = ActivationCredit {
+            member: id(self.me),
+            sample,
+            bytes: i64::from(sample > 0) << 20,
+            background_bytes: i64::from(sample > 0) << 20,
+            reserve_bytes: 0,
+            has_stubs: false,
+        };
+        if self.is_short {
+            self.handle(Input::Headroom(Box::new(Headroom {
+                short: vec![id(2)],
+                credits: vec![credit],
+                ..Headroom::default()
+            })));
+        }
     }
 
     /// Lets the disk take a step.
@@ -258,7 +285,10 @@ impl Node {
                 && let Some(watcher) = self.watcher.as_mut().filter(|it| !it.has_asked)
             {
                 watcher.has_asked = true;
-                let request = requests::watch(&id(self.me).name);
+                let mut request = requests::watch(&id(self.me).name);
+                if !std::mem::take(&mut watcher.reads) {
+                    request.class = WorkClass::Watch;
+                }
                 inputs.push_back(self.call_of(Waiter::Watcher, request));
             } else if self.shard.next_deadline() == Deadline::Now {
                 self.handle(Input::Repair);
@@ -328,6 +358,15 @@ impl Node {
     fn answer(&mut self, token: u64, answer: &CallAnswer) -> Option<Output> {
         let is_leaving = self.shard.engine().view().leaving.contains(&id(self.me));
         match (self.waiters.remove(&token), answer) {
+            (Some(Waiter::Watcher), CallAnswer::Reply(reply))
+                if reply.len() == requests::watch_reply(Default::default()).len() =>
+            {
+                let watcher = self.watcher.as_mut()?;
+                let version = Some(crate::hashing::fingerprint(reply));
+                watcher.reads = std::mem::replace(&mut watcher.version, version) != version;
+                watcher.has_asked &= !watcher.reads;
+                None
+            }
             (Some(waiter), CallAnswer::Reply(reply)) => {
                 let state = Val::decode(reply);
                 if let (Waiter::Watcher, Some(watcher)) = (waiter, &mut self.watcher) {

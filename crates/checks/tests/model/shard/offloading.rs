@@ -56,9 +56,37 @@ const DEFERRED: Cfg = Cfg {
     ..FAILOVER
 };
 
+/// A watched actor is passivated, since memory is short.
+const WATCHED: Cfg = Cfg {
+    calls: &[Add, Add],
+    watchers: 1,
+    passivations: 2,
+    offloads: 0,
+    is_short: true,
+    ..OFFLOADS
+};
+
+#[test]
+fn a_watcher_of_a_passivated_actor_learns_of_the_next_change() {
+    holds(WATCHED, &[HOME_ANSWERS], Medium);
+}
+
+#[test]
+fn a_claim_that_waits_for_credit_is_answered_across_a_failover() {
+    holds(
+        Cfg {
+            is_short: true,
+            ticks: 1,
+            ..FAILOVER
+        },
+        &[LOADS],
+        Medium,
+    );
+}
+
 #[test]
 fn an_offloaded_actor_continues_with_its_latest_state() {
-    holds(OFFLOADS, &[LOADS], Small);
+    holds(OFFLOADS, &[LOADS, OFFERS_WINDOW], Small);
     holds(TWICE_PASSIVATED, &[LOADS], Small);
     holds(FAILOVER, &[LOADS], Small);
     let fates = &[Join];
@@ -122,6 +150,7 @@ fn each_planted_defect_of_offloading_violates_an_invariant() {
         },
     );
     violates(UNBROKEN, Defect::StubSent, FAILOVER);
+    violates(NOTIFIED, Defect::GrantForgetsWatchers, WATCHED);
     violates(NO_ROLLBACK, Defect::DamagedIsAbsent, DAMAGED);
     violates_after(&[Call(2)], VALUE_KEPT, Defect::SameValueDropped, DAMAGED);
     let opening = [Call(0), Decide(Leave, 2)];

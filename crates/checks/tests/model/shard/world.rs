@@ -65,6 +65,8 @@ pub struct Cfg {
     pub disk_faults: &'static [DiskFault],
     /// Whether a joiner may have a previous store, with any version that a member once had.
     pub has_cache: bool,
+    /// Whether memory is short. A home then has no credit for activations before its first tick.
+    pub is_short: bool,
     pub planted: Planted,
 }
 
@@ -198,7 +200,10 @@ impl World {
                 true => cfg.view(view, 1),
                 false => View::alone(ClusterId(100), MEMBERS[usize::from(n)].clone()),
             };
-            (n, Shared::new(Node::new(n, view, cfg.settings())))
+            let mut node = Node::new(n, view, cfg.settings());
+            node.is_short = cfg.is_short;
+            node.report_memory(0);
+            (n, Shared::new(node))
         };
         Self {
             left: cfg,
@@ -421,6 +426,7 @@ impl World {
         let now_ms = self.now_ms;
         for n in iter(nodes) {
             self.step(n, (Action::Tick(n), now_ms), |node| {
+                node.report_memory(now_ms);
                 node.handle(Input::Tick { now_ms });
                 node.move_to_reader();
             });

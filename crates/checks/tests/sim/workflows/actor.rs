@@ -434,7 +434,7 @@ impl Actor {
         let Some(cost) = write.cost(0).filter(|_| !write.is_free()) else {
             return Ok(());
         };
-        cx.ledger.admit_write(&self.key, cost)?;
+        cx.ledger.admit_write(&self.key, cost, Default::default())?;
         if cx.ledger.own().is_full() {
             cx.count("writes from the reserve");
         }

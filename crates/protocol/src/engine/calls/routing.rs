@@ -17,12 +17,13 @@
 use super::forwards::Forwards;
 use crate::blob::Blob;
 use crate::defect::Defect;
-use crate::engine::effect::Effects;
+use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::context::StepContext;
 use crate::engine::epoch::readers::{needs_host, owner_for, replaces_state};
 use crate::engine::home::directory::{ClaimDecision, Directory};
 use crate::engine::home::key_recovery::{KeyRecoveries, KeyRecoveryResult};
 use crate::engine::messages::{Msg, Report};
+use crate::engine::queues::activations::Activations;
 use crate::engine::queues::moves::Moves;
 use crate::engine::queues::pending::{PendingRequest, PendingRequests};
 use crate::engine::queues::unrouted::Unrouted;
@@ -30,9 +31,13 @@ use crate::engine::replication::keeper::Keeper;
 use crate::engine::replication::leave::LeaveState;
 use crate::engine::replication::passivation::Passivations;
 use crate::engine::replication::{actor, owner};
-use crate::engine::request::CallAnswer;
+use crate::engine::request::{CallAnswer, WorkClass};
 use crate::engine::slots::{Slots, Swept};
 use crate::types::{Epoch, Key, NodeId};
+
+/// While members have stubs, thousands of claims of background work may wait for credit. So they
+/// are retransmitted after this multiple of the usual time.
+const BACKGROUND_AGE_FACTOR: u64 = 5;
 
 /// The routing rule, with everything that it may touch.
 pub(crate) struct Router<'a> {
@@ -43,6 +48,7 @@ pub(crate) struct Router<'a> {
     pub(crate) slots: &'a mut Slots,
     pub(crate) key_recoveries: &'a mut KeyRecoveries,
     pub(crate) moves: &'a mut Moves,
+    pub(crate) activations: &'a mut Activations,
     pub(crate) passivations: &'a Passivations,
     pub(crate) leave: &'a LeaveState,
 }
@@ -129,6 +135,11 @@ impl Router<'_> {
 
     /// Retransmits the claims that are at least `age` ticks old.
     pub(crate) fn claim_again(&mut self, age: u64, out: &mut dyn Effects) {
+        let has_stubs = self.cx.headroom.has_stubs();
+        let age = |class: WorkClass| match has_stubs && class.is_background() {
+            true => age * BACKGROUND_AGE_FACTOR,
+            false => age,
+        };
         for key in self.unrouted.due(self.cx.tick, age) {
             let key = self.slots.touch(self.cx, &key, out);
             self.claim(key, out);
@@ -224,6 +235,16 @@ impl Router<'_> {
         }
     }
 
+    /// Rejects the calls of handlers that wait for `key`, since there is no memory to activate it.
+    pub(crate) fn reject_nested(&mut self, key: &Key, out: &mut dyn Effects) {
+        let is_nested = |pending: &PendingRequest| pending.request().class == WorkClass::Nested;
+        let reject = |pending| {
+            self.pending_requests
+                .finish(pending, CallAnswer::Overloaded, out)
+        };
+        self.unrouted.take_if(key, is_nested, reject);
+    }
+
     /// Passes a member's report to the key recovery. If the recovery has a result, the claims of
     /// peers are served before our own requests. Returns whether the reports give this home
     /// authority. The caller then ends the recovery.
@@ -286,7 +307,7 @@ impl Router<'_> {
             self.unrouted
                 .take_if(&key, |it| needs_host(it.request()), refuse);
         }
-        let Some(passivations) = self.unrouted.record_claim(&key, cx.tick) else {
+        let Some((passivations, class)) = self.unrouted.record_claim(&key, cx.tick) else {
             return;
         };
         let host = owner_for(cx, &key, layout.me());
@@ -295,10 +316,18 @@ impl Router<'_> {
         };
         if home != layout.me() {
             let key = key.to_key();
-            return out.send(home, Msg::Claim { key, passivations });
+            return out.send(
+                home,
+                Msg::Claim {
+                    key,
+                    passivations,
+                    class,
+                },
+            );
         }
-        match self.directory().claim_here(key, host, out) {
+        match self.directory().claim_here(key, host, class, out) {
             ClaimDecision::Wait => {}
+            ClaimDecision::Watched => out.push(Effect::Watched(key.to_key())),
             ClaimDecision::OwnerIs(owner) => self.forward(&key, &owner, out),
             ClaimDecision::Full => self.reject(&key, &CallAnswer::Full, out),
             ClaimDecision::Unavailable => self.reject(&key, &CallAnswer::Unavailable, out),
@@ -348,6 +377,7 @@ impl Router<'_> {
             slots: self.slots,
             key_recoveries: self.key_recoveries,
             moves: self.moves,
+            activations: self.activations,
         }
     }
 }
@@ -369,6 +399,7 @@ mod tests {
             [&Msg::Claim {
                 key: shard.key.clone(),
                 passivations: 0,
+                class: Default::default()
             }]
         );
     }

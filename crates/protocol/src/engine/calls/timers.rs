@@ -11,6 +11,9 @@
 //! further away than its requested delay. If it appears to be, the clock that set it was ahead, or
 //! ours was behind. The timer then fires once we have waited for the requested delay.
 //!
+//! The timer of a passivated actor waits for the credit of its activation, behind earlier ones. If
+//! it stays due, as an unreadable one does, it loads an offloaded actor again only after a backoff.
+//!
 //! A call that crashes its node must not crash one node after another. The actor sees to that: see
 //! `attempts.rs`.
 //!
@@ -21,7 +24,8 @@
 
 use super::forwards::Forwards;
 use super::poison::Probation;
-use crate::engine::epoch::context::StepContext;
+use crate::engine::home::directory::Directory;
+use crate::engine::queues::activations::StoredWork;
 use crate::engine::slots::Slots;
 use crate::stub;
 use crate::types::Key;
@@ -30,7 +34,12 @@ use crate::types::Key;
 /// ended.
 const AGAIN_MS: u64 = 1_000;
 
-/// The most timers that a shard fires at once. The others follow with the next tick.
+/// The longest retry interval for an offloaded actor. The report of an unreadable timer lasts a
+/// little longer.
+const OFFLOADED_AGAIN_MS_MAX: u64 = 25_000;
+
+/// The most timers that a shard fires at once. The others follow with the next tick. Passivated
+/// actors may always have half as many.
 const DUE_MAX: usize = 1_000;
 
 /// Timers that are further away than this are checked for clock skew, against their requested
@@ -42,23 +51,70 @@ const LATER_MAX: usize = 50;
 
 /// The actors with a due timer whose home this node is. `now` is in milliseconds since 1970.
 pub(crate) fn due(
-    cx: &StepContext,
-    slots: &mut Slots,
+    mut directory: Directory<'_>,
     probation: &Probation,
     forwards: &Forwards,
     now: u64,
 ) -> Vec<Key> {
-    shorten(slots, now);
-    let mut due = slots.timers().due(now, DUE_MAX);
-    due.retain(|key| {
-        let wrong = timer_of(slots, key).and_then(|timer| not_yet(timer, now));
-        let again = wrong.unwrap_or(now.saturating_add(AGAIN_MS));
-        slots.timers().set(key, Some(again));
-        wrong.is_none()
-    });
-    due.retain(|key| cx.layout.is_home(key) && cx.layout.serves() && !probation.has(key, forwards));
-    due.retain(|key| !slots.is_unavailable(cx, key));
-    due
+    let cx = directory.cx;
+    let may_fire = |slots: &Slots, key: &Key| {
+        cx.layout.is_home(key)
+            && cx.layout.serves()
+            && !probation.has(key, forwards)
+            && !slots.is_unavailable(cx, key)
+    };
+    let again = now.saturating_add(AGAIN_MS);
+    shorten(directory.slots, now);
+    let mut fired = Vec::new();
+    for key in directory.slots.timers().due(now, DUE_MAX) {
+        if let Some(later) = postponed(&mut directory, &key, now) {
+            directory.slots.timers().set(&key, Some(later));
+        } else if !may_fire(directory.slots, &key) {
+            directory.slots.timers().set(&key, Some(again));
+        } else if directory.passivated(&key).is_some() {
+            directory.slots.timers().wait(&key);
+        } else {
+            directory.slots.timers().set(&key, Some(again));
+            fired.push(key);
+        }
+    }
+    for _ in fired.len().min(DUE_MAX / 2)..DUE_MAX {
+        let Some(key) = directory.slots.timers().first_waiting().cloned() else {
+            break;
+        };
+        let fires = may_fire(directory.slots, &key);
+        if fires && !directory.admit_stored(&key, StoredWork::Timer) {
+            break;
+        }
+        directory.slots.timers().set(&key, Some(again));
+        if fires && is_offloaded(directory.slots, &key) {
+            directory.slots.timers().count_load(&key, now);
+        }
+        fired.extend(fires.then_some(key));
+    }
+    fired
+}
+
+/// The time of the next check, for a timer whose check is due, and that must not fire yet.
+fn postponed(directory: &mut Directory<'_>, key: &Key, now: u64) -> Option<u64> {
+    let timer @ (due, _) = timer_of(directory.slots, key)?;
+    if let Some(due) = not_yet(timer, now) {
+        return Some(due);
+    }
+    directory.passivated(key)?;
+    if !directory.cx.layout.is_home(key) && is_offloaded(directory.slots, key) {
+        // The home may have a long backlog, whose checks must not delay the timers of this node.
+        let pause = now.saturating_sub(due) / 2;
+        return Some(now.saturating_add(pause.clamp(AGAIN_MS, OFFLOADED_AGAIN_MS_MAX)));
+    }
+    let (at, count) = directory.slots.timers().loads(key)?;
+    let backoff = AGAIN_MS.saturating_mul(2_u64.saturating_pow(count));
+    let end = at.saturating_add(backoff.min(OFFLOADED_AGAIN_MS_MAX));
+    (at..end).contains(&now).then_some(end)
+}
+
+fn is_offloaded(slots: &Slots, key: &Key) -> bool {
+    slots.snapshot_or_stub(key).is_some_and(stub::is_stub)
 }
 
 /// The due time of the timer that fires now. This is the time that the actor has stored, even if a

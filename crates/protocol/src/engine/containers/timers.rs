@@ -15,6 +15,10 @@ pub(crate) struct TimerIndex {
     /// The cursor at which the next [`later`](Self::later) continues.
     cursor: Option<(u64, Key)>,
     paused: BTreeSet<Key>,
+    /// The due timers that wait for memory. They are not in `by_time`.
+    waiting: BTreeSet<(u64, Key)>,
+    /// For each timer that has loaded its actor, and has not ended: when it did, and how often.
+    loads: BTreeMap<Key, (u64, u32)>,
 }
 
 impl TimerIndex {
@@ -31,6 +35,7 @@ impl TimerIndex {
     pub(crate) fn remove(&mut self, key: &Key) {
         self.set(key, None);
         self.paused.remove(key);
+        self.loads.remove(key);
     }
 
     /// Sets when to check the actor of `key`. None: never.
@@ -43,7 +48,10 @@ impl TimerIndex {
             None => self.by_key.remove(key),
         };
         if let Some((before, _)) = before {
-            self.by_time.remove(&(before, key.clone()));
+            let entry = (before, key.clone());
+            if !self.by_time.remove(&entry) {
+                self.waiting.remove(&entry);
+            }
         }
         self.by_time.extend(at.map(|at| (at, key.clone())));
     }
@@ -52,7 +60,7 @@ impl TimerIndex {
     pub(crate) fn update(&mut self, key: impl FnOnce() -> Key, snapshot: &[u8]) {
         if stub::is_paused(snapshot) {
             let key = key();
-            self.set(&key, None);
+            self.remove(&key);
             self.paused.insert(key);
             return;
         }
@@ -67,6 +75,9 @@ impl TimerIndex {
         let earlier = before
             .filter(|(_, before)| *before == due)
             .map(|(at, _)| at);
+        if earlier.is_none() {
+            self.loads.remove(&key);
+        }
         self.set(&key, due.map(|due| earlier.map_or(due, |at| at.min(due))));
         if let Some((_, stored)) = self.by_key.get_mut(&key) {
             *stored = due;
@@ -86,6 +97,34 @@ impl TimerIndex {
             self.cursor = later.last().cloned();
         }
         later
+    }
+
+    /// Queues a due timer until there is memory for its actor. A new check time ends that.
+    pub(crate) fn wait(&mut self, key: &Key) {
+        if let Some((at, _)) = self.by_key.get(key) {
+            self.waiting.extend(self.by_time.take(&(*at, key.clone())));
+        }
+    }
+
+    /// The next timer that waits for memory.
+    pub(crate) fn first_waiting(&self) -> Option<&Key> {
+        self.waiting.first().map(|(_, key)| key)
+    }
+
+    /// The due time of that timer.
+    pub(crate) fn first_waiting_due(&self) -> Option<u64> {
+        self.by_key.get(self.first_waiting()?)?.1
+    }
+
+    /// When the current timer of `key` has last loaded its actor, and how often it has.
+    pub(crate) fn loads(&self, key: &Key) -> Option<(u64, u32)> {
+        self.loads.get(key).copied()
+    }
+
+    pub(crate) fn count_load(&mut self, key: &Key, now: u64) {
+        let count = self.loads(key).map_or(0, |(_, count)| count);
+        self.loads
+            .insert(key.clone(), (now, count.saturating_add(1)));
     }
 
     /// The first keys that are due.

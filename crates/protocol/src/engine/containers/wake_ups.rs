@@ -8,8 +8,8 @@
 //! a view change it is up to ten times as fast, and wakes only the actors that have no owner: any
 //! other has told its node when it was activated.
 //!
-//! An activation copies the whole record, with its outbox. So under memory pressure, a walk wakes
-//! only a limited number of bytes in each tick, and may take longer.
+//! A walk waits for the credit of each activation. It repeats a wake-up within a view only in case
+//! a node has dropped the work. So while memory is short, those wake-ups have a low rate in bytes.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -40,6 +40,8 @@ pub(crate) struct WakeUpIndex {
     walks: u8,
     /// By how many bytes the last wake-ups have exceeded their limit. The walk pauses for that.
     excess_bytes: usize,
+    /// For how many ticks the current walk has waited for credit.
+    paused_ticks: u64,
 }
 
 impl WakeUpIndex {
@@ -75,6 +77,16 @@ impl WakeUpIndex {
         woken
     }
 
+    /// Makes the next tick begin with `key`.
+    pub(crate) fn pause_at(&mut self, key: &Key) {
+        self.cursor = self.keys.range(..key).next_back().cloned();
+        self.paused_ticks += 1;
+    }
+
+    pub(crate) fn paused_ticks(&self) -> u64 {
+        self.paused_ticks
+    }
+
     /// The keys that this tick visits. `bytes_max` is as for [`limit`](Self::limit).
     pub(crate) fn tick(&mut self, epoch: Epoch, bytes_max: usize) -> Vec<Key> {
         if self.keys.is_empty() {
@@ -101,7 +113,7 @@ impl WakeUpIndex {
         if let Some(last) = visited.last() {
             self.cursor = Some(last.clone());
         } else if self.ticks >= walk_ticks {
-            (self.cursor, self.ticks) = (None, 0);
+            (self.cursor, self.ticks, self.paused_ticks) = (None, 0, 0);
             self.walks = FAST_WALKS.min(self.walks + 1);
         }
         visited

@@ -6,6 +6,9 @@
 //! - *A keeper refuses what does not fit.* It does not acknowledge the copy, as if the copy were
 //!   lost. So the barrier stays incomplete, a further loss is reported as a possible loss, and no
 //!   copy is dropped for it. The cluster is *degraded*.
+//! - *A keeper with stubs accepts what was admitted:* each Put of a key that it has, and the Hold
+//!   of a passivation. The owner needs both before it can free the record. Each node is an owner
+//!   and a keeper, so full nodes would otherwise wait for each other for ever.
 //! - *A home refuses a new key* if a member that would store it is full, and leaves no record
 //!   behind.
 //! - *A member that is short of memory activates only the keys whose first host it is.* The first
@@ -55,16 +58,40 @@ pub struct Headroom {
     pub for_page: Option<usize>,
     /// The most bytes of the reply cache. The bases of patches for all peers may take as many.
     pub for_caches: Option<usize>,
-    /// How many bytes of records the wake-ups of one tick may activate, on average.
+    /// How many bytes of records the repeated wake-ups of one tick may activate, on average.
     pub for_wake_ups: Option<usize>,
     /// The most bytes of loaded snapshots that no client waits for. The reads under way for clients
     /// may take twice as many.
     pub for_loads: Option<usize>,
     /// How many bytes of damaged records one tick may fetch from the peers.
     pub for_refetches: usize,
+    /// The credits for activations. A member without one sets no limit.
+    pub credits: Vec<ActivationCredit>,
+}
+
+/// The memory that the activations of one shard may take on a member, until its next report.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct ActivationCredit {
+    /// The member.
+    pub member: NodeId,
+    /// The number of its report.
+    pub sample: u64,
+    /// The bytes for clients.
+    pub bytes: i64,
+    /// The bytes for background work.
+    pub background_bytes: i64,
+    /// The further bytes for the calls of handlers.
+    pub reserve_bytes: i64,
+    /// Whether the member has offloaded records.
+    pub has_stubs: bool,
 }
 
 impl Headroom {
+    /// Whether any member has offloaded records.
+    pub fn has_stubs(&self) -> bool {
+        self.credits.iter().any(|credit| credit.has_stubs)
+    }
+
     /// Converts the remaining amounts into absolute limits, for a shard that uses `bytes` now.
     pub(crate) fn above(mut self, bytes: usize) -> Self {
         let limit = |headroom: usize| bytes.saturating_add(headroom);

@@ -95,7 +95,7 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
     let from_home = |what, key| is_home(layout, what, key, "from", from);
     match msg {
         Msg::Put { key, gen_, ver, .. } => put(layout, key.borrowed(), *gen_, *ver),
-        Msg::Hold { key, gen_, ver, .. } | Msg::Offer { key, gen_, ver } => {
+        Msg::Hold { key, gen_, ver, .. } | Msg::Offer { key, gen_, ver, .. } => {
             hold(layout, key, *gen_, *ver)
         }
         Msg::PutAck { key, gen_, ver } => numbers("a PutAck", key, *gen_, *ver),
@@ -107,6 +107,7 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
         Msg::OwnerIs { key, .. } => from_home("an OwnerIs", key),
         Msg::RecoverKey { key, .. } => from_home("a RecoverKey", key),
         Msg::Full { key } => from_home("a Full", key),
+        Msg::Overloaded { key } => from_home("an Overloaded", key),
         Msg::Unavailable { key } => from_home("an Unavailable", key),
         Msg::Report { key, report } => {
             if let Report::Copy { gen_, ver, .. } = report {
@@ -244,6 +245,7 @@ mod tests {
         let msg = Msg::Claim {
             key: shard.key.clone(),
             passivations: 0,
+            class: Default::default(),
         };
         let effects = shard.step(Input::Message {
             from: id("a@h"),

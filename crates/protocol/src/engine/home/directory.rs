@@ -6,20 +6,24 @@
 //! Rule: **Grant** (directory).
 //!
 //! The records of the home are the directory. [`Directory`] reads the context, stores the record of
-//! a grant, and starts key recoveries.
+//! a grant, and starts key recoveries. A claim first passes the admission of `activations.rs`.
 
 use super::key_recovery::{Claims, KeyRecoveries};
 use crate::blob::Blob;
 use crate::codec;
 use crate::defect::Defect;
-use crate::engine::effect::Effects;
+use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::context::StepContext;
+use crate::engine::epoch::headroom::ActivationCredit;
 use crate::engine::epoch::readers::{owner_for, reader_instead_of};
 use crate::engine::messages::Msg;
+use crate::engine::queues::activations::{Activation, Activations, Claimant, StoredWork};
 use crate::engine::queues::moves::Moves;
 use crate::engine::replication::keeper::Keeper;
+use crate::engine::request::WorkClass;
 use crate::engine::slots::{LoadFor, NotLoaded, Rec, Slot, Slots, Swept};
-use crate::snapshot::{Snapshot, SnapshotContent};
+use crate::snapshot::{self, Snapshot, SnapshotContent};
+use crate::stub::{self, OFFLOAD_BYTES_MIN};
 use crate::types::{Key, NodeId};
 
 /// The directory rule, with everything that it may touch.
@@ -28,12 +32,15 @@ pub(crate) struct Directory<'a> {
     pub(crate) slots: &'a mut Slots,
     pub(crate) key_recoveries: &'a mut KeyRecoveries,
     pub(crate) moves: &'a mut Moves,
+    pub(crate) activations: &'a mut Activations,
 }
 
 /// The decision of a home on its own claim.
 pub(crate) enum ClaimDecision {
-    /// The home has no authority yet, and asks all members. Or it loads the record.
+    /// The home waits for credit, for the reports of all members, or for the load of the record.
     Wait,
+    /// Only watch requests wait, and the home answers them from its record.
+    Watched,
     /// This member owns the key, or is to claim it.
     OwnerIs(NodeId),
     /// The actor does not exist, and there is no capacity to create it.
@@ -46,19 +53,45 @@ pub(crate) enum ClaimDecision {
     Grant { ver: u64, data: Blob },
 }
 
+/// When a claim may activate its actor.
+#[derive(PartialEq, Eq)]
+enum ClaimTurn {
+    Now,
+    Queued,
+    /// The queue has no capacity.
+    Dropped,
+}
+
 impl Directory<'_> {
-    /// Answers a member that claims `key`. A home without authority first starts a key recovery.
+    /// Handles the claim of a member for requests of this class.
     pub(crate) fn claim(
         &mut self,
         from: &NodeId,
         key: Swept<'_>,
-        passivations: u64,
+        (passivations, class): (u64, WorkClass),
         out: &mut dyn Effects,
     ) {
-        let (cx, layout) = (self.cx, &self.cx.layout);
+        let layout = &self.cx.layout;
         if !layout.is_home(&key) || !layout.can_serve(from) {
             return;
         }
+        if class == WorkClass::Watch && self.answers_watches(key) {
+            let owner = layout.me().clone();
+            out.send(
+                from,
+                Msg::OwnerIs {
+                    key: key.to_key(),
+                    owner,
+                },
+            );
+        } else if self.admit(&key, (Claimant::Peer(from, passivations), class)) == ClaimTurn::Now {
+            self.decide(from, key, passivations, out);
+        }
+    }
+
+    /// Answers an admitted claim. A home without authority first starts a key recovery.
+    fn decide(&mut self, from: &NodeId, key: Swept<'_>, passivations: u64, out: &mut dyn Effects) {
+        let (cx, layout) = (self.cx, &self.cx.layout);
         let owner_is = |owner: &NodeId| Msg::OwnerIs {
             key: key.to_key(),
             owner: owner.clone(),
@@ -113,8 +146,15 @@ impl Directory<'_> {
         &mut self,
         key: Swept<'_>,
         host: &NodeId,
+        class: WorkClass,
         out: &mut dyn Effects,
     ) -> ClaimDecision {
+        if class == WorkClass::Watch && self.answers_watches(key) {
+            return ClaimDecision::Watched;
+        }
+        if self.admit(&key, (Claimant::Home, class)) != ClaimTurn::Now {
+            return ClaimDecision::Wait;
+        }
         let (me, slot) = (self.cx.layout.me(), self.slots.get(key));
         if !has_authority(self.cx, self.key_recoveries, &key, slot) {
             self.key_recoveries
@@ -136,10 +176,10 @@ impl Directory<'_> {
         }
     }
 
-    /// Answers the claims that waited for a key recovery.
+    /// Answers the claims that waited for credit, or for a key recovery.
     pub(crate) fn answer(&mut self, key: Swept<'_>, claims: Claims, out: &mut dyn Effects) {
         for (from, passivations) in claims {
-            self.claim(&from, key, passivations, out);
+            self.decide(&from, key, passivations, out);
         }
     }
 
@@ -163,13 +203,25 @@ impl Directory<'_> {
     /// record already, and a member that cannot read the state to the first reader. If the chosen
     /// member claims the key, the result is the same.
     fn next_owner(&self, key: Swept<'_>, host: &NodeId) -> NodeId {
-        let wanted = self.moves.reserved_for(&key).unwrap_or(host);
-        let first = || self.cx.layout.placement().first_host(&key);
-        let is_short = self.cx.headroom.short.contains(wanted);
-        let wanted = is_short.then(first).flatten().unwrap_or(wanted);
-        let record = self.slots.get(key).map(Slot::data);
-        let reader = record.and_then(|it| reader_instead_of(self.cx, wanted, &key, it));
-        reader.unwrap_or(wanted).clone()
+        self.choose_owner(&key, host, self.activations.is_on_first_host(&key))
+            .clone()
+    }
+
+    /// As [`next_owner`](Self::next_owner). With `yields`, `host` always yields to the first host.
+    fn choose_owner<'a>(&'a self, key: &Key, host: &'a NodeId, yields: bool) -> &'a NodeId {
+        let reserved = self.moves.reserved_for(key);
+        let wanted = reserved.unwrap_or(host);
+        let first = || self.cx.layout.placement().first_host(key);
+        let record = self.slots.snapshot_or_stub(key);
+        let headroom = &self.cx.headroom;
+        // A short keeper with stubs makes each owner evict its actors.
+        let is_soon_evicted =
+            record.is_some() && !headroom.short.is_empty() && headroom.has_stubs();
+        let yields =
+            (yields || is_soon_evicted) && reserved.is_none() || headroom.short.contains(wanted);
+        let wanted = yields.then(first).flatten().unwrap_or(wanted);
+        let reader = record.and_then(|it| reader_instead_of(self.cx, wanted, key, it));
+        reader.unwrap_or(wanted)
     }
 
     /// Records `to` as the unconfirmed owner, and sends it the grant.
@@ -182,6 +234,7 @@ impl Directory<'_> {
             let claim = Msg::Claim {
                 key: key.to_key(),
                 passivations,
+                class: WorkClass::default(),
             };
             return self.slots.park(&key, to, claim);
         };
@@ -217,6 +270,10 @@ impl Directory<'_> {
             Some(Slot::Own(_)) | None => (self.slots.first_version(), Blob::EMPTY),
         };
         self.moves.granted(&key);
+        self.activations.granted(&key);
+        if let Some(rec) = self.passivated(&key) {
+            out.push(Effect::Granted(key.to_key(), (rec.gen_, rec.ver)));
+        }
         Ok(granted)
     }
 
@@ -238,6 +295,109 @@ impl Directory<'_> {
 
     fn is_lost(&self, key: Swept<'_>) -> bool {
         self.slots.loaded_snapshot(&key) == Err(NotLoaded::Lost)
+    }
+}
+
+/// The admission of activations. A sweep changes neither the size of a record nor its live owner.
+impl Directory<'_> {
+    /// Whether the home may begin this work: it has credit, or a place in the queue.
+    pub(crate) fn admit_stored(&mut self, key: &Key, work: StoredWork) -> bool {
+        self.admit(key, (Claimant::Stored(work), WorkClass::Background)) != ClaimTurn::Dropped
+    }
+
+    /// The record of `key`, if a request for it would activate its actor.
+    pub(crate) fn passivated(&self, key: &Key) -> Option<&Rec> {
+        let slot = self.slots.unswept().get(key);
+        slot?
+            .as_rec()
+            .filter(|_| live_owner(self.cx, slot).is_none())
+    }
+
+    fn admit(
+        &mut self,
+        key: &Key,
+        claim @ (claimant, class): (Claimant<'_>, WorkClass),
+    ) -> ClaimTurn {
+        let cx = self.cx;
+        let size = self.size_to_admit(key, class);
+        let Some(size @ (_, is_resident)) = size.filter(|_| !self.activations.is_admitted(key))
+        else {
+            return ClaimTurn::Now;
+        };
+        if self.activations.join(cx.tick, key, claim) {
+            return ClaimTurn::Queued;
+        }
+        let host = match claimant {
+            Claimant::Peer(member, _) => owner_for(cx, key, member),
+            Claimant::Home | Claimant::Stored(_) => owner_for(cx, key, cx.layout.me()),
+        };
+        let [on_claimant, on_first_host] = [false, true].map(|yields| {
+            Activation::new(
+                cx,
+                key,
+                size,
+                (self.choose_owner(key, host, yields), yields),
+            )
+        });
+        // The first host needs the least memory, and only a home passivates before the barrier.
+        let is_offloaded = !is_resident && self.passivated(key).is_some();
+        let yields = is_offloaded && (class.is_background() || !cx.barrier.is_complete());
+        if !yields
+            && self
+                .activations
+                .try_admit(cx.tick, key, &on_claimant, class)
+            || self
+                .activations
+                .try_admit(cx.tick, key, &on_first_host, class)
+        {
+            ClaimTurn::Now
+        } else if self.activations.enqueue(cx.tick, key, on_first_host, claim) {
+            ClaimTurn::Queued
+        } else {
+            ClaimTurn::Dropped
+        }
+    }
+
+    /// The bytes of the record that a claim would activate, and whether they are in memory here.
+    /// None if the claim needs no credit. A new actor needs the credit for growth instead, and
+    /// backpressure limits the calls to small ones.
+    fn size_to_admit(&self, key: &Key, class: WorkClass) -> Option<(usize, bool)> {
+        let cx = self.cx;
+        if cx.headroom.credits.is_empty() || cx.planted.has(Defect::ActivationsUncounted) {
+            return None;
+        }
+        if self.slots.unswept().get(key).is_none() {
+            // A key recovery may bring the record from the disk of a peer.
+            let is_unknown =
+                cx.headroom.has_stubs() && !has_authority(cx, self.key_recoveries, key, None);
+            return is_unknown.then(|| (self.slots.mean_record_bytes(), false));
+        }
+        let data = &self.passivated(key)?.data;
+        let bytes = stub::snapshot_len(data);
+        let is_resident = !stub::is_stub(data);
+        // Only deletions may be able to free such a member.
+        let is_exhausted = |credit: &ActivationCredit| {
+            credit.bytes == 0 && cx.headroom.full.contains(&credit.member)
+        };
+        let needs_credit = match (bytes >= OFFLOAD_BYTES_MIN, class.is_background()) {
+            (true, true) => true,
+            (true, false) => !is_resident || !cx.headroom.credits.iter().any(is_exhausted),
+            (false, is_background) => is_background && cx.headroom.has_stubs(),
+        };
+        needs_credit.then_some((bytes, is_resident))
+    }
+
+    /// Whether this home answers watch requests for `key` itself: see `shard/watchers.rs`.
+    fn answers_watches(&self, key: Swept<'_>) -> bool {
+        let cx = self.cx;
+        let saves_memory = |rec: &Rec| {
+            !snapshot::is_stateless(&rec.data)
+                && (stub::is_stub(&rec.data) || !cx.headroom.short.is_empty())
+        };
+        self.passivated(&key).is_some_and(saves_memory)
+            && cx.layout.view().has_level(2)
+            && has_authority(cx, self.key_recoveries, &key, self.slots.get(key))
+            && !self.slots.is_unavailable(cx, &key)
     }
 }
 

@@ -169,6 +169,10 @@ impl KeyRecoveries {
         is_granted(cx, slot) || self.by_key.get(key).is_some_and(has_all)
     }
 
+    pub(crate) fn has(&self, key: &Key) -> bool {
+        self.by_key.contains_key(key)
+    }
+
     pub(crate) fn end(&mut self, key: &Key) {
         self.by_key.remove(key);
     }

@@ -48,6 +48,7 @@ impl Engine {
         self.key_recoveries = KeyRecoveries::default();
         self.scans.forget_answers();
         self.offers.clear();
+        self.activations.clear();
         self.pending_requests.forget_refused();
         self.durable
             .install(&self.cx, &mut self.pending_requests, out);

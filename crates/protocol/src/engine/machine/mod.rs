@@ -3,11 +3,13 @@
 //! order rules run.
 //!
 //! `steps` handles inputs, `install` view changes, and `receive` messages. `queries` serves the
-//! driver, `disk` the checkpoints and durable replies, `stubs` offloading, and `inspect` the tests.
+//! driver, `disk` the checkpoints and durable replies, `stubs` offloading, `memory` the waits for
+//! memory, and `inspect` the tests.
 
 mod disk;
 mod inspect;
 mod install;
+mod memory;
 mod queries;
 mod receive;
 mod steps;
@@ -27,6 +29,7 @@ use super::home::directory::Directory;
 use super::home::key_recovery::KeyRecoveries;
 use super::home::key_scan::{KeyScans, Lister};
 use super::home::locate::{LocateQueries, Locator};
+use super::queues::activations::Activations;
 use super::queues::moves::Moves;
 use super::queues::parked::Parked;
 use super::queues::pending::{Origin, PendingRequests};
@@ -64,6 +67,7 @@ pub struct Engine {
     durable: UnsyncedReplies,
     passivations: Passivations,
     moves: Moves,
+    activations: Activations,
     leave: LeaveState,
     /// The latest epoch such that no disk can restore a copy from before it.
     purged: Epoch,
@@ -97,6 +101,7 @@ impl Engine {
             durable: UnsyncedReplies::default(),
             passivations: Passivations::default(),
             moves: Moves::default(),
+            activations: Activations::default(),
             leave: LeaveState::default(),
             purged: Epoch(0),
         }
@@ -198,6 +203,7 @@ impl Engine {
             slots: &mut self.slots,
             key_recoveries: &mut self.key_recoveries,
             moves: &mut self.moves,
+            activations: &mut self.activations,
         }
     }
 
@@ -228,6 +234,7 @@ impl Engine {
                 slots: &mut self.slots,
                 key_recoveries: &mut self.key_recoveries,
                 moves: &mut self.moves,
+                activations: &mut self.activations,
                 passivations: &self.passivations,
                 leave: &self.leave,
             },

@@ -236,8 +236,8 @@ impl Engine {
 
     /// The offer that replaces the copy of `key` for `to`, and the size of that copy.
     pub(crate) fn offer_of(&self, key: &Key, to: &NodeId) -> Option<(Msg, usize)> {
-        let copy = || self.slots.missing_copy(&self.cx, key, to);
-        self.offers.make(&self.cx, key, copy)
+        let copied = self.slots.missing_copy(&self.cx, key, to)?;
+        self.offers.make(&self.cx, (key, to), copied)
     }
 
     /// The request that `to` write `key` to its disk. None if no durable reply waits for that.

@@ -7,7 +7,7 @@ use crate::engine::epoch::validate::{self, RejectReason};
 use crate::engine::home::key_recovery;
 use crate::engine::messages::{Copied, DelegatedReply, Msg, Patch};
 use crate::engine::queues::pending::Origin;
-use crate::engine::replication::delegation;
+use crate::engine::replication::{delegation, offers};
 use crate::engine::request::CallAnswer;
 use crate::engine::slots::{PREFETCHED, Rec, Slot};
 use crate::stub;
@@ -134,9 +134,14 @@ impl Engine {
         out: &mut dyn Effects,
     ) {
         match msg {
-            Msg::Claim { key, passivations } => {
+            Msg::Claim {
+                key,
+                passivations,
+                class,
+            } => {
                 let key = self.touch(&key, out);
-                self.directory().claim(from, key, passivations, out);
+                self.directory()
+                    .claim(from, key, (passivations, class), out);
             }
             Msg::OwnerIs { key, owner } => {
                 let key = self.touch(&key, out);
@@ -146,6 +151,7 @@ impl Engine {
                 let key = self.touch(&key, out);
                 self.router().reject(&key, &CallAnswer::Full, out);
             }
+            Msg::Overloaded { key } => self.router().reject_nested(&key, out),
             Msg::Unavailable { key } => {
                 let key = self.touch(&key, out);
                 self.router().unavailable(key, from, out);
@@ -190,7 +196,16 @@ impl Engine {
                     out.send(from, Msg::HoldAck { key, gen_, ver });
                 }
             }
-            Msg::Offer { key, gen_, ver } => {
+            Msg::Offer {
+                key,
+                gen_,
+                ver,
+                window,
+            } => {
+                let rec = self.kept_record(&key);
+                if let Some(data) = offers::rebuild(rec, (gen_, ver), window) {
+                    self.hold(from, &key, Copied::hold(gen_, ver, &data), out);
+                }
                 let swept = self.touch(&key, out);
                 match self.keeper().has(from, swept, (gen_, ver), false, out) {
                     Some(true) => out.send(from, Msg::HoldAck { key, gen_, ver }),

@@ -3,9 +3,7 @@
 use super::Engine;
 use crate::blob::Blob;
 use crate::defect::Defect;
-use crate::engine::calls::timers;
 use crate::engine::effect::Effects;
-use crate::engine::epoch::headroom::Headroom;
 use crate::engine::input::{Input, Ran};
 use crate::engine::queues::pending::{Origin, PendingRequest};
 use crate::engine::replication::{actor, owner};
@@ -218,22 +216,6 @@ impl Engine {
         self.slots.remember(key, gen_, ver, data)
     }
 
-    /// Counts a tick, and returns the actors that this node must wake.
-    pub fn due_wake_ups(&mut self) -> Vec<Key> {
-        self.slots.due_wake_ups(&self.cx)
-    }
-
-    /// The actors with a due timer whose home this node is. `now` is in milliseconds since 1970.
-    pub fn due_timers(&mut self, now: u64) -> Vec<Key> {
-        timers::due(
-            &self.cx,
-            &mut self.slots,
-            &self.probation,
-            &self.forwards,
-            now,
-        )
-    }
-
     /// Records that the connection to a peer has ended. That peer is assumed to receive no requests
     /// until any peer connects.
     pub fn unlinked(&mut self, peer: &NodeId) {
@@ -294,30 +276,14 @@ impl Engine {
         if !self.may_passivate(&key, gen_) && !skips_drain {
             return;
         }
+        let bytes = self.slots.snapshot_or_stub(&key).map_or(0, <[u8]>::len);
         self.passivations
             .passivate(&self.cx, &mut self.slots, key, out);
         if let Some(to) = self.moves.end(&key) {
             self.router().follow_move(key, to, out);
         }
-    }
-
-    /// Handles an update of the members' memory status. Reads may have waited for a keeper that is
-    /// now full, and copies for one that has headroom again.
-    fn set_headroom(&mut self, leased: bool, headroom: Headroom, out: &mut dyn Effects) {
-        self.slots.limit_dropped(&headroom);
-        let reply_cache = &mut self.pending_requests.reply_cache;
-        reply_cache.set_headroom(headroom.for_caches);
-        let before =
-            std::mem::replace(&mut self.cx.headroom, headroom.above(self.slots.bytes())).refusing;
-        let now = &self.cx.headroom.refusing;
-        if now.contains(self.cx.layout.me()) && !before.contains(self.cx.layout.me()) {
-            self.slots.shrink_cache();
-        }
-        if before.iter().any(|id| !now.contains(id)) {
-            self.slots.reopen_copies();
-        }
-        if now.iter().any(|id| !before.contains(id)) {
-            self.revisit_lagging(leased, None, out);
+        if self.activations.refund(self.cx.layout.me(), bytes) {
+            self.admit_waiting(out);
         }
     }
 
@@ -374,7 +340,12 @@ impl Engine {
         self.cx.barrier.resend(&self.cx.layout, out);
     }
 
-    fn revisit_lagging(&mut self, leased: bool, put_by: Option<u64>, out: &mut dyn Effects) {
+    pub(super) fn revisit_lagging(
+        &mut self,
+        leased: bool,
+        put_by: Option<u64>,
+        out: &mut dyn Effects,
+    ) {
         let replies = (&mut self.pending_requests, &mut self.durable);
         owner::revisit_lagging(&self.cx, &mut self.slots, replies, leased, put_by, out);
     }

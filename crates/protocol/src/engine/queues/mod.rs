@@ -1,5 +1,6 @@
 //! The requests, replies and messages that wait, each kind with its limit.
 
+pub(super) mod activations;
 pub(super) mod moves;
 pub(super) mod parked;
 pub(super) mod pending;

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::pending::PendingRequest;
+use crate::engine::request::WorkClass;
 use crate::types::Key;
 
 /// The waiting requests, by key.
@@ -19,6 +20,16 @@ struct UnroutedKey {
     claimed_at: u64,
     /// The shard's count of passivations when the first of these requests arrived.
     passivations: u64,
+}
+
+impl UnroutedKey {
+    /// The most urgent class of the requests.
+    fn class(&self) -> WorkClass {
+        let classes = self.pending.iter().map(|pending| pending.request().class);
+        classes
+            .max_by_key(|class| class.urgency())
+            .unwrap_or_default()
+    }
 }
 
 impl Unrouted {
@@ -63,25 +74,25 @@ impl Unrouted {
     }
 
     /// Records that this node claims `key` now. Returns the [`passivations`](Self::passivations)
-    /// for the claim; none if no request waits.
-    pub(crate) fn record_claim(&mut self, key: &Key, tick: u64) -> Option<u64> {
+    /// and the class for the claim; none if no request waits.
+    pub(crate) fn record_claim(&mut self, key: &Key, tick: u64) -> Option<(u64, WorkClass)> {
         let entry = self.by_key.get_mut(key)?;
         debug_assert!(
             !entry.pending.is_empty(),
             "a key is listed only while requests wait for it"
         );
         entry.claimed_at = tick;
-        Some(entry.passivations)
+        Some((entry.passivations, entry.class()))
     }
 
     pub(crate) fn keys(&self) -> Vec<Key> {
         self.by_key.keys().cloned().collect()
     }
 
-    /// The keys whose last claim is at least `age` ticks old.
-    pub(crate) fn due(&self, tick: u64, age: u64) -> Vec<Key> {
+    /// The keys whose last claim is as many ticks old as their class allows.
+    pub(crate) fn due(&self, tick: u64, age: impl Fn(WorkClass) -> u64) -> Vec<Key> {
         let all = self.by_key.iter();
-        let due = all.filter(|(_, entry)| tick >= entry.claimed_at + age);
+        let due = all.filter(|(_, entry)| tick >= entry.claimed_at + age(entry.class()));
         due.map(|(key, _)| key.clone()).collect()
     }
 

@@ -18,16 +18,23 @@
 //!   others when the copy has arrived.
 //! - *No copy depends on one holder.* Each holder repeats its offer until it is acknowledged. If
 //!   the copy does not arrive in time, the next offer gets the `Want`.
+//! - *A passivation sends a keeper no state.* The record differs from the version before it only by
+//!   its dedup window. So the offer carries that window and the hash of the record. A keeper that
+//!   cannot rebuild the record from them asks for it.
 //!
 //! [`Offers`] owns the copies that this node has asked for. It reads the context.
 
 use std::collections::BTreeMap;
 
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::blob::Blob;
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::{Copied, Msg};
-use crate::stub;
+use crate::engine::slots::Rec;
+use crate::stub::{self, OFFLOAD_BYTES_MIN};
 use crate::types::{Epoch, Key, NodeId};
 
 /// A smaller record is sent at once, since an offer and its answer would save little.
@@ -65,25 +72,40 @@ impl Offers {
     }
 
     /// The offer that replaces a copy, and the size of that copy. None if the copy should be sent.
-    /// After its `Done` a node sends only the Holds of passivations, whose versions are new. A
-    /// stub is always offered, since it is loaded only for a node that wants it.
-    pub(crate) fn make<'a>(
+    /// After its `Done` a node sends only the Holds of passivations, which only a keeper can
+    /// rebuild. A stub is always offered, since it is loaded only for a node that wants it.
+    pub(crate) fn make(
         &self,
         cx: &StepContext,
-        key: &Key,
-        copy: impl FnOnce() -> Option<Copied<'a>>,
+        (key, to): (&Key, &NodeId),
+        copied: Copied<'_>,
     ) -> Option<(Msg, usize)> {
-        let is_offered = |it: &Copied<'_>| match stub::is_stub(it.data) {
-            true => !stub::is_damaged(it.data),
-            false => {
-                it.is_hold && it.data.len() >= self.offered_bytes && !cx.barrier.is_done_sent()
-            }
-        };
         let Copied {
-            gen_, ver, data, ..
-        } = copy().filter(is_offered)?;
-        let key = key.clone();
-        Some((Msg::Offer { key, gen_, ver }, stub::snapshot_len(data)))
+            is_hold,
+            gen_,
+            ver,
+            data,
+        } = copied;
+        let layout = &cx.layout;
+        let may_rebuild = is_hold
+            && data.len() >= OFFLOAD_BYTES_MIN
+            && (cx.barrier.is_done_sent() || gen_ == layout.epoch())
+            && layout.view().has_level(2)
+            && layout.keepers(key, layout.me()).any(|keeper| keeper == to);
+        let window = may_rebuild.then(|| stub::window(data)).flatten();
+        let window = window.filter(|window| window.len() < data.len() / 2);
+        let bytes = window.map_or(stub::snapshot_len(data), <[u8]>::len);
+        let is_offered = match stub::is_stub(data) {
+            true => !stub::is_damaged(data),
+            false => is_hold && data.len() >= self.offered_bytes && !cx.barrier.is_done_sent(),
+        };
+        let offer = || Msg::Offer {
+            key: key.clone(),
+            gen_,
+            ver,
+            window: window.map(|window| (window.into(), xxh3_64(data))),
+        };
+        (is_offered || window.is_some()).then(|| (offer(), bytes))
     }
 
     /// Handles the offer of a version that this node lacks.
@@ -150,6 +172,17 @@ impl Offers {
     }
 }
 
+/// The snapshot of an offered version, from the `record` of the version before it.
+pub(crate) fn rebuild(
+    record: Option<&Rec>,
+    (gen_, ver): (Epoch, u64),
+    window: Option<(Blob, u64)>,
+) -> Option<Blob> {
+    let (window, hash) = window?;
+    let is_base = |rec: &&Rec| (rec.gen_, rec.ver + 1) == (gen_, ver) && !stub::is_stub(&rec.data);
+    stub::with_window(&record.filter(is_base)?.data, &window).filter(|data| xxh3_64(data) == hash)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -166,7 +199,15 @@ mod tests {
     /// Offers a version to the node, and returns the node's answers.
     fn offer(shard: &mut Fixture, from: &str, ver: u64) -> Vec<Msg> {
         let (key, gen_) = (shard.key.clone(), Epoch(1));
-        let effects = shard.hear(from, Msg::Offer { key, gen_, ver });
+        let effects = shard.hear(
+            from,
+            Msg::Offer {
+                key,
+                gen_,
+                ver,
+                window: None,
+            },
+        );
         sent_to(from, &effects).into_iter().cloned().collect()
     }
 

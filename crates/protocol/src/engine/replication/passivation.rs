@@ -49,7 +49,8 @@
 //! memory. A home that is short of memory passivates its own actors at any time. No other node
 //! grants or recovers their keys, and the home keeps the record. Until the home has sent `Done`, it
 //! does not even wait for the keepers: its barrier then waits for the Holds, as it would have
-//! waited for the Puts.
+//! waited for the Puts. While any member has stubs, each home passivates before the barrier, since
+//! its keepers cannot offload the replicas of active actors.
 //!
 //! An actor stays active while a member among the first `b + 1` refuses copies and is not its
 //! keeper. That member may be a keeper of the next owner, which could then answer no call.
@@ -145,12 +146,13 @@ pub(crate) fn may_passivate(
 ) -> bool {
     let (layout, barrier) = (&cx.layout, &cx.barrier);
     let is_under_pressure = !barrier.is_complete() && cx.headroom.short.contains(layout.me());
-    let is_in_time = barrier.is_complete() || is_under_pressure && layout.is_home(key);
+    let frees_memory = || is_under_pressure || cx.headroom.has_stubs();
+    let is_in_time = barrier.is_complete() || frees_memory() && layout.is_home(key);
     // In that case the barrier waits for the record, as it would wait for the owned key.
     let may_lag = is_under_pressure && !barrier.is_done_sent();
     if !is_in_time
         || leave.is_quiescing() && !moves.is_draining(key)
-        || slots.under_replicated() >= PASSIVATING_MAX && !may_lag
+        || slots.under_replicated() >= PASSIVATING_MAX && barrier.is_done_sent()
     {
         return false;
     }
@@ -255,6 +257,7 @@ mod tests {
         let claim = Msg::Claim {
             key: shard.key.clone(),
             passivations: 1,
+            class: Default::default(),
         };
         assert_eq!(sent_to("a@h", &shard.ask(2, request(2))), [&claim]);
         assert_eq!(shard.granted(0, "", 0), []);

@@ -61,7 +61,7 @@ impl Derived {
     /// Whether an indexed state needs wake-ups.
     #[inline]
     fn needed_wake_ups(&self, data: &[u8]) -> bool {
-        !self.wake_ups.is_empty() && snapshot::needs_wake_ups(data)
+        !self.wake_ups.is_empty() && stub::needs_wake_ups(data)
     }
 
     /// Indexes a new state of `key`. `needed_wake_ups` refers to the last one.
@@ -71,7 +71,7 @@ impl Derived {
             return;
         }
         self.timers.update(&key, data);
-        if snapshot::needs_wake_ups(data) != needed_wake_ups {
+        if stub::needs_wake_ups(data) != needed_wake_ups {
             self.wake_ups.set(&key, !needed_wake_ups);
         }
     }
@@ -199,6 +199,15 @@ impl Inventory {
 
     pub(super) fn wake_ups(&mut self) -> &mut WakeUpIndex {
         &mut self.derived.wake_ups
+    }
+
+    /// The due time of the next timer that waits for memory, and the ticks that wake-ups have
+    /// waited.
+    pub(super) fn waiting_work(&self) -> (Option<u64>, u64) {
+        (
+            self.derived.timers.first_waiting_due(),
+            self.derived.wake_ups.paused_ticks(),
+        )
     }
 
     pub(super) fn paused_actors(&self) -> &BTreeSet<Key> {

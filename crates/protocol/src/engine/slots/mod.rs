@@ -262,7 +262,12 @@ impl Slots {
         if takes(true) && takes(false) {
             return true;
         }
+        let is_admitted = self.offload_counts().records > 0
+            && (!copied.is_hold || cx.barrier.is_complete() || copied.gen_ == cx.layout.epoch())
+            && cx.layout.view().has_level(2)
+            && !cx.planted.has(Defect::AdmittedCopyRefused);
         match self.inventory.table().find(key.0).map(Slot::data) {
+            Some(_) if is_admitted => true,
             Some(kept) if copied.data.len() <= kept.len() + WINDOW_GROWTH_MAX => true,
             kept => takes(kept.is_none() && !is_awaited && !is_tombstone(copied.data)),
         }
@@ -483,7 +488,23 @@ impl Slots {
         let mut keys = self.inventory.wake_ups().tick(cx.layout.epoch(), bytes_max);
         keys.retain(|key| cx.layout.is_home(key) && cx.layout.serves());
         keys.retain(|key| !self.is_unavailable(cx, key));
-        if self.inventory.wake_ups().is_fast() {
+        let is_fast = self.inventory.wake_ups().is_fast();
+        // An actor that was active in this view has told its node.
+        let is_repeated = |rec: &Rec| rec.gen_ == cx.layout.epoch();
+        let stays_offloaded = |rec: &Rec| {
+            stub::is_stub(&rec.data)
+                && (is_fast && is_repeated(rec)
+                    || stub::is_paused(&rec.data)
+                    || cx.planted.has(Defect::StubNotWoken))
+        };
+        keys.retain(|key| {
+            !self
+                .unswept()
+                .get(key)
+                .and_then(Slot::as_rec)
+                .is_some_and(stays_offloaded)
+        });
+        if is_fast {
             let is_member = |owner: &Arc<NodeId>| cx.layout.view().contains(owner);
             keys.retain(|key| match self.inventory.table().get(key) {
                 Some(Slot::Rec(rec)) => !rec.owner.as_ref().is_some_and(is_member),
@@ -492,11 +513,21 @@ impl Slots {
             });
         }
         let with_size = |key| match self.inventory.table().get(&key) {
-            Some(Slot::Rec(rec)) => (key, rec.data.len()),
-            Some(Slot::Own(_)) | None => (key, 0),
+            Some(Slot::Rec(rec)) if is_repeated(rec) => (key, stub::snapshot_len(&rec.data)),
+            Some(_) | None => (key, 0),
         };
         let due = keys.into_iter().map(with_size).collect();
         self.inventory.wake_ups().limit(due, bytes_max)
+    }
+
+    /// Makes the next wake-ups begin with `key`, for which there is no memory yet.
+    pub(super) fn pause_wake_ups_at(&mut self, key: &Key) {
+        self.inventory.wake_ups().pause_at(key);
+    }
+
+    /// See [`Inventory::waiting_work`].
+    pub(super) fn waiting_work(&self) -> (Option<u64>, u64) {
+        self.inventory.waiting_work()
     }
 
     /// The keys of the slots whose actors an import has paused.

@@ -9,7 +9,7 @@ use super::slot::{Rec, Slot};
 use super::sweep::ReleaseActor;
 use crate::engine::effect::Effects;
 use crate::snapshot::is_tombstone;
-use crate::stub;
+use crate::stub::{self, Stub};
 use crate::types::{ActorKind, Epoch, Key};
 
 /// The ownerless records that a disk holds for one shard.
@@ -57,6 +57,37 @@ impl RecoveredRecords {
             let own = self.inventory.table().get(&key);
             if own.is_none_or(|own| rank(own) < rank(&slot)) {
                 self.put(&key, gen_, ver, slot.data());
+            }
+        }
+    }
+
+    /// Offloads records of about `bytes`, so that a store fits into memory while it is read.
+    /// `write` makes their snapshots durable, and returns their stubs. Without `with_work`, records
+    /// with sends, high-water marks or jobs stay.
+    pub fn offload(
+        &mut self,
+        bytes: usize,
+        with_work: bool,
+        write: impl FnOnce(&[&[u8]]) -> Vec<Option<Stub>>,
+    ) {
+        let (mut keys, mut snapshots, mut total) = (Vec::new(), Vec::new(), 0);
+        let hashes = self.inventory.offloaded().offloadable_after(0);
+        for (key, slot) in hashes.flat_map(|(hash, _)| self.inventory.table().with_hash(hash)) {
+            if total >= bytes {
+                break;
+            }
+            if stub::may_replace(slot.data()) && (with_work || !stub::needs_wake_ups(slot.data())) {
+                total += slot.data().len();
+                keys.push(key);
+                snapshots.push(slot.data());
+            }
+        }
+        if keys.is_empty() {
+            return;
+        }
+        for (key, stub) in keys.iter().zip(write(&snapshots)) {
+            if let Some(stub) = stub {
+                self.inventory.set_data(key, &stub.to_blob());
             }
         }
     }

@@ -12,6 +12,9 @@ use crate::engine::messages::{KeyVersion, Msg};
 use crate::stub::Stub;
 use crate::types::{Epoch, Key, NodeId};
 
+/// See [`Slots::mean_record_bytes`].
+const UNKNOWN_RECORD_BYTES: usize = 1 << 20;
+
 /// Loads. A view change does not alter a snapshot, so no key need be swept.
 impl Slots {
     /// The snapshot of `key`, which is empty if there is none. For a stub, a load begins.
@@ -113,8 +116,9 @@ impl Slots {
 
 /// Offloading.
 impl Slots {
-    pub(crate) fn choose_to_offload(&mut self, bytes: usize) -> Vec<(Key, Blob)> {
-        self.offloads.choose(&mut self.inventory, bytes)
+    pub(crate) fn choose_to_offload(&mut self, cx: &StepContext, bytes: usize) -> Vec<(Key, Blob)> {
+        self.offloads
+            .choose(&mut self.inventory, bytes, cx.layout.view().has_level(2))
     }
 
     pub(crate) fn choose_to_clean(&mut self, files: &[u32], bytes: usize) -> Vec<(Key, Blob)> {
@@ -128,6 +132,15 @@ impl Slots {
 
     pub(crate) fn offload_counts(&self) -> OffloadCounts {
         self.inventory.offloaded().counts()
+    }
+
+    /// The mean size of the records here, as an estimate for one that is not. A shard without
+    /// records assumes a large one.
+    pub(crate) fn mean_record_bytes(&self) -> usize {
+        let total = self.inventory.bytes() + self.offload_counts().bytes as usize;
+        total
+            .checked_div(self.actors())
+            .unwrap_or(UNKNOWN_RECORD_BYTES)
     }
 
     /// How the records and the cache use the value files. None while the cache is awaited.

@@ -130,7 +130,15 @@ fn a_restore_ends_the_wait_for_the_store_cache() {
     restore(&mut shard);
     let (key, gen_, ver) = (shard.key.clone(), Epoch(1), 2);
     let want = Msg::Want { key: key.clone() };
-    let effects = shard.hear("b@h", Msg::Offer { key, gen_, ver });
+    let effects = shard.hear(
+        "b@h",
+        Msg::Offer {
+            key,
+            gen_,
+            ver,
+            window: None,
+        },
+    );
     assert!(sent_to("b@h", &effects).contains(&&want), "{effects:?}");
 }
 

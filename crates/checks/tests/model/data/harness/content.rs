@@ -212,6 +212,7 @@ impl Content {
             | Msg::Synced(_)
             | Msg::Fetch(_)
             | Msg::Fetched(..)
+            | Msg::Overloaded { .. }
             | Msg::NotKnown(_)
             | Msg::AskOpenIds
             | Msg::OpenIds(_)
@@ -235,6 +236,7 @@ impl Content {
             Self::Claim { passivations } => Msg::Claim {
                 key,
                 passivations: passivations.into(),
+                class: Default::default(),
             },
             Self::OwnerIs { owner } => Msg::OwnerIs {
                 key,
@@ -277,6 +279,7 @@ impl Content {
                 key,
                 gen_: at.epoch(),
                 ver: at.ver.into(),
+                window: None,
             },
             Self::Want => Msg::Want { key },
             Self::CachedReply { token, op, val } => Msg::CachedReply {
