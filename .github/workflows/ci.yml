@@ -18,7 +18,7 @@ permissions:
 jobs:
   stages:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 150
     # The tests need Debian, and root for namespaces, mounts and a Docker engine of their own.
     container:
       image: rust:1.95-bookworm
@@ -26,7 +26,7 @@ jobs:
       volumes: [/var/lib/docker]
     env:
       # Without stages, the script chooses them by the version.
-      STAGES: ${{ github.event_name == 'schedule' && 'deep image' || inputs.stages }}
+      STAGES: ${{ github.event_name == 'schedule' && 'deep offloaded image' || inputs.stages }}
     defaults:
       run:
         shell: bash

@@ -44,6 +44,12 @@ pub fn ballast() -> &'static Path {
     BUILT.get_or_init(|| build(cargo(root()).args(["--test", "ballast"]), "ballast"))
 }
 
+/// The application of the tests of work on offloaded actors.
+pub fn dossiers() -> &'static Path {
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    BUILT.get_or_init(|| build(cargo(root()).args(["--test", "dossiers"]), "dossiers"))
+}
+
 /// The application of the tests of upgrades.
 pub fn wallets() -> &'static Path {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
@@ -71,11 +77,12 @@ pub fn previous_release() -> &'static Path {
 }
 
 /// Builds all of these programs, and returns their paths.
-pub fn build_all() -> [&'static Path; 6] {
+pub fn build_all() -> [&'static Path; 7] {
     [
         bank(),
         notes(),
         ballast(),
+        dossiers(),
         wallets(),
         previous_wallets(),
         previous_release(),

@@ -11,6 +11,7 @@ mod disks;
 mod endpoints;
 mod export;
 mod network;
+mod offloaded;
 mod operation;
 mod shell;
 mod upgrades;

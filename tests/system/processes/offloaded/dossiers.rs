@@ -1,0 +1,210 @@
+//! Three nodes of `programs/dossiers.rs`, each of which holds more than its memory budget.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use serde_json::{Value, json};
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::http::{Request, http_addr, with_http};
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::{memory, programs, wait_until};
+
+pub(super) const BUDGET: u64 = 64 << 20;
+pub(super) const STATE_BYTES: usize = 100_000;
+pub(super) const ACTORS: usize = 1_200;
+
+/// So many further actors get only the writes of the bystander.
+const BYSTANDERS: usize = 100;
+
+/// The clients use the first two nodes, and the faults hit the last.
+const NODES: [&str; 3] = ["a", "b", "c"];
+
+/// How many clients of each node make an ordinary load.
+const CLIENTS: usize = 8;
+
+pub(super) struct Dossiers {
+    cluster: Cluster,
+    /// How long it took to write each actor once.
+    pub(super) fill_time: Duration,
+    /// The highest resident size of any node.
+    peak: AtomicU64,
+    /// Counts the requests, to give each an id.
+    requests: AtomicU64,
+}
+
+impl Dossiers {
+    /// Starts the nodes, and creates the actors.
+    pub(super) fn start() -> Self {
+        let cluster = Cluster::empty(Sandbox::new());
+        cluster.add_all(NODES.map(|name| {
+            with_http(&cluster.sandbox, cluster.spec_among(name, &NODES))
+                .program(programs::dossiers())
+                .option("--memory-max", &BUDGET.to_string())
+                .option("--http-drain", "0")
+                .env("SHARED_DIR", &cluster.sandbox.path("").to_string_lossy())
+        }));
+        cluster.wait_serving();
+        let mut nodes = Self {
+            cluster,
+            fill_time: Duration::ZERO,
+            peak: AtomicU64::new(0),
+            requests: AtomicU64::new(0),
+        };
+        let began = Instant::now();
+        nodes.call(
+            0..ACTORS + BYSTANDERS,
+            &json!({"Append": STATE_BYTES}),
+            0,
+            CLIENTS,
+        );
+        nodes.fill_time = began.elapsed();
+        nodes
+    }
+
+    /// A file that the nodes see too.
+    pub(super) fn file(&self, name: &str) -> PathBuf {
+        self.cluster.sandbox.path(name)
+    }
+
+    pub(super) fn ask(&self, command: &str) -> String {
+        self.cluster.node("a").lines(command).join("\n")
+    }
+
+    /// Gives each of these actors an order, from so many clients on each of two nodes.
+    pub(super) fn call(&self, numbers: Range<usize>, order: &Value, work: u8, clients: usize) {
+        for reply in self.replies(numbers, order, work, clients) {
+            assert!(reply.parse::<u64>().is_ok(), "{order} has failed: {reply}");
+        }
+    }
+
+    pub(super) fn call_all(&self, order: &Value, work: u8) {
+        self.call(0..ACTORS, order, work, CLIENTS);
+    }
+
+    /// Gives an order to an actor that passes the work on to all others.
+    pub(super) fn call_herald(&self, order: &Value, work: u8) {
+        let herald = ACTORS + BYSTANDERS;
+        self.call(herald..herald + 1, order, work, 1);
+    }
+
+    /// Grows the state of the next bystander, without a retry.
+    pub(super) fn write_as_bystander(&self) {
+        let number = ACTORS + self.requests.fetch_add(1, Relaxed) as usize % BYSTANDERS;
+        let each =
+            json!({"keys": [number.to_string()], "order": {"Append": 1}, "work": 0, "clients": 1});
+        assert_eq!(self.post("b", &each), "0\n", "the write of a bystander");
+    }
+
+    pub(super) fn wait_reported(&self, work: u8) {
+        wait_until("the work has reached all actors", || {
+            self.reported(work) == ACTORS
+        });
+    }
+
+    /// Waits while the work reaches further actors. Returns whether it has reached all.
+    pub(super) fn is_reported_unless_stalled(&self, work: u8) -> bool {
+        let mut before = None;
+        while before != Some(self.reported(work)) {
+            before = Some(self.reported(work));
+            thread::sleep(Duration::from_secs(1));
+        }
+        before == Some(ACTORS)
+    }
+
+    pub(super) fn assert_done_once(&self, work: u8) {
+        self.cluster.wait_serving();
+        // A handler reports before its change is committed, and may have to run again.
+        wait_until("no work is lost", || {
+            let counts = self.replies(0..ACTORS, &json!("Read"), work, CLIENTS);
+            let wrong = counts
+                .iter()
+                .find(|count| !["0", "1"].contains(&count.as_str()));
+            assert_eq!(
+                wrong, None,
+                "work has taken effect twice, or a read has failed"
+            );
+            counts.iter().all(|count| count == "1")
+        });
+    }
+
+    pub(super) fn sample_memory(&self) {
+        for node in self.cluster.nodes() {
+            // The node may just have ended.
+            let bytes = memory::bytes(node.pid(), "RssAnon").unwrap_or(0);
+            self.peak.fetch_max(bytes, Relaxed);
+        }
+    }
+
+    pub(super) fn take_peak(&self) -> u64 {
+        self.peak.swap(0, Relaxed)
+    }
+
+    pub(super) fn cold_start(&self) {
+        let nodes = self.cluster.nodes();
+        nodes[0].ask_to_exit("stop_all");
+        for node in &nodes {
+            assert_eq!(node.wait_for_end().code(), Some(0));
+        }
+        self.cluster
+            .add_all(nodes.iter().map(|node| node.spec.clone()));
+        self.cluster.wait_serving();
+    }
+
+    /// Returns before the node has joined again.
+    pub(super) fn kill_and_restart_one(&self) {
+        self.cluster.restart(&self.cluster.kill9("c"));
+    }
+
+    /// Blocks the reads and the writes of one disk for a moment.
+    pub(super) fn stall_one_disk(&self) {
+        let fault = self.cluster.data("c").join("c.disk/fault");
+        fs::write(&fault, "slow").expect("a store");
+        thread::sleep(Duration::from_millis(200));
+        fs::remove_file(fault).expect("a file");
+    }
+
+    fn reported(&self, work: u8) -> usize {
+        let keys = fs::read_to_string(self.file(&format!("done-{work}"))).unwrap_or_default();
+        BTreeSet::from_iter(keys.lines()).len()
+    }
+
+    fn replies(
+        &self,
+        numbers: Range<usize>,
+        order: &Value,
+        work: u8,
+        clients: usize,
+    ) -> Vec<String> {
+        let id = self.requests.fetch_add(1, Relaxed);
+        let through = |at: usize| {
+            let keys = Vec::from_iter(
+                numbers
+                    .clone()
+                    .skip(at)
+                    .step_by(2)
+                    .map(|number| number.to_string()),
+            );
+            let each =
+                json!({"keys": keys, "order": order, "work": work, "clients": clients, "id": id});
+            self.post(NODES[at], &each)
+        };
+        let lines = thread::scope(|scope| {
+            let second = scope.spawn(|| through(1));
+            through(0) + &second.join().expect("its replies")
+        });
+        assert_eq!(lines.lines().count(), numbers.len(), "{lines}");
+        lines.lines().map(str::to_owned).collect()
+    }
+
+    fn post(&self, node: &str, each: &Value) -> String {
+        let request = Request::new("POST /each").json(&each.to_string());
+        let response = request.send(http_addr(&self.cluster.sandbox, node));
+        response
+            .and_then(|mut response| response.text())
+            .expect("a response")
+    }
+}

@@ -1,0 +1,215 @@
+//! Each source of work reaches all actors at once, on nodes that hold more than their memory. A
+//! row of the table is a source, and a column is a condition of the cluster. Each cell checks that:
+//!
+//! - no process exceeds its budget
+//! - the work ends, and takes effect exactly once
+//! - each write of a bystander succeeds at its first try
+//!
+//! The depth `deep` runs all cells, and `ONLY=timers` one row. A new source of work gets a row.
+
+mod dossiers;
+
+use std::fs;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use serde_json::json;
+use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::wait_until;
+
+use dossiers::{ACTORS, BUDGET, Dossiers, STATE_BYTES};
+
+/// A source of work. Both functions get the number of the work.
+struct Source {
+    name: &'static str,
+    /// Stores the work, before the condition begins.
+    prepare: fn(&Dossiers, u8),
+    /// Returns when the work has reached all actors.
+    run: fn(&Dossiers, u8),
+}
+
+const SOURCES: [Source; 9] = [
+    Source {
+        name: "calls",
+        prepare: |_, _| {},
+        run: |nodes, work| nodes.call(0..ACTORS, &json!("Do"), work, ACTORS),
+    },
+    Source {
+        name: "calls of handlers",
+        prepare: |_, _| {},
+        run: |nodes, work| {
+            nodes.call(
+                0..ACTORS / 2,
+                &json!({"CallOther": ACTORS / 2}),
+                work,
+                ACTORS,
+            )
+        },
+    },
+    Source {
+        name: "casts",
+        prepare: |_, _| {},
+        run: |nodes, work| {
+            // A cast may be lost.
+            wait_until("each actor has got a cast", || {
+                nodes.call_herald(&json!({"CastToAll": ACTORS}), work);
+                nodes.is_reported_unless_stalled(work)
+            });
+        },
+    },
+    Source {
+        name: "timers",
+        prepare: |nodes, work| {
+            let due = (SystemTime::now() + nodes.fill_time).duration_since(UNIX_EPOCH);
+            nodes.call_all(
+                &json!({"SetTimer": due.expect("a time").as_secs() + 3}),
+                work,
+            );
+        },
+        run: Dossiers::wait_reported,
+    },
+    Source {
+        name: "sends",
+        prepare: |nodes, work| nodes.call_herald(&json!({"SendToAll": ACTORS}), work),
+        run: Dossiers::wait_reported,
+    },
+    Source {
+        name: "jobs",
+        prepare: |nodes, work| {
+            fs::write(nodes.file("gate"), "").expect("a file");
+            nodes.call_all(&json!("StartJob"), work);
+        },
+        run: |nodes, work| {
+            fs::remove_file(nodes.file("gate")).expect("a file");
+            nodes.wait_reported(work);
+        },
+    },
+    Source {
+        name: "streams",
+        prepare: |_, _| {},
+        run: |nodes, work| {
+            nodes.call_all(&json!("Follow"), work);
+            nodes.call_all(&json!("Emit"), work);
+            nodes.wait_reported(work);
+        },
+    },
+    Source {
+        name: "import",
+        prepare: |nodes, work| {
+            let text = "x".repeat(STATE_BYTES);
+            let state = format!(r#"{{"text":"{text}","done":[{work}]}}"#);
+            let line = |key| format!(r#"{{"type":"dossier","key":"{key}","state":{state}}}"#);
+            fs::write(
+                nodes.file("lines"),
+                Vec::from_iter((0..ACTORS).map(line)).join("\n"),
+            )
+            .expect("a file");
+        },
+        run: |nodes, _| {
+            let answer = nodes.ask(&format!(
+                "import {} --replace",
+                nodes.file("lines").display()
+            ));
+            assert!(answer.contains(&format!("replaced {ACTORS}")), "{answer}");
+        },
+    },
+    Source {
+        name: "migration",
+        prepare: |nodes, work| {
+            fs::write(nodes.file("migration"), work.to_string()).expect("a file");
+            nodes.cold_start();
+        },
+        run: |nodes, _| {
+            // A view change interrupts the command.
+            wait_until("all states are migrated", || {
+                !nodes.ask("migrate dossier").contains("error")
+            });
+        },
+    },
+];
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Condition {
+    Running,
+    ColdStart,
+    /// A node is killed, and joins again. So repair is a source of work in each of these cells.
+    Failover,
+    SlowDisk,
+}
+
+#[test]
+#[ignore = "slow"]
+fn work_stays_within_the_budget_of_a_running_cluster() {
+    check_column(Condition::Running, "streams");
+}
+
+#[test]
+#[ignore = "slow"]
+fn work_stays_within_the_budget_after_a_cold_start() {
+    check_column(Condition::ColdStart, "jobs");
+}
+
+#[test]
+#[ignore = "slow"]
+fn work_stays_within_the_budget_during_a_failover() {
+    check_column(Condition::Failover, "sends");
+}
+
+#[test]
+#[ignore = "slow"]
+fn work_stays_within_the_budget_beside_a_slow_disk() {
+    check_column(Condition::SlowDisk, "timers");
+}
+
+/// Checks the cells of one condition. Below the depth `deep`, that is only the `usual` source.
+fn check_column(condition: Condition, usual: &str) {
+    let only = std::env::var("ONLY").ok();
+    let only = only.as_deref().or(at_depth(Some(usual), Some(usual), None));
+    let nodes = Dossiers::start();
+    for (work, source) in (1..).zip(&SOURCES) {
+        if only.is_none_or(|name| name == source.name) {
+            let began = Instant::now();
+            let sample = || nodes.sample_memory();
+            beside(sample, || check_cell(&nodes, condition, source, work));
+            let percent = 100 * nodes.take_peak() / BUDGET;
+            println!(
+                "{}, {condition:?}: {percent} % of the budget, {:.0?}",
+                source.name,
+                began.elapsed()
+            );
+            assert!(percent < 100, "a node has exceeded its budget");
+        }
+    }
+}
+
+fn check_cell(nodes: &Dossiers, condition: Condition, source: &Source, work: u8) {
+    (source.prepare)(nodes, work);
+    match condition {
+        Condition::Running | Condition::SlowDisk => {}
+        Condition::ColdStart => nodes.cold_start(),
+        Condition::Failover => nodes.kill_and_restart_one(),
+    }
+    let run = || beside(|| nodes.write_as_bystander(), || (source.run)(nodes, work));
+    match condition {
+        Condition::SlowDisk => beside(|| nodes.stall_one_disk(), run),
+        _ => run(),
+    }
+    nodes.assert_done_once(work);
+}
+
+/// Repeats `step` on another thread, until `main` has ended.
+fn beside(step: impl Fn() + Sync, main: impl FnOnce() + Send) {
+    let has_ended = AtomicBool::new(false);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            while !has_ended.load(Relaxed) {
+                step();
+                thread::sleep(Duration::from_millis(30));
+            }
+        });
+        let result = scope.spawn(main).join();
+        has_ended.store(true, Relaxed);
+        result.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    });
+}
