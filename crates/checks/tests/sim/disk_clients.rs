@@ -22,9 +22,6 @@ const STEP: u64 = 20;
 /// The timeout of a client.
 const TIMEOUT_MS: u64 = 700;
 
-/// For how long an unanswered deletion may still be executed.
-const LATE: u64 = 15_000;
-
 /// A cluster with disks, and its clients.
 pub struct Run {
     pub cluster: Cluster,
@@ -290,19 +287,21 @@ impl Run {
             deletes,
             ..Call::write(client.key, cluster.clients.op())
         };
+        let is_durable = !self.swaps_stores && cluster.rng.percent(30);
+        let since = is_durable.then(|| cluster.durable_since(process));
+        let epoch = cluster.processes[&process].members.view().epoch;
+        let token = cluster.ask_durably(process, &call, since.unwrap_or_default());
         if deletes {
             cluster
                 .checker
                 .on_disk
-                .may_delete(at, call.op, cluster.now + LATE);
+                .asks_to_delete(token, (at, call.op), cluster.now);
         }
-        let is_durable = !self.swaps_stores && cluster.rng.percent(30);
-        let since = is_durable.then(|| cluster.durable_since(process));
         Some(Doing::Waits(Asked {
             since,
             at: cluster.now,
-            epoch: cluster.processes[&process].members.view().epoch,
-            token: cluster.ask_durably(process, &call, since.unwrap_or_default()),
+            epoch,
+            token,
             process,
             call,
         }))

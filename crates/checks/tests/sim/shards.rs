@@ -81,6 +81,7 @@ impl Cluster {
         };
         let mut ended = Vec::new();
         match &input {
+            Input::Call { token, .. } => self.checker.on_disk.receives_call(*token, self.now),
             Input::Repair => driven.will_repair = false,
             Input::Quiesce => driven.is_quiescing = true,
             Input::Reset { me, .. } => {

@@ -17,6 +17,9 @@ use statekeeper_protocol::types::Epoch;
 
 use super::{OpId, Verdict};
 
+/// For how long an unanswered deletion may still be executed, once its node has it.
+const LATE_MS: u64 = 15_000;
+
 /// A state that a client has read.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
@@ -44,6 +47,8 @@ pub struct OnDisk {
     excused_until: u64,
     /// For each key, until when each deletion that was sent may be executed.
     deletions: BTreeMap<usize, BTreeMap<OpId, u64>>,
+    /// The key and the operation of each deletion, by its token.
+    deletion_tokens: BTreeMap<u64, (usize, OpId)>,
     /// The operations whose keys were unavailable.
     rejected: BTreeSet<OpId>,
     /// The latest epoch in which a client was answered, and when.
@@ -75,6 +80,19 @@ impl OnDisk {
     pub fn is_rejected(&mut self, key: usize, op: OpId) {
         self.rejected.insert(op);
         self.deletions.entry(key).or_default().remove(&op);
+    }
+
+    /// A client sends a deletion, with its key and its operation.
+    pub fn asks_to_delete(&mut self, token: u64, deletion: (usize, OpId), now: u64) {
+        self.deletion_tokens.insert(token, deletion);
+        self.receives_call(token, now);
+    }
+
+    /// A shard gets a call. If its node was paused, the client may have sent it long ago.
+    pub fn receives_call(&mut self, token: u64, now: u64) {
+        if let Some(&(key, op)) = self.deletion_tokens.get(&token) {
+            self.may_delete(key, op, now + LATE_MS);
+        }
     }
 
     /// That deletion may be executed until then.
