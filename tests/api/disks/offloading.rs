@@ -337,11 +337,11 @@ async fn beside_one_full_disk_overwrites_end_with_full_and_reads_go_on() -> Res 
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_cold_start_offloads_the_snapshots_of_its_log_that_do_not_fit() -> Res {
-    const ALL: Range<usize> = 0..3 * FILLING / 2;
+    const ALL: Range<usize> = 0..2 * FILLING;
     static MEMORY_MAX: AtomicU64 = AtomicU64::new(BUDGET);
     let _turn = TURN.lock().await;
     let builder = |config| limited(config).memory_max(MEMORY_MAX.load(Relaxed));
-    let (cluster, _) = start_with_data(2, builder).await?;
+    let (cluster, _) = three_with_data(builder).await?;
     // With the larger budget all states stay in memory, and so in the log.
     for (letter, next_budget) in [('a', 16 * BUDGET), ('b', BUDGET)] {
         write(&cluster.node(0), ALL, letter).await?;
