@@ -104,6 +104,8 @@ fn simulate(rng: &mut Rng, source: &str, condition: &str, planted: Planted) -> R
         }
         if condition == "failover" && now_ms == fault_at {
             world.lose_last_node();
+            // A call that was on the lost node is on probation, and waits for all copies.
+            world.nodes[1].forget_calls();
         }
         if let Some(node) = world.nodes.iter().find(|node| node.used() > BUDGET) {
             return Err(format!("M2: {} exceeds its budget at {now_ms}", node.id));

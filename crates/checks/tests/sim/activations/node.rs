@@ -126,6 +126,10 @@ impl Node {
         !self.calls.is_empty()
     }
 
+    pub fn forget_calls(&mut self) {
+        self.calls.clear();
+    }
+
     pub fn install(&mut self, view: &View) {
         self.ledger.install(&self.id, view);
         for shard in 0..SHARDS {
