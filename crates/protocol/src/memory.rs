@@ -42,6 +42,7 @@ use super::SHARDS;
 use super::codec::is_default;
 use super::engine::{ActivationCredit, Headroom, WorkClass};
 use super::placement::{Placement, mix};
+use super::stub::OFFLOAD_BYTES_MIN;
 use super::types::{Key, NodeId};
 use super::view::View;
 
@@ -325,7 +326,7 @@ struct Account {
     usage: Option<Usage>,
     /// By how many bytes the writes of this node may still grow the member's memory.
     credit: u64,
-    /// The portion of the credit that the growth by background work leaves to clients.
+    /// The portion of the credit that large growth by background work leaves to clients.
     for_clients: u64,
     /// The credit of the writes that draw on the reserve. None if the reserve is used up.
     reserve_credit: Option<u64>,
@@ -419,7 +420,9 @@ impl MemoryLedger {
         let accounts = peers.map(|(_, account)| account).chain([&mut self.own]);
         let accounts: smallvec::SmallVec<[_; 4]> =
             accounts.filter(|it| it.usage.is_some()).collect();
-        let usable = |account: &Account| match grows && class.is_background() {
+        // The refusal of a few bytes would waste an activation, or drop a cast.
+        let yields = grows && class.is_background() && cost.adds >= OFFLOAD_BYTES_MIN as u64;
+        let usable = |account: &Account| match yields {
             true => account.credit.saturating_sub(account.for_clients),
             false => account.credit,
         };
