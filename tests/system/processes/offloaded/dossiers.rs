@@ -145,7 +145,8 @@ impl Dossiers {
 
     pub(super) fn cold_start(&self) {
         let nodes = self.cluster.nodes();
-        nodes[0].ask_to_exit("stop_all");
+        // The node may end before its answer is complete.
+        let _ = nodes[0].try_ask("stop_all");
         for node in &nodes {
             assert_eq!(node.wait_for_end().code(), Some(0));
         }
