@@ -289,7 +289,7 @@ pub(crate) fn is_plain(request: &Request) -> bool {
     request.call().first() == Some(&CALL)
 }
 
-/// Who waits for a request. `is_internal`: whether it comes from an actor or a task of the node.
+/// The class of a request. `is_internal`: whether it comes from an actor or a task of the node.
 #[inline]
 pub(crate) fn class_of(request: &Request, is_internal: bool) -> WorkClass {
     match request.call().first().copied() {

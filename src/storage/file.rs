@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::protocol::stub::{Stub, is_stub};
 
-/// What a file may contain. A file has the earliest format that fits, so that as many releases as
+/// The format of a log file. A file has the earliest format that fits, so that as many releases as
 /// possible read it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) enum FileFormat {

@@ -548,7 +548,7 @@ impl MemoryLedger {
         }
     }
 
-    /// What the report of a member grants each shard of this node. Between two pings, the member's
+    /// The credit that a member's report grants each local shard. Between two pings, the member's
     /// own homes get a third of its headroom, in two samples. Its peers share another third.
     fn activation_credit(&self, member: &NodeId, usage: &Usage, is_own: bool) -> ActivationCredit {
         let shares = 3 * SHARDS * if is_own { 2 } else { self.peers.len() };

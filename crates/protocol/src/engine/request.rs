@@ -48,12 +48,12 @@ pub struct Request {
     /// shard can release such a reply.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_durable: bool,
-    /// Who waits for the request.
+    /// The class of work, which selects the credit for an activation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub class: WorkClass,
 }
 
-/// Who waits for a request. That decides which credit its activation uses: see `activations.rs`.
+/// The kind of caller of a request. It selects the credit for an activation: see `activations.rs`.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]

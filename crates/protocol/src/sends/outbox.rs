@@ -451,7 +451,7 @@ impl SendState {
     }
 
     /// The hashes of the receivers that get a batch, and the last of them. None if all get one.
-    /// They take turns, so that those that are away starve no others.
+    /// The receivers take turns, so that unreachable ones starve no others.
     fn choose_receivers(&self, asked: &Collect) -> Option<(BTreeSet<u64>, u64)> {
         let count_max = asked.batches_max? as usize;
         if self.outbox.len() <= count_max {

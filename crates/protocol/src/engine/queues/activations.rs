@@ -89,7 +89,7 @@ pub(crate) struct Activation {
     is_on_first_host: bool,
 }
 
-/// Who wants an activation.
+/// The source of a claim for an activation.
 #[derive(Clone, Copy)]
 pub(crate) enum Claimant<'a> {
     /// The requests that wait at the home.
@@ -124,7 +124,7 @@ pub(crate) type ClaimedKey = (Key, BTreeMap<NodeId, u64>);
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Balance {
     credit: ActivationCredit,
-    /// What is left for clients, for background work, and of the reserve. A debt is negative.
+    /// The remaining credit of clients, of background work, and of the reserve. A debt is negative.
     bytes: [i64; 3],
 }
 
