@@ -11,7 +11,7 @@ use statekeeper::Version;
 use statekeeper::transfer::{
     BATCH_ACTORS_MAX, Imported, NOT_UNDERSTOOD, PAGE_TYPES, Saved, TransferReply, TransferRequest,
 };
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 use super::client::{TransferClient, run_blocking, unexpected};
 use super::line;
@@ -344,6 +344,21 @@ impl BatchesInFlight {
         let Some(ended) = self.tasks.join_next().await else {
             return Ok(false);
         };
+        let result = self.add_outcomes(ended, tally);
+        // An error says how many actors have arrived, so it waits for the other batches.
+        while result.is_err()
+            && let Some(ended) = self.tasks.join_next().await
+        {
+            let _ = self.add_outcomes(ended, tally);
+        }
+        result.map(|()| true)
+    }
+
+    fn add_outcomes(
+        &mut self,
+        ended: Result<EndedBatch, JoinError>,
+        tally: &mut ImportTally,
+    ) -> Result<(), String> {
         let ended = ended.map_err(|error| error.to_string())?;
         self.bytes -= ended.bytes;
         self.has_begun = true;
@@ -355,11 +370,7 @@ impl BatchesInFlight {
         tally.refused.merge(ended.tally.refused);
         tally.unreadable.merge(ended.tally.unreadable);
         tally.to_resume.extend(ended.tally.to_resume);
-        if ended.result.is_err() {
-            // The error says how many actors have arrived.
-            while Box::pin(self.end_next(tally)).await == Ok(true) {}
-        }
-        ended.result.map(|()| true)
+        ended.result
     }
 }
 
