@@ -369,10 +369,10 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
             ver,
             window: rng.percent(50).then_some((data, token)),
         },
-        34 => Msg::Overloaded { key },
         27 => Msg::Want { key },
         28 => Msg::Sync(KeyVersion { key, gen_, ver }),
         29 => Msg::Synced(KeyVersion { key, gen_, ver }),
+        30 => Msg::Overloaded { key },
         _ => Msg::Located {
             token,
             found: Some(Located {
