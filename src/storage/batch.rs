@@ -17,8 +17,7 @@
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::file::FileFormat;
-use super::file::seed;
+use super::file::{FileFormat, seed};
 use crate::protocol::codec;
 use crate::protocol::durability::Manifest;
 use crate::protocol::engine::{RecordSink, WindowUpdate};

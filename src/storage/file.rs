@@ -14,7 +14,7 @@ use std::ops::Range;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::protocol::stub::{Stub, is_stub};
+use crate::protocol::stub::{is_stub, needs_wake_ups};
 
 /// The format of a log file. A file has the earliest format that fits, so that as many releases as
 /// possible read it.
@@ -37,7 +37,7 @@ impl FileFormat {
     pub(super) fn of(data: &[u8]) -> Self {
         match is_stub(data) {
             false => Self::Snapshots,
-            true if Stub::read(data).is_some_and(|stub| stub.needs_wake_ups) => Self::StubsWithWork,
+            true if needs_wake_ups(data) => Self::StubsWithWork,
             true => Self::Stubs,
         }
     }

@@ -188,7 +188,7 @@ pub fn timer(data: &[u8]) -> Option<(u64, u64)> {
 
 /// As [`snapshot::needs_wake_ups`], for any record.
 #[inline]
-pub(crate) fn needs_wake_ups(data: &[u8]) -> bool {
+pub fn needs_wake_ups(data: &[u8]) -> bool {
     Stub::read(data).map_or_else(|| snapshot::needs_wake_ups(data), |it| it.needs_wake_ups)
 }
 

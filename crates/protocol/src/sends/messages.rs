@@ -52,6 +52,14 @@ pub struct Collect {
     pub after: u64,
 }
 
+impl Collect {
+    /// The number of the last send in the batch that the courier has for this receiver.
+    pub(super) fn busy_number(&self, hash: u64) -> Option<u64> {
+        let at = self.busy.binary_search_by_key(&hash, |busy| busy.0).ok()?;
+        Some(self.busy[at].1)
+    }
+}
+
 /// The outcome of one send. All earlier sends to that receiver were accepted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Receipt {

@@ -389,8 +389,8 @@ impl SendState {
         let mut omitted = 0;
         let mut is_urgent = weight(&self.outbox, &[]) >= URGENT_BYTES;
         for send in &self.outbox {
-            if let Ok(at) = asked.busy.binary_search_by_key(&send.to.hash(), |it| it.0) {
-                is_urgent |= send.number > asked.busy[at].1;
+            if let Some(number) = asked.busy_number(send.to.hash()) {
+                is_urgent |= send.number > number;
                 continue;
             }
             if chosen
@@ -458,12 +458,7 @@ impl SendState {
             return None;
         }
         let mut hashes = Vec::from_iter(self.outbox.iter().map(|send| send.to.hash()));
-        hashes.retain(|hash| {
-            asked
-                .busy
-                .binary_search_by_key(hash, |busy| busy.0)
-                .is_err()
-        });
+        hashes.retain(|hash| asked.busy_number(*hash).is_none());
         hashes.sort_unstable_by_key(|hash| (*hash <= asked.after, *hash));
         hashes.dedup();
         hashes.truncate(count_max);

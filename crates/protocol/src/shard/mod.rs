@@ -438,8 +438,7 @@ impl Shard {
         let watched = self
             .watchers
             .has(&key)
-            .then(|| self.engine.owned_state(&key));
-        let watched = watched.flatten().map(|(gen_, ver, _)| (gen_, ver));
+            .then(|| watchers::version_of(&key, &self.engine));
         // The engine rejects the final snapshot unless it has seen all outcomes of the actor.
         if snapshot.is_none_or(|snapshot| {
             self.engine

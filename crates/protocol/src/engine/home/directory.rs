@@ -331,24 +331,26 @@ impl Directory<'_> {
             Claimant::Peer(member, _) => owner_for(cx, key, member),
             Claimant::Home | Claimant::Stored(_) => owner_for(cx, key, cx.layout.me()),
         };
-        let [on_claimant, on_first_host] = [false, true].map(|yields| {
-            Activation::new(
-                cx,
-                key,
-                size,
-                (self.choose_owner(key, host, yields), yields),
-            )
-        });
+        let plan = |this: &Self, yields| {
+            let owner = this.choose_owner(key, host, yields);
+            Activation::new(cx, key, size, (owner, yields))
+        };
         // The first host needs the least memory, and only a home passivates before the barrier.
         let is_offloaded = !is_resident && self.passivated(key).is_some();
         let yields = is_offloaded && (class.is_background() || !cx.barrier.is_complete());
-        if !yields
-            && self
+        if !yields {
+            let on_claimant = plan(self, false);
+            if self
                 .activations
                 .try_admit(cx.tick, key, &on_claimant, class)
-            || self
-                .activations
-                .try_admit(cx.tick, key, &on_first_host, class)
+            {
+                return ClaimTurn::Now;
+            }
+        }
+        let on_first_host = plan(self, true);
+        if self
+            .activations
+            .try_admit(cx.tick, key, &on_first_host, class)
         {
             ClaimTurn::Now
         } else if self.activations.enqueue(cx.tick, key, on_first_host, claim) {
