@@ -50,6 +50,9 @@ const DROPPED_PERCENT: u64 = 1;
 /// buffers meanwhile.
 const COURIER_SHARE: u64 = 64;
 
+/// The offloaded records to which it delivers at once take about this fraction.
+const RECEIVERS_SHARE: u64 = 16;
+
 /// While members have stubs, the records of actors with running jobs take at most this fraction of
 /// the budget.
 const RUNNING_JOBS_SHARE: u64 = 8;
@@ -87,8 +90,9 @@ pub(crate) struct MemoryCounts {
     /// See [`Usage::offloadable`] and [`Usage::offloaded`].
     pub(crate) offloadable: Option<u64>,
     pub(crate) offloaded: u64,
-    /// A number of records, not bytes.
+    /// Numbers of records, not bytes.
     pub(crate) records: u64,
+    pub(crate) stubs: u64,
 }
 
 /// The memory limits of one shard until the next sample.
@@ -114,6 +118,7 @@ pub(crate) struct NodeMemory {
     has_offloading_stopped: AtomicBool,
     refused: AtomicU64,
     largest_state: AtomicU64,
+    mean_offloaded_bytes: AtomicU64,
 }
 
 #[derive(Default)]
@@ -155,6 +160,13 @@ impl NodeMemory {
         self.share(COURIER_SHARE)
     }
 
+    /// To how many offloaded actors the courier may deliver at once. None if no member has any.
+    pub(crate) fn receivers_max(&self) -> Option<usize> {
+        let bytes = self.mean_offloaded_bytes.load(Relaxed).max(1) as usize;
+        self.has_stubs()
+            .then(|| self.share(RECEIVERS_SHARE) / bytes)
+    }
+
     /// How many bytes the records of actors with running jobs may take. Without stubs, they would
     /// be in memory anyway.
     pub(crate) fn for_running_jobs(&self) -> usize {
@@ -165,7 +177,7 @@ impl NodeMemory {
     }
 
     /// Whether any member has offloaded records.
-    pub(crate) fn has_stubs(&self) -> bool {
+    fn has_stubs(&self) -> bool {
         lock(&self.state)
             .limits
             .as_ref()
@@ -264,6 +276,8 @@ impl NodeMemory {
         let limit = is_due.then(config::memory::budget).flatten();
         let state = &mut *lock(&self.state);
         self.largest_state.store(counts.largest_state, Relaxed);
+        self.mean_offloaded_bytes
+            .store(counts.offloaded / counts.stubs.max(1), Relaxed);
         let counted = counts.stored + counts.active;
         let resident = state.charged().unwrap_or(counted + counts.waiting);
         let budget = state.budget.bytes().unwrap_or(u64::MAX);

@@ -67,6 +67,7 @@ impl LoadSampler {
         let disks = shared.disk.progress().1.clone();
         let offload = shared.offload_counts();
         counts.offloaded = offload.bytes;
+        counts.stubs = offload.records;
         counts.offloadable = shared.can_offload().then_some(offload.offloadable_bytes);
         memory.sample(&me, counts, status == Status::Syncing, &disks);
         self.heap.sample(&memory.usage());

@@ -54,7 +54,7 @@ async fn drive(shared: &Shared) {
         tokio::select! {
             woken = shared.sends.take_woken() => {
                 if !needs_tick {
-                    courier.set_has_stubs(shared.memory().has_stubs());
+                    courier.set_receivers_max(shared.memory().receivers_max());
                 }
                 for (actor, has_marks) in woken {
                     let key = actor.borrowed();
@@ -69,7 +69,7 @@ async fn drive(shared: &Shared) {
             Some(input) = unconstrained(open.next()) => courier.handle(input),
             _ = ticks.tick(), if needs_tick => {
                 courier.set_bytes_max(shared.memory().for_courier());
-                courier.set_has_stubs(shared.memory().has_stubs());
+                courier.set_receivers_max(shared.memory().receivers_max());
                 courier.handle(CourierInput::Tick);
                 *lock(&shared.sends.report) = courier.report();
                 needs_tick = !courier.is_idle();

@@ -173,9 +173,10 @@ impl Courier {
         self.held.max = bytes.max(1);
     }
 
-    /// Records whether any member has offloaded records.
-    pub fn set_has_stubs(&mut self, has_stubs: bool) {
-        self.slow_ticks = has_stubs.then_some(self.slow_ticks.unwrap_or(0));
+    /// Sets how many offloaded receivers fit into memory. None unless a member has stubs.
+    pub fn set_receivers_max(&mut self, count: Option<usize>) {
+        self.held.receivers_max = count.unwrap_or(usize::MAX);
+        self.slow_ticks = count.map(|_| self.slow_ticks.unwrap_or(0));
     }
 
     /// Records the size of the backup of an actor that has woken the courier.
@@ -341,7 +342,6 @@ impl Courier {
         });
         backlog.queries += collected.marks.len();
         backlog.is_urgent = collected.is_urgent;
-
         if backlog.omitted > 0 {
             backlog.set_due_after(OMITTED_TICKS);
         }
@@ -591,7 +591,9 @@ impl Courier {
         self.slow_ticks = self
             .slow_ticks
             .map(|ticks| (ticks + 1) % OFFLOADED_BACKOFF_FACTOR);
+        self.held.fan_outs = 0;
         self.actors.retain(|actor, backlog| {
+            self.held.fan_outs += usize::from(backlog.omitted > 0);
             if backlog.tick(self.slow_ticks > Some(0)) {
                 backlog.set_due(actor, &mut self.due);
             }

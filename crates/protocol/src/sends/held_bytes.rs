@@ -4,7 +4,9 @@
 //! its bytes in the end. One receiver gets only a share of the limit, so that a slow one does not
 //! hold up the collections for the others. A batch beyond that share is dropped, and its sender
 //! waits in the receiver's queue until it is collected again. While members have stubs, one sender
-//! gets a share too, and its further sends wait in its outbox.
+//! gets a share too, and its further sends wait in its outbox. That share also counts the records of
+//! its receivers. With more of them than fit, deliveries would time out in the queue of activations,
+//! and each receiver would be loaded again to forget its mark.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -31,6 +33,9 @@ const SMALL_BATCH_BYTES: usize = BATCH_BYTES + 1_024;
 pub(super) struct HeldBytes {
     pub(super) total: usize,
     pub(super) max: usize,
+    /// How many offloaded receivers fit into memory, and how many senders share that number.
+    pub(super) receivers_max: usize,
+    pub(super) fan_outs: usize,
     by_receiver: BTreeMap<Key, usize>,
     /// The senders that wait for each receiver. No queue is empty.
     queues: BTreeMap<Key, VecDeque<Key>>,
@@ -41,6 +46,8 @@ impl HeldBytes {
         Self {
             total: 0,
             max: usize::MAX,
+            receivers_max: usize::MAX,
+            fan_outs: 0,
             by_receiver: BTreeMap::new(),
             queues: BTreeMap::new(),
         }
@@ -48,7 +55,9 @@ impl HeldBytes {
 
     /// The most batches that one sender may have under way. None if there is no limit.
     pub(super) fn batches_max(&self) -> Option<u32> {
-        u32::try_from(BATCHES_MIN.max(self.max / SHARES / DELIVERED_BATCH_BYTES)).ok()
+        let by_bytes = self.max / SHARES / DELIVERED_BATCH_BYTES;
+        let by_records = self.receivers_max / self.fan_outs.max(1);
+        u32::try_from(by_bytes.min(by_records).max(BATCHES_MIN)).ok()
     }
 
     /// Counts a batch. Returns false if its receiver already had its share.

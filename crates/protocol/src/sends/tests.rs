@@ -415,3 +415,32 @@ fn receivers_take_turns_if_the_courier_takes_only_some_batches() {
     receivers.sort_unstable();
     assert_eq!(receivers.concat(), "bbccddee");
 }
+
+#[test]
+fn fan_outs_share_the_number_of_offloaded_receivers_that_fit() {
+    let mut courier = Courier::new(Planted::NONE);
+    courier.set_receivers_max(Some(100));
+    let mut collect = |name| {
+        let (actor, has_marks) = (key(name), false);
+        courier.handle(CourierInput::Wake { actor, has_marks });
+        let Some(CourierEffect::Ask {
+            request: SendRequest::Collect(asked),
+            purpose,
+            ..
+        }) = courier.next_effect()
+        else {
+            panic!("no collection of {name}");
+        };
+        courier.handle(CourierInput::Answered {
+            purpose,
+            since: DurableSince::default(),
+            reply: Ok(SendReply::Collected(Collected {
+                omitted: 1,
+                ..Collected::default()
+            })),
+        });
+        courier.handle(CourierInput::Tick);
+        asked.batches_max
+    };
+    assert_eq!(["a", "b", "a"].map(&mut collect), [100, 100, 50].map(Some));
+}
