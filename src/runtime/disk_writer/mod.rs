@@ -449,7 +449,8 @@ impl WriterThread {
         let (back, jobs) = channel();
         let (checkpoint, walk) = (
             Arc::new(checkpoint.clone()),
-            self.compaction.map(|it| it.walk()),
+            self.compaction
+                .map(|it| it.walk().at_most(self.compacted_bytes_max())),
         );
         for shard in 0..self.shards.len() {
             let batch = self.spare.pop().unwrap_or_default();

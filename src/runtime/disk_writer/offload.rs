@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::Receiver;
 
 use crate::log::warn;
+use crate::protocol::SHARDS;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{FileUses, Offloaded};
 use crate::protocol::memory::Usage;
@@ -22,6 +23,9 @@ use crate::runtime::shard::handle::{ShardHandle, shard_of};
 
 /// The value files are checked for removal and truncation at every so many checkpoints.
 const CHECKED_EVERY: u64 = 8;
+
+/// While records are offloaded, one checkpoint compacts at most this fraction of the budget.
+const COMPACTED_SHARE: u64 = 8;
 
 impl WriterThread {
     /// Writes the snapshots and the stubs that a shard has chosen, and answers it. What does not
@@ -126,6 +130,17 @@ impl WriterThread {
             self.store.has_values() && log_bytes > self.usage().used + self.budget() / 4;
         bytes > 0 && 2 * bytes >= log_bytes
             || (bytes > 0 || is_log_long) && self.capacity().for_offloading == 0
+    }
+
+    /// The most bytes that a shard compacts in one checkpoint. Offloading waits for a checkpoint, and
+    /// activations wait for offloading. A disk that is short of space compacts at full speed, since
+    /// the log grows until the end.
+    pub(super) fn compacted_bytes_max(&self) -> usize {
+        let budget = self.budget();
+        match budget > 0 && self.store.has_values() && self.capacity().for_offloading > budget {
+            true => (budget / COMPACTED_SHARE) as usize / SHARDS,
+            false => usize::MAX,
+        }
     }
 
     fn capacity(&self) -> ValueCapacity {

@@ -93,6 +93,17 @@ pub struct CompactionShare {
     pub steps: usize,
 }
 
+impl CompactionShare {
+    /// Limits the share to about so many bytes, unless one checkpoint must write all records.
+    pub fn at_most(self, bytes: usize) -> Self {
+        let steps = match self.steps {
+            usize::MAX => usize::MAX,
+            steps => steps.min(1 + bytes / STEP_BYTES),
+        };
+        Self { steps, ..self }
+    }
+}
+
 /// The result of a shard's checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct CheckpointEnd {
@@ -439,6 +450,16 @@ mod tests {
         fn is_full(&self) -> bool {
             false
         }
+    }
+
+    #[test]
+    fn only_a_compaction_that_is_not_urgent_gets_a_smaller_share() {
+        let steps = |steps| {
+            CompactionShare { since: 1, steps }
+                .at_most(9 * STEP_BYTES)
+                .steps
+        };
+        assert_eq!([5, 50, usize::MAX].map(steps), [5, 10, usize::MAX]);
     }
 
     #[test]
