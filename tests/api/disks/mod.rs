@@ -6,6 +6,7 @@ mod hung;
 mod offloading;
 mod outages;
 mod recorded;
+mod recorded_work;
 mod sizes;
 mod solo;
 mod stops;

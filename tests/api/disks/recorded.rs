@@ -6,6 +6,7 @@
 //!   tests/stores/1/solo/solo.disk           and that of a solo node
 //!   tests/stores/1-checksums                the same format, with a checksum for each entry
 //!   tests/stores/2/cluster                  format 2: with stubs, value files and window entries
+//!   tests/stores/3/work                     format 3: see `recorded_work.rs`
 //! ```
 //! **These files never change**, and neither do [`Player`] and what [`check`] expects of them. If
 //! this test fails, the product is wrong. Each set has a deleted actor, timers, several files, and
@@ -103,7 +104,7 @@ fn player(node: &Node, number: u64) -> Server<Player> {
     actor(node, &format!("player{number}"))
 }
 
-fn fixtures_dir() -> PathBuf {
+pub(super) fn fixtures_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores")
 }
 
@@ -117,7 +118,7 @@ fn recorded(kind: &str) -> Res<Vec<PathBuf>> {
 }
 
 /// Copies all stores in `from`, without their lock files.
-fn copy(from: &Path, to: &Path) -> Res {
+pub(super) fn copy(from: &Path, to: &Path) -> Res {
     for file in files_in(from) {
         let name = file.strip_prefix(from)?;
         if name.iter().count() > 1 && !name.ends_with("lock") {
@@ -139,7 +140,7 @@ pub(super) fn bring(from: &Path, config: &Config) {
 }
 
 /// The format number of the stores in a data directory.
-fn format_of(data: &Path) -> Res<String> {
+pub(super) fn format_of(data: &Path) -> Res<String> {
     let bytes = fs::read(records_in(data).pop().ok_or("no records")?)?;
     let text = String::from_utf8_lossy(&bytes);
     let title = text.lines().next().unwrap_or_default();
