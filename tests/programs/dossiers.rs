@@ -37,6 +37,8 @@ enum Order {
     /// Appends so many bytes to the text.
     Append(usize),
     Read,
+    /// Reports the work if it is listed.
+    Report,
     /// Lists the work.
     Do,
     /// Lists the work unless it is listed, for a source that may lose or repeat it.
@@ -109,7 +111,8 @@ impl<const VERSION: u32> GenServer for Dossier<VERSION> {
         let later = |order| Call(order, work, ReplyTo::NOBODY);
         match order {
             Order::Append(len) => papers.text += &"x".repeat(len),
-            Order::Read | Order::Follow => {}
+            Order::Report if papers.done.contains(&work) => report(cx.key(), work)?,
+            Order::Read | Order::Report | Order::Follow => {}
             Order::DoOnce if papers.done.contains(&work) => {}
             Order::Do | Order::DoOnce => {
                 papers.done.push(work);
@@ -160,6 +163,7 @@ struct Each {
     clients: usize,
     /// With an id, the clients repeat a call that fails.
     id: Option<u64>,
+    timeout: Option<Duration>,
 }
 
 /// Responds with a line for each reply or error.
@@ -170,11 +174,15 @@ async fn each<const VERSION: u32>(State(node): State<Node>, body: String) -> Str
         work,
         clients,
         id,
+        timeout,
     } = serde_json::from_str(&body).expect("a request of the test");
     let calls = stream::iter(keys).map(|key| {
         let mut dossier = node.actor::<Dossier<VERSION>>(&key);
         if let Some(id) = id {
             dossier = dossier.with_id(id).retry_for(RETRY_TIME);
+        }
+        if let Some(timeout) = timeout {
+            dossier = dossier.timeout(timeout);
         }
         async move {
             let reply = match order {

@@ -9,7 +9,7 @@ use std::{fs, thread};
 
 use serde_json::{Value, json};
 use statekeeper_harness::cluster::Cluster;
-use statekeeper_harness::http::{Request, http_addr, with_http};
+use statekeeper_harness::http::{Request, http_addr, sample, with_http};
 use statekeeper_harness::sandbox::Sandbox;
 use statekeeper_harness::{memory, programs, wait_until};
 
@@ -24,7 +24,7 @@ const BYSTANDERS: usize = 100;
 const NODES: [&str; 3] = ["a", "b", "c"];
 
 /// How many clients of each node make an ordinary load.
-const CLIENTS: usize = 8;
+pub(super) const CLIENTS: usize = 8;
 
 pub(super) struct Dossiers {
     cluster: Cluster,
@@ -92,10 +92,15 @@ impl Dossiers {
     }
 
     /// Grows the state of the next bystander, without a retry.
-    pub(super) fn write_as_bystander(&self) {
+    pub(super) fn write_as_bystander(&self, timeout: Option<Duration>) {
         let number = ACTORS + self.requests.fetch_add(1, Relaxed) as usize % BYSTANDERS;
-        let each =
-            json!({"keys": [number.to_string()], "order": {"Append": 1}, "work": 0, "clients": 1});
+        let each = json!({
+            "keys": [number.to_string()],
+            "order": {"Append": 1},
+            "work": 0,
+            "clients": 1,
+            "timeout": timeout,
+        });
         assert_eq!(self.post("b", &each), "0\n", "the write of a bystander");
     }
 
@@ -113,6 +118,21 @@ impl Dossiers {
             thread::sleep(Duration::from_secs(1));
         }
         before == Some(ACTORS)
+    }
+
+    /// Keeps only the reports of committed work. Returns whether that has reached all actors.
+    pub(super) fn confirm_reports(&self, work: u8) -> bool {
+        fs::remove_file(self.file(&format!("done-{work}"))).expect("a file");
+        self.call_all(&json!("Report"), work);
+        self.reported(work) == ACTORS
+    }
+
+    /// The highest value of a metric on any node.
+    pub(super) fn metric(&self, name: &str) -> f64 {
+        let of_node = |node| {
+            sample(&self.send(node, &Request::new("GET /metrics")), name).expect("the metric")
+        };
+        NODES.map(of_node).into_iter().fold(0.0, f64::max)
     }
 
     pub(super) fn assert_done_once(&self, work: u8) {
@@ -160,11 +180,11 @@ impl Dossiers {
         self.cluster.restart(&self.cluster.kill9("c"));
     }
 
-    /// Blocks the reads and the writes of one disk for a moment.
-    pub(super) fn stall_one_disk(&self) {
+    /// Blocks the reads and the writes of one disk, until `wait` returns.
+    pub(super) fn stall_one_disk(&self, wait: impl FnOnce()) {
         let fault = self.cluster.data("c").join("c.disk/fault");
         fs::write(&fault, "slow").expect("a store");
-        thread::sleep(Duration::from_millis(200));
+        wait();
         fs::remove_file(fault).expect("a file");
     }
 
@@ -202,7 +222,10 @@ impl Dossiers {
     }
 
     fn post(&self, node: &str, each: &Value) -> String {
-        let request = Request::new("POST /each").json(&each.to_string());
+        self.send(node, &Request::new("POST /each").json(&each.to_string()))
+    }
+
+    fn send(&self, node: &str, request: &Request) -> String {
         let response = request.send(http_addr(&self.cluster.sandbox, node));
         response
             .and_then(|mut response| response.text())

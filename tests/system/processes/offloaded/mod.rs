@@ -16,9 +16,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 use statekeeper_harness::depth::at_depth;
-use statekeeper_harness::wait_until;
+use statekeeper_harness::{WAIT_TIMEOUT, wait_for, wait_until};
 
-use dossiers::{ACTORS, BUDGET, Dossiers, STATE_BYTES};
+use dossiers::{ACTORS, BUDGET, CLIENTS, Dossiers, STATE_BYTES};
 
 /// A source of work. Both functions get the number of the work.
 struct Source {
@@ -29,7 +29,14 @@ struct Source {
     run: fn(&Dossiers, u8),
 }
 
-const SOURCES: [Source; 9] = [
+/// No node can tell these sources from the bystander, so its calls wait in the same queue. They may
+/// take as long as the work, and still must not fail.
+const SOURCES_OF_CLIENTS: [&str; 2] = ["calls", "calls of handlers"];
+
+/// About so many actors can be active at once.
+const ACTIVE_MAX: usize = 150;
+
+const SOURCES: [Source; 10] = [
     Source {
         name: "calls",
         prepare: |_, _| {},
@@ -51,22 +58,16 @@ const SOURCES: [Source; 9] = [
         name: "casts",
         prepare: |_, _| {},
         run: |nodes, work| {
-            // A cast may be lost.
+            // A cast may be lost, also after its handler has reported it.
             wait_until("each actor has got a cast", || {
                 nodes.call_herald(&json!({"CastToAll": ACTORS}), work);
-                nodes.is_reported_unless_stalled(work)
+                nodes.is_reported_unless_stalled(work) && nodes.confirm_reports(work)
             });
         },
     },
     Source {
         name: "timers",
-        prepare: |nodes, work| {
-            let due = (SystemTime::now() + nodes.fill_time).duration_since(UNIX_EPOCH);
-            nodes.call_all(
-                &json!({"SetTimer": due.expect("a time").as_secs() + 3}),
-                work,
-            );
-        },
+        prepare: set_timers,
         run: Dossiers::wait_reported,
     },
     Source {
@@ -93,6 +94,11 @@ const SOURCES: [Source; 9] = [
             nodes.call_all(&json!("Emit"), work);
             nodes.wait_reported(work);
         },
+    },
+    Source {
+        name: "moves",
+        prepare: |_, _| {},
+        run: rebalance_all,
     },
     Source {
         name: "import",
@@ -129,6 +135,32 @@ const SOURCES: [Source; 9] = [
     },
 ];
 
+/// Gives all actors a timer for the same second.
+fn set_timers(nodes: &Dossiers, work: u8) {
+    let due = (SystemTime::now() + nodes.fill_time).duration_since(UNIX_EPOCH);
+    nodes.call_all(
+        &json!({"SetTimer": due.expect("a time").as_secs() + 3}),
+        work,
+    );
+}
+
+/// Only active actors move, so this makes as many busy at a time as fit.
+fn rebalance_all(nodes: &Dossiers, work: u8) {
+    let mut moved = 0;
+    for start in (0..ACTORS).step_by(ACTIVE_MAX) {
+        let end = start + ACTIVE_MAX;
+        nodes.call(start..end, &json!("Do"), work, CLIENTS);
+        // Each actor is now called through the other node, so it has mixed callers.
+        nodes.call(start + 1..end, &json!("Read"), work, CLIENTS);
+        // Missing replicas and view changes interrupt the command.
+        moved += wait_for("the actors are rebalanced", || {
+            let answer = nodes.ask("rebalance");
+            answer.strip_prefix("moved: ")?.parse::<usize>().ok()
+        });
+    }
+    assert!(moved > 0, "no actor has moved");
+}
+
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Condition {
     Running,
@@ -162,6 +194,23 @@ fn work_stays_within_the_budget_beside_a_slow_disk() {
     check_column(Condition::SlowDisk, "timers");
 }
 
+#[test]
+#[ignore = "slow"]
+fn timers_that_wait_for_a_hung_disk_raise_an_alarm_until_they_have_fired() {
+    let nodes = Dossiers::start();
+    let is_alarm_on = || nodes.metric(r#"statekeeper_alarm{alarm="work_behind"}"#) > 0.0;
+    set_timers(&nodes, 1);
+    nodes.stall_one_disk(|| {
+        wait_until("the alarm is on", is_alarm_on);
+        assert!(nodes.metric("statekeeper_work_behind_seconds") > 30.0);
+    });
+    nodes.wait_reported(1);
+    nodes.assert_done_once(1);
+    wait_until("no work is behind", || {
+        !is_alarm_on() && nodes.metric("statekeeper_work_behind_seconds") < 1.0
+    });
+}
+
 /// Checks the cells of one condition. Below the depth `deep`, that is only the `usual` source.
 fn check_column(condition: Condition, usual: &str) {
     let only = std::env::var("ONLY").ok();
@@ -190,9 +239,18 @@ fn check_cell(nodes: &Dossiers, condition: Condition, source: &Source, work: u8)
         Condition::ColdStart => nodes.cold_start(),
         Condition::Failover => nodes.kill_and_restart_one(),
     }
-    let run = || beside(|| nodes.write_as_bystander(), || (source.run)(nodes, work));
+    let timeout = SOURCES_OF_CLIENTS
+        .contains(&source.name)
+        .then_some(WAIT_TIMEOUT);
+    let stall = || nodes.stall_one_disk(|| thread::sleep(Duration::from_millis(200)));
+    let run = || {
+        beside(
+            || nodes.write_as_bystander(timeout),
+            || (source.run)(nodes, work),
+        )
+    };
     match condition {
-        Condition::SlowDisk => beside(|| nodes.stall_one_disk(), run),
+        Condition::SlowDisk => beside(stall, run),
         _ => run(),
     }
     nodes.assert_done_once(work);
