@@ -50,6 +50,7 @@ const STORED_MAX: usize = 32;
 const UNCLAIMED_TICKS: u64 = 30;
 
 /// Its clients count as gone after so many ticks, since they would have claimed it again.
+/// Background work repeats its claims less often.
 const ABANDONED_TICKS: u64 = 6;
 
 /// For how many ticks the call of a handler waits.
