@@ -232,3 +232,22 @@ impl Dossiers {
             .expect("a response")
     }
 }
+
+/// Work that has stalled usually waits for the memory of one node, which the logs do not show.
+impl Drop for Dossiers {
+    fn drop(&mut self) {
+        for node in NODES.iter().filter(|_| thread::panicking()) {
+            let response =
+                Request::new("GET /metrics").send(http_addr(&self.cluster.sandbox, node));
+            let metrics = response
+                .and_then(|mut response| response.text())
+                .unwrap_or_default();
+            for line in metrics
+                .lines()
+                .filter(|line| line.starts_with("statekeeper_memory"))
+            {
+                eprintln!("{node}: {line}");
+            }
+        }
+    }
+}
