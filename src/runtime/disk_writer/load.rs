@@ -17,7 +17,7 @@ use crate::log::warn;
 use crate::protocol::SHARDS;
 use crate::protocol::durability::{Manifest, ValueGc};
 use crate::protocol::engine::{RecoveredRecords, SLOT_BYTES};
-use crate::protocol::memory::PASSIVATE;
+use crate::protocol::memory::{OFFLOAD, PASSIVATE};
 use crate::protocol::stub::is_stub;
 use crate::storage::{Contents, Error, StoreEntry, ValueWriter, read_store};
 
@@ -182,11 +182,24 @@ fn read_cache(
     mut footprint: Footprint<'_>,
 ) -> Option<RecordsByShard> {
     let (mut cached, cluster) = (RecordsByShard::new(), manifest.view_id()?.cluster);
-    // An earlier store is mostly outdated, so only its stubs are worth their memory.
     for (age, dir) in dirs.iter().rev().enumerate() {
         let mut own = RecordsByShard::new();
+        let mut snapshot_bytes_left = match footprint.limit {
+            // An earlier store is mostly outdated, so only its stubs are worth their memory.
+            _ if age > 0 => 0,
+            // The cache cannot be offloaded, and would make the node full while the copies arrive.
+            Some((_, budget)) if has_values => budget / 100 * OFFLOAD,
+            Some(_) | None => u64::MAX,
+        };
         let take = |entry: &StoreEntry<'_>| match entry {
-            StoreEntry::Record { data, .. } if age > 0 && !is_stub(data) => {}
+            StoreEntry::Record { data, .. } if !is_stub(data) => {
+                if let Some(left) =
+                    snapshot_bytes_left.checked_sub((SLOT_BYTES + data.len()) as u64)
+                {
+                    snapshot_bytes_left = left;
+                    footprint.take(&mut own, entry, None);
+                }
+            }
             _ => footprint.take(&mut own, entry, None),
         };
         let contents = read_final(has_values, |take| read_store(dir, take), take).ok()?;
@@ -364,7 +377,48 @@ impl RecordsByShard {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::Damage;
+    use crate::protocol::engine::RecordSink as _;
+    use crate::protocol::types::{ActorKind, Epoch, NodeName};
+    use crate::storage::{Damage, Limit, Store, StoreDir, WriteBatch};
+
+    #[test]
+    fn a_node_that_offloads_caches_only_as_many_snapshots_as_it_keeps_in_memory() {
+        let data = tempfile::tempdir().unwrap();
+        let dir = StoreDir::take(data.path(), &NodeName::new("a@h")).unwrap();
+        let mut store = Store::new(dir, Limit::DEFAULT);
+        let manifest = Manifest {
+            epoch: Epoch(1),
+            ..Manifest::default()
+        };
+        store.replace(&manifest, false).unwrap();
+        let mut batch = WriteBatch::default();
+        for number in 0..7 {
+            batch.put(
+                ActorKind(1),
+                &number.to_string(),
+                Epoch(1),
+                1,
+                &vec![0x93; 100_000],
+            );
+        }
+        store.write(&mut batch).unwrap();
+        store.sync().unwrap();
+        let memory = NodeMemory::default();
+        let cached = |has_values| {
+            let footprint = Footprint {
+                limit: Some((&memory, 1_100_000)),
+                ..Footprint::new(None)
+            };
+            let cache = read_cache(&[store.dir().to_owned()], &manifest, has_values, footprint);
+            cache
+                .unwrap()
+                .0
+                .into_iter()
+                .flat_map(RecoveredRecords::into_sizes)
+                .count()
+        };
+        assert_eq!([cached(false), cached(true)], [7, 4]);
+    }
 
     #[test]
     fn a_read_error_in_only_one_pass_fails_the_load() {
