@@ -57,8 +57,8 @@ impl StorageDriver {
         }
     }
 
-    /// Returns one input for all waiting clients (group commit), unless an earlier batch is in
-    /// progress.
+    /// Returns one input for all waiting clients of one epoch (group commit), unless an earlier
+    /// batch is in progress.
     pub(super) fn next_durable_batch(&mut self) -> Option<Input> {
         // After a view change the rules wait for the barrier, which a degraded cluster does not
         // complete. Later calls need not wait for that barrier, so drop a batch that all its
@@ -78,13 +78,10 @@ impl StorageDriver {
             }
             return None;
         }
-        let since = self.waiting.iter().map(|(since, _)| *since).min()?;
-        self.in_flight = Some(
-            self.waiting
-                .drain(..)
-                .map(|(_, reply_tx)| reply_tx)
-                .collect(),
-        );
+        // A call from before a loss or a recovery fails its batch, so epochs do not share one.
+        let since = self.waiting.first()?.0;
+        let batch = self.waiting.extract_if(.., |(epoch, _)| *epoch == since);
+        self.in_flight = Some(batch.map(|(_, reply_tx)| reply_tx).collect());
         Some(Input::Durable { since })
     }
 
@@ -253,6 +250,29 @@ fn log_unhosted(shared: &Shared, view: &View, loaded: &Loaded) {
             let hash = format!("#{:08x}", kind.0);
             let name = one_line(names.get(kind).copied().unwrap_or(&hash));
             warn!(target: TARGET, node = %shared.name, "no member hosts the type '{name}': this node keeps {count} actors of it, and 'export' writes them");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_of_different_epochs_share_no_batch() {
+        let mut driver = StorageDriver {
+            waiting: [9, 4, 9]
+                .map(|epoch| (Epoch(epoch), oneshot::channel().0))
+                .into(),
+            ..StorageDriver::default()
+        };
+        for (epoch, count) in [(9, 2), (4, 1)] {
+            let input = driver.next_durable_batch();
+            assert!(matches!(input, Some(Input::Durable { since }) if since == Epoch(epoch)));
+            assert_eq!(
+                driver.in_flight.take().map(|batch| batch.len()),
+                Some(count)
+            );
         }
     }
 }

@@ -328,9 +328,12 @@ impl Cluster {
         };
         let is_open = |token: &u64| node.pending.contains_key(token);
         node.durable_queue.retain(|(_, token)| is_open(token));
-        let since = node.durable_queue.iter().map(|(since, _)| *since).min();
+        let since = node.durable_queue.first().map(|(since, _)| *since);
         if let Some(since) = since.filter(|_| !node.durable_batch.iter().any(is_open)) {
-            node.durable_batch = node.durable_queue.drain(..).map(|it| it.1).collect();
+            let batch = node
+                .durable_queue
+                .extract_if(.., |(epoch, _)| *epoch == since);
+            node.durable_batch = batch.map(|(_, token)| token).collect();
             let durable = durability::Input::Durable { since };
             self.members(p, membership::Input::Disk(durable));
         }
