@@ -147,6 +147,9 @@ impl Run {
         if older.is_some_and(|it| self.swaps_stores || it.members().count() <= 2) {
             return;
         }
+        if self.swaps_stores && is_only_witness(cluster, place) {
+            return;
+        }
         // Only another store can show that a copy is old, and a lost one may have been the only one
         // that could.
         let mut others = cluster.disks.iter().filter(|(at, _)| **at != place);
@@ -163,4 +166,23 @@ impl Run {
         let name = NodeId::new(format!("n{place}@h"), 0).name;
         cluster.after(2_500, Event::FaultEnd(FaultEnd::ForgetStore(name)));
     }
+}
+
+/// Whether only the store at that place shows that another store is an old copy. Without it, no
+/// node can tell: see `docs/disks.md`.
+fn is_only_witness(cluster: &Cluster, place: Place) -> bool {
+    let exposes = |witness: &Disk, copy: &Disk| {
+        let changes = copy.manifest().map_or(0, |manifest| manifest.changes);
+        let mut entries = witness
+            .manifest()
+            .into_iter()
+            .flat_map(|manifest| &manifest.entries);
+        entries.any(|entry| {
+            entry.store == Some(copy.id) && !entry.was_marked_failed && entry.changes > changes
+        })
+    };
+    let others = || cluster.disks.iter().filter(|(at, _)| **at != place);
+    others().any(|(_, copy)| {
+        exposes(&cluster.disks[&place], copy) && !others().any(|(_, other)| exposes(other, copy))
+    })
 }
