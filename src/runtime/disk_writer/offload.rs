@@ -132,9 +132,9 @@ impl WriterThread {
             || (bytes > 0 || is_log_long) && self.capacity().for_offloading == 0
     }
 
-    /// The most bytes that a shard compacts in one checkpoint. Offloading waits for a checkpoint, and
-    /// activations wait for offloading. A disk that is short of space compacts at full speed, since
-    /// the log grows until the end.
+    /// The most bytes that a shard compacts in one checkpoint. Offloading waits for a checkpoint,
+    /// and activations wait for offloading. A disk that is short of space compacts at full speed,
+    /// since the log grows until the end.
     pub(super) fn compacted_bytes_max(&self) -> usize {
         let budget = self.budget();
         match budget > 0 && self.store.has_values() && self.capacity().for_offloading > budget {

@@ -4,9 +4,9 @@
 //! its bytes in the end. One receiver gets only a share of the limit, so that a slow one does not
 //! hold up the collections for the others. A batch beyond that share is dropped, and its sender
 //! waits in the receiver's queue until it is collected again. While members have stubs, one sender
-//! gets a share too, and its further sends wait in its outbox. That share also counts the records of
-//! its receivers. With more of them than fit, deliveries would time out in the queue of activations,
-//! and each receiver would be loaded again to forget its mark.
+//! gets a share too, and its further sends wait in its outbox. That share also counts the records
+//! of its receivers. With more of them than fit, deliveries would time out in the queue of
+//! activations, and each receiver would be loaded again to forget its mark.
 
 use std::collections::{BTreeMap, VecDeque};
 
