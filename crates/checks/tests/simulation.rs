@@ -258,6 +258,13 @@ fn a_full_cluster_works_off_its_backlog() {
     simulate_all(workflows::run_until_full, seeds, cases);
 }
 
+/// With this seed, the claims are queued before a keeper with a slow disk has sent any report.
+#[test]
+fn a_queued_activation_counts_on_a_member_that_reports_later() {
+    let outcome = activations::run(690_330_800_993, Planted::NONE, false);
+    assert_eq!(outcome.err().map(|failure| failure.what), None);
+}
+
 #[test]
 fn work_on_offloaded_actors_stays_within_the_budget_and_ends() {
     let seeds = seeds::choose(at_depth(

@@ -108,7 +108,11 @@ fn simulate(rng: &mut Rng, source: &str, condition: &str, planted: Planted) -> R
             world.nodes[1].forget_calls();
         }
         if let Some(node) = world.nodes.iter().find(|node| node.used() > BUDGET) {
-            return Err(format!("M2: {} exceeds its budget at {now_ms}", node.id));
+            return Err(format!(
+                "M2: {} exceeds its budget at {now_ms}, after {:?}",
+                node.id,
+                node.ledger.own()
+            ));
         }
         if !world.nodes[1].has_calls() {
             let bystander = key(actors + rng.next_u64() as usize % BYSTANDERS);

@@ -324,9 +324,6 @@ impl Directory<'_> {
         else {
             return ClaimTurn::Now;
         };
-        if self.activations.join(cx.tick, key, claim) {
-            return ClaimTurn::Queued;
-        }
         let host = match claimant {
             Claimant::Peer(member, _) => owner_for(cx, key, member),
             Claimant::Home | Claimant::Stored(_) => owner_for(cx, key, cx.layout.me()),
@@ -335,6 +332,11 @@ impl Directory<'_> {
             let owner = this.choose_owner(key, host, yields);
             Activation::new(cx, key, size, (owner, yields))
         };
+        if self.activations.join(cx.tick, key, claim) {
+            let current = plan(self, true);
+            self.activations.replan(key, current);
+            return ClaimTurn::Queued;
+        }
         // The first host needs the least memory, and only a home passivates before the barrier.
         let is_offloaded = !is_resident && self.passivated(key).is_some();
         let yields = is_offloaded && (class.is_background() || !cx.barrier.is_complete());

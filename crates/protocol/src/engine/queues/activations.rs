@@ -292,6 +292,14 @@ impl Activations {
         true
     }
 
+    /// Replaces the plan of a key that waits. Meanwhile a member may have sent its first report, or
+    /// offloaded the record, and the old plan would cost nothing there.
+    pub(crate) fn replan(&mut self, key: &Key, activation: Activation) {
+        if let Some(waiting) = self.waiting.get_mut(key) {
+            waiting.activation = activation;
+        }
+    }
+
     /// Ends the admission of a key that is granted.
     pub(crate) fn granted(&mut self, key: &Key) {
         self.admitted.remove(key);
