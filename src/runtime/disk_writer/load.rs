@@ -17,7 +17,7 @@ use crate::log::warn;
 use crate::protocol::SHARDS;
 use crate::protocol::durability::{Manifest, ValueGc};
 use crate::protocol::engine::{RecoveredRecords, SLOT_BYTES};
-use crate::protocol::memory::{OFFLOAD, PASSIVATE};
+use crate::protocol::memory::PASSIVATE;
 use crate::protocol::stub::is_stub;
 use crate::storage::{Contents, Error, StoreEntry, ValueWriter, read_store};
 
@@ -187,8 +187,7 @@ fn read_cache(
         let mut snapshot_bytes_left = match footprint.limit {
             // An earlier store is mostly outdated, so only its stubs are worth their memory.
             _ if age > 0 => 0,
-            // The cache cannot be offloaded, and would make the node full while the copies arrive.
-            Some((_, budget)) if has_values => budget / 100 * OFFLOAD,
+            Some((_, budget)) if has_values => budget / 100 * CACHED_MAX,
             Some(_) | None => u64::MAX,
         };
         let take = |entry: &StoreEntry<'_>| match entry {
@@ -235,6 +234,10 @@ const FILLED_WRITABLE: u64 = 92;
 /// that 0.2.18 cannot read, so they follow only when the node might not start otherwise.
 const OFFLOAD_FROM: u64 = 60;
 const OFFLOAD_WORK_FROM: u64 = 85;
+
+/// The percentage that the snapshots in the cache of a node with value files may take. They cannot
+/// be offloaded, and the node has granted credit for most of its memory before it reads them.
+const CACHED_MAX: u64 = 20;
 
 /// The resident memory is sampled again after this many bytes of records.
 const MEASURE_EVERY: usize = 512 * 1024;
@@ -382,7 +385,7 @@ mod tests {
     use crate::storage::{Damage, Limit, Store, StoreDir, WriteBatch};
 
     #[test]
-    fn a_node_that_offloads_caches_only_as_many_snapshots_as_it_keeps_in_memory() {
+    fn a_node_that_offloads_caches_snapshots_in_only_a_part_of_its_budget() {
         let data = tempfile::tempdir().unwrap();
         let dir = StoreDir::take(data.path(), &NodeName::new("a@h")).unwrap();
         let mut store = Store::new(dir, Limit::DEFAULT);
@@ -417,7 +420,7 @@ mod tests {
                 .flat_map(RecoveredRecords::into_sizes)
                 .count()
         };
-        assert_eq!([cached(false), cached(true)], [7, 4]);
+        assert_eq!([cached(false), cached(true)], [7, 2]);
     }
 
     #[test]
