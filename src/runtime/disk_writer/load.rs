@@ -381,14 +381,13 @@ impl RecordsByShard {
 mod tests {
     use super::*;
     use crate::protocol::engine::RecordSink as _;
-    use crate::protocol::types::{ActorKind, Epoch, NodeName};
-    use crate::storage::{Damage, Limit, Store, StoreDir, WriteBatch};
+    use crate::protocol::types::{ActorKind, Epoch};
+    use crate::runtime::disk_writer::tests::new_store;
+    use crate::storage::{Damage, Limit, WriteBatch};
 
     #[test]
     fn a_node_that_offloads_caches_snapshots_in_only_a_part_of_its_budget() {
-        let data = tempfile::tempdir().unwrap();
-        let dir = StoreDir::take(data.path(), &NodeName::new("a@h")).unwrap();
-        let mut store = Store::new(dir, Limit::DEFAULT);
+        let (_data, mut store) = new_store(Limit::DEFAULT);
         let manifest = Manifest {
             epoch: Epoch(1),
             ..Manifest::default()

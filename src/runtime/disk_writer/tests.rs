@@ -31,7 +31,7 @@ fn start(fault: &str) -> (TempDir, DiskWriter, Arc<Inbox<ToMembers>>) {
     (data, writer, inbox)
 }
 
-fn new_store(limit: Limit) -> (TempDir, Store) {
+pub(super) fn new_store(limit: Limit) -> (TempDir, Store) {
     let data = tempdir().unwrap();
     let dir = StoreDir::take(data.path(), &NodeName::new("a@h")).unwrap();
     (data, Store::new(dir, limit))
