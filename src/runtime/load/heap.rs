@@ -13,9 +13,9 @@ use crate::protocol::memory::{PASSIVATE, Usage};
 /// budget.
 const GROWTH_PERCENT: u64 = 2;
 
-/// A node that refuses copies also trims after this many samples. A buffer that was in use at the
-/// last trim may be free now, and no figure shows that.
-const REFUSING_SAMPLES: u32 = 10;
+/// A node that refuses copies or delays activations also trims after this many samples. A buffer
+/// that was in use at the last trim may be free now, and no figure shows that.
+const THROTTLED_SAMPLES: u32 = 10;
 
 /// A trim blocks all allocations. So the pause after it is this multiple of its duration.
 const PAUSE_FACTOR: u32 = 20;
@@ -25,8 +25,8 @@ const PAUSE_FACTOR: u32 = 20;
 pub(super) struct HeapTrimmer {
     /// The least memory that belonged to no actor since the last trim. None just after a trim.
     least_unexplained: Option<u64>,
-    /// In how many samples since the last trim the node has refused copies.
-    refusing_samples: u32,
+    /// In how many samples since the last trim the node has refused or delayed work.
+    throttled_samples: u32,
     paused_until: Option<Instant>,
 }
 
@@ -50,11 +50,14 @@ impl HeapTrimmer {
             .unwrap_or(unexplained)
             .min(unexplained);
         self.least_unexplained = Some(least);
-        self.refusing_samples += u32::from(usage.refuses_copies);
+        // Such a node admits so little work that its figures may never change.
+        let is_throttled = usage.refuses_copies
+            || usage.offloaded > 0 && usage.pinned() >= usage.watermark(PASSIVATE);
+        self.throttled_samples += u32::from(is_throttled);
         // The margin counts for refusals too. With large states it is much of the budget.
         let is_short = usage.resident + usage.margin >= usage.watermark(PASSIVATE);
         is_short && unexplained >= least + usage.watermark(GROWTH_PERCENT)
-            || self.refusing_samples >= REFUSING_SAMPLES
+            || self.throttled_samples >= THROTTLED_SAMPLES
     }
 }
 
@@ -93,17 +96,21 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_refuses_copies_trims_although_its_figures_stay_the_same() {
-        let first_due = |refuses_copies| {
+    fn a_node_that_refuses_or_delays_work_trims_although_its_figures_stay_the_same() {
+        let first_due = |refuses_copies, offloaded| {
             let usage = Usage {
                 budget: 1_000,
                 resident: 900,
+                used: 900,
                 refuses_copies,
+                offloaded,
                 ..Usage::default()
             };
             let mut trimmer = HeapTrimmer::default();
             (1..100).find(|_| trimmer.is_due(&usage))
         };
-        assert_eq!([true, false].map(first_due), [Some(REFUSING_SAMPLES), None]);
+        assert_eq!(first_due(true, 0), Some(THROTTLED_SAMPLES));
+        assert_eq!(first_due(false, 1), Some(THROTTLED_SAMPLES));
+        assert_eq!(first_due(false, 0), None);
     }
 }
