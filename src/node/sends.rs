@@ -88,7 +88,9 @@ fn stuck_in(
     let oldest = describe(report.pairs.first().filter(|_| is_stuck)?);
     let advice = match oldest.reason {
         Some(_) => "they continue by themselves when that cause ends",
-        None => "look for a slow handler in these two actors",
+        None => {
+            "if the number of waiting sends does not fall, look for a slow handler in these two actors"
+        }
     };
     Some(format!(
         "sends have waited for {STUCK_AFTER:?} or more, the oldest from {oldest}; {advice}; 'sends' lists all"
