@@ -25,7 +25,7 @@ use crate::view::View;
 /// The batch of replies that waits for fsync.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct DurableWait {
-    /// The epoch of the earliest call in the batch. None if no reply waits.
+    /// The epoch in which the calls of the batch began. None if no reply waits.
     since: Option<Epoch>,
     /// The sync round and the local checkpoint that the batch waits for.
     awaited: Option<(u64, u64)>,

@@ -18,7 +18,7 @@ pub enum Input {
     /// A batch of clients waits until their replies are durable. The next batch follows the
     /// [`Effect::Durable`] that answers this one.
     Durable {
-        /// The epoch of the earliest call in the batch.
+        /// The epoch in which the calls of the batch began.
         since: Epoch,
     },
     /// This node was told to stop, and has answered its clients. [`Effect::End`] says how to
