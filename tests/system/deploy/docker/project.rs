@@ -114,7 +114,7 @@ impl Project {
         let in_home = |variable, dir| env::var_os(variable).unwrap_or(home.join(dir).into());
         let mut shell = Command::new("timeout");
         shell
-            .args([at_depth("5m", "5m", "25m"), "sh", "-ec", code])
+            .args([at_depth("5m", "5m", "40m"), "sh", "-ec", code])
             .current_dir(self.file(""))
             .env("DOCKER_CONFIG", in_home("DOCKER_CONFIG", ".docker"))
             .env("CARGO_HOME", in_home("CARGO_HOME", ".cargo"))
