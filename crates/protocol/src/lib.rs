@@ -153,7 +153,7 @@
 //!   (re-replication), and retransmits them until they are acknowledged.
 //! - **Offers** (`engine/replication/offers.rs`). Repair offers the version of a record first. The
 //!   receiver asks one holder for the bytes, and only if it lacks them. A passivation offers its
-//!   keepers only the dedup window.
+//!   keepers only the dedup window. A receiver whose disk is behind asks at the rate of its credit.
 //! - **Barrier** (`engine/epoch/barrier.rs`). When all its copies are acknowledged, a node sends
 //!   *Done* to all members. A Done reports whether its sender has the receiver's Done; if not, the
 //!   receiver retransmits that. The barrier is complete when every member's Done has arrived. The

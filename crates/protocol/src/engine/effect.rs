@@ -35,7 +35,8 @@ pub enum Effect {
         to: NodeId,
         /// The key.
         key: Key,
-        /// Whether a client waits for the copy. Other copies may go later.
+        /// Whether a client waits for the copy, or for the memory that its acknowledgement frees.
+        /// Other copies may go later.
         awaited: bool,
     },
     /// Send the repair copy of the key, and no further offer of it.

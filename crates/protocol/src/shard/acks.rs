@@ -44,7 +44,7 @@ pub(super) fn receive_frame<'a, E>(
     }) = head.ack
     {
         let queue = out.exchange.peer_queue(from);
-        queue.is_backlogged = is_backlogged;
+        queue.repair_pause.on_ack(is_backlogged);
         let sent = queue.acked(number, engine.planted());
         if same_epoch && !matches!(&copies, KeptCopies::Kept { except } if except.is_empty()) {
             sent.iter()

@@ -11,7 +11,7 @@ use super::super::types::{Key, NodeId};
 use super::frame::{FrameAck, FrameHead, FrameWriter, KeptCopies};
 use super::in_flight::{ACK_TIMEOUT_TICKS, FRAMES_MAX, InFlight, SentCopy, UnackedFrame};
 use super::keys::KeyQueue;
-use super::repair_pacing::{self, RepairBudget};
+use super::repair_pacing::{self, RepairBudget, RepairPause};
 
 /// Identifies a queued request, for deduplication: while it is queued, a second one with the same
 /// identity is not needed.
@@ -53,7 +53,7 @@ pub(super) struct PeerQueue {
     requests: VecDeque<Msg>,
     /// The identities of the messages in `requests`, so that none is queued twice.
     asked: BTreeSet<RequestKey>,
-    /// Keys whose latest state the peer must get, with clients waiting for that.
+    /// Keys whose latest state the peer must get, with clients or passivations waiting for that.
     puts: KeyQueue,
     /// Replies that the peer passes on. Each follows the copy of its key, so it waits while the key
     /// is in `puts`. The owner holds each of them too, within its quota.
@@ -64,8 +64,7 @@ pub(super) struct PeerQueue {
     repairs: KeyQueue,
     /// The repair copies that were offered, and that the peer wants.
     wanted: KeyQueue,
-    /// Whether the last acknowledgement in this tick has asked for a pause of the repair.
-    pub(super) is_backlogged: bool,
+    pub(super) repair_pause: RepairPause,
     bases: Bases,
 }
 
@@ -86,7 +85,7 @@ impl PeerQueue {
         }
     }
 
-    /// Queues a key whose latest state the peer must get. `awaited`: a client waits for that.
+    /// Queues a key whose latest state the peer must get. `awaited`: it goes before the repair.
     pub(super) fn copy(&mut self, key: &Key, awaited: bool) {
         if awaited {
             self.repairs.remove(key);
@@ -176,7 +175,7 @@ impl PeerQueue {
                 ..Self::default()
             };
         }
-        self.is_backlogged = false;
+        self.repair_pause.tick();
         self.in_flight.tick()
     }
 
@@ -230,7 +229,7 @@ impl PeerQueue {
     /// Whether a frame can take repair copies now. Offers wait while the wanted copies are loaded.
     fn may_repair(&self, engine: &Engine) -> bool {
         let has_copies = !self.wanted.is_empty() || self.has_repairs() && !engine.awaits_loads();
-        let is_paused = self.is_backlogged && !engine.done_sent();
+        let is_paused = self.repair_pause == RepairPause::Paused && !engine.done_sent();
         has_copies && !is_paused && self.in_flight.repair_bytes() < repair_pacing::IN_FLIGHT_BYTES
     }
 
@@ -255,6 +254,7 @@ impl PeerQueue {
             if self.may_repair(engine) {
                 let budget = RepairBudget::beside(awaited, frame.len() - answers, engine);
                 self.add_repairs((peer, engine), budget, frame, &mut sent);
+                self.repair_pause = RepairPause::Running;
             }
             sent.bytes = frame.len() - answers;
             if sent.bytes > 0 {
@@ -359,7 +359,7 @@ impl PeerQueue {
         }
     }
 
-    /// Adds the copy of a key that the peer lacks, if there is one.
+    /// Adds the copy of a key that the peer lacks, if there is one. An awaited Hold may be offered.
     #[inline]
     fn add_copy(
         &mut self,
@@ -372,6 +372,15 @@ impl PeerQueue {
         let Some(copied) = engine.copy_of(&key, peer) else {
             return;
         };
+        // An offer would not answer a `Want`, and a `Sync` must follow the bytes.
+        if copied.is_hold
+            && is_awaited
+            && !self.wanted.contains(&key)
+            && !self.syncs.contains(&key)
+            && let Some((offer, _)) = engine.offer_of(&key, peer)
+        {
+            return frame.push(&offer);
+        }
         let copy = (copied.is_hold, copied.gen_, copied.ver);
         // A small Put is frequent, and costs less to repeat than to track.
         let may_repeat = is_awaited && copied.data.len() < LARGE_BYTES;

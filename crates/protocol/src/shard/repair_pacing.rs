@@ -5,7 +5,8 @@
 //! slower. The bytes of repair in flight are limited too, since a call waits behind them.
 //!
 //! A peer may receive copies faster than it offloads them. Its acknowledgements then pause the
-//! repair until the next tick (backpressure), so that it need not refuse copies or writes.
+//! repair until the next tick (backpressure), so that it need not refuse copies or writes. Each
+//! tick lets some repair pass, since clients can keep a peer backlogged for ever.
 //!
 //! Rule: **Repair pacing** (frames).
 
@@ -37,6 +38,34 @@ pub(super) const OFFER_DIVISOR: usize = 16;
 /// Backpressure: when this many repair copies (one frame) are queued for one peer, the shard looks
 /// for no more. The copies must still be in the CPU cache when they are sent.
 pub(super) const AHEAD_MAX: usize = IDLE_COPIES;
+
+/// The backpressure of one peer on the repair.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) enum RepairPause {
+    #[default]
+    Running,
+    Paused,
+    /// A tick has ended the pause, and no frame has taken repair copies since.
+    Expired,
+}
+
+impl RepairPause {
+    pub(super) fn on_ack(&mut self, is_backlogged: bool) {
+        if *self != Self::Expired {
+            *self = if is_backlogged {
+                Self::Paused
+            } else {
+                Self::Running
+            };
+        }
+    }
+
+    pub(super) fn tick(&mut self) {
+        if *self == Self::Paused {
+            *self = Self::Expired;
+        }
+    }
+}
 
 /// The budget of repair copies for one frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -80,6 +109,16 @@ mod tests {
     }
 
     #[test]
+    fn the_acknowledgements_of_clients_frames_do_not_extend_a_pause() {
+        let mut pause = RepairPause::default();
+        pause.on_ack(true);
+        assert_eq!(pause, RepairPause::Paused);
+        pause.tick();
+        pause.on_ack(true);
+        assert_ne!(pause, RepairPause::Paused);
+    }
+
+    #[test]
     fn clients_get_no_less_than_repair_and_repair_continues_under_any_load() {
         let few = pace(2, 60, true);
         assert_eq!(few, (2 + EXTRA_COPIES, BYTES_MIN));
@@ -90,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_classify_unawaited_messages_is_throttled_while_the_shard_has_clients() {
+    fn a_frame_without_awaited_messages_is_throttled_while_the_shard_has_clients() {
         assert_eq!(pace(0, 0, true).0, EXTRA_COPIES);
         assert_eq!(pace(0, 0, false).0, IDLE_COPIES);
     }

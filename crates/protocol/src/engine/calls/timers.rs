@@ -13,6 +13,7 @@
 //!
 //! The timer of a passivated actor waits for the credit of its activation, behind earlier ones. If
 //! it stays due, as an unreadable one does, it loads an offloaded actor again only after a backoff.
+//! The end of a repair ends the backoffs, since timers on probation have waited for it.
 //!
 //! A call that crashes its node must not crash one node after another. The actor sees to that: see
 //! `attempts.rs`.
@@ -87,7 +88,8 @@ pub(crate) fn due(
             break;
         }
         directory.slots.timers().set(&key, Some(again));
-        if fires && is_offloaded(directory.slots, &key) {
+        // A record that is still in memory here may be a stub on its keepers.
+        if fires && (is_offloaded(directory.slots, &key) || cx.headroom.has_stubs()) {
             directory.slots.timers().count_load(&key, now);
         }
         fired.extend(fires.then_some(key));

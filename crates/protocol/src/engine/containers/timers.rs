@@ -127,6 +127,15 @@ impl TimerIndex {
             .insert(key.clone(), (now, count.saturating_add(1)));
     }
 
+    /// Forgets the loads, and checks their timers at once.
+    pub(crate) fn end_backoffs(&mut self) {
+        for (key, (loaded_at, _)) in std::mem::take(&mut self.loads) {
+            if self.by_key.contains_key(&key) {
+                self.set(&key, Some(loaded_at));
+            }
+        }
+    }
+
     /// The first keys that are due.
     pub(crate) fn due(&self, now: u64, most: usize) -> Vec<Key> {
         let due = self.by_time.iter().take_while(|(at, _)| *at <= now);

@@ -97,7 +97,10 @@ impl Headroom {
         let limit = |headroom: usize| bytes.saturating_add(headroom);
         (self.for_copies, self.for_updates) =
             (self.for_copies.map(limit), self.for_updates.map(limit));
-        self.for_repair = self.for_repair.map(limit);
+        // Above the watermark, repair must not take again what offloading frees.
+        self.for_repair = self
+            .for_repair
+            .map(|headroom| if headroom > 0 { limit(headroom) } else { 0 });
         self
     }
 
@@ -172,9 +175,22 @@ mod tests {
     //! Tests what a shard does when members lack memory.
 
     use crate::engine::tests::*;
-    use crate::engine::{CallAnswer, Input, Ran};
+    use crate::engine::{CallAnswer, Headroom, Input, Ran};
     use crate::shard::{Backup, StateChange};
     use crate::view::View;
+
+    #[test]
+    fn a_shard_without_headroom_for_repair_stays_backlogged_while_it_offloads() {
+        let limit = |bytes| {
+            Headroom {
+                for_repair: Some(bytes),
+                ..Headroom::default()
+            }
+            .above(100)
+            .for_repair
+        };
+        assert_eq!([5, 0].map(limit), [Some(105), Some(0)]);
+    }
 
     /// The owner a, whose keeper b is gone after these views. The next keeper c refuses copies.
     fn degraded(views: &[View]) -> Fixture {

@@ -339,7 +339,10 @@ impl Directory<'_> {
         }
         // The first host needs the least memory, and only a home passivates before the barrier.
         let is_offloaded = !is_resident && self.passivated(key).is_some();
-        let yields = is_offloaded && (class.is_background() || !cx.barrier.is_complete());
+        let yields = match cx.barrier.is_complete() {
+            true => is_offloaded && class.is_background(),
+            false => is_offloaded || cx.headroom.has_stubs(),
+        };
         if !yields {
             let on_claimant = plan(self, false);
             if self

@@ -202,6 +202,12 @@ impl Engine {
                 ver,
                 window,
             } => {
+                // The record of a passivation was admitted with its activation.
+                let cost = if window.is_some() {
+                    0
+                } else {
+                    self.cost_of_copy()
+                };
                 let rec = self.kept_record(&key);
                 if let Some(data) = offers::rebuild(rec, (gen_, ver), window) {
                     self.hold(from, &key, Copied::hold(gen_, ver, &data), out);
@@ -211,7 +217,9 @@ impl Engine {
                     Some(true) => out.send(from, Msg::HoldAck { key, gen_, ver }),
                     Some(false) => {}
                     None if self.slots.awaits_cache() => {}
-                    None => self.offers.want(&self.cx, from, key, (gen_, ver), out),
+                    None => self
+                        .offers
+                        .want(&self.cx, from, key, (gen_, ver), cost, out),
                 }
             }
             Msg::Want { key } => {

@@ -78,13 +78,16 @@ impl Engine {
                 }
             }
             Input::Install(view) => self.install(leased, view, None, out),
-            Input::Synced(epoch) => self.trials().synced(epoch, out),
+            Input::Synced(epoch) => {
+                self.slots.timers().end_backoffs();
+                self.trials().synced(epoch, out);
+            }
             Input::Repair => self.slots.repair_next(&self.cx, out),
             Input::Tick => {
                 self.cx.tick += 1;
                 self.slots.drop_tombstones_alone(&self.cx);
                 self.slots.tick(&self.cx, out);
-                self.offers.tick(self.cx.tick);
+                self.offers.tick(&self.cx);
                 let late = self.moves.expire(self.cx.tick);
                 self.router().resume(&late, out);
                 self.resend(leased, RESEND_AFTER, out);

@@ -39,6 +39,14 @@ impl Engine {
             .is_some_and(|max| self.slots.bytes() >= max)
     }
 
+    /// The credit that a repair copy takes. An offer does not tell its size.
+    pub(super) fn cost_of_copy(&self) -> usize {
+        match self.is_backlogged() && !self.cx.barrier.is_complete() {
+            true => self.slots.mean_record_bytes(),
+            false => 0,
+        }
+    }
+
     pub(crate) fn await_cache(&mut self) {
         self.slots.await_cache();
     }

@@ -156,11 +156,14 @@ impl Activation {
         (owner, is_on_first_host): (&NodeId, bool),
     ) -> Self {
         let holders = Vec::from_iter(cx.layout.top(key));
+        // A keeper that has just joined has neither the record nor any stub.
+        let may_be_new = !cx.barrier.is_complete() && cx.headroom.has_stubs();
         let cost = |credit: &ActivationCredit| {
             let member = &credit.member;
+            let may_lack = may_be_new || credit.has_stubs;
             let of_record = match holders.contains(&member) {
                 true if member == cx.layout.me() => usize::from(!is_resident) * bytes,
-                true => usize::from(credit.has_stubs && bytes >= OFFLOAD_BYTES_MIN) * bytes,
+                true => usize::from(may_lack && bytes >= OFFLOAD_BYTES_MIN) * bytes,
                 // Such an owner keeps two copies after the passivation, until the disks have them.
                 false => usize::from(member == owner) * 2 * bytes,
             };
@@ -420,8 +423,8 @@ impl Activations {
 mod tests {
     use super::*;
     use crate::defect::{Defect, breaks};
-    use crate::engine::tests::{Fixture, answers, id, request, sent_to};
-    use crate::engine::{CallAnswer, Effect, Headroom, Input, Msg, Offloaded, Request};
+    use crate::engine::tests::{Fixture, answers, id, request, sent_to, view};
+    use crate::engine::{CallAnswer, Copied, Effect, Headroom, Input, Msg, Offloaded, Request};
     use crate::snapshot::{Snapshot, SnapshotContent, StoredTimer};
     use crate::stub::Stub;
     use crate::types::{ActorKind, Epoch};
@@ -617,6 +620,59 @@ mod tests {
         assert_eq!(
             Vec::from_iter((0..90).filter(fires)),
             [0, 2, 6, 14, 30, 55, 80]
+        );
+        shard.step(Input::Synced(Epoch(1)));
+        assert_eq!(
+            shard.engine.due_timers(90_000).len(),
+            1,
+            "the end of a repair ends the backoff"
+        );
+    }
+
+    /// A home whose barrier is open, and which has the large record of the test's key in memory.
+    fn repairing_home() -> Fixture {
+        let mut shard = Fixture::of("a@h");
+        shard.hear(
+            "b@h",
+            Copied::hold(Epoch(1), 1, &[1; 10_000]).to_msg(shard.key.clone()),
+        );
+        shard.step(Input::Install(view(2, &["a@h", "c@h"])));
+        report(&mut shard, 1, 1 << 20, 0);
+        shard
+    }
+
+    #[test]
+    fn during_a_repair_only_the_home_activates_since_only_it_can_passivate() {
+        let mut shard = repairing_home();
+        let effects = shard.claimed("c@h");
+        assert_eq!(sent_to("c@h", &effects), [&shard.owner_is("a@h")]);
+    }
+
+    #[test]
+    fn the_hold_of_a_passivation_does_not_wait_behind_the_repair() {
+        let mut shard = repairing_home();
+        shard.ask(1, request(1));
+        // The copy of this key keeps the repair from ending.
+        let mut keys = (0..).map(|number: u32| Key::new(ActorKind(1), number.to_string()));
+        let other = keys
+            .find(|key| shard.engine.has_authority(key))
+            .expect("a key");
+        let key = std::mem::replace(&mut shard.key, other);
+        shard.ask(2, request(2));
+        shard.key = key.clone();
+        shard.ran("read", None);
+        shard.acked("c@h", 1);
+        let effects = shard.step(Input::Passivate {
+            key: key.clone(),
+            gen_: Epoch(2),
+        });
+        assert!(
+            effects.contains(&Effect::Copy {
+                to: id("c@h"),
+                key,
+                awaited: true
+            }),
+            "{effects:?}"
         );
     }
 }

@@ -21,6 +21,8 @@
 //! - *A passivation sends a keeper no state.* The record differs from the version before it only by
 //!   its dedup window. So the offer carries that window and the hash of the record. A keeper that
 //!   cannot rebuild the record from them asks for it.
+//! - *Repair leaves clients their memory.* A node whose disk is behind asks for copies only at the
+//!   rate of its background credit. It ignores further offers, as if they were lost.
 //!
 //! [`Offers`] owns the copies that this node has asked for. It reads the context.
 
@@ -46,11 +48,17 @@ const WANT_TICKS: u64 = 20;
 /// The most copies that a shard remembers to have asked for. Beyond that, it asks every holder.
 const WANTED_MAX: usize = 4_096;
 
+/// Writers can keep a node without credit. Its repair then gets this fraction of the buffers for
+/// loads in a tick, which is a hundredth of the budget in a second.
+const CREDIT_SHARE_MIN: usize = 16;
+
 /// The offers of one shard, in the installed view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Offers {
     offered_bytes: usize,
     wanted: BTreeMap<Key, WantedCopy>,
+    /// The costs of the wanted copies that no tick has paid with its credit.
+    debt_bytes: usize,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -68,6 +76,7 @@ impl Offers {
         Self {
             offered_bytes,
             wanted,
+            debt_bytes: 0,
         }
     }
 
@@ -108,13 +117,14 @@ impl Offers {
         (is_offered || window.is_some()).then(|| (offer(), bytes))
     }
 
-    /// Handles the offer of a version that this node lacks.
+    /// Handles the offer of a version that this node lacks. Its copy takes `cost_bytes` of credit.
     pub(crate) fn want(
         &mut self,
         cx: &StepContext,
         from: &NodeId,
         key: Key,
         version @ (gen_, ver): (Epoch, u64),
+        cost_bytes: usize,
         out: &mut dyn Effects,
     ) {
         let has_capacity = self.wanted.len() < WANTED_MAX;
@@ -129,7 +139,9 @@ impl Offers {
                 }
                 return;
             }
+            None if cost_bytes > 0 && self.debt_bytes >= credit_bytes(cx) => return,
             None if has_capacity => {
+                self.debt_bytes += cost_bytes;
                 let wanted = WantedCopy {
                     version,
                     holders: vec![from.clone()],
@@ -161,9 +173,11 @@ impl Offers {
         }
     }
 
-    /// Forgets the copies that have not arrived in time.
-    pub(crate) fn tick(&mut self, tick: u64) {
-        self.wanted.retain(|_, it| tick < it.asked_at + WANT_TICKS);
+    /// Renews the credit, and forgets the copies that have not arrived in time.
+    pub(crate) fn tick(&mut self, cx: &StepContext) {
+        self.debt_bytes = self.debt_bytes.saturating_sub(credit_bytes(cx));
+        self.wanted
+            .retain(|_, it| cx.tick < it.asked_at + WANT_TICKS);
     }
 
     /// Forgets all requests, which a new view voids.
@@ -183,11 +197,19 @@ pub(crate) fn rebuild(
     stub::with_window(&record.filter(is_base)?.data, &window).filter(|data| xxh3_64(data) == hash)
 }
 
+/// The credit of repair in one tick. It equals that of the background activations, if there is any.
+fn credit_bytes(cx: &StepContext) -> usize {
+    let mut credits = cx.headroom.credits.iter();
+    let own = credits.find(|credit| credit.member == *cx.layout.me());
+    let least = cx.headroom.for_loads.unwrap_or(0) / CREDIT_SHARE_MIN;
+    own.map_or(usize::MAX, |own| least.max(own.background_bytes as usize))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::Input;
     use crate::engine::tests::*;
+    use crate::engine::{ActivationCredit, Headroom, Input};
 
     const NAMES: [&str; 3] = ["a@h", "b@h", "c@h"];
 
@@ -250,6 +272,35 @@ mod tests {
             shard.step(Input::Tick);
         }
         assert_eq!(offer(&mut shard, "b@h", 3), want(&shard));
+    }
+
+    #[test]
+    fn a_backlogged_node_without_credit_wants_few_copies() {
+        let mut shard = receiver();
+        shard.hear("b@h", shard.hold(1, 1, "1"));
+        shard.step(Input::Install(view(2, &NAMES[..2])));
+        let credit = ActivationCredit {
+            member: id("a@h"),
+            sample: 1,
+            bytes: 0,
+            background_bytes: 0,
+            reserve_bytes: 0,
+            has_stubs: true,
+        };
+        shard.step(Input::Headroom(Box::new(Headroom {
+            for_repair: Some(0),
+            for_loads: Some(CREDIT_SHARE_MIN),
+            credits: vec![credit],
+            ..Headroom::default()
+        })));
+        assert_eq!(offer(&mut shard, "b@h", 2), want(&shard));
+        assert_eq!(offer(&mut shard, "b@h", 3), []);
+        (0..10_000).for_each(|_| _ = shard.step(Input::Tick));
+        assert_eq!(
+            offer(&mut shard, "b@h", 3),
+            want(&shard),
+            "the debt is paid"
+        );
     }
 
     #[test]

@@ -24,12 +24,12 @@ use std::collections::VecDeque;
 
 use super::inventory::{Inventory, Stored};
 use super::prefetch::{PREFETCHED, prefetch_keys};
-use super::slot::{Acks, Own, Slot};
+use super::slot::{Acks, Own, Rec, Slot};
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::Copied;
-use crate::stub;
+use crate::stub::{self, OFFLOAD_BYTES_MIN};
 use crate::types::{Epoch, Key, NodeId};
 
 /// The batch size: how many keys one `Input::Repair` sends.
@@ -162,15 +162,16 @@ impl Repairer<'_> {
     /// sent.
     pub(super) fn send_holds(&mut self, key: &Key, out: &mut dyn Effects) {
         let rec = self.inventory.table().get(key).and_then(Slot::as_rec);
-        let Some(acks) = rec.and_then(|rec| rec.acks) else {
+        let Some((rec, acks)) = rec.and_then(|rec| Some((rec, rec.acks?))) else {
             return;
         };
+        let is_awaited = pins_memory(self.cx, rec);
         let mut missing = missing(self.cx, key, acks).peekable();
         if missing.peek().is_none() {
             return self.mark_replicated(key);
         }
         for to in missing {
-            out.copy(to, key, false);
+            out.copy(to, key, is_awaited);
         }
         self.list_as_sent(key);
     }
@@ -289,6 +290,16 @@ pub(super) fn copy_for<'a>(
             lacks.then(|| Copied::hold(rec.gen_, rec.ver, &rec.data))
         }
     }
+}
+
+/// Whether `rec` is from a passivation during the repair. No holder can offload it before its Hold
+/// has arrived, so that must not wait behind a repair that is paused for lack of memory.
+fn pins_memory(cx: &StepContext, rec: &Rec) -> bool {
+    !cx.barrier.is_done_sent()
+        && rec.gen_ == cx.layout.epoch()
+        && rec.data.len() >= OFFLOAD_BYTES_MIN
+        && !stub::is_stub(&rec.data)
+        && cx.headroom.has_stubs()
 }
 
 /// The holders of a record that have not acknowledged it.
