@@ -133,6 +133,8 @@ pub(crate) async fn run(
             }
         };
         return Ok(tokio::select! {
+            // The answer of `stop_all` is ready at the moment when the node stops.
+            biased;
             ended = script => ended,
             () = target.stopped() => ShellExit::SILENT,
         });
@@ -145,6 +147,7 @@ pub(crate) async fn run(
         let _ = print(&[about]);
     }
     let ended = tokio::select! {
+        biased;
         ended = run_editor(target, &mut editor, signals) => ended,
         () = target.stopped() => ShellExit::SILENT,
     };

@@ -59,6 +59,16 @@ fn an_error_names_its_line_and_side_by_side_it_has_the_same_number() {
 
 #[test]
 #[ignore = "slow"]
+fn stop_all_is_answered_before_the_shell_ends() {
+    // The answer and the end of the node are ready together, so one round could pass by chance.
+    for _ in 0..6 {
+        let ended = Sandbox::new().run(&["a"], "stop_all\n");
+        ended.assert_stdout(0, "ok\n");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_answer_that_does_not_fit_on_the_disk_is_a_failure() {
     let sandbox = Sandbox::new();
     let input = sandbox.path("input");
