@@ -91,7 +91,7 @@ impl Node {
     /// continues where it stopped.
     ///
     /// Returns when this node has stopped. On the other nodes, [`stopped`](Self::stopped) returns.
-    /// An unreachable member keeps running, but answers no calls.
+    /// Unreachable members keep running, and go on answering calls if they are a majority.
     ///
     /// # Errors
     /// With [`DiskError::NoDisk`] and [`DiskError::GivenUp`], no node stops. The same holds for

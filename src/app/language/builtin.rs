@@ -296,7 +296,8 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         example: "stop_all",
         about: "stops the whole cluster, losing nothing",
         details: "A full shutdown: all members write everything to their disks, and exit. When all are restarted, they restore it. \
-                  If a member has no disk, or one that accepts no writes, no node stops.",
+                  If a member has no disk, or one that accepts no writes, no node stops. \
+                  A member that is frozen or cut off may miss the order, so check that each process has ended.",
         ..Verb::EMPTY
     },
     Verb {
