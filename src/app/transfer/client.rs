@@ -37,6 +37,20 @@ impl<'a> TransferClient<'a> {
     /// Sends one request. An error is a text for the user.
     pub(super) async fn send(&self, request: &TransferRequest) -> Result<TransferReply, String> {
         let line = format!("{} {}", transfer::REQUEST_PREFIX, transfer::encode(request));
+        let lines = self.run(line).await?;
+        transfer::decode(lines.first().map_or("", String::as_str))
+    }
+
+    /// The memory budget of the node. None if it has no limit, or does not tell.
+    pub(super) async fn memory_max(&self) -> Option<usize> {
+        let counters = self.run("counters".to_owned()).await.ok()?;
+        counters
+            .iter()
+            .find_map(|line| line.strip_prefix("memory_max: ")?.parse().ok())
+    }
+
+    /// Runs a command on the node.
+    async fn run(&self, line: String) -> Result<Vec<String>, String> {
         let answer = timeout(
             REPLY_TIMEOUT,
             self.place.ask(Question::Run {
@@ -51,8 +65,7 @@ impl<'a> TransferClient<'a> {
                 self.place.name()
             )
         })?;
-        let lines = answer.map_err(|error| error.trim_start_matches("error: ").to_owned())?;
-        transfer::decode(lines.first().map_or("", String::as_str))
+        answer.map_err(|error| error.trim_start_matches("error: ").to_owned())
     }
 
     /// Records that a request has succeeded, which resets the retry timeout.

@@ -27,6 +27,10 @@ use crate::app::target::ShellTarget;
 const IN_FLIGHT_BYTES: usize = 5 * BATCH_BYTES;
 const ACTOR_BYTES: usize = 2 << 10;
 
+/// They must also weigh less than this fraction of the node's budget. The node has each batch in
+/// several encodings, and mimalloc keeps megabytes for each size of such buffers.
+const IN_FLIGHT_SHARE: usize = 256;
+
 /// How many bad lines are reported individually.
 const NAMED_MAX: usize = 3;
 
@@ -154,6 +158,8 @@ async fn import_all(
     tally: &mut ImportTally,
     mut progress: Progress,
 ) -> Result<(), String> {
+    let budget = TransferClient::new(place).memory_max().await;
+    let bytes_max = (budget.unwrap_or(usize::MAX) / IN_FLIGHT_SHARE).clamp(1, IN_FLIGHT_BYTES);
     let mut in_flight = BatchesInFlight::default();
     loop {
         let batch = match lines.next_batch().await {
@@ -194,7 +200,7 @@ async fn import_all(
         }
         let keys = Vec::from_iter(open.iter().map(|(_, saved)| saved.key.clone()));
         // The first batch goes alone, with its short retry timeout.
-        while in_flight.bytes >= IN_FLIGHT_BYTES
+        while in_flight.bytes >= bytes_max
             || !in_flight.has_begun && !in_flight.tasks.is_empty()
             || keys.iter().any(|key| in_flight.keys.contains(key))
         {
