@@ -6,7 +6,9 @@
 //! | `shell/` | the shell commands about players |
 //! | `erlang.rs` | the players in Erlang |
 //! | `drill/` | a failover drill, which kills a node while players are rewarded |
+//! | `allocator.rs` | the global allocator |
 
+mod allocator;
 mod drill;
 mod erlang;
 mod players;
@@ -42,9 +44,8 @@ use crate::app::internal::{Demo, quoted};
 use crate::app::{App, Options};
 use crate::players::Player;
 
-/// The binary allocates many small states and messages, which most allocators are slow at.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::SizeSplitAllocator = allocator::SizeSplitAllocator;
 
 /// Starts a node with its shell: stateful actors whose state survives their node.
 #[derive(clap::Parser)]
