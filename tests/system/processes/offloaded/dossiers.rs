@@ -188,7 +188,8 @@ impl Dossiers {
         fs::remove_file(fault).expect("a file");
     }
 
-    fn reported(&self, work: u8) -> usize {
+    /// How many actors the work has reached.
+    pub(super) fn reported(&self, work: u8) -> usize {
         let keys = fs::read_to_string(self.file(&format!("done-{work}"))).unwrap_or_default();
         BTreeSet::from_iter(keys.lines()).len()
     }

@@ -67,7 +67,7 @@ const SOURCES: [Source; 10] = [
     },
     Source {
         name: "timers",
-        prepare: set_timers,
+        prepare: |nodes, work| set_timers(nodes, work, nodes.fill_time),
         run: Dossiers::wait_reported,
     },
     Source {
@@ -135,9 +135,9 @@ const SOURCES: [Source; 10] = [
     },
 ];
 
-/// Gives all actors a timer for the same second.
-fn set_timers(nodes: &Dossiers, work: u8) {
-    let due = (SystemTime::now() + nodes.fill_time).duration_since(UNIX_EPOCH);
+/// Gives all actors a timer for the same second, a little after `delay`.
+fn set_timers(nodes: &Dossiers, work: u8, delay: Duration) {
+    let due = (SystemTime::now() + delay).duration_since(UNIX_EPOCH);
     nodes.call_all(
         &json!({"SetTimer": due.expect("a time").as_secs() + 3}),
         work,
@@ -199,13 +199,20 @@ fn work_stays_within_the_budget_beside_a_slow_disk() {
 fn timers_that_wait_for_a_hung_disk_raise_an_alarm_until_they_have_fired() {
     let nodes = Dossiers::start();
     let is_alarm_on = || nodes.metric(r#"statekeeper_alarm{alarm="work_behind"}"#) > 0.0;
-    set_timers(&nodes, 1);
+    // If the machine slows down, the timers fire while they are set, and none waits for the disk.
+    let is_set_in_time = |work: &u8| {
+        set_timers(&nodes, *work, nodes.fill_time * u32::from(*work).pow(2));
+        nodes.reported(*work) < ACTORS / 10
+    };
+    let work = (1..=3)
+        .find(is_set_in_time)
+        .expect("timers that have not fired");
     nodes.stall_one_disk(|| {
         wait_until("the alarm is on", is_alarm_on);
         assert!(nodes.metric("statekeeper_work_behind_seconds") > 30.0);
     });
-    nodes.wait_reported(1);
-    nodes.assert_done_once(1);
+    nodes.wait_reported(work);
+    nodes.assert_done_once(work);
     wait_until("no work is behind", || {
         !is_alarm_on() && nodes.metric("statekeeper_work_behind_seconds") < 1.0
     });
