@@ -27,7 +27,7 @@ use crate::app::target::ShellTarget;
 const IN_FLIGHT_BYTES: usize = 5 * BATCH_BYTES;
 const ACTOR_BYTES: usize = 2 << 10;
 
-/// They must also weigh less than this fraction of the node's budget. The node has each batch in
+/// That limit is at most this fraction of the node's memory budget. The node has each batch in
 /// several encodings, and mimalloc keeps megabytes for each size of such buffers.
 const IN_FLIGHT_SHARE: usize = 256;
 

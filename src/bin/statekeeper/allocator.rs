@@ -7,7 +7,7 @@ use std::ptr;
 
 use mimalloc::MiMalloc;
 
-/// mimalloc serves these sizes from pages of 4 MiB, and one live block keeps its page resident. A
+/// mimalloc 3 serves these sizes from pages of 4 MiB, and one live block keeps its page resident. A
 /// node with 3 MiB of such records then takes 45 MiB. Only a macro of its C code turns that off.
 const SYSTEM_SIZES: RangeInclusive<usize> = (80 << 10) + 1..=512 << 10;
 
