@@ -175,7 +175,7 @@ mod tests {
         let slow = alarm(&report, 31_000, None).unwrap();
         assert!(slow.contains(r"account 'ann' to actor 'bob\n': 2 since 1970-"));
         assert!(
-            slow.contains("under way; look for a slow handler"),
+            slow.contains("under way; if the number of waiting sends does not fall, look for"),
             "{slow}"
         );
         let failed = alarm(&report, 31_000, Some("no room")).unwrap();
