@@ -175,7 +175,9 @@ mod tests {
         let slow = alarm(&report, 31_000, None).unwrap();
         assert!(slow.contains(r"account 'ann' to actor 'bob\n': 2 since 1970-"));
         assert!(
-            slow.contains("under way; if the number of waiting sends does not fall, look for"),
+            slow.contains(
+                "under way; if the number of waiting sends does not fall, look for a slow handler"
+            ),
             "{slow}"
         );
         let failed = alarm(&report, 31_000, Some("no room")).unwrap();
