@@ -27,8 +27,8 @@ use crate::app::target::ShellTarget;
 const IN_FLIGHT_BYTES: usize = 5 * BATCH_BYTES;
 const ACTOR_BYTES: usize = 2 << 10;
 
-/// That limit is at most this fraction of the node's memory budget. The node has each batch in
-/// several encodings, and mimalloc keeps megabytes for each size of such buffers.
+/// On a small node, this fraction of its memory budget replaces [`IN_FLIGHT_BYTES`]. The share is
+/// small, since the node holds each batch in several encodings.
 const IN_FLIGHT_SHARE: usize = 256;
 
 /// How many bad lines are reported individually.

@@ -50,7 +50,7 @@ impl HeapTrimmer {
             .unwrap_or(unexplained)
             .min(unexplained);
         self.least_unexplained = Some(least);
-        // Such a node admits so little work that its figures may never change.
+        // A throttled node admits so little work that its figures may never change.
         let is_throttled = usage.refuses_copies
             || usage.offloaded > 0 && usage.pinned() >= usage.watermark(PASSIVATE);
         self.throttled_samples += u32::from(is_throttled);
