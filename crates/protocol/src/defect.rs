@@ -223,6 +223,8 @@ defects! {
     AdmittedCopyRefused,
     /// The stub of an actor with sends or jobs gets no wake-up.
     StubNotWoken,
+    /// A node whose disk is behind asks for all copies that repair offers.
+    RepairUncounted,
     /// A home grants a watched key to a peer, and does not notify the watchers.
     GrantForgetsWatchers,
     /// A full member drops a surplus record before its new holders have acknowledged it.

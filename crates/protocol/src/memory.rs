@@ -106,6 +106,11 @@ const WAKE_UP_SHARE: u64 = 4_000;
 /// loads half as much.
 const LOADS_SHARE: u64 = 32;
 
+/// Repair has a credit of its own, of the same size as that of background activations. Writers can
+/// keep that at zero, so a shard gets at least this fraction of the budget in a tick. For a node,
+/// that is a hundredth in a second.
+const REPAIR_SHARE_MIN: u64 = 4_000;
+
 /// How many keys of a member are sampled to estimate who would take over from it.
 const SAMPLES: u64 = 128;
 
@@ -538,6 +543,10 @@ impl MemoryLedger {
                 .usage
                 .and_then(|own| own.repair_headroom())
                 .map(share),
+            for_wanted_copies: self.own.usage.map(|own| {
+                let credit = self.activation_credit(me, &own, true).background_bytes as u64;
+                credit.max(own.budget / REPAIR_SHARE_MIN) as usize
+            }),
             // Each of the two caches gets half of that.
             for_caches: self.own.usage.map(|own| share(own.hard_headroom()) / 2),
             for_wake_ups: pressed.map(|own| (own.budget / WAKE_UP_SHARE) as usize),

@@ -49,6 +49,8 @@ pub struct Headroom {
     pub for_updates: Option<usize>,
     /// After how many more bytes a shard that offloads asks its peers to pause their repair.
     pub for_repair: Option<usize>,
+    /// How many bytes of offered copies the shard may ask for in a tick, beyond that amount.
+    pub for_wanted_copies: Option<usize>,
     /// The most bytes of the records in `slots/retained.rs`.
     pub for_retained: Option<usize>,
     /// The most bytes of the dropped records in `slots/dirty.rs`. Only a failed disk may lose

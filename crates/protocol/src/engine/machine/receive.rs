@@ -203,11 +203,7 @@ impl Engine {
                 window,
             } => {
                 // The record of a passivation was admitted with its activation.
-                let cost = if window.is_some() {
-                    0
-                } else {
-                    self.cost_of_copy()
-                };
+                let is_admitted = window.is_some();
                 let rec = self.kept_record(&key);
                 if let Some(data) = offers::rebuild(rec, (gen_, ver), window) {
                     self.hold(from, &key, Copied::hold(gen_, ver, &data), out);
@@ -217,9 +213,11 @@ impl Engine {
                     Some(true) => out.send(from, Msg::HoldAck { key, gen_, ver }),
                     Some(false) => {}
                     None if self.slots.awaits_cache() => {}
-                    None => self
-                        .offers
-                        .want(&self.cx, from, key, (gen_, ver), cost, out),
+                    None => {
+                        let cost = if is_admitted { 0 } else { self.cost_of_copy() };
+                        self.offers
+                            .want(&self.cx, from, key, (gen_, ver), cost, out);
+                    }
                 }
             }
             Msg::Want { key } => {

@@ -22,7 +22,8 @@
 //!   its dedup window. So the offer carries that window and the hash of the record. A keeper that
 //!   cannot rebuild the record from them asks for it.
 //! - *Repair leaves clients their memory.* A node whose disk is behind asks for copies only at the
-//!   rate of its background credit. It ignores further offers, as if they were lost.
+//!   rate of its credit for repair. It ignores further offers, as if they were lost. That credit is
+//!   never zero, so the repair ends.
 //!
 //! [`Offers`] owns the copies that this node has asked for. It reads the context.
 
@@ -47,10 +48,6 @@ const WANT_TICKS: u64 = 20;
 
 /// The most copies that a shard remembers to have asked for. Beyond that, it asks every holder.
 const WANTED_MAX: usize = 4_096;
-
-/// Writers can keep a node without credit. Its repair then gets this fraction of the buffers for
-/// loads in a tick, which is a hundredth of the budget in a second.
-const CREDIT_SHARE_MIN: usize = 16;
 
 /// The offers of one shard, in the installed view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -197,19 +194,20 @@ pub(crate) fn rebuild(
     stub::with_window(&record.filter(is_base)?.data, &window).filter(|data| xxh3_64(data) == hash)
 }
 
-/// The credit of repair in one tick. It equals that of the background activations, if there is any.
+/// The credit of repair in one tick.
 fn credit_bytes(cx: &StepContext) -> usize {
-    let mut credits = cx.headroom.credits.iter();
-    let own = credits.find(|credit| credit.member == *cx.layout.me());
-    let least = cx.headroom.for_loads.unwrap_or(0) / CREDIT_SHARE_MIN;
-    own.map_or(usize::MAX, |own| least.max(own.background_bytes as usize))
+    match cx.headroom.for_wanted_copies {
+        Some(bytes) if !cx.planted.has(Defect::RepairUncounted) => bytes,
+        _ => usize::MAX,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::defect::breaks;
     use crate::engine::tests::*;
-    use crate::engine::{ActivationCredit, Headroom, Input};
+    use crate::engine::{Headroom, Input};
 
     const NAMES: [&str; 3] = ["a@h", "b@h", "c@h"];
 
@@ -275,32 +273,27 @@ mod tests {
     }
 
     #[test]
-    fn a_backlogged_node_without_credit_wants_few_copies() {
-        let mut shard = receiver();
-        shard.hear("b@h", shard.hold(1, 1, "1"));
-        shard.step(Input::Install(view(2, &NAMES[..2])));
-        let credit = ActivationCredit {
-            member: id("a@h"),
-            sample: 1,
-            bytes: 0,
-            background_bytes: 0,
-            reserve_bytes: 0,
-            has_stubs: true,
-        };
-        shard.step(Input::Headroom(Box::new(Headroom {
-            for_repair: Some(0),
-            for_loads: Some(CREDIT_SHARE_MIN),
-            credits: vec![credit],
-            ..Headroom::default()
-        })));
-        assert_eq!(offer(&mut shard, "b@h", 2), want(&shard));
-        assert_eq!(offer(&mut shard, "b@h", 3), []);
-        (0..10_000).for_each(|_| _ = shard.step(Input::Tick));
-        assert_eq!(
-            offer(&mut shard, "b@h", 3),
-            want(&shard),
-            "the debt is paid"
-        );
+    fn a_backlogged_node_wants_copies_at_the_rate_of_its_credit() {
+        breaks(Defect::RepairUncounted, |planted| {
+            let mut shard = receiver();
+            shard.engine.plant(planted);
+            shard.hear("b@h", shard.hold(1, 1, "1"));
+            shard.step(Input::Install(view(2, &NAMES[..2])));
+            shard.step(Input::Headroom(Box::new(Headroom {
+                for_repair: Some(0),
+                for_wanted_copies: Some(1),
+                ..Headroom::default()
+            })));
+            assert_eq!(offer(&mut shard, "b@h", 2), want(&shard));
+            let waits = offer(&mut shard, "b@h", 3).is_empty();
+            (0..10_000).for_each(|_| _ = shard.step(Input::Tick));
+            assert_eq!(
+                offer(&mut shard, "b@h", 3),
+                want(&shard),
+                "the debt is paid"
+            );
+            waits
+        });
     }
 
     #[test]
