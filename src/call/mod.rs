@@ -11,6 +11,7 @@
 //! | `transport.rs` | the traits that carry calls, in a real node or in the simulator |
 //! | `stub.rs` | a stub transport for an actor in isolation |
 //! | `handler.rs` | what a running handler needs to call other actors |
+//! | `read_only.rs` | the calls that may change no actor |
 //! | `feeds.rs` | the buffers of events that the live readers of a node share |
 //! | `reads.rs` | the limit on the memory of reads in progress |
 //! | `unreadable.rs` | the registry of what this release cannot read |
@@ -22,6 +23,7 @@ mod id;
 pub(crate) mod meter;
 mod outcome;
 mod payload;
+pub(crate) mod read_only;
 pub(crate) mod reads;
 mod stub;
 mod timers;
@@ -40,7 +42,7 @@ pub(crate) use outcome::{
 pub(crate) use payload::{
     CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Maintenance, Operation,
     arrival, asked_by, checked, class_of, committed_state, delete, import, is_arrival, is_plain,
-    job_request, of_another_release, of_encoded, of_handler, of_job, request, resume, running,
+    job_request, of_another_release, of_encoded, of_handler, of_job, read_only_request, request, resume, running,
     set_running, state, timers, without_id,
 };
 pub(crate) use stub::StubTransport;

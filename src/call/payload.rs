@@ -43,6 +43,8 @@ const _: () = assert!(COMMITTED_READ[0] == STATE);
 const JOB: u8 = 16;
 /// Like [`CALL`], after the length and the name of its caller.
 const CALL_OF_CALLER: u8 = 19;
+/// A call follows that may change no actor: see `read_only.rs`. It needs protocol level 2.
+const READ_ONLY: u8 = 20;
 
 /// See [`arrival`]. The second byte distinguishes it from a request for the timers.
 const ARRIVAL: [u8; 2] = [TIMERS, 1];
@@ -89,6 +91,8 @@ pub(crate) enum Operation<'a> {
         waiting: CallChain,
         /// The name of the caller: see [`Context::caller`](crate::Context::caller).
         caller: Option<&'a str>,
+        /// Whether the call may change no actor.
+        is_read_only: bool,
         /// The call.
         call: &'a [u8],
     },
@@ -127,11 +131,13 @@ impl<'a> Operation<'a> {
     /// Parses the operation of a request. None if no node of this release sends such a request.
     pub(crate) fn read(asked: &'a [u8]) -> Option<Self> {
         let (_, waiting, asked) = read_call_chain(asked)?;
-        let (&what, tail) = asked.split_first()?;
+        let is_read_only = matches!(asked, [READ_ONLY, CALL | CALL_OF_CALLER, ..]);
+        let (&what, tail) = asked[usize::from(is_read_only)..].split_first()?;
         Some(match what {
             CALL => Self::Call {
                 waiting,
                 caller: None,
+                is_read_only,
                 call: tail,
             },
             CALL_OF_CALLER => {
@@ -140,6 +146,7 @@ impl<'a> Operation<'a> {
                 Self::Call {
                     waiting,
                     caller: Some(str::from_utf8(name).ok()?),
+                    is_read_only,
                     call,
                 }
             }
@@ -270,17 +277,36 @@ pub(crate) fn request(
 ) -> Result<Request, String> {
     let payload = encoding::collect(|to| {
         begin(once, waiting, to);
-        match caller {
-            None => to.push(CALL),
-            Some(name) => {
-                to.push(CALL_OF_CALLER);
-                to.extend((name.len() as u32).to_le_bytes());
-                to.extend(name.as_bytes());
-            }
-        }
-        encoding::append(call, to)
+        append_call(caller, call, to)
     })?;
     Ok(request_of(payload, once.is_some()))
+}
+
+/// Like [`request`], for a call that may change no actor.
+pub(crate) fn read_only_request(
+    once: Option<RequestId>,
+    waiting: &[u64],
+    caller: Option<&str>,
+    call: &impl Serialize,
+) -> Result<Request, String> {
+    let payload = encoding::collect(|to| {
+        begin(once, waiting, to);
+        to.push(READ_ONLY);
+        append_call(caller, call, to)
+    })?;
+    Ok(request_of(payload, once.is_some()))
+}
+
+fn append_call(caller: Option<&str>, call: &impl Serialize, to: &mut Vec<u8>) -> Result<(), String> {
+    match caller {
+        None => to.push(CALL),
+        Some(name) => {
+            to.push(CALL_OF_CALLER);
+            to.extend((name.len() as u32).to_le_bytes());
+            to.extend(name.as_bytes());
+        }
+    }
+    encoding::append(call, to)
 }
 
 /// Whether the request is a plain call of a client, as most are.
@@ -455,6 +481,7 @@ mod tests {
             let expected = Operation::Call {
                 waiting,
                 caller,
+                is_read_only: false,
                 call,
             };
             assert_eq!(Operation::read(request.call()), Some(expected));
@@ -467,6 +494,7 @@ mod tests {
         assert_eq!(watcher(&watch(&node)), Some(node));
         assert_eq!(watcher(&timer(7, 9)), None);
         assert_eq!(Operation::read(&[99]), None);
+        assert_eq!(Operation::read(&[READ_ONLY, DELETE]), None);
         assert_eq!(Operation::read(&[OF_HANDLER, 9, 0, 1]), None);
     }
 

@@ -14,7 +14,7 @@ use siphasher::sip128::{Hasher128, SipHasher13};
 use smol_str::SmolStr;
 
 use crate::call::meter::Meter;
-use crate::call::{self, CallId, CallTransport, Handler, ListedTimer};
+use crate::call::{self, CallId, CallTransport, Handler, ListedTimer, read_only};
 use crate::encoding;
 use crate::error::CallError;
 use crate::info::TimerInfo;
@@ -44,6 +44,8 @@ pub struct Server<G> {
     pub(super) is_durable: bool,
     /// The name that handlers see as their caller.
     caller: Option<Arc<str>>,
+    /// Whether its calls may change no actor.
+    pub(super) is_read_only: bool,
     /// The handler that created this handle.
     pub(super) handler: Option<Arc<Handler>>,
     /// The attempt of the actor's job that created this handle. It fences the calls.
@@ -61,6 +63,7 @@ impl<G: GenServer> Server<G> {
             call_timeout: None,
             is_durable: G::DURABLE,
             caller: None,
+            is_read_only: false,
             handler: None,
             attempt: None,
             of: PhantomData,
@@ -131,6 +134,7 @@ impl<G: GenServer> Server<G> {
                 "a job cannot delete its actor; let it call a method that uses `cx.delete()`";
             return Err(CallError::Failed(advice.to_owned()));
         }
+        self.check_may_write()?;
         self.ask(call::delete()).await
     }
 
@@ -142,6 +146,7 @@ impl<G: GenServer> Server<G> {
     /// See [`CallError`]. The call was not sent.
     #[doc(alias = "tell")]
     pub fn cast(&self, call: G::Call) -> Result<(), CallError> {
+        self.check_may_write()?;
         let key = self.key()?;
         let request = self
             .encode(self.id(), &[], &call)
@@ -362,6 +367,17 @@ impl<G: GenServer> Server<G> {
         Ok(KeyRef::new(ActorKind::of(G::NAME), &self.name))
     }
 
+    fn may_write(&self) -> bool {
+        !self.is_read_only && !read_only::is_in_scope()
+    }
+
+    pub(super) fn check_may_write(&self) -> Result<(), CallError> {
+        match self.may_write() {
+            true => Ok(()),
+            false => Err(CallError::Failed(read_only::REFUSAL.to_owned())),
+        }
+    }
+
     /// Serializes a call with its id and its call chain.
     fn encode(
         &self,
@@ -370,7 +386,11 @@ impl<G: GenServer> Server<G> {
         call: &G::Call,
     ) -> Result<Request, String> {
         let Some(attempt) = self.attempt.as_deref() else {
-            let request = call::request(id, waiting, self.caller.as_deref(), call)?;
+            let caller = self.caller.as_deref();
+            let request = match self.may_write() || !self.transport.conditions().has_level(2) {
+                true => call::request(id, waiting, caller, call)?,
+                false => call::read_only_request(id, waiting, caller, call)?,
+            };
             return call::checked(request, call);
         };
         let fenced = JobRequest::Call(attempt.clone(), encoding::write_checked(call)?);
@@ -548,6 +568,12 @@ impl<G: GenServer> Server<G> {
         self.encoded_reply(request).await
     }
 
+    /// A handle whose calls may change no actor.
+    pub(crate) fn read_only(mut self) -> Self {
+        self.is_read_only = true;
+        self
+    }
+
     /// Whether the members have different releases of this actor type.
     pub(crate) fn is_mixed(&self) -> bool {
         let kind = ActorKind::of(G::NAME);
@@ -585,6 +611,7 @@ impl<G> Clone for Server<G> {
             call_timeout: self.call_timeout,
             is_durable: self.is_durable,
             caller: self.caller.clone(),
+            is_read_only: self.is_read_only,
             handler: self.handler.clone(),
             attempt: self.attempt.clone(),
             of: PhantomData,

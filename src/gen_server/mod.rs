@@ -337,6 +337,8 @@ pub struct Context<G> {
     version: Version,
     time: HandlerTime,
     pub(crate) caller: Option<Box<str>>,
+    /// Whether the handler may change no actor.
+    pub(crate) is_read_only: bool,
     /// None once the handler has ended.
     transport: Option<Arc<dyn CallTransport>>,
     /// The chain of actors that wait for this handler.
@@ -369,6 +371,7 @@ impl<G: GenServer> Context<G> {
             version,
             time,
             caller: None,
+            is_read_only: false,
             transport: Some(transport),
             waiting,
             handler: OnceLock::new(),
@@ -441,7 +444,7 @@ impl<G: GenServer> Context<G> {
     }
 
     /// Counters that rise with each change besides that of the state.
-    fn change_counts(&self) -> [usize; 6] {
+    pub(crate) fn change_counts(&self) -> [usize; 6] {
         [
             lock(&self.timers).len(),
             lock(&self.sends).len(),

@@ -55,7 +55,12 @@ impl<G: GenServer> Server<G> {
         ActorRequest {
             actor: self.clone(),
             call,
-            start: |actor, call| async move { actor.call(|_| call).await },
+            start: |actor, call| async move {
+                if !IS_READ {
+                    actor.check_may_write()?;
+                }
+                actor.call(|_| call).await
+            },
         }
     }
 }

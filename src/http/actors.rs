@@ -294,6 +294,7 @@ impl ActorsApi {
             key,
             id,
             caller: None,
+            is_read_only: false,
         }
     }
 

@@ -22,6 +22,8 @@ pub(super) struct Address<'a> {
     pub(super) key: &'a str,
     pub(super) id: Option<CallId>,
     pub(super) caller: Option<&'a str>,
+    /// Whether the request may change no actor.
+    pub(super) is_read_only: bool,
 }
 
 /// What clients may do with an exposed type, besides reading.
@@ -105,6 +107,9 @@ impl<G: GenServer> ExposedType<G> {
         }
         if let Some(name) = at.caller {
             actor = actor.with_caller(name);
+        }
+        if at.is_read_only {
+            actor = untyped::read_only(actor);
         }
         match self.exposure {
             Exposure::DurableCalls | Exposure::Typed { is_durable: true } => actor.durable(),

@@ -65,6 +65,11 @@ pub const fn is_restricted<G: GenServer>() -> bool {
     G::PUBLIC_CALLS.is_public.is_some()
 }
 
+/// A handle whose calls may change no actor, not even through the calls of their handlers.
+pub fn read_only<G: GenServer>(actor: Server<G>) -> Server<G> {
+    actor.read_only()
+}
+
 /// Whether a call was carried out, and its handler has no answer for it.
 pub fn has_no_answer(error: &CallError) -> bool {
     matches!(error, CallError::Answer(reason) if reason == NO_ANSWER)

@@ -69,9 +69,11 @@ impl fmt::Debug for Access {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Action {
-    /// Call the method of this name, which takes `&self`.
+    /// Call the method of this name, which takes `&self`. It can change no actor, not even through
+    /// its own calls.
     Read(&'static str),
-    /// Call the method of this name, which may change the actor.
+    /// Call the method of this name, which may change the actor. The `POST` of a read asks for this
+    /// too, after `Read`: if it is granted, the read may call the writes of other actors.
     Write(&'static str),
     /// Read the whole state.
     State,
@@ -93,6 +95,8 @@ pub(super) type EventMap<E> = Box<dyn Fn(E) -> Option<E> + Send + Sync>;
 pub struct Grant {
     pub(super) caller: Option<String>,
     pub(super) stream_time: Duration,
+    /// Whether the request may change no actor.
+    pub(super) is_read_only: bool,
     /// An [`EventMap`].
     event_map: Option<Box<dyn Any + Send + Sync>>,
 }
@@ -115,6 +119,7 @@ impl Grant {
         Self {
             caller: None,
             stream_time: STREAM_TIME,
+            is_read_only: false,
             event_map: None,
         }
     }

@@ -98,18 +98,17 @@ impl<'a> Endpoint<'a> {
         })
     }
 
-    /// The key and the action, for the authorization function.
-    pub(super) fn key_and_action(&self) -> (Option<String>, Action) {
-        let action = match &self.operation {
+    /// The action, for the authorization function.
+    pub(super) fn action(&self) -> Action {
+        match &self.operation {
             TypedOperation::Call(method) if method.is_read => Action::Read(method.name),
             TypedOperation::Call(method) => Action::Write(method.name),
             TypedOperation::State => Action::State,
             TypedOperation::Changes => Action::Changes,
             TypedOperation::Events { .. } => Action::Events,
-            TypedOperation::List(wanted) => return (None, Action::List(wanted.prefix.clone())),
+            TypedOperation::List(wanted) => Action::List(wanted.prefix.clone()),
             TypedOperation::Delete => Action::Delete,
-        };
-        (Some(self.key.to_string()), action)
+        }
     }
 }
 

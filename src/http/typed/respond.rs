@@ -23,7 +23,7 @@ use super::super::guard::{self, RequestLimits};
 use super::super::idempotency::{id_of, key_reused};
 use super::super::problem::Problem;
 use super::super::service::ApiResponder;
-use super::access::{Access, Denial, Grant};
+use super::access::{Access, Action, Denial, Grant};
 use super::interface::ErasedMethod;
 use super::path::{Endpoint, TypeTable, TypedOperation};
 use super::types::EventRead;
@@ -77,18 +77,40 @@ impl TypedResponder {
         endpoint: &Endpoint<'_>,
         request: &Arc<Parts>,
     ) -> Result<Grant, Problem> {
+        if let AccessPolicy::Nothing = self.policy {
+            let detail = "this API allows nothing yet; give it a function with TypedApi::authorize";
+            return Err(Problem::forbidden(detail));
+        }
+        let action = endpoint.action();
+        let mut grant = self.decide(endpoint, action.clone(), request).await?;
+        // A read may call the writes of other actors only if its user may also write.
+        grant.is_read_only = match action {
+            Action::Read(method) if request.method == Method::POST => {
+                match self.decide(endpoint, Action::Write(method), request).await {
+                    Err(Denial::Unavailable) => return Err(Denial::Unavailable.into()),
+                    decision => decision.is_err(),
+                }
+            }
+            action => matches!(action, Action::Read(_)),
+        };
+        Ok(grant)
+    }
+
+    /// Asks the policy about one action.
+    async fn decide(
+        &self,
+        endpoint: &Endpoint<'_>,
+        action: Action,
+        request: &Arc<Parts>,
+    ) -> Result<Grant, Denial> {
         let authorize = match &self.policy {
             AccessPolicy::Function(authorize) => authorize,
             AccessPolicy::Everything => return Ok(Grant::anonymous().expires_in(Duration::MAX)),
-            AccessPolicy::Nothing => {
-                let detail =
-                    "this API allows nothing yet; give it a function with TypedApi::authorize";
-                return Err(Problem::forbidden(detail));
-            }
+            AccessPolicy::Nothing => return Err(Denial::Forbidden),
         };
         let turn = self.authorizations.try_acquire();
         let _turn = turn.map_err(|_| Denial::Unavailable)?;
-        let (key, action) = endpoint.key_and_action();
+        let key = (!matches!(action, Action::List(_))).then(|| endpoint.key.to_string());
         let decision = authorize(Access {
             node: self.node().clone(),
             request: Arc::clone(request),
@@ -97,11 +119,11 @@ impl TypedResponder {
             action,
         });
         let decision = timeout(AUTHORIZATION_MAX, decision).await;
-        Ok(decision.unwrap_or_else(|_| {
+        decision.unwrap_or_else(|_| {
             let reason = format!("the authorization function took {AUTHORIZATION_MAX:?}");
             http_stats::log_failure(request.uri.path(), &reason);
             Err(Denial::Unavailable)
-        })?)
+        })
     }
 
     async fn execute(
@@ -177,6 +199,7 @@ impl TypedResponder {
         }
         let at = Address {
             caller: grant.caller.as_deref(),
+            is_read_only: grant.is_read_only,
             ..self.actors.at(&endpoint.key, id)
         };
         let call = Value::Map(vec![(method.name.into(), arguments)]);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::call::{self, CallChain, CallFailure};
+use crate::call::{self, CallChain, CallFailure, read_only};
 use crate::encoding;
 use crate::gen_server::{Answer, BoxError, Context, GenServer, HandlerTime, read_call};
 use crate::protocol::blob::Blob;
@@ -30,6 +30,8 @@ pub(super) struct HandlerInput<'a> {
     /// The chain of actors that wait for the answer.
     pub(super) waiting: CallChain,
     pub(super) caller: Option<&'a str>,
+    /// Whether the call may change no actor.
+    pub(super) is_read_only: bool,
     pub(super) now_ms: u64,
     /// The send that brings the call, if one does.
     pub(super) delivery: Option<&'a Delivery>,
@@ -44,6 +46,7 @@ impl<'a> HandlerInput<'a> {
             encoded,
             waiting: CallChain::new(),
             caller: None,
+            is_read_only: false,
             now_ms,
             delivery: None,
             job_end: None,
@@ -62,6 +65,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             encoded,
             waiting,
             caller,
+            is_read_only,
             now_ms,
             delivery,
             job_end,
@@ -112,15 +116,24 @@ impl<S: Serialize + Send + 'static> Live<S> {
         // Only now end the timer: if this release cannot deserialize the call or the state, the
         // timer stays for one that can.
         backup.end_timer();
+        // The changes of `init` are allowed, so a read-only handler is compared with their result.
+        cx.is_read_only = is_read_only;
+        let counts_before = is_read_only.then(|| cx.change_counts());
+        let initial = (is_read_only && backup.state().is_none())
+            .then(|| encoding::rewrite_state(G::VERSION, value, None).map_err(bad_state))
+            .transpose()?;
         let handled = {
             let handler = pin!(hosting.handlers.handle_call(&cx, call, value));
             let (suspensions, key) = (&this_node.suspensions, &instance.key);
-            suspensions.track::<G, _>(key, encoded, handler).await
+            read_only::scope(is_read_only, suspensions.track::<G, _>(key, encoded, handler)).await
         };
         let Answer {
             outcome: reply,
             is_unchanged,
         } = handled.map_err(failed(&cx))?;
+        if counts_before.is_some_and(|before| before != cx.change_counts()) {
+            return Err(CallFailure::Failed(read_only::REFUSAL.to_owned()));
+        }
         let casts = cx.end();
         let timers = cx.take_timers();
         *transport = cx.take_transport();
@@ -186,6 +199,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
         if is_read && is_changed {
             let reason = "the handler has changed it, and says that it has not";
             return Err(bad_state(reason.to_owned()));
+        }
+        if is_read_only && initial.map_or(is_changed, |initial| initial != now) {
+            return Err(CallFailure::Failed(read_only::REFUSAL.to_owned()));
         }
         let checked = hosting.check(value, &now, is_changed);
         checked.map_err(bad_state)?;
