@@ -126,8 +126,8 @@ impl App {
 
     /// Like [`routes`](Self::routes), for routes that nest a [typed
     /// API](statekeeper::guide::typed_api). `routes` gets its service. The flags `--durable`,
-    /// `--http-rate` and `--http-refuse-reused-keys` apply to it, and `--print-openapi` prints its
-    /// document.
+    /// `--http-rate`, `--http-requests`, `--http-streams` and `--http-refuse-reused-keys` apply to
+    /// it, and `--print-openapi` prints its document.
     #[cfg_attr(not(feature = "openapi"), allow(unused_mut))]
     pub fn routes_with_api<S: HttpService>(
         mut self,
@@ -135,7 +135,7 @@ impl App {
         routes: impl FnOnce(Node, Service) -> S + 'static,
     ) -> Self {
         let (is_durable, http) = (self.options.is_durable(), &self.options.http);
-        let api = api.with_flags(is_durable, http.rate_max, http.refuses_reused_keys);
+        let api = api.with_flags(is_durable, http.limits(), http.refuses_reused_keys);
         #[cfg(feature = "openapi")]
         if self.options.print_openapi {
             self.openapi = Some(format!("{:#}", api.openapi()));

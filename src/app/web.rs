@@ -102,7 +102,10 @@ impl HttpListener {
                 })?
             }
         };
-        let mut server = HttpServer::new(listener).connections_max(options.connections_max);
+        let mut server = HttpServer::new(listener);
+        if let Some(connections) = options.connections_max {
+            server = server.connections_max(connections);
+        }
         if let Some((cert, key)) = options.cert.as_ref().zip(options.key.as_ref()) {
             server = server
                 .tls(cert, key)
@@ -162,6 +165,12 @@ impl HttpListener {
             false => (format!("$(cat {file})"), "TOKEN".to_owned(), Some(file)),
         };
         let mut api = Http::new(node, token).rate_max(self.options.rate_max);
+        if let Some(requests) = self.options.requests_max {
+            api = api.requests_max(requests);
+        }
+        if let Some(streams) = self.options.streams_max {
+            api = api.streams_max(streams);
+        }
         if let Some(token) = &self.metrics_token {
             api = api.metrics_token(token.clone());
         }

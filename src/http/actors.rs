@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use statekeeper::untyped::{self, Privilege};
 use statekeeper::{CallError, CallId, Node, NodeName, Version};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use super::body::BodyReader;
@@ -30,6 +30,7 @@ use super::exposed::{Address, ExposedTypes};
 use super::idempotency::{REUSED, id_of, key_reused};
 use super::json;
 use super::problem::{Problem, answer, json_response};
+use super::shares::{ApiLimits, ShareHolder, SharePermit, SharedLimit};
 
 /// With this in place of the key in a path, the query parameter `key` has the key. Clients and
 /// gateways rewrite paths that have `.`, `..` or `%2F`, but leave queries alone.
@@ -43,10 +44,6 @@ const LISTS_MAX: usize = 4;
 const LIST_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The limit on the keys in one request to `/places`.
 const PLACES_MAX: usize = 256;
-/// The limit on concurrent streams of changes. Each reads the state by itself.
-const STREAMS_MAX: usize = 512;
-/// The limit on concurrent streams of events.
-const EVENT_STREAMS_MAX: usize = 10_000;
 /// The minimum interval between two events of a stream. Changes within it are coalesced into one
 /// event.
 const EVENT_PAUSE: Duration = Duration::from_millis(20);
@@ -57,8 +54,7 @@ pub(super) struct ActorsApi {
     refuses_reused_keys: bool,
     pub(super) bodies: BodyReader,
     lists: Semaphore,
-    streams: Arc<Semaphore>,
-    event_streams: Arc<Semaphore>,
+    streams: SharedLimit,
 }
 
 type ApiState = State<Arc<ActorsApi>>;
@@ -149,15 +145,14 @@ pub(super) fn routes(actors: Arc<ActorsApi>) -> Router {
 }
 
 impl ActorsApi {
-    pub(super) fn new(node: &Node, types: ExposedTypes, refuses_reused_keys: bool) -> Arc<Self> {
+    pub(super) fn new(node: &Node, types: ExposedTypes, limits: &ApiLimits, refuses_reused_keys: bool) -> Arc<Self> {
         Arc::new(Self {
             node: node.clone(),
             types,
             refuses_reused_keys,
             bodies: BodyReader::new(node),
             lists: Semaphore::new(LISTS_MAX),
-            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
-            event_streams: Arc::new(Semaphore::new(EVENT_STREAMS_MAX)),
+            streams: limits.streams(node),
         })
     }
 
@@ -260,9 +255,8 @@ impl ActorsApi {
     pub(super) async fn changes(
         self: &Arc<Self>,
         (kind, key): (&str, &str),
+        permit: SharePermit,
     ) -> Result<Response, Problem> {
-        let permit = Arc::clone(&self.streams).try_acquire_owned();
-        let permit = permit.map_err(|_| Problem::busy("streams of changes"))?;
         // Read once first, so that a bad name or a node that does not serve gets an error status. A
         // stream cannot change its status later.
         let exposed = self.types.get(kind)?;
@@ -283,9 +277,10 @@ impl ActorsApi {
         Ok(events::respond(frames))
     }
 
-    pub(super) fn event_stream_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        let permit = Arc::clone(&self.event_streams).try_acquire_owned();
-        permit.map_err(|_| Problem::busy("streams of events"))
+    /// The permit for a stream of any kind. An actor has no share, since its streams share a read.
+    pub(super) fn stream_permit(&self, caller: Option<ShareHolder>) -> Result<SharePermit, Problem> {
+        let permit = self.streams.try_acquire(None, caller);
+        permit.ok_or_else(|| Problem::busy("streams"))
     }
 
     pub(super) fn at<'a>(&'a self, key: &'a str, id: Option<CallId>) -> Address<'a> {
@@ -400,11 +395,11 @@ async fn places(
 }
 
 async fn changes(State(s): ApiState, of: ActorPath) -> Result<Response, Problem> {
-    s.changes((&of.server_type, &of.server_key)).await
+    s.changes((&of.server_type, &of.server_key), s.stream_permit(None)?).await
 }
 
 async fn follow(State(s): ApiState, of: ActorPath, request: Parts) -> Result<Response, Problem> {
-    let permit = s.event_stream_permit()?;
+    let permit = s.stream_permit(None)?;
     let exposed = s.types.get(&of.server_type)?;
     let events = exposed.events(s.at(&of.server_key, None));
     events::follow(&s.node, events, EventView::all(), &request, permit).await
@@ -425,7 +420,7 @@ struct Follower {
     /// The hash of the last event. Its state may be large, and there may be many streams.
     last_sent: Option<u64>,
     hasher: RandomState,
-    _permit: OwnedSemaphorePermit,
+    _permit: SharePermit,
 }
 
 impl Follower {

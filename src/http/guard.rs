@@ -19,17 +19,13 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use statekeeper::Node;
 
+use super::actors::KEY_IN_QUERY;
 use super::metrics;
 use super::problem::Problem;
+use super::shares::{ApiLimits, RATE_MAX, ShareHolder, SharePermit, SharedLimit};
 use super::token::{ReloadingToken, Token};
-
-/// The default rate limit, in requests per second. `Http::rate_max` overrides it.
-pub const RATE_MAX: u32 = 50_000;
-
-/// The concurrency limit. Each request may hold a body in memory.
-pub(super) const REQUESTS_MAX: usize = 512;
 
 /// The concurrency limit of `/metrics`. It is outside the limits for clients, so that monitoring
 /// works under overload.
@@ -42,7 +38,10 @@ const BURST: Duration = Duration::from_secs(1);
 /// An extension on each response to an authenticated request. A web server can use it to prefer
 /// such connections.
 #[derive(Clone, Copy, Debug)]
-pub struct Admitted;
+pub struct Admitted {
+    /// The named caller of a typed API.
+    pub caller: Option<ShareHolder>,
+}
 
 /// Checks all requests except the health checks.
 pub(super) struct Guard {
@@ -50,13 +49,13 @@ pub(super) struct Guard {
     metrics_token: Option<ReloadingToken>,
     takes_any_host: bool,
     limits: RequestLimits,
-    scrapes: Semaphore,
+    scrapes: SharedLimit,
 }
 
 /// The rate limit and the concurrency limit of one API.
 pub(super) struct RequestLimits {
     rate: RateLimiter,
-    permits: Semaphore,
+    permits: SharedLimit,
 }
 
 impl Guard {
@@ -64,14 +63,14 @@ impl Guard {
         token: Token,
         metrics_token: Option<Token>,
         takes_any_host: bool,
-        rate_max: u32,
+        limits: RequestLimits,
     ) -> Self {
         Self {
             token: ReloadingToken::new(token),
             metrics_token: metrics_token.map(ReloadingToken::new),
             takes_any_host,
-            limits: RequestLimits::new(rate_max),
-            scrapes: Semaphore::new(SCRAPES_MAX),
+            limits,
+            scrapes: SharedLimit::new(SCRAPES_MAX),
         }
     }
 
@@ -106,24 +105,32 @@ impl Guard {
     }
 
     /// Checks the limits. The request holds the permit until its response begins.
-    fn permit(&self, request: &Parts) -> Result<SemaphorePermit<'_>, Problem> {
+    fn permit(&self, request: &Parts) -> Result<SharePermit, Problem> {
         if request.uri.path() == metrics::PATH {
-            let permit = self.scrapes.try_acquire();
-            return permit.map_err(|_| Problem::busy("scrapes at a time"));
+            let permit = self.scrapes.try_acquire(None, None);
+            return permit.ok_or_else(|| Problem::busy("scrapes at a time"));
         }
-        self.limits.permit()
+        self.limits.permit(actor_of(request), None)
     }
 }
 
 impl RequestLimits {
-    pub(super) fn new(rate_max: u32) -> Self {
+    pub(super) fn new(node: &Node, limits: &ApiLimits) -> Self {
         Self {
-            rate: RateLimiter::new(rate_max, Instant::now()),
-            permits: Semaphore::new(REQUESTS_MAX),
+            rate: RateLimiter::new(limits.rate_max.unwrap_or(RATE_MAX), Instant::now()),
+            permits: limits.requests(node),
         }
     }
 
-    pub(super) fn permit(&self) -> Result<SemaphorePermit<'_>, Problem> {
+    /// A request beyond the share of its actor or its caller does not count against the rate.
+    pub(super) fn permit(
+        &self,
+        actor: Option<ShareHolder>,
+        caller: Option<ShareHolder>,
+    ) -> Result<SharePermit, Problem> {
+        let permit = self.permits.try_acquire(actor, caller);
+        let permit =
+            permit.ok_or_else(|| Problem::busy("requests at a time, in all or for this actor"))?;
         if !self.rate.admits(Instant::now()) {
             let detail = "too many requests in a second; ask less, ask another node, or raise --http-rate (Http::rate_max)";
             return Err(Problem::new(
@@ -132,8 +139,7 @@ impl RequestLimits {
                 detail,
             ));
         }
-        let permit = self.permits.try_acquire();
-        permit.map_err(|_| Problem::busy("requests at a time"))
+        Ok(permit)
     }
 }
 
@@ -145,19 +151,19 @@ pub(super) async fn check<F: Future<Output = Response>>(
 ) -> Response {
     let (head, body) = request.into_parts();
     let authorized = guard.authorize(&head).await;
-    let is_admitted = authorized.is_ok();
+    let admitted = authorized.is_ok().then_some(Admitted { caller: None });
     let response = match authorized.and_then(|()| guard.permit(&head)) {
         Ok(_permit) => next(Request::from_parts(head, body)).await,
         Err(problem) => problem.into_response(),
     };
-    protected(response, is_admitted)
+    protected(response, admitted)
 }
 
 /// Adds the headers that keep caches and browsers from misusing a response, and marks the response
 /// to an authenticated request as [`Admitted`].
-pub(super) fn protected(mut response: Response, is_admitted: bool) -> Response {
-    if is_admitted {
-        response.extensions_mut().insert(Admitted);
+pub(super) fn protected(mut response: Response, admitted: Option<Admitted>) -> Response {
+    if let Some(admitted) = admitted {
+        response.extensions_mut().insert(admitted);
     }
     for (name, value) in [
         (CACHE_CONTROL, "no-store"),
@@ -170,6 +176,17 @@ pub(super) fn protected(mut response: Response, is_admitted: bool) -> Response {
         headers.insert(name, HeaderValue::from_static(value));
     }
     response
+}
+
+/// The actor that a request addresses. Its client has the token, so the key need not be decoded.
+fn actor_of(request: &Parts) -> Option<ShareHolder> {
+    let mut segments = request.uri.path().strip_prefix("/servers/")?.split('/');
+    let kind = segments.next()?;
+    let key = match segments.next()? {
+        KEY_IN_QUERY => request.uri.query().unwrap_or(KEY_IN_QUERY),
+        key => key,
+    };
+    Some(ShareHolder::actor(kind, key))
 }
 
 fn header<'a>(request: &'a Parts, name: &HeaderName) -> Option<&'a str> {

@@ -28,6 +28,7 @@
 // | --- | --- |
 // | `service.rs`, `boxed.rs` | the `tower` service, and its body type |
 // | `guard.rs`, `token.rs` | access control: host, origin, token and limits |
+// | `shares.rs` | the concurrency limits, and the share of each actor and caller |
 // | `actors.rs` | the routes for actors: read, call, cast, delete, list, follow |
 // | `events.rs` | the history of an actor: pages, and server-sent events |
 // | `body.rs`, `text.rs` | reads a request's body, and decodes its text |
@@ -62,6 +63,7 @@ mod metrics;
 mod own_metrics;
 mod problem;
 mod service;
+mod shares;
 #[doc(hidden)]
 pub mod text;
 mod token;
@@ -75,7 +77,7 @@ use statekeeper::{ActorType, BoxError, GenServer, Node};
 
 use self::actors::ActorsApi;
 use self::exposed::{ExposedTypes, Exposure};
-use self::guard::Guard;
+use self::guard::{Guard, RequestLimits};
 use self::own_metrics::{OwnMetrics, Source};
 use self::service::Routes;
 
@@ -85,13 +87,15 @@ pub use cluster::Switches;
 pub use events::{event_stream, mapped_event_stream};
 #[doc(hidden)]
 pub use guard::Admitted;
-pub use guard::RATE_MAX;
 pub use idempotency::IdempotencyKey;
 #[doc(hidden)]
 pub use problem::{problem_for_users, starting};
 #[doc(hidden)]
 pub use service::Counted;
 pub use service::Service;
+pub use shares::RATE_MAX;
+#[doc(hidden)]
+pub use shares::{ApiLimits, ShareCounts, ShareHolder};
 pub use token::{Token, TokenError};
 pub use typed::TypedApi;
 pub use typed::access::{Access, Action, Denial, Grant};
@@ -105,7 +109,7 @@ pub struct Http {
     types: ExposedTypes,
     metrics: Vec<Source>,
     takes_any_host: bool,
-    rate_max: u32,
+    limits: ApiLimits,
     refuses_reused_keys: bool,
     switches: Option<Arc<dyn Switches>>,
     has_demo: bool,
@@ -123,7 +127,7 @@ impl Http {
             types: ExposedTypes::default(),
             metrics: Vec::new(),
             takes_any_host: false,
-            rate_max: RATE_MAX,
+            limits: ApiLimits::default(),
             refuses_reused_keys: false,
             switches: None,
             has_demo: false,
@@ -211,7 +215,24 @@ impl Http {
     #[doc(alias = "rate limit")]
     #[must_use]
     pub fn rate_max(mut self, requests: u32) -> Self {
-        self.rate_max = requests.max(1);
+        self.limits.rate_max = Some(requests.max(1));
+        self
+    }
+
+    /// Sets the limit on concurrent requests, at least one. Those for one actor may take half of
+    /// it. Further requests get the status 503. The [default](statekeeper::guide::limits#http-api)
+    /// follows the memory budget.
+    #[must_use]
+    pub fn requests_max(mut self, requests: usize) -> Self {
+        self.limits.requests_max = Some(requests.max(1));
+        self
+    }
+
+    /// Sets the limit on concurrent streams of changes and events, at least one. Further ones get
+    /// the status 503. The default follows the memory budget.
+    #[must_use]
+    pub fn streams_max(mut self, streams: usize) -> Self {
+        self.limits.streams_max = Some(streams.max(1));
         self
     }
 
@@ -252,10 +273,10 @@ impl Http {
             self.token,
             self.metrics_token,
             self.takes_any_host,
-            self.rate_max,
+            RequestLimits::new(&self.node, &self.limits),
         );
         let types = self.types.names();
-        let actors = ActorsApi::new(&self.node, self.types, self.refuses_reused_keys);
+        let actors = ActorsApi::new(&self.node, self.types, &self.limits, self.refuses_reused_keys);
         let guarded = Router::new()
             .merge(dashboard::routes(self.has_demo))
             .merge(metrics::routes(&self.node, OwnMetrics::new(self.metrics)))

@@ -138,6 +138,13 @@ impl Node {
         self.shared.memory().for_clients()
     }
 
+    /// The memory budget, which the default limits of HTTP follow. 0 if there is none.
+    #[doc(hidden)]
+    pub fn budget_for_http(&self) -> usize {
+        let bytes = self.shared.memory().budget().unwrap_or(0);
+        usize::try_from(bytes).unwrap_or(usize::MAX)
+    }
+
     /// Waits until this node has the memory to read a state, and returns a guard for that read. The
     /// size of the state is not known yet, so the largest one on this node counts.
     #[doc(hidden)]

@@ -5,7 +5,6 @@ use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -120,20 +119,18 @@ impl HttpConnection {
             mut closing,
             ..
         } = self;
-        let is_exempt = AtomicBool::new(false);
-        let exempt = || is_exempt.load(Relaxed) || entry.exempt() && !is_exempt.swap(true, Relaxed);
         let answer = service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(ConnectInfo(peer));
-            let (handler, node, exempt) = (&handler, &node, &exempt);
+            let (handler, node) = (&handler, &node);
             async move {
                 let handle = |request: Request<_>| handler(request.map(Body::new));
                 let request = request.map(axum::body::Body::new);
                 let mut response = keep_alive::respond(node.get(), request, handle).await;
-                if response.extensions().get::<Admitted>().is_some() {
-                    exempt();
+                if let Some(Admitted { caller }) = response.extensions().get() {
+                    entry.exempt(*caller);
                 }
                 // The application takes the socket over, so it cannot be evicted any more.
-                if response.status() == StatusCode::SWITCHING_PROTOCOLS && !exempt() {
+                if response.status() == StatusCode::SWITCHING_PROTOCOLS && !entry.exempt(None) {
                     let why =
                         "this node has too many connections; try again, or ask another node\n";
                     let busy = (

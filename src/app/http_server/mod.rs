@@ -36,8 +36,9 @@ use self::node::HttpServerNode;
 use self::slots::ConnectionSlots;
 use self::tls::Tls;
 
-/// The default connection limit.
-pub(crate) const CONNECTIONS_MAX: usize = 2_048;
+/// By default, there is one connection for so many bytes of the budget, and at least so many.
+const BUDGET_PER_CONNECTION: usize = 80 << 10;
+const CONNECTIONS_MIN: usize = 2_048;
 /// The backoff after a failed accept, for example without file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// How long a shutdown waits for the responses in progress.
@@ -49,8 +50,9 @@ const FINISH_MAX: Duration = Duration::from_secs(5);
 ///
 /// | limit | beyond it |
 /// | --- | --- |
-/// | [2,048 connections](Self::connections_max) | the oldest one is closed, unless it has presented the token of the HTTP API or is a WebSocket |
+/// | [2,048 connections or more](Self::connections_max) | the oldest one is closed, unless it has presented the token of the HTTP API or is a WebSocket |
 /// | seven eighths of them for those two kinds | a further one can be closed like any other; a further WebSocket gets the status 503 |
+/// | half of those for one named caller of a typed API | a further one can be closed like any other |
 /// | 32 KiB and 100 headers in the head of a request | the status 431 |
 /// | 10 s for a TLS handshake, 65 min for the next head, 30 s without reading | the connection is closed |
 /// | a share of the [node](Self::node)'s memory budget for clients that do not read | the one that has waited longest is closed |
@@ -80,7 +82,7 @@ pub struct HttpServer {
     listener: TcpListener,
     tls: Option<Tls>,
     pub(crate) node: Arc<HttpServerNode>,
-    connections_max: usize,
+    connections_max: Option<usize>,
 }
 
 impl HttpServer {
@@ -93,7 +95,7 @@ impl HttpServer {
             listener,
             tls: None,
             node: Arc::default(),
-            connections_max: CONNECTIONS_MAX,
+            connections_max: None,
         }
     }
 
@@ -119,10 +121,11 @@ impl HttpServer {
         Ok(self)
     }
 
-    /// Sets the limit on open connections: 2,048 by default, and at least 8. At most half of the
-    /// process's limit on open files applies.
+    /// Sets the limit on open connections, at least 8. The default is one for each 80 KiB of the
+    /// [node](Self::node)'s memory budget, and at least 2,048. At most half of the process's limit
+    /// on open files applies.
     pub fn connections_max(mut self, connections: usize) -> Self {
-        self.connections_max = connections.max(8);
+        self.connections_max = Some(connections.max(8));
         self
     }
 
@@ -169,13 +172,18 @@ impl HttpServer {
     }
 
     async fn accept(&self, handler: RequestHandler, closing: &watch::Sender<()>) -> Infallible {
-        let slots = ConnectionSlots::new(self.connections_max);
+        let slots = ConnectionSlots::new();
         let blocked = Arc::default();
         loop {
             let Ok((stream, peer)) = self.listener.accept().await else {
                 sleep(ACCEPT_BACKOFF).await;
                 continue;
             };
+            // The server may have begun before its node, and the budget may have grown.
+            slots.grow_to(self.connections_max.unwrap_or_else(|| {
+                let budget = self.node.get().map_or(0, Node::budget_for_http);
+                CONNECTIONS_MIN.max(budget / BUDGET_PER_CONNECTION)
+            }));
             // Without a slot, the limit on open files is extremely low. Close the connection.
             let Some(slot) = slots.acquire().await else {
                 self.node.stats().count_closed(CloseReason::Limit);

@@ -7,8 +7,7 @@ use std::time::Duration;
 use clap::builder::FalseyValueParser;
 
 use super::values::number;
-use crate::app::http_server::CONNECTIONS_MAX;
-use crate::http::RATE_MAX;
+use crate::http::{ApiLimits, RATE_MAX};
 
 /// The default drain period of a graceful shutdown. A load balancer that polls every second notices
 /// within this time that a node is not ready. With it, a normal leave still ends before
@@ -96,13 +95,33 @@ pub(crate) struct HttpOptions {
     pub(crate) refuses_reused_keys: bool,
 
     /// The limit on open connections, WebSockets included; at most half of the limit on open files
-    /// applies
-    #[arg(id = "http-connections", long, value_name = "N", env = "STATEKEEPER_HTTP_CONNECTIONS", hide_env_values = true, default_value_t = CONNECTIONS_MAX,
+    /// applies [default: one for each 80 KiB of the memory budget, and at least 2048]
+    #[arg(id = "http-connections", long, value_name = "N", env = "STATEKEEPER_HTTP_CONNECTIONS", hide_env_values = true,
           value_parser = |text: &str| number::<usize>(text, 8..=1_000_000))]
-    pub(crate) connections_max: usize,
+    pub(crate) connections_max: Option<usize>,
+
+    /// The limit on concurrent requests, of which one actor or one user may take half [default: one
+    /// for each 256 KiB of the memory budget, and at least 1024]
+    #[arg(id = "http-requests", long, value_name = "N", env = "STATEKEEPER_HTTP_REQUESTS", hide_env_values = true,
+          value_parser = |text: &str| number::<usize>(text, 1..=1_000_000))]
+    pub(crate) requests_max: Option<usize>,
+
+    /// The limit on open streams, of which one user may take half [default: one for each 80 KiB of
+    /// the memory budget, and at least 22000]
+    #[arg(id = "http-streams", long, value_name = "N", env = "STATEKEEPER_HTTP_STREAMS", hide_env_values = true,
+          value_parser = |text: &str| number::<usize>(text, 1..=1_000_000))]
+    pub(crate) streams_max: Option<usize>,
 }
 
 impl HttpOptions {
+    pub(crate) fn limits(&self) -> ApiLimits {
+        ApiLimits {
+            rate_max: Some(self.rate_max),
+            requests_max: self.requests_max,
+            streams_max: self.streams_max,
+        }
+    }
+
     /// How long the node keeps serving after it is asked to shut down.
     pub(crate) fn drain(&self, is_cluster: bool) -> Duration {
         let usual = if is_cluster { 0 } else { DRAIN_MS };

@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use statekeeper::{CallError, Node, http_stats};
 
 use super::super::problem::Problem;
+use super::super::shares::ShareHolder;
 
 /// How long a stream lasts, unless its grant says otherwise.
 const STREAM_TIME: Duration = Duration::from_secs(5 * 60);
@@ -143,6 +144,10 @@ impl Grant {
         let map: EventMap<E> = Box::new(map);
         self.event_map = Some(Box::new(map));
         self
+    }
+
+    pub(super) fn share_holder(&self) -> Option<ShareHolder> {
+        self.caller.as_deref().map(ShareHolder::caller)
     }
 
     pub(super) fn into_event_map<E: 'static>(self) -> Result<EventMap<E>, Problem> {

@@ -22,7 +22,6 @@ mod types;
 use std::fmt;
 
 use statekeeper::{ActorType, GenServer, History, Node};
-use tokio::sync::Semaphore;
 
 use self::access::{Access, Denial, Grant};
 use self::interface::HasInterface;
@@ -31,8 +30,9 @@ use self::respond::{AccessPolicy, TypedResponder};
 use self::types::{TypeRoutes, read_events};
 use super::actors::ActorsApi;
 use super::exposed::{ExposedTypes, Exposure};
-use super::guard::{RATE_MAX, REQUESTS_MAX, RequestLimits};
+use super::guard::RequestLimits;
 use super::service::Service;
+use super::shares::ApiLimits;
 
 /// A builder for an API that you can give to your users: a route for each public method, such as
 /// `POST /actors/wallet/ann/deposit`. It has no token and none of the operator's routes, and allows
@@ -70,7 +70,7 @@ pub struct TypedApi {
     path: String,
     types: TypeTable,
     policy: AccessPolicy,
-    rate_max: Option<u32>,
+    limits: ApiLimits,
     refuses_reused_keys: bool,
     #[cfg(feature = "openapi")]
     amendments: Vec<openapi::Amendment>,
@@ -84,7 +84,7 @@ impl TypedApi {
             path: path.trim_end_matches('/').to_owned(),
             types: TypeTable::new(),
             policy: AccessPolicy::Nothing,
-            rate_max: None,
+            limits: ApiLimits::default(),
             refuses_reused_keys: false,
             #[cfg(feature = "openapi")]
             amendments: Vec::new(),
@@ -143,7 +143,21 @@ impl TypedApi {
     /// Sets the rate limit of all users together, in requests per second: see
     /// [`Http::rate_max`](super::Http::rate_max). Denied requests do not count.
     pub fn rate_max(mut self, requests: u32) -> Self {
-        self.rate_max = Some(requests.max(1));
+        self.limits.rate_max = Some(requests.max(1));
+        self
+    }
+
+    /// Sets the limit on concurrent requests, of which one actor or one named caller may take half:
+    /// see [`Http::requests_max`](super::Http::requests_max).
+    pub fn requests_max(mut self, requests: usize) -> Self {
+        self.limits.requests_max = Some(requests.max(1));
+        self
+    }
+
+    /// Sets the limit on concurrent streams: see [`Http::streams_max`](super::Http::streams_max).
+    /// One named caller may take half of it.
+    pub fn streams_max(mut self, streams: usize) -> Self {
+        self.limits.streams_max = Some(streams.max(1));
         self
     }
 
@@ -154,13 +168,13 @@ impl TypedApi {
         self
     }
 
-    /// Applies the flags of `app::main`. A rate limit that the application has set stays.
+    /// Applies the flags of `app::main`. A limit that the application has set stays.
     #[doc(hidden)]
-    pub fn with_flags(mut self, is_durable: bool, rate_max: u32, refuses_reuse: bool) -> Self {
+    pub fn with_flags(mut self, is_durable: bool, limits: ApiLimits, refuses_reuse: bool) -> Self {
         for routes in self.types.values_mut() {
             routes.is_durable |= is_durable;
         }
-        self.rate_max.get_or_insert(rate_max);
+        self.limits = self.limits.or(limits);
         self.refuses_reused_keys |= refuses_reuse;
         self
     }
@@ -195,11 +209,11 @@ impl TypedApi {
             (routes.add_to)(&mut exposed, Exposure::Typed { is_durable });
         }
         Service::of(TypedResponder {
-            actors: ActorsApi::new(node, exposed, self.refuses_reused_keys),
+            actors: ActorsApi::new(node, exposed, &self.limits, self.refuses_reused_keys),
             types: self.types,
             policy: self.policy,
-            authorizations: Semaphore::new(REQUESTS_MAX),
-            limits: RequestLimits::new(self.rate_max.unwrap_or(RATE_MAX)),
+            authorizations: self.limits.requests(node),
+            limits: RequestLimits::new(node, &self.limits),
         })
     }
 

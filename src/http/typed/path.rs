@@ -13,6 +13,7 @@ use percent_encoding::percent_decode_str;
 
 use super::super::actors::{KEY_IN_QUERY, ListQuery, key_in_query, not_utf8};
 use super::super::problem::Problem;
+use super::super::shares::ShareHolder;
 use super::access::Action;
 use super::interface::ErasedMethod;
 use super::types::{BUILT_IN, ReadEventsFn, TypeRoutes};
@@ -96,6 +97,11 @@ impl<'a> Endpoint<'a> {
             key: in_query.map(Cow::Owned).or(key).unwrap_or_default(),
             operation,
         })
+    }
+
+    /// The actor, whose share the request takes. All listings of a type count as one actor.
+    pub(super) fn share_holder(&self) -> ShareHolder {
+        ShareHolder::actor(self.kind, &self.key)
     }
 
     /// The action, for the authorization function.

@@ -14,15 +14,15 @@ use futures_util::future::BoxFuture;
 use rmpv::Value;
 use statekeeper::untyped::Privilege;
 use statekeeper::{CallId, Node, http_stats};
-use tokio::sync::Semaphore;
 use tokio::time::{Sleep, sleep, timeout};
 
 use super::super::actors::{ActorsApi, ReadQuery};
 use super::super::exposed::Address;
-use super::super::guard::{self, RequestLimits};
+use super::super::guard::{self, Admitted, RequestLimits};
 use super::super::idempotency::{id_of, key_reused};
 use super::super::problem::Problem;
 use super::super::service::ApiResponder;
+use super::super::shares::SharedLimit;
 use super::access::{Access, Action, Denial, Grant};
 use super::interface::ErasedMethod;
 use super::path::{Endpoint, TypeTable, TypedOperation};
@@ -46,7 +46,7 @@ pub(super) struct TypedResponder {
     pub(super) policy: AccessPolicy,
     pub(super) limits: RequestLimits,
     /// The limit on the authorization functions that run at once.
-    pub(super) authorizations: Semaphore,
+    pub(super) authorizations: SharedLimit,
 }
 
 impl ApiResponder for TypedResponder {
@@ -56,18 +56,20 @@ impl ApiResponder for TypedResponder {
 
     async fn respond(&self, request: Request) -> Response {
         let (request, body) = request.into_parts();
-        let (request, mut is_known) = (Arc::new(request), false);
+        let request = Arc::new(request);
+        let mut admitted = None;
         let response = async {
             let endpoint = Endpoint::of(&self.types, &request)?;
             let grant = self.authorize(&endpoint, &request).await?;
-            is_known = self.privilege(&grant) == Privilege::Client;
-            let _permit = self.limits.permit()?;
+            let caller = grant.share_holder();
+            admitted = (self.privilege(&grant) == Privilege::Client).then_some(Admitted { caller });
+            let _permit = self.limits.permit(Some(endpoint.share_holder()), caller)?;
             self.execute(endpoint, grant, &request, body).await
         };
         let response = response
             .await
             .map_err(|it| it.concealed_at(request.uri.path()));
-        guard::protected(response.into_response(), is_known)
+        guard::protected(response.into_response(), admitted)
     }
 }
 
@@ -108,8 +110,8 @@ impl TypedResponder {
             AccessPolicy::Everything => return Ok(Grant::anonymous().expires_in(Duration::MAX)),
             AccessPolicy::Nothing => return Err(Denial::Forbidden),
         };
-        let turn = self.authorizations.try_acquire();
-        let _turn = turn.map_err(|_| Denial::Unavailable)?;
+        let turn = self.authorizations.try_acquire(Some(endpoint.share_holder()), None);
+        let _turn = turn.ok_or(Denial::Unavailable)?;
         let key = (!matches!(action, Action::List(_))).then(|| endpoint.key.to_string());
         let decision = authorize(Access {
             node: self.node().clone(),
@@ -145,7 +147,8 @@ impl TypedResponder {
             }
             TypedOperation::Changes => {
                 let expiry = sleep(grant.stream_time);
-                Ok(until(expiry, Box::pin(actors.changes(of)).await?))
+                let permit = actors.stream_permit(grant.share_holder())?;
+                Ok(until(expiry, Box::pin(actors.changes(of, permit)).await?))
             }
             TypedOperation::Events { read, is_stream } => {
                 let expiry = is_stream.then(|| sleep(grant.stream_time));

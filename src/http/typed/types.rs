@@ -68,6 +68,7 @@ pub(super) fn read_events<G: History>(
     read: EventRead,
 ) -> BoxFuture<'static, Result<Response, Problem>> {
     Box::pin(async move {
+        let caller = read.grant.share_holder();
         let view = EventView::mapped(read.grant.into_event_map::<G::Event>()?);
         let node = &read.actors.node;
         let actor = node.actor::<G>(&read.key);
@@ -80,7 +81,7 @@ pub(super) fn read_events<G: History>(
         if !read.is_stream {
             return events::page(events, view, &read.request.uri).await;
         }
-        let permit = read.actors.event_stream_permit()?;
+        let permit = read.actors.stream_permit(caller)?;
         events::follow(node, events, view, &read.request, permit).await
     })
 }

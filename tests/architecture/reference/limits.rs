@@ -72,11 +72,10 @@ const LIMITS: &str = "
 | Length of a secret | net/auth/cookie.rs | SECRET_MIN |
 | Request body | http/body.rs | BODY_MAX |
 | Time to send the body | http/body.rs | BODY_TIME_MAX |
-| Requests a second | http/guard.rs | RATE_MAX |
-| Concurrent requests | http/guard.rs | REQUESTS_MAX |
+| Requests a second | http/shares.rs | RATE_MAX |
+| Concurrent requests | http/shares.rs | REQUESTS_MIN |
 | Concurrent scrapes | http/guard.rs | SCRAPES_MAX |
-| Concurrent streams of changes | http/actors.rs | STREAMS_MAX |
-| Concurrent streams of events | http/actors.rs | EVENT_STREAMS_MAX |
+| Concurrent streams | http/shares.rs | STREAMS_MIN |
 | Events in a page | http/events.rs | EVENTS_MAX |
 | Concurrent lists | http/actors.rs | LISTS_MAX |
 | Keys in a page | http/actors.rs | PAGE_MAX |
@@ -87,7 +86,7 @@ const LIMITS: &str = "
 | Length of a token | http/token.rs | CHARS_MIN |
 | Tokens in a file | http/token.rs | TOKENS_MAX |
 | Unread body | http/keep_alive.rs | DISCARD_MAX |
-| Connections | app/http_server/mod.rs | CONNECTIONS_MAX |
+| Connections | app/http_server/mod.rs | CONNECTIONS_MIN |
 | Request head | app/http_server/connection.rs | HEAD_MAX |
 | Time for a TLS handshake | app/http_server/connection.rs | HANDSHAKE_MAX |
 | Time until the next request | app/http_server/connection.rs | HEAD_TIME_MAX |
