@@ -10,6 +10,7 @@ use futures_util::future::{AbortHandle, AbortRegistration};
 use tokio::sync::Notify;
 
 use super::reads::ReadLimit;
+use super::shared_reads::SharedReads;
 use crate::error::CallError;
 use crate::protocol::history::{HistoryPage, Position, StoredEvent};
 use crate::protocol::types::Key;
@@ -29,12 +30,13 @@ const BATCH_BYTES_MAX: usize = 256 * 1024;
 /// An actor, and whether its readers see only durable events.
 type FeedKey = (Key, bool);
 
-/// The feeds that have readers, and the limits of all readers.
+/// The feeds that have readers, and what else the live readers of a node share.
 pub(crate) struct Feeds {
     by_actor: Mutex<HashMap<FeedKey, Weak<FeedHandle>>>,
     /// How many bytes the memory budget leaves for all buffers.
     pub(crate) bytes_max: AtomicUsize,
     pub(crate) reads: Arc<ReadLimit>,
+    pub(crate) shared_reads: Arc<SharedReads>,
 }
 
 impl Default for Feeds {
@@ -43,6 +45,7 @@ impl Default for Feeds {
             by_actor: Mutex::default(),
             bytes_max: AtomicUsize::new(usize::MAX),
             reads: Arc::default(),
+            shared_reads: Arc::default(),
         }
     }
 }

@@ -13,6 +13,7 @@
 //! | `handler.rs` | what a running handler needs to call other actors |
 //! | `read_only.rs` | the calls that may change no actor |
 //! | `feeds.rs` | the buffers of events that the live readers of a node share |
+//! | `shared_reads.rs` | the reads that the followers of an actor share |
 //! | `reads.rs` | the limit on the memory of reads in progress |
 //! | `unreadable.rs` | the registry of what this release cannot read |
 //! | `meter.rs` | call counts and latency histograms |
@@ -25,6 +26,7 @@ mod outcome;
 mod payload;
 pub(crate) mod read_only;
 pub(crate) mod reads;
+pub(crate) mod shared_reads;
 mod stub;
 mod timers;
 mod transport;

@@ -1,18 +1,23 @@
 //! The API with which a client subscribes to an actor's changes.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use futures_util::future::{Either, select};
 use futures_util::stream::{self, BoxStream};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
+use tracing::Instrument;
 
-use crate::call::Version;
+use crate::call::{self, Version};
 use crate::error::CallError;
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::Request;
+use crate::protocol::types::KeyRef;
 
-use super::handle::Server;
+use super::handle::{Server, decode_reply};
 use super::{GenServer, ReplyTo, retry};
 
 /// After this many `Loop` errors for one answer, the deadlock counts as real, not as a chance
@@ -42,6 +47,9 @@ impl<G: GenServer> Server<G> {
     /// nothing piles up. Two answers in a row can be equal. The call must change neither state nor
     /// timers, or it follows its own changes forever. It has no id.
     ///
+    /// The streams of a node [share](crate::guide::subscriptions#cost) equal calls, and take turns
+    /// with different ones. The first answer is from a call that began after the first poll.
+    ///
     /// # Errors
     /// The stream retries while an error is [temporary](CallError::is_temporary). Any other error
     /// is its last item, and so is [`CallError::Loop`] after ten tries. A
@@ -50,7 +58,16 @@ impl<G: GenServer> Server<G> {
     #[doc(alias = "subscribe", alias = "watch")]
     pub fn follow<T: DeserializeOwned + Send + 'static>(
         &self,
-        ask: impl FnMut(ReplyTo<T>) -> G::Call + Send + 'static,
+        mut ask: impl FnMut(ReplyTo<T>) -> G::Call + Send + 'static,
+    ) -> BoxStream<'static, Result<T, CallError>> {
+        self.follow_with(move || ask(ReplyTo::NOBODY), |reply| decode_reply(&reply))
+    }
+
+    /// Like [`follow`](Self::follow). `decode` gets each reply as it is serialized.
+    pub(crate) fn follow_with<T: Send + 'static>(
+        &self,
+        ask: impl FnMut() -> G::Call + Send + 'static,
+        decode: fn(Blob) -> Result<T, CallError>,
     ) -> BoxStream<'static, Result<T, CallError>> {
         let versions = match self.key().and_then(|key| self.transport.versions(key)) {
             Ok(versions) => versions,
@@ -61,14 +78,15 @@ impl<G: GenServer> Server<G> {
         let actor = self.for_reads().retry_for(Duration::ZERO);
         let begin = (actor, ask, versions, Version::default());
         let answers =
-            stream::try_unfold(begin, |(actor, mut ask, mut versions, seen)| async move {
-                let Ok(seen) = later(&mut versions, seen).await else {
+            stream::try_unfold(begin, move |(actor, mut ask, mut versions, before)| async move {
+                let Ok(seen) = later(&mut versions, before).await else {
                     return Ok(None);
                 };
+                let needed = (before != Version::default()).then_some(seen);
                 let answer =
-                    match select(pin!(closed(&mut versions)), pin!(actor.read(&mut ask))).await {
+                    match select(pin!(closed(&mut versions)), pin!(actor.read(&mut ask, needed))).await {
                         Either::Left(_) => return Ok(None),
-                        Either::Right((answer, _)) => answer?,
+                        Either::Right((answer, _)) => decode(answer?)?,
                     };
                 Ok(Some((answer, (actor, ask, versions, seen))))
             });
@@ -107,14 +125,53 @@ impl<G: GenServer> Server<G> {
         Ok(())
     }
 
-    /// Makes a read-only call, and retries it with backoff after each temporary error.
-    async fn read<T: DeserializeOwned>(
+    /// Reads the state for a follower: see [`shared_read`](Self::shared_read).
+    #[cfg(feature = "http-parts")]
+    pub(crate) async fn shared_state(
         &self,
-        mut ask: impl FnMut(ReplyTo<T>) -> G::Call,
-    ) -> Result<T, CallError> {
+        needed: Option<Version>,
+    ) -> Result<Option<G::State>, CallError> {
+        let request = (self.key()?, call::state());
+        Self::decode_state(decode_reply(&self.for_reads().shared_read(request, needed).await?)?)
+    }
+
+    /// Makes one try of a read, together with the node's other followers. The reply includes the
+    /// `needed` version, or without one all that was written until now.
+    async fn shared_read(
+        &self,
+        (key, request): (KeyRef<'_>, Request),
+        needed: Option<Version>,
+    ) -> Result<Blob, CallError> {
+        // In the queue, the read of a handler would hide its deadlock.
+        if call::of_handler(&request).is_some() {
+            return Box::pin(self.encoded_reply(Ok((key, request)))).await;
+        }
+        let id = (request.payload.clone(), self.call_timeout);
+        let call = || {
+            let actor = self.clone();
+            let reply = async move { actor.encoded_reply(Ok((actor.key()?, request))).await };
+            reply.in_current_span().boxed()
+        };
+        let reads = &self.transport.feeds().shared_reads;
+        let (ticket, task) = reads.join(key.to_key(), id, needed, call);
+        if let Some(task) = task {
+            let node = Arc::clone(&self.transport);
+            let rounds = async move { task.run(|| node.now_ms(), |time| node.sleep(time)).await };
+            self.transport.spawn(rounds.boxed());
+        }
+        ticket.outcome().await
+    }
+
+    /// Makes the read of a follower, and retries it with backoff after each temporary error.
+    async fn read(
+        &self,
+        mut ask: impl FnMut() -> G::Call,
+        needed: Option<Version>,
+    ) -> Result<Blob, CallError> {
         let (mut pauses, mut loops) = (0_u32, 0);
         loop {
-            match self.call(&mut ask).await {
+            let request = self.prepare(|id, waiting| self.encode(id, waiting, &ask()))?;
+            match self.shared_read(request, needed).await {
                 Err(CallError::Loop) if loops == LOOPS_MAX => return Err(CallError::Loop),
                 Err(CallError::Loop) => loops += 1,
                 Err(error) if error.is_temporary() => {}

@@ -202,7 +202,7 @@ impl<G: GenServer> Server<G> {
         )?)
     }
 
-    fn decode_state(written: Option<Blob>) -> Result<Option<G::State>, CallError> {
+    pub(super) fn decode_state(written: Option<Blob>) -> Result<Option<G::State>, CallError> {
         written.map(|it| state_for_client::<G>(&it)).transpose()
     }
 
@@ -362,7 +362,7 @@ impl<G: GenServer> Server<G> {
         }
     }
 
-    pub(super) fn key(&self) -> Result<KeyRef<'_>, CallError> {
+    pub(crate) fn key(&self) -> Result<KeyRef<'_>, CallError> {
         Key::check(&self.name).map_err(CallError::Key)?;
         Ok(KeyRef::new(ActorKind::of(G::NAME), &self.name))
     }
@@ -379,7 +379,7 @@ impl<G: GenServer> Server<G> {
     }
 
     /// Serializes a call with its id and its call chain.
-    fn encode(
+    pub(super) fn encode(
         &self,
         id: Option<RequestId>,
         waiting: &[u64],
@@ -398,7 +398,7 @@ impl<G: GenServer> Server<G> {
     }
 
     /// Builds a request. `request` gets the id and the call chain.
-    fn prepare(
+    pub(super) fn prepare(
         &self,
         request: impl FnOnce(Option<RequestId>, &[u64]) -> Result<Request, String>,
     ) -> Result<(KeyRef<'_>, Request), CallError> {
@@ -417,7 +417,7 @@ impl<G: GenServer> Server<G> {
     }
 
     /// Sends a request, and waits for its reply: see [`decode_reply`].
-    async fn encoded_reply(
+    pub(super) async fn encoded_reply(
         &self,
         request: Result<(KeyRef<'_>, Request), CallError>,
     ) -> Result<Blob, CallError> {

@@ -1,7 +1,6 @@
 //! The HTTP routes for actors: read, call, cast, delete, list, count, locate, follow as
 //! server-sent events, and read the history. The typed API uses the same operations.
 
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +10,10 @@ use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{FromRequestParts, Path, Query, Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
-use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use futures_util::future::try_join_all;
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -26,9 +24,10 @@ use tokio::time::{sleep, timeout};
 
 use super::body::BodyReader;
 use super::events::{self, EventView};
-use super::exposed::{Address, ExposedTypes};
+use super::exposed::{Address, ExposedTypes, StateRead};
 use super::idempotency::{REUSED, id_of, key_reused};
 use super::json;
+use super::live::{self, LiveValue};
 use super::problem::{Problem, answer, json_response};
 use super::shares::{ApiLimits, ShareHolder, SharePermit, SharedLimit};
 
@@ -44,9 +43,8 @@ const LISTS_MAX: usize = 4;
 const LIST_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The limit on the keys in one request to `/places`.
 const PLACES_MAX: usize = 256;
-/// The minimum interval between two events of a stream. Changes within it are coalesced into one
-/// event.
-const EVENT_PAUSE: Duration = Duration::from_millis(20);
+/// The pause before a stream repeats a read that has failed.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 pub(super) struct ActorsApi {
     pub(super) node: Node,
@@ -175,7 +173,11 @@ impl ActorsApi {
     ) -> Result<Response, Problem> {
         let exposed = self.types.get(kind)?;
         let _memory = self.node.admit_state_read().await?;
-        let state = exposed.state(self.at(key, None), is_committed).await?;
+        let read = match is_committed {
+            true => StateRead::Committed,
+            false => StateRead::Queued,
+        };
+        let state = exposed.state(self.at(key, None), read).await?;
         Ok(json_response(state.ok_or_else(|| no_actor(kind, key))?))
     }
 
@@ -261,20 +263,17 @@ impl ActorsApi {
         // stream cannot change its status later.
         let exposed = self.types.get(kind)?;
         let _memory = self.node.admit_state_read().await?;
-        exposed.state(self.at(key, None), false).await?;
+        exposed.state(self.at(key, None), StateRead::Shared(None)).await?;
         let follower = Follower {
             actors: Arc::clone(self),
             of: ActorPath {
                 server_type: kind.to_owned(),
                 server_key: key.to_owned(),
             },
-            seen: Version::default(),
-            last_sent: None,
-            hasher: RandomState::new(),
-            _permit: permit,
+            seen: None,
         };
-        let frames = stream::unfold(follower, async |mut it| Some((it.next().await?, it)));
-        Ok(events::respond(frames))
+        let states = stream::unfold(follower, async |mut it| Some((it.next().await?, it)));
+        Ok(live::respond(&self.node, None, states.boxed(), permit))
     }
 
     /// The permit for a stream of any kind. An actor has no share, since its streams share a read.
@@ -411,52 +410,35 @@ async fn history(State(s): ApiState, of: ActorPath, uri: Uri) -> Result<Response
     events::page(events, EventView::all(), &uri).await
 }
 
-/// One stream of changes, with backpressure: it reads only after the client has consumed the
-/// previous event, so nothing queues up for a slow client.
+/// One stream of changes.
 struct Follower {
     actors: Arc<ActorsApi>,
     of: ActorPath,
-    seen: Version,
-    /// The hash of the last event. Its state may be large, and there may be many streams.
-    last_sent: Option<u64>,
-    hasher: RandomState,
-    _permit: SharePermit,
+    /// The version of the last state.
+    seen: Option<Version>,
 }
 
 impl Follower {
-    /// The next event. None ends the stream: the node is leaving, has stopped serving, or cannot
-    /// read the state. The client's next request gets the reason.
-    async fn next(&mut self) -> Option<Event> {
-        let actors = Arc::clone(&self.actors);
-        tokio::select! {
-            event = self.next_change() => event,
-            _ = actors.node.wait_for(|view| !view.status.answers()) => None,
-        }
-    }
-
-    async fn next_change(&mut self) -> Option<Event> {
+    /// The next state. None ends the stream: the node is leaving, or cannot read the state. The
+    /// client's next request gets the reason.
+    async fn next(&mut self) -> Option<LiveValue> {
         let exposed = self.actors.types.get(&self.of.server_type).ok()?;
         let at = self.actors.at(&self.of.server_key, None);
         loop {
-            if self.last_sent.is_some() {
-                sleep(EVENT_PAUSE).await;
-            }
-            let version = exposed.changed(at, self.seen).await.ok()?;
+            let version = exposed.changed(at, self.seen.unwrap_or_default()).await.ok()?;
             let Ok(_memory) = self.actors.node.admit_state_read().await else {
                 continue;
             };
-            let state = match exposed.state(at, false).await {
-                Ok(state) => state,
+            let needed = self.seen.and(Some(version));
+            match exposed.state(at, StateRead::Shared(needed)).await {
+                Ok(state) => {
+                    self.seen = Some(version);
+                    let name = if state.is_some() { "state" } else { "absent" };
+                    return Some((name, state.unwrap_or_else(|| "null".to_owned())));
+                }
                 // The actor may be failing over.
-                Err(error) if error.is_temporary() && self.last_sent.is_some() => continue,
+                Err(error) if error.is_temporary() && self.seen.is_some() => sleep(RETRY_PAUSE).await,
                 Err(_) => return None,
-            };
-            self.seen = version;
-            let name = if state.is_some() { "state" } else { "absent" };
-            let text = state.unwrap_or_else(|| "null".to_owned());
-            let hash = self.hasher.hash_one((name, &text));
-            if self.last_sent.replace(hash) != Some(hash) {
-                return Some(Event::default().event(name).data(text));
             }
         }
     }

@@ -28,7 +28,7 @@ pub(super) const EVENTS_MAX: usize = 1_000;
 const HIDDEN_MAX: usize = 100;
 
 /// After how long a browser reconnects.
-const RECONNECT_DELAY: Duration = Duration::from_millis(500);
+pub(super) const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// Unknown parameters are refused, because a misspelt `after` would select other events.
 #[derive(Default, Deserialize)]

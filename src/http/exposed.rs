@@ -6,6 +6,7 @@ use std::marker::PhantomData;
 
 use axum::http::StatusCode;
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use rmpv::Value;
 use statekeeper::untyped::{self, EncodedReply, Privilege};
 use statekeeper::{CallError, CallId, Events, GenServer, Names, Node, Server, Version, Whereis};
@@ -14,6 +15,7 @@ use super::json;
 use super::problem::Problem;
 
 type ApiFuture<'a, T> = BoxFuture<'a, Result<T, Problem>>;
+type ReplyStream = BoxStream<'static, Result<EncodedReply, CallError>>;
 
 /// The actor that a request addresses, the request id, and the name of the caller.
 #[derive(Clone, Copy)]
@@ -38,14 +40,24 @@ pub(super) enum Exposure {
     },
 }
 
+/// How a state is read.
+#[derive(Clone, Copy)]
+pub(super) enum StateRead {
+    /// In the mailbox, like a call.
+    Queued,
+    /// Without waiting for a running handler.
+    Committed,
+    /// Together with the other followers: see [`untyped::shared_state`].
+    Shared(Option<Version>),
+}
+
 /// A type-erased actor type.
 pub(super) trait Exposed: Send + Sync {
-    /// The state as one line of JSON. With `is_committed`, the read does not wait for a running
-    /// handler.
+    /// The state as one line of JSON.
     fn state<'a>(
         &'a self,
         at: Address<'a>,
-        is_committed: bool,
+        read: StateRead,
     ) -> BoxFuture<'a, Result<Option<String>, CallError>>;
     /// Also returns whether the result is that of another call with the same id.
     fn call<'a>(
@@ -55,6 +67,7 @@ pub(super) trait Exposed: Send + Sync {
         by: Privilege,
     ) -> BoxFuture<'a, (Result<EncodedReply, Problem>, bool)>;
     fn cast(&self, at: Address<'_>, call: Value) -> Result<(), Problem>;
+    fn follow(&self, at: Address<'_>, call: Value) -> Result<ReplyStream, Problem>;
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool>;
     fn whereis<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, Option<Whereis>>;
     /// Waits for a later version than `since`, and returns it.
@@ -132,12 +145,13 @@ impl<G: GenServer> Exposed for ExposedType<G> {
     fn state<'a>(
         &'a self,
         at: Address<'a>,
-        is_committed: bool,
+        read: StateRead,
     ) -> BoxFuture<'a, Result<Option<String>, CallError>> {
         Box::pin(async move {
-            let state = match is_committed {
-                true => self.actor(at).committed_state().await?,
-                false => self.actor(at).state().await?,
+            let state = match read {
+                StateRead::Queued => self.actor(at).state().await?,
+                StateRead::Committed => self.actor(at).committed_state().await?,
+                StateRead::Shared(needed) => untyped::shared_state(&self.actor(at), needed).await?,
             };
             let as_json = |state| {
                 let line = match self.exposure {
@@ -170,6 +184,10 @@ impl<G: GenServer> Exposed for ExposedType<G> {
         let mut actor = self.writable_actor(at)?;
         let call = untyped::fingerprinted_call(&mut actor, &mut call, Privilege::Client)?;
         Ok(actor.cast(call)?)
+    }
+
+    fn follow(&self, at: Address<'_>, call: Value) -> Result<ReplyStream, Problem> {
+        Ok(untyped::follow(&self.actor(at), call)?)
     }
 
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool> {

@@ -31,6 +31,7 @@
 // | `shares.rs` | the concurrency limits, and the share of each actor and caller |
 // | `actors.rs` | the routes for actors: read, call, cast, delete, list, follow |
 // | `events.rs` | the history of an actor: pages, and server-sent events |
+// | `live.rs` | the server-sent events of a followed state or read |
 // | `body.rs`, `text.rs` | reads a request's body, and decodes its text |
 // | `keep_alive.rs` | whether a connection stays open after a response |
 // | `exposed.rs`, `json.rs` | the exposed actor types, and their values as JSON |
@@ -59,6 +60,7 @@ mod idempotency;
 pub mod json;
 #[doc(hidden)]
 pub mod keep_alive;
+mod live;
 mod metrics;
 mod own_metrics;
 mod problem;

@@ -199,7 +199,7 @@ impl Problem {
     }
 
     /// The details, as one line of JSON.
-    fn to_json(&self) -> String {
+    pub(super) fn to_json(&self) -> String {
         let details = Details {
             title: self.status.canonical_reason().unwrap_or_default(),
             status: self.status.as_u16(),

@@ -4,6 +4,7 @@
 
 mod hash;
 
+use futures_util::stream::BoxStream;
 use rmpv::Value;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -125,6 +126,28 @@ pub async fn call<G: GenServer>(
         }
         Err(refusal) => Err(unless_executed(actor, refusal).await),
     }
+}
+
+/// [Follows](Server::follow) a public read.
+pub fn follow<G: GenServer>(
+    actor: &Server<G>,
+    mut call: Value,
+) -> Result<BoxStream<'static, Result<EncodedReply, CallError>>, Unanswered> {
+    actor.key().map_err(Unanswered::Call)?;
+    let typed = call_of(actor, &mut call, Privilege::Client)?;
+    let call = encoding::write_checked(&typed).map_err(Unanswered::BadCall)?;
+    let copy = move || encoding::read(&call).expect("it was read back");
+    Ok(actor.follow_with(copy, |reply| Ok(EncodedReply(reply))))
+}
+
+/// Reads the state together with the node's other followers. It includes the `needed` version, or
+/// without one all that was written until now.
+#[cfg(feature = "http-parts")]
+pub async fn shared_state<G: GenServer>(
+    actor: &Server<G>,
+    needed: Option<call::Version>,
+) -> Result<Option<G::State>, CallError> {
+    actor.shared_state(needed).await
 }
 
 /// A call that this node does not know may be the retry of one that has run through an upgraded

@@ -2,12 +2,13 @@
 
 use std::any::{Any, type_name};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
+use futures_util::future::BoxFuture;
 use statekeeper::{CallError, Node, http_stats};
 
 use super::super::problem::Problem;
@@ -98,6 +99,8 @@ pub struct Grant {
     pub(super) stream_time: Duration,
     /// Whether the request may change no actor.
     pub(super) is_read_only: bool,
+    /// The mutex only keeps a grant `Sync`.
+    pub(super) while_open: Option<Mutex<BoxFuture<'static, ()>>>,
     /// An [`EventMap`].
     event_map: Option<Box<dyn Any + Send + Sync>>,
 }
@@ -121,15 +124,26 @@ impl Grant {
             caller: None,
             stream_time: STREAM_TIME,
             is_read_only: false,
+            while_open: None,
             event_map: None,
         }
     }
 
-    /// Ends a stream of events or changes after this time, instead of five minutes. A browser's
-    /// `EventSource` then reconnects, is authorized again, and misses no event.
+    /// Ends a stream after this time, instead of five minutes. A browser's `EventSource` then
+    /// reconnects, is authorized again, and misses no event.
     #[doc(alias = "expiry")]
     pub fn expires_in(mut self, time: Duration) -> Self {
         self.stream_time = time;
+        self
+    }
+
+    /// If the request opens a stream, runs `task` beside it, and drops `task` when the stream
+    /// closes. Any other request never polls it. Nothing is dropped if the node crashes, so let
+    /// what the task announces expire: see [who is
+    /// online](statekeeper::guide::typed_api#who-is-online). A second call replaces the first.
+    #[doc(alias = "presence", alias = "on_connect", alias = "on_disconnect")]
+    pub fn while_open(mut self, task: impl Future<Output = ()> + Send + 'static) -> Self {
+        self.while_open = Some(Mutex::new(Box::pin(task)));
         self
     }
 

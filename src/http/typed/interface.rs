@@ -2,8 +2,8 @@
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::sync::Arc;
 
-use axum::response::Response;
 #[cfg(feature = "openapi")]
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -13,7 +13,7 @@ use statekeeper::untyped::EncodedReply;
 use statekeeper::{CallError, GenServer};
 
 use super::super::json;
-use super::super::problem::{Problem, json_response};
+use super::super::problem::Problem;
 #[cfg(feature = "openapi")]
 use super::schemas::{MethodSchemas, TypeSchemas};
 
@@ -86,9 +86,9 @@ impl fmt::Debug for Interface {
 #[must_use]
 pub struct PublicMethod<T, E = ()>(ErasedMethod, PhantomData<fn(T, E)>);
 
-/// Turns a reply into its response. The outer error says that the reply is of another type.
+/// Turns a reply into its JSON, or a refusal. The outer error says that it is of another type.
 type ReplyFormat =
-    Box<dyn Fn(&EncodedReply) -> Result<Result<Response, Problem>, CallError> + Send + Sync>;
+    Arc<dyn Fn(&EncodedReply) -> Result<Result<String, Problem>, CallError> + Send + Sync>;
 
 pub(super) struct ErasedMethod {
     pub(super) name: &'static str,
@@ -108,7 +108,7 @@ impl<T: Serialize + DeserializeOwned> PublicMethod<T> {
             is_read: false,
             about: "",
             can_refuse: false,
-            respond: Box::new(|reply| Ok(Ok(success(&reply.read::<T>()?)?))),
+            respond: Arc::new(|reply| Ok(Ok(success(&reply.read::<T>()?)?))),
             #[cfg(feature = "openapi")]
             schemas: MethodSchemas::default(),
         };
@@ -129,7 +129,7 @@ impl<T: Serialize + DeserializeOwned> PublicMethod<T> {
         E: Serialize + DeserializeOwned + 'static,
     {
         self.0.can_refuse = true;
-        self.0.respond = Box::new(move |reply| match reply.read::<Result<T, E>>()? {
+        self.0.respond = Arc::new(move |reply| match reply.read::<Result<T, E>>()? {
             Ok(value) => Ok(Ok(success(&value)?)),
             Err(refusal) => {
                 let value = to_raw_value(&refusal).map_err(not_json)?;
@@ -170,8 +170,8 @@ impl<T, E> fmt::Debug for PublicMethod<T, E> {
     }
 }
 
-fn success(value: &impl Serialize) -> Result<Response, CallError> {
-    json::line(value).map(json_response).map_err(not_json)
+fn success(value: &impl Serialize) -> Result<String, CallError> {
+    json::line(value).map_err(not_json)
 }
 
 fn not_json(error: serde_json::Error) -> CallError {

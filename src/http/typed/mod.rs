@@ -7,6 +7,7 @@
 //! | `types.rs` | what the application has exposed of a type |
 //! | `path.rs` | finds the actor and the operation of a request |
 //! | `respond.rs` | authorizes a request, and executes it |
+//! | `stream.rs` | the expiry of a stream, and the application's task beside it |
 //! | `openapi.rs` | the OpenAPI document |
 
 pub(super) mod access;
@@ -17,6 +18,7 @@ mod path;
 mod respond;
 #[cfg(feature = "openapi")]
 mod schemas;
+mod stream;
 mod types;
 
 use std::fmt;
@@ -92,6 +94,7 @@ impl TypedApi {
     }
 
     /// Adds `POST TYPE/KEY/METHOD` for each public method of that type, and a `GET` for each read.
+    /// With `Accept: text/event-stream`, that `GET` follows the read.
     pub fn expose<A: ActorType<Actor: HasInterface>>(self) -> Self {
         self.with::<A>(|it| it.has_methods = true)
     }

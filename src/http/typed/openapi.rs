@@ -102,7 +102,9 @@ impl PathWriter<'_> {
         if method.is_read
             && let Some(parameters) = self.query(schemas.arguments)
         {
-            let (id, responses) = (format!("query_{id}"), responses.clone());
+            let (id, mut responses) = (format!("query_{id}"), responses.clone());
+            // A second content type would change the clients that are generated from this.
+            responses["200"]["description"] = "The reply. With `Accept: text/event-stream`, the server-sent event `reply`: now, and after changes.".into();
             self.add(("get", &path), (&id, method.about), parameters, responses);
         }
         responses["200"]["headers"]["Idempotency-Key-Reused"] = json!({

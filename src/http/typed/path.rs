@@ -12,7 +12,7 @@ use axum::http::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
 
 use super::super::actors::{KEY_IN_QUERY, ListQuery, key_in_query, not_utf8};
-use super::super::problem::Problem;
+use super::super::problem::{Problem, accepts_events};
 use super::super::shares::ShareHolder;
 use super::access::Action;
 use super::interface::ErasedMethod;
@@ -34,6 +34,7 @@ pub(super) struct Endpoint<'a> {
 
 pub(super) enum TypedOperation<'a> {
     Call(&'a ErasedMethod),
+    Follow(&'a ErasedMethod),
     State,
     Changes,
     Events { read: ReadEventsFn, is_stream: bool },
@@ -73,7 +74,10 @@ impl<'a> Endpoint<'a> {
             }
             (_, [Some(name), None, _]) => {
                 let method = routes.methods().find(|it| it.name == name);
-                get = method.filter(|it| it.is_read).map(TypedOperation::Call);
+                get = method.filter(|it| it.is_read).map(|read| match accepts_events(&request.headers) {
+                    true => TypedOperation::Follow(read),
+                    false => TypedOperation::Call(read),
+                });
                 post = method.map(TypedOperation::Call);
             }
             (_, [Some(BUILT_IN), Some("changes"), None]) => {
@@ -109,6 +113,7 @@ impl<'a> Endpoint<'a> {
         match &self.operation {
             TypedOperation::Call(method) if method.is_read => Action::Read(method.name),
             TypedOperation::Call(method) => Action::Write(method.name),
+            TypedOperation::Follow(method) => Action::Read(method.name),
             TypedOperation::State => Action::State,
             TypedOperation::Changes => Action::Changes,
             TypedOperation::Events { .. } => Action::Events,

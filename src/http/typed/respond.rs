@@ -8,24 +8,28 @@ use axum::body::Body;
 use axum::extract::{Query, Request};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
+use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use rmpv::Value;
 use statekeeper::untyped::Privilege;
 use statekeeper::{CallId, Node, http_stats};
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::time::timeout;
 
 use super::super::actors::{ActorsApi, ReadQuery};
+use super::super::events::RECONNECT_DELAY;
 use super::super::exposed::Address;
 use super::super::guard::{self, Admitted, RequestLimits};
 use super::super::idempotency::{id_of, key_reused};
-use super::super::problem::Problem;
+use super::super::live;
+use super::super::problem::{Problem, json_response};
 use super::super::service::ApiResponder;
 use super::super::shares::SharedLimit;
 use super::access::{Access, Action, Denial, Grant};
 use super::interface::ErasedMethod;
 use super::path::{Endpoint, TypeTable, TypedOperation};
+use super::stream::StreamLifetime;
 use super::types::EventRead;
 
 /// How long the authorization function may take.
@@ -131,7 +135,7 @@ impl TypedResponder {
     async fn execute(
         &self,
         endpoint: Endpoint<'_>,
-        grant: Grant,
+        mut grant: Grant,
         request: &Arc<Parts>,
         body: Body,
     ) -> Result<Response, Problem> {
@@ -141,17 +145,21 @@ impl TypedResponder {
             TypedOperation::Call(method) => {
                 self.call(&endpoint, method, &grant, request, body).await
             }
+            TypedOperation::Follow(method) => {
+                let lifetime = StreamLifetime::begin(&mut grant);
+                Ok(lifetime.apply(self.follow(&endpoint, method, &grant, request)?))
+            }
             TypedOperation::State => {
                 let query = Query::<ReadQuery>::try_from_uri(&request.uri).map_err(Problem::bad)?;
                 Box::pin(actors.read(of, query.committed)).await
             }
             TypedOperation::Changes => {
-                let expiry = sleep(grant.stream_time);
+                let lifetime = StreamLifetime::begin(&mut grant);
                 let permit = actors.stream_permit(grant.share_holder())?;
-                Ok(until(expiry, Box::pin(actors.changes(of, permit)).await?))
+                Ok(lifetime.apply(Box::pin(actors.changes(of, permit)).await?))
             }
             TypedOperation::Events { read, is_stream } => {
-                let expiry = is_stream.then(|| sleep(grant.stream_time));
+                let lifetime = is_stream.then(|| StreamLifetime::begin(&mut grant));
                 let response = read(EventRead {
                     actors: Arc::clone(actors),
                     key: endpoint.key.into_owned(),
@@ -160,8 +168,8 @@ impl TypedResponder {
                     is_durable: endpoint.is_durable,
                     is_stream,
                 });
-                Ok(match expiry {
-                    Some(expiry) => until(expiry, response.await?),
+                Ok(match lifetime {
+                    Some(lifetime) => lifetime.apply(response.await?),
                     None => response.await?,
                 })
             }
@@ -200,11 +208,7 @@ impl TypedResponder {
                 detail,
             ));
         }
-        let at = Address {
-            caller: grant.caller.as_deref(),
-            is_read_only: grant.is_read_only,
-            ..self.actors.at(&endpoint.key, id)
-        };
+        let at = self.address(endpoint, grant, id);
         let call = Value::Map(vec![(method.name.into(), arguments)]);
         let by = self.privilege(grant);
         let (reply, is_reused) = self
@@ -217,7 +221,7 @@ impl TypedResponder {
             return Err(key_reused());
         }
         let response = reply.and_then(|reply| match (method.respond)(&reply) {
-            Ok(response) => response,
+            Ok(json) => json.map(json_response),
             // The first call with this id was one of another method.
             Err(_) if is_reused => Err(key_reused()),
             Err(error) => Err(error.into()),
@@ -225,6 +229,37 @@ impl TypedResponder {
         // The problem becomes a response here, so it is concealed first.
         let response = response.map_err(|it| it.concealed_at(request.uri.path()));
         Ok(self.actors.noting_reuse(response, is_reused))
+    }
+
+    /// Responds with a stream of the replies to a read.
+    fn follow(
+        &self,
+        endpoint: &Endpoint<'_>,
+        method: &ErasedMethod,
+        grant: &Grant,
+        request: &Parts,
+    ) -> Result<Response, Problem> {
+        let permit = self.actors.stream_permit(grant.share_holder())?;
+        let call = Value::Map(vec![(method.name.into(), arguments_in_query(endpoint, request)?)]);
+        let exposed = self.actors.types.get(endpoint.kind)?;
+        let replies = exposed.follow(self.address(endpoint, grant, None), call)?;
+        let respond = Arc::clone(&method.respond);
+        let path = request.uri.path().to_owned();
+        let values = replies.map(move |reply| match reply.and_then(|reply| respond(&reply)) {
+            Ok(Ok(json)) => ("reply", json),
+            Ok(Err(refusal)) => ("refused", refusal.to_json()),
+            Err(error) => ("problem", Problem::from(error).concealed_at(&path).to_json()),
+        });
+        let opening = Event::default().retry(RECONNECT_DELAY);
+        Ok(live::respond(self.node(), Some(opening), values.boxed(), permit))
+    }
+
+    fn address<'a>(&'a self, endpoint: &'a Endpoint<'_>, grant: &'a Grant, id: Option<CallId>) -> Address<'a> {
+        Address {
+            caller: grant.caller.as_deref(),
+            is_read_only: grant.is_read_only,
+            ..self.actors.at(&endpoint.key, id)
+        }
     }
 
     /// A request is anonymous if an authorization function has granted it without a name.
@@ -253,9 +288,4 @@ fn arguments_in_query(endpoint: &Endpoint<'_>, request: &Parts) -> Result<Value,
     let arguments = pairs.into_iter().filter(is_argument);
     let arguments = arguments.map(|(name, value)| (name.into(), value.into()));
     Ok(Value::Map(arguments.collect()))
-}
-
-/// Ends a stream when its grant expires. Each frame is a whole event, so none is cut.
-fn until(expiry: Sleep, stream: Response) -> Response {
-    stream.map(|body| Body::from_stream(body.into_data_stream().take_until(expiry)))
 }
