@@ -23,8 +23,11 @@ const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A body takes this multiple of its size: as JSON, deserialized, and as a call.
 const COPIES: usize = 3;
-/// A body of at most this size reserves no memory. The limit on concurrent requests bounds those.
+/// A text of at most this size reserves no memory, and neither do values that take no more than it.
+/// The limit on concurrent requests bounds those.
 const SMALL_BYTES: usize = 4 * 1024;
+/// Each parsed value takes this much more, in a list that may have doubled its capacity.
+const VALUE_BYTES: usize = 2 * size_of::<Value>();
 /// The memory for bodies is divided into so many permits, since its size changes.
 const PERMITS: usize = 4_096;
 /// How long a body waits for memory.
@@ -34,17 +37,21 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 /// earlier ones, in order.
 pub(super) struct BodyReader {
     node: Node,
-    permits: Semaphore,
+    for_text: Semaphore,
+    /// The number of values is known only when a body has arrived. If it then waited for more of
+    /// the memory that it holds, two bodies could wait for each other.
+    for_values: Semaphore,
 }
 
 /// Holds the memory of a large body until it is dropped.
-type Reservation<'a> = Option<SemaphorePermit<'a>>;
+type Reservation<'a> = [Option<SemaphorePermit<'a>>; 2];
 
 impl BodyReader {
     pub(super) fn new(node: &Node) -> Self {
         Self {
             node: node.clone(),
-            permits: Semaphore::new(PERMITS),
+            for_text: Semaphore::new(PERMITS),
+            for_values: Semaphore::new(PERMITS),
         }
     }
 
@@ -69,20 +76,23 @@ impl BodyReader {
         // Check the announced length first, so that a client with `Expect` need not send the body.
         let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
         check_size(announced)?;
-        let mut reservation = self.reserve(announced).await?;
-        let bytes = timeout(BODY_TIME_MAX, self.bytes_of(body, &mut reservation)).await;
+        let mut of_text = self.reserve(&self.for_text, COPIES * announced).await?;
+        let bytes = timeout(BODY_TIME_MAX, self.bytes_of(body, &mut of_text)).await;
         let bytes = bytes.map_err(|_| {
             let detail =
                 format!("the body has not arrived within {BODY_TIME_MAX:?}; send it again");
             Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", detail)
         })??;
-        Ok((parse(headers, bytes)?, reservation))
+        let bytes = TextDecoder::whole(bytes);
+        let value_bytes = VALUE_BYTES * value_count(&bytes);
+        let of_values = self.reserve(&self.for_values, value_bytes).await?;
+        Ok((parse(headers, &bytes)?, [of_text, of_values]))
     }
 
     async fn bytes_of<'a>(
         &'a self,
         body: Body,
-        reservation: &mut Reservation<'a>,
+        reservation: &mut Option<SemaphorePermit<'a>>,
     ) -> Result<Vec<u8>, Problem> {
         let (mut pieces, mut bytes) = (body.into_data_stream(), Vec::new());
         while let Some(piece) = pieces.next().await {
@@ -91,29 +101,45 @@ impl BodyReader {
             bytes.extend_from_slice(&piece);
             // A chunked body announces no length.
             if reservation.is_none() && bytes.len() > SMALL_BYTES {
-                *reservation = self.reserve(BODY_MAX).await?;
+                *reservation = self.reserve(&self.for_text, COPIES * BODY_MAX).await?;
             }
         }
         Ok(bytes)
     }
 
-    /// Reserves the memory for a body of this size. One that exceeds the limit is handled alone.
-    async fn reserve(&self, bytes: usize) -> Result<Reservation<'_>, Problem> {
-        if bytes <= SMALL_BYTES {
+    /// Reserves so many bytes. A body that exceeds the limit is handled alone.
+    async fn reserve<'a>(&self, permits: &'a Semaphore, bytes: usize) -> Result<Option<SemaphorePermit<'a>>, Problem> {
+        if bytes <= COPIES * SMALL_BYTES {
             return Ok(None);
         }
         let permit_bytes = (self.node.memory_for_http() / PERMITS).max(1);
-        let count = (COPIES * bytes).div_ceil(permit_bytes).min(PERMITS);
-        match timeout(WAIT_MAX, self.permits.acquire_many(count as u32)).await {
+        let count = bytes.div_ceil(permit_bytes).min(PERMITS);
+        match timeout(WAIT_MAX, permits.acquire_many(count as u32)).await {
             Ok(permit) => Ok(permit.ok()),
             Err(_) => Err(Problem::busy("large bodies for its memory budget")),
         }
     }
 }
 
-fn parse(headers: &HeaderMap, bytes: Vec<u8>) -> Result<Value, Problem> {
-    let bytes = TextDecoder::whole(bytes);
-    let text = str::from_utf8(&bytes).map_err(|error| {
+/// About how many values this JSON has. Even the shortest array or object has space for several.
+fn value_count(json: &[u8]) -> usize {
+    let mut count = 0;
+    let mut is_in_string = false;
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match (byte, is_in_string) {
+            (b'"', _) => is_in_string = !is_in_string,
+            (b'\\', true) => _ = bytes.next(),
+            (b',' | b':', false) => count += 1,
+            (b'[' | b'{', false) => count += 3,
+            _ => {}
+        }
+    }
+    count
+}
+
+fn parse(headers: &HeaderMap, bytes: &[u8]) -> Result<Value, Problem> {
+    let text = str::from_utf8(bytes).map_err(|error| {
         let advice = match headers.contains_key(CONTENT_ENCODING) {
             true => "send it without compression",
             false => "encode it as UTF-8",
@@ -154,4 +180,29 @@ fn check_size(bytes: usize) -> Result<(), Problem> {
         "too_large",
         detail,
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use statekeeper::testing;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_short_body_with_many_values_waits_for_their_memory() {
+        let node = testing::solo().start().await.expect("a node");
+        let reader = BodyReader::new(&node);
+        let json = "application/json".parse().expect("a header");
+        let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
+        let read = |text: String| Box::pin(reader.read_plain(&headers, text.into()));
+        let zeros = "0,".repeat(1_000);
+        let all = reader.for_values.try_acquire_many(PERMITS as u32);
+        assert!(read(format!(r#"["\"{zeros}"]"#)).await.is_ok());
+        let mut array = read(format!("[{zeros}0]"));
+        assert!((&mut array).now_or_never().is_none());
+        drop(all);
+        let _parsed = array.await.expect("a value");
+        assert!(reader.for_values.available_permits() < PERMITS);
+    }
 }
