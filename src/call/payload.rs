@@ -297,7 +297,11 @@ pub(crate) fn read_only_request(
     Ok(request_of(payload, once.is_some()))
 }
 
-fn append_call(caller: Option<&str>, call: &impl Serialize, to: &mut Vec<u8>) -> Result<(), String> {
+fn append_call(
+    caller: Option<&str>,
+    call: &impl Serialize,
+    to: &mut Vec<u8>,
+) -> Result<(), String> {
     match caller {
         None => to.push(CALL),
         Some(name) => {

@@ -4,9 +4,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{FutureExt, StreamExt};
 use futures_util::future::{Either, select};
 use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt, StreamExt};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tracing::Instrument;
@@ -77,19 +77,25 @@ impl<G: GenServer> Server<G> {
         // The stream does its own retries.
         let actor = self.for_reads().retry_for(Duration::ZERO);
         let begin = (actor, ask, versions, Version::default());
-        let answers =
-            stream::try_unfold(begin, move |(actor, mut ask, mut versions, before)| async move {
+        let answers = stream::try_unfold(
+            begin,
+            move |(actor, mut ask, mut versions, before)| async move {
                 let Ok(seen) = later(&mut versions, before).await else {
                     return Ok(None);
                 };
                 let needed = (before != Version::default()).then_some(seen);
-                let answer =
-                    match select(pin!(closed(&mut versions)), pin!(actor.read(&mut ask, needed))).await {
-                        Either::Left(_) => return Ok(None),
-                        Either::Right((answer, _)) => decode(answer?)?,
-                    };
+                let answer = match select(
+                    pin!(closed(&mut versions)),
+                    pin!(actor.read(&mut ask, needed)),
+                )
+                .await
+                {
+                    Either::Left(_) => return Ok(None),
+                    Either::Right((answer, _)) => decode(answer?)?,
+                };
                 Ok(Some((answer, (actor, ask, versions, seen))))
-            });
+            },
+        );
         answers.boxed()
     }
 
@@ -132,7 +138,9 @@ impl<G: GenServer> Server<G> {
         needed: Option<Version>,
     ) -> Result<Option<G::State>, CallError> {
         let request = (self.key()?, call::state());
-        Self::decode_state(decode_reply(&self.for_reads().shared_read(request, needed).await?)?)
+        Self::decode_state(decode_reply(
+            &self.for_reads().shared_read(request, needed).await?,
+        )?)
     }
 
     /// Makes one try of a read, together with the node's other followers. The reply includes the

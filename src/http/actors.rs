@@ -143,7 +143,12 @@ pub(super) fn routes(actors: Arc<ActorsApi>) -> Router {
 }
 
 impl ActorsApi {
-    pub(super) fn new(node: &Node, types: ExposedTypes, limits: &ApiLimits, refuses_reused_keys: bool) -> Arc<Self> {
+    pub(super) fn new(
+        node: &Node,
+        types: ExposedTypes,
+        limits: &ApiLimits,
+        refuses_reused_keys: bool,
+    ) -> Arc<Self> {
         Arc::new(Self {
             node: node.clone(),
             types,
@@ -263,7 +268,9 @@ impl ActorsApi {
         // stream cannot change its status later.
         let exposed = self.types.get(kind)?;
         let _memory = self.node.admit_state_read().await?;
-        exposed.state(self.at(key, None), StateRead::Shared(None)).await?;
+        exposed
+            .state(self.at(key, None), StateRead::Shared(None))
+            .await?;
         let follower = Follower {
             actors: Arc::clone(self),
             of: ActorPath {
@@ -277,7 +284,10 @@ impl ActorsApi {
     }
 
     /// The permit for a stream of any kind. An actor has no share, since its streams share a read.
-    pub(super) fn stream_permit(&self, caller: Option<ShareHolder>) -> Result<SharePermit, Problem> {
+    pub(super) fn stream_permit(
+        &self,
+        caller: Option<ShareHolder>,
+    ) -> Result<SharePermit, Problem> {
         let permit = self.streams.try_acquire(None, caller);
         permit.ok_or_else(|| Problem::busy("streams"))
     }
@@ -394,7 +404,8 @@ async fn places(
 }
 
 async fn changes(State(s): ApiState, of: ActorPath) -> Result<Response, Problem> {
-    s.changes((&of.server_type, &of.server_key), s.stream_permit(None)?).await
+    s.changes((&of.server_type, &of.server_key), s.stream_permit(None)?)
+        .await
 }
 
 async fn follow(State(s): ApiState, of: ActorPath, request: Parts) -> Result<Response, Problem> {
@@ -425,7 +436,10 @@ impl Follower {
         let exposed = self.actors.types.get(&self.of.server_type).ok()?;
         let at = self.actors.at(&self.of.server_key, None);
         loop {
-            let version = exposed.changed(at, self.seen.unwrap_or_default()).await.ok()?;
+            let version = exposed
+                .changed(at, self.seen.unwrap_or_default())
+                .await
+                .ok()?;
             let Ok(_memory) = self.actors.node.admit_state_read().await else {
                 continue;
             };
@@ -437,7 +451,9 @@ impl Follower {
                     return Some((name, state.unwrap_or_else(|| "null".to_owned())));
                 }
                 // The actor may be failing over.
-                Err(error) if error.is_temporary() && self.seen.is_some() => sleep(RETRY_PAUSE).await,
+                Err(error) if error.is_temporary() && self.seen.is_some() => {
+                    sleep(RETRY_PAUSE).await
+                }
                 Err(_) => return None,
             }
         }

@@ -108,7 +108,11 @@ impl BodyReader {
     }
 
     /// Reserves so many bytes. A body that exceeds the limit is handled alone.
-    async fn reserve<'a>(&self, permits: &'a Semaphore, bytes: usize) -> Result<Option<SemaphorePermit<'a>>, Problem> {
+    async fn reserve<'a>(
+        &self,
+        permits: &'a Semaphore,
+        bytes: usize,
+    ) -> Result<Option<SemaphorePermit<'a>>, Problem> {
         if bytes <= COPIES * SMALL_BYTES {
             return Ok(None);
         }

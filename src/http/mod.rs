@@ -278,7 +278,12 @@ impl Http {
             RequestLimits::new(&self.node, &self.limits),
         );
         let types = self.types.names();
-        let actors = ActorsApi::new(&self.node, self.types, &self.limits, self.refuses_reused_keys);
+        let actors = ActorsApi::new(
+            &self.node,
+            self.types,
+            &self.limits,
+            self.refuses_reused_keys,
+        );
         let guarded = Router::new()
             .merge(dashboard::routes(self.has_demo))
             .merge(metrics::routes(&self.node, OwnMetrics::new(self.metrics)))

@@ -80,7 +80,10 @@ pub struct ShareCounts(HashMap<ShareHolder, usize>);
 impl ShareCounts {
     /// Whether these holders may together take one of so many free permits.
     pub fn admits(&self, holders: &[Option<ShareHolder>], free: usize) -> bool {
-        let counts = holders.iter().flatten().filter_map(|holder| self.0.get(holder));
+        let counts = holders
+            .iter()
+            .flatten()
+            .filter_map(|holder| self.0.get(holder));
         counts.max().unwrap_or(&0) < &free
     }
 

@@ -74,9 +74,11 @@ impl<'a> Endpoint<'a> {
             }
             (_, [Some(name), None, _]) => {
                 let method = routes.methods().find(|it| it.name == name);
-                get = method.filter(|it| it.is_read).map(|read| match accepts_events(&request.headers) {
-                    true => TypedOperation::Follow(read),
-                    false => TypedOperation::Call(read),
+                get = method.filter(|it| it.is_read).map(|read| {
+                    match accepts_events(&request.headers) {
+                        true => TypedOperation::Follow(read),
+                        false => TypedOperation::Call(read),
+                    }
                 });
                 post = method.map(TypedOperation::Call);
             }

@@ -114,7 +114,9 @@ impl TypedResponder {
             AccessPolicy::Everything => return Ok(Grant::anonymous().expires_in(Duration::MAX)),
             AccessPolicy::Nothing => return Err(Denial::Forbidden),
         };
-        let turn = self.authorizations.try_acquire(Some(endpoint.share_holder()), None);
+        let turn = self
+            .authorizations
+            .try_acquire(Some(endpoint.share_holder()), None);
         let _turn = turn.ok_or(Denial::Unavailable)?;
         let key = (!matches!(action, Action::List(_))).then(|| endpoint.key.to_string());
         let decision = authorize(Access {
@@ -240,7 +242,10 @@ impl TypedResponder {
         request: &Parts,
     ) -> Result<Response, Problem> {
         let permit = self.actors.stream_permit(grant.share_holder())?;
-        let call = Value::Map(vec![(method.name.into(), arguments_in_query(endpoint, request)?)]);
+        let call = Value::Map(vec![(
+            method.name.into(),
+            arguments_in_query(endpoint, request)?,
+        )]);
         let exposed = self.actors.types.get(endpoint.kind)?;
         let replies = exposed.follow(self.address(endpoint, grant, None), call)?;
         let respond = Arc::clone(&method.respond);
@@ -248,13 +253,26 @@ impl TypedResponder {
         let values = replies.map(move |reply| match reply.and_then(|reply| respond(&reply)) {
             Ok(Ok(json)) => ("reply", json),
             Ok(Err(refusal)) => ("refused", refusal.to_json()),
-            Err(error) => ("problem", Problem::from(error).concealed_at(&path).to_json()),
+            Err(error) => (
+                "problem",
+                Problem::from(error).concealed_at(&path).to_json(),
+            ),
         });
         let opening = Event::default().retry(RECONNECT_DELAY);
-        Ok(live::respond(self.node(), Some(opening), values.boxed(), permit))
+        Ok(live::respond(
+            self.node(),
+            Some(opening),
+            values.boxed(),
+            permit,
+        ))
     }
 
-    fn address<'a>(&'a self, endpoint: &'a Endpoint<'_>, grant: &'a Grant, id: Option<CallId>) -> Address<'a> {
+    fn address<'a>(
+        &'a self,
+        endpoint: &'a Endpoint<'_>,
+        grant: &'a Grant,
+        id: Option<CallId>,
+    ) -> Address<'a> {
         Address {
             caller: grant.caller.as_deref(),
             is_read_only: grant.is_read_only,

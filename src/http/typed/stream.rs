@@ -20,7 +20,10 @@ impl StreamLifetime {
     pub(super) fn begin(grant: &mut Grant) -> Self {
         Self {
             expiry: sleep(grant.stream_time),
-            while_open: grant.while_open.take().and_then(|task| task.into_inner().ok()),
+            while_open: grant
+                .while_open
+                .take()
+                .and_then(|task| task.into_inner().ok()),
         }
     }
 

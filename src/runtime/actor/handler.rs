@@ -125,7 +125,11 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let handled = {
             let handler = pin!(hosting.handlers.handle_call(&cx, call, value));
             let (suspensions, key) = (&this_node.suspensions, &instance.key);
-            read_only::scope(is_read_only, suspensions.track::<G, _>(key, encoded, handler)).await
+            read_only::scope(
+                is_read_only,
+                suspensions.track::<G, _>(key, encoded, handler),
+            )
+            .await
         };
         let Answer {
             outcome: reply,

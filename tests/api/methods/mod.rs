@@ -6,11 +6,13 @@
 //! | `signatures.rs` | parameters, return types, creation, and who may call |
 //! | `deliveries.rs` | one request for each way to deliver it |
 //! | `callers.rs` | the name of the caller |
+//! | `followers.rs` | many followers of one actor |
 //! | `upgrades.rs` | stored names, migrations, and the move from a `GenServer` |
 //! | `compatibility.rs` | the comparison of the calls with a file |
 
 mod callers;
 mod compatibility;
 mod deliveries;
+mod followers;
 mod signatures;
 mod upgrades;

@@ -3,6 +3,9 @@
 mod access;
 mod document;
 mod methods;
+mod presence;
+mod read_only;
+mod shares;
 mod streams;
 
 use std::collections::BTreeMap;
@@ -16,6 +19,7 @@ use serde_json::Value;
 use statekeeper::http::{Access, Denial, Grant, HasInterface, Interface, PublicMethod, TypedApi};
 use statekeeper::{BoxError, Context, Node, NodeBuilder, Refusal, Reply};
 use statekeeper_harness::http::{Request, Response};
+use statekeeper_harness::wait_for;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
@@ -270,4 +274,20 @@ fn request(user: Option<&str>, line: &str) -> Request {
     }
     user.into_iter()
         .fold(request, |it, name| it.header("x-user", name))
+}
+
+/// Sends a request as a browser's `EventSource` does.
+fn open(site: &Site, request: Request) -> Response {
+    site.send(&request.header("accept", "text/event-stream"))
+}
+
+/// The name and the data of the next named event of a stream.
+fn next_event(stream: &mut Response) -> (String, Value) {
+    wait_for("the stream has an event", || {
+        let frame = stream.piece().expect("a frame");
+        assert!(!frame.is_empty(), "the stream has ended");
+        let field = |name| frame.lines().find_map(|line| line.strip_prefix(name));
+        let data = serde_json::from_str(field("data: ")?).expect("JSON");
+        Some((field("event: ")?.to_owned(), data))
+    })
 }

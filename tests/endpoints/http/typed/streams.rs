@@ -1,5 +1,7 @@
 //! The filters of events for each reader, and the expiry of streams.
 
+use std::future::{pending, ready};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::request::Parts;
@@ -141,4 +143,69 @@ fn an_own_route_can_map_events_to_another_type() {
         (&entry["number"], &entry["event"]),
         (&json!(2), &json!(200))
     );
+}
+
+#[test]
+fn a_followed_read_has_an_event_for_each_new_reply_and_outlasts_a_refusal() {
+    let site = Site::start(everything().authorize(any_user));
+    let follow = |line| open(&site, request(Some("ann"), line));
+    let reply = |value| ("reply".to_owned(), value);
+    let mut euros = follow("GET /wallet/joint/balance?unit=Euros");
+    let mut cents = follow("GET /wallet/joint/balance");
+    for stream in [&mut euros, &mut cents] {
+        assert_eq!(next_event(stream), reply(json!(0)));
+    }
+    for total in [40, 80, 120] {
+        deposit(&site, "bob", 40);
+        assert_eq!(next_event(&mut cents), reply(json!(total)));
+    }
+    assert_eq!(next_event(&mut euros), reply(json!(1)));
+    assert_eq!(
+        next_event(&mut follow("GET /wallet/joint/caller")),
+        reply(json!("ann"))
+    );
+
+    let mut fits = follow("GET /door/a/fits?key=7");
+    let (name, details) = next_event(&mut fits);
+    assert_eq!(
+        (&*name, &details["refusal"]),
+        ("refused", &json!("Missing"))
+    );
+    site.ask(r#"POST /door/a/build {"key":7}"#);
+    assert_eq!(next_event(&mut fits), reply(json!(true)));
+
+    assert_eq!(follow("GET /door/a/fits?key=many").status, 422);
+    assert_eq!(follow("GET /door/%00/fits?key=7").status, 400);
+    assert_eq!(follow("GET /wallet/joint/deposit?cents=1").status, 405);
+    assert_eq!(
+        open(&site, request(None, "GET /wallet/joint/balance")).status,
+        401
+    );
+}
+
+#[test]
+fn the_task_of_a_grant_runs_until_its_stream_closes_or_expires() {
+    let tasks = Arc::new(());
+    let counted = Arc::downgrade(&tasks);
+    let site = Site::start(everything().authorize(move |access: Access| {
+        let counted = counted.clone();
+        let grant = Grant::anonymous().while_open(async move {
+            let _running = counted.upgrade();
+            pending().await
+        });
+        ready(Ok(match access.key() {
+            Some("brief") => grant.expires_in(Duration::from_millis(100)),
+            _ => grant,
+        }))
+    }));
+    let running = || Arc::strong_count(&tasks) - 1;
+    for route in ["balance", "-/changes", "-/events"] {
+        let follow = |key| open(&site, request(None, &format!("GET /wallet/{key}/{route}")));
+        let stream = follow("long");
+        wait_until("the task runs", || running() == 1);
+        drop(stream);
+        let mut brief = follow("brief");
+        brief.text().expect("the stream ends");
+        wait_until("both tasks have ended", || running() == 0);
+    }
 }

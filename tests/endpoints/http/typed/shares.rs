@@ -1,0 +1,97 @@
+//! One user or one actor takes only a share of the requests, the streams and the connections.
+
+use std::future::pending;
+use std::net::TcpStream;
+use std::sync::Arc;
+
+use serde_json::json;
+use statekeeper::app::HttpServer;
+use statekeeper_harness::{WAIT_TIMEOUT, wait_until};
+
+use super::*;
+use crate::actors::gate::Gate;
+
+#[derive(Default, Serialize, Deserialize)]
+struct Turnstile;
+
+#[statekeeper::actor(name = "turnstile", services = Arc<Gate>)]
+impl Turnstile {
+    #[public]
+    async fn pass(&self, gate: &Arc<Gate>) {
+        gate.pass().await;
+    }
+}
+
+#[test]
+fn the_waiting_calls_of_one_user_or_for_one_actor_leave_requests_to_the_others() {
+    for is_one_user in [true, false] {
+        let gate = Arc::<Gate>::default();
+        let api = everything().expose::<Turnstile>().authorize(any_user);
+        let mut config = statekeeper::config::Config::from("solo");
+        config.call_timeout = WAIT_TIMEOUT;
+        let builder = Node::builder(config).register(Turnstile::actor(Arc::clone(&gate)));
+        let site = Site::with(builder, api.requests_max(8), |_, router| router);
+        let (answered, statuses) = std::sync::mpsc::channel();
+        for number in 0..10 {
+            let call = match is_one_user {
+                true => request(Some("bob"), &format!("GET /turnstile/{number}/pass")),
+                false => request(Some(&number.to_string()), "GET /turnstile/a/pass"),
+            };
+            let answered = answered.clone();
+            std::thread::spawn(move || {
+                answered.send(call.send(site.addr).expect("a response").status)
+            });
+        }
+        let next = |()| statuses.recv_timeout(WAIT_TIMEOUT).expect("a status");
+        assert_eq!([(); 6].map(next), [503; 6]);
+        assert_eq!(site.ask("GET /wallet/a/balance"), (200, json!(0)));
+        gate.open();
+        assert_eq!([(); 4].map(next), [200; 4]);
+    }
+}
+
+#[test]
+fn one_user_gets_half_of_the_streams_of_all_kinds() {
+    let site = Site::start(everything().authorize(any_user).streams_max(6));
+    let follow = |user, route| {
+        let mut stream = open(
+            &site,
+            request(Some(user), &format!("GET /wallet/a/{route}")),
+        );
+        (next_event(&mut stream).1["code"] != "overloaded").then_some(stream)
+    };
+    let routes = ["balance", "-/changes", "-/events"];
+    let streams = routes.map(|route| follow("ann", route).expect("a stream"));
+    assert!(routes.iter().all(|route| follow("ann", route).is_none()));
+    assert!(follow("bob", "balance").is_some());
+    drop(streams);
+    wait_until("her share is free again", || {
+        follow("ann", "balance").is_some()
+    });
+}
+
+#[test]
+fn the_connections_of_one_user_evict_none_of_another() {
+    let (runtime, node) = start_solo(register(Node::builder("solo")));
+    let api = everything().authorize(any_user).service(&node);
+    let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"));
+    let server = HttpServer::new(listener.expect("a port")).connections_max(8);
+    let addr = server.local_addr().expect("a port");
+    runtime.spawn(server.serve(Router::new().nest_service("/actors", api), pending::<()>()));
+    let ask = |user, socket: &TcpStream| {
+        let response = request(Some(user), "GET /wallet/a/balance").send_on(socket);
+        response.and_then(|mut response| response.json()).is_ok()
+    };
+    // A load balancer uses one connection for several users.
+    let connect = |users: &[&'static str]| {
+        let socket = TcpStream::connect(addr).expect("a connection");
+        assert!(users.iter().all(|user| ask(*user, &socket)));
+        socket
+    };
+    let earlier = [(); 10].map(|()| connect(&["cat", "ann"]));
+    let of_bob = connect(&["bob"]);
+    let _later = [(); 10].map(|()| connect(&["ann"]));
+    assert!(ask("bob", &of_bob));
+    let open = earlier.iter().filter(|socket| ask("ann", socket));
+    assert_eq!(open.count(), 4);
+}
