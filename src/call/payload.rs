@@ -503,6 +503,12 @@ mod tests {
     }
 
     #[test]
+    fn the_mark_of_a_read_only_call_keeps_its_bytes() {
+        let request = read_only_request(None, &[], Some("a"), &7).expect("it is written");
+        assert_eq!(request.call(), b"\x14\x13\x01\0\0\0a\x07");
+    }
+
+    #[test]
     fn of_a_long_chain_the_latest_are_recognised() {
         let waiting: Vec<u64> = (0..1_000).collect();
         let request = request(None, &waiting, None, &()).expect("it is written");

@@ -371,7 +371,12 @@ impl<G: GenServer> Server<G> {
         !self.is_read_only && !read_only::is_in_scope()
     }
 
-    pub(super) fn check_may_write(&self) -> Result<(), CallError> {
+    /// Release 0.2.18 does not know the mark.
+    fn marks_read_only(&self) -> bool {
+        !self.may_write() && self.transport.conditions().has_level(2)
+    }
+
+    pub(crate) fn check_may_write(&self) -> Result<(), CallError> {
         match self.may_write() {
             true => Ok(()),
             false => Err(CallError::Failed(read_only::REFUSAL.to_owned())),
@@ -387,9 +392,9 @@ impl<G: GenServer> Server<G> {
     ) -> Result<Request, String> {
         let Some(attempt) = self.attempt.as_deref() else {
             let caller = self.caller.as_deref();
-            let request = match self.may_write() || !self.transport.conditions().has_level(2) {
-                true => call::request(id, waiting, caller, call)?,
-                false => call::read_only_request(id, waiting, caller, call)?,
+            let request = match self.marks_read_only() {
+                false => call::request(id, waiting, caller, call)?,
+                true => call::read_only_request(id, waiting, caller, call)?,
             };
             return call::checked(request, call);
         };
@@ -412,6 +417,9 @@ impl<G: GenServer> Server<G> {
         let id = self
             .id()
             .or_else(|| self.retries.map(|_| RequestId(self.transport.random())));
+        // A write that a read has tried must not use up the id of an authorized one.
+        let is_nested = self.handler.is_some() || running.is_some();
+        let id = id.filter(|_| !is_nested || !self.marks_read_only());
         let request = request(id, waiting).map_err(CallError::Codec)?;
         Ok((key, request))
     }

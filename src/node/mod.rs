@@ -311,9 +311,11 @@ impl Node {
     /// # Errors
     /// See [`CallError`].
     pub async fn delete<G: ActorType>(&self, key: &str) -> Result<bool, CallError> {
+        let actor = self.actor::<G::Actor>(key);
         if G::Actor::DURABLE {
-            return self.actor::<G::Actor>(key).delete().await;
+            return actor.delete().await;
         }
+        actor.check_may_write()?;
         self.ask(key_of::<G::Actor>(key)?, call::delete()).await
     }
 

@@ -135,7 +135,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
             outcome: reply,
             is_unchanged,
         } = handled.map_err(failed(&cx))?;
-        if counts_before.is_some_and(|before| before != cx.change_counts()) {
+        if counts_before.is_some_and(|before| before != cx.change_counts())
+            && !call::is_refusal(&reply)
+        {
             return Err(CallFailure::Failed(read_only::REFUSAL.to_owned()));
         }
         let casts = cx.end();

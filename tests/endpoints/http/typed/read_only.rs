@@ -14,13 +14,24 @@ use crate::actors::{cluster, steady};
 struct Agent;
 
 /// The ways in which an agent changes a wallet, and those in which it changes a counter.
-const WALLET_WRITES: [&str; 6] = ["call", "unchanged", "node", "task", "cast", "delete"];
+const WALLET_WRITES: [&str; 7] = [
+    "erase",
+    "call",
+    "unchanged",
+    "node",
+    "task",
+    "cast",
+    "delete",
+];
 const COUNTER_WRITES: [&str; 5] = ["add", "timer", "send", "nested", "end"];
 
 #[statekeeper::actor(name = "agent", services = Arc<OnceLock<Node>>)]
 impl Agent {
     async fn init(cx: &Context<Self>) -> Result<Self, BoxError> {
-        cx.actor::<Wallet>("agents").deposit(1, 0).await?;
+        cx.actor::<Wallet>("agents")
+            .deposit(1, 0)
+            .with_id(cx.key())
+            .await?;
         Ok(Self)
     }
 
@@ -39,7 +50,8 @@ impl Agent {
             return Ok(next.reach(way, to, rest).await?);
         }
         let wallet = cx.actor::<Wallet>(&to);
-        let of_node = node.get().ok_or("no node")?.actor::<Wallet>(&to);
+        let node = node.get().ok_or("no node")?;
+        let of_node = node.actor::<Wallet>(&to);
         let counter = cx.actor::<Counter>(&to);
         let add = vec![Step::Add(1)];
         Ok(match &*way {
@@ -49,7 +61,8 @@ impl Agent {
             "task" => tokio::spawn(wallet.deposit(1, 0).into_future()).await??,
             "cast" => of_node.mint().cast().map(|()| 0)?,
             "delete" => wallet.delete().await?.into(),
-            "add" => run(&counter, add).await?,
+            "erase" => node.delete::<Wallet>(&to).await?.into(),
+            "add" => run(&counter.with_id("bonus"), add).await?,
             "timer" => run(&counter, [Step::After(Duration::ZERO, add)]).await?,
             "send" => run(&counter, [Step::SendTo(to, add)]).await?,
             "nested" => run(&counter, [Step::CallTo("other".into(), add)]).await?,
@@ -131,7 +144,7 @@ fn a_nested_write_fails_at_any_depth_and_nested_reads_and_init_go_on() {
             let answer = site.answer(&reach("reader", "GET", "read", to, 2));
             assert_eq!(answer, (200, json!(sum)), "{to}");
         }
-        assert!(site.cents("agents") >= Some(3));
+        assert_eq!(site.cents("agents"), Some(3));
     });
 }
 
@@ -147,6 +160,7 @@ fn a_read_may_write_for_a_post_with_a_write_grant_and_for_a_call_from_rust() {
             .reach("call".into(), "old".into(), 1);
         assert_eq!(site.runtime.block_on(direct.into_future()), Ok(7));
         for way in WALLET_WRITES.into_iter().chain(COUNTER_WRITES) {
+            assert_eq!(post("reader", way).0, 500, "{way}");
             assert_eq!(post("ann", way).0, 200, "{way}");
         }
     });
