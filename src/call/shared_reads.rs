@@ -9,11 +9,11 @@
 //!   may also join one that began when the node had seen the version that it needs.
 //! - *Other calls keep their turns.* A round has several reads only while rounds are short, and the
 //!   next one begins after a pause.
-//! - *No follower holds up another.* The reads take turns, and each gets one try. No follower has
-//!   to be polled for a read to end.
+//! - *No follower stops another.* The callers take turns, and each read gets one try. No follower
+//!   has to be polled for a read to end.
 //!
-//! A follower waits for one read at a time, and withdraws when it is dropped. So the followers
-//! bound the queue.
+//! A follower waits for one read at a time, and leaves the queue when it is dropped. So the
+//! followers bound the queue.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
@@ -31,17 +31,25 @@ use crate::util::sync::lock;
 /// The most reads in a round.
 const ROUND_LEN_MAX: usize = 32;
 
-/// The time that a round of several reads should take.
+/// The time for which a round of several reads should occupy the actor.
 const ROUND_MS: u64 = 100;
 
-/// The pause after a round in which each read got a temporary error. A read that has timed out is
-/// still in the mailbox.
-const FAILED_PAUSE: Duration = Duration::from_millis(200);
+/// The pause after a read has timed out, since that read is still in the mailbox.
+const TIMEOUT_PAUSE: Duration = Duration::from_millis(200);
 
-/// The payload and the timeout of a read. Equal reads of an actor are shared.
-pub(crate) type ReadId = (Blob, Option<Duration>);
+/// The reads of an actor that are equal in this are shared.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct ReadId {
+    pub(crate) payload: Blob,
+    pub(crate) caller: Option<Arc<str>>,
+    pub(crate) timeout: Option<Duration>,
+}
 
-type ReadOutcome = Result<Blob, CallError>;
+type SharedOutcome = Result<Blob, CallError>;
+type ReadCall = BoxFuture<'static, SharedOutcome>;
+
+/// The place of a read in the queue: its turn, and the ticket of its first follower.
+type ReadPlace = (u64, u64);
 
 /// The reads of a node's followers. An actor has an entry as long as it has a [`ReadTask`].
 #[derive(Default)]
@@ -51,17 +59,21 @@ pub(crate) struct SharedReads(Mutex<HashMap<Key, Arc<Mutex<ReadQueue>>>>);
 #[derive(Default)]
 struct ReadQueue {
     last_ticket: u64,
-    /// The calls of `queued`, by the ticket of their first follower.
-    calls: BTreeMap<u64, (ReadId, BoxFuture<'static, ReadOutcome>)>,
+    /// The turn of the latest read that has begun.
+    turn: u64,
+    /// How many reads each caller has queued. Each of them gets a later turn (fair queueing).
+    counts: HashMap<Option<Arc<str>>, u64>,
+    /// The calls of `queued`, in order.
+    calls: BTreeMap<ReadPlace, (ReadId, ReadCall)>,
     queued: HashMap<ReadId, SharedRead>,
     running: HashMap<ReadId, SharedRead>,
 }
 
 struct SharedRead {
-    first_ticket: u64,
+    place: ReadPlace,
     /// The latest version that a follower had seen before the read began.
     version: Option<Version>,
-    followers: BTreeMap<u64, oneshot::Sender<ReadOutcome>>,
+    followers: BTreeMap<u64, oneshot::Sender<SharedOutcome>>,
 }
 
 /// A follower's place in a read.
@@ -69,7 +81,7 @@ pub(crate) struct ReadTicket {
     queue: Arc<Mutex<ReadQueue>>,
     id: ReadId,
     number: u64,
-    outcome: oneshot::Receiver<ReadOutcome>,
+    outcome: oneshot::Receiver<SharedOutcome>,
 }
 
 /// Makes the reads for one actor, until none is left.
@@ -87,7 +99,7 @@ impl SharedReads {
         key: Key,
         id: ReadId,
         version: Option<Version>,
-        call: impl FnOnce() -> BoxFuture<'static, ReadOutcome>,
+        call: impl FnOnce() -> ReadCall,
     ) -> (ReadTicket, Option<ReadTask>) {
         let mut actors = lock(&self.0);
         let is_first = !actors.contains_key(&key);
@@ -115,17 +127,20 @@ impl ReadQueue {
         &mut self,
         id: &ReadId,
         version: Option<Version>,
-        call: impl FnOnce() -> BoxFuture<'static, ReadOutcome>,
-        follower: oneshot::Sender<ReadOutcome>,
+        call: impl FnOnce() -> ReadCall,
+        follower: oneshot::Sender<SharedOutcome>,
     ) -> u64 {
         self.last_ticket += 1;
         let ticket = self.last_ticket;
         let read = match self.running.get_mut(id) {
             Some(read) if version.is_some() && version <= read.version => read,
             _ => self.queued.entry(id.clone()).or_insert_with(|| {
-                self.calls.insert(ticket, (id.clone(), call()));
+                let count = self.counts.entry(id.caller.clone()).or_default();
+                *count += 1;
+                let place = (self.turn + *count, ticket);
+                self.calls.insert(place, (id.clone(), call()));
                 SharedRead {
-                    first_ticket: ticket,
+                    place,
                     version,
                     followers: BTreeMap::new(),
                 }
@@ -136,15 +151,27 @@ impl ReadQueue {
         ticket
     }
 
-    fn begin_next(&mut self) -> Option<(ReadId, BoxFuture<'static, ReadOutcome>)> {
-        let (_, (id, call)) = self.calls.pop_first()?;
-        self.running.extend(self.queued.remove_entry(&id));
+    fn begin_next(&mut self) -> Option<(ReadId, ReadCall)> {
+        let place = *self.calls.first_key_value()?.0;
+        let (id, call, read) = self.remove(place)?;
+        self.turn = place.0;
+        self.running.insert(id.clone(), read);
         Some((id, call))
+    }
+
+    fn remove(&mut self, place: ReadPlace) -> Option<(ReadId, ReadCall, SharedRead)> {
+        let (id, call) = self.calls.remove(&place)?;
+        match self.counts.get_mut(&id.caller) {
+            Some(count @ 2..) => *count -= 1,
+            _ => _ = self.counts.remove(&id.caller),
+        }
+        let read = self.queued.remove(&id)?;
+        Some((id, call, read))
     }
 }
 
 impl ReadTicket {
-    pub(crate) async fn outcome(mut self) -> ReadOutcome {
+    pub(crate) async fn outcome(mut self) -> SharedOutcome {
         (&mut self.outcome).await.unwrap_or(Err(CallError::Leaving))
     }
 }
@@ -156,8 +183,8 @@ impl Drop for ReadTicket {
             && read.followers.remove(&self.number).is_some()
             && read.followers.is_empty()
         {
-            queue.calls.remove(&read.first_ticket);
-            queue.queued.remove(&self.id);
+            let place = read.place;
+            queue.remove(place);
         }
     }
 }
@@ -169,30 +196,21 @@ impl ReadTask {
         now_ms: impl Fn() -> u64,
         sleep: impl Fn(Duration) -> BoxFuture<'static, ()>,
     ) {
-        let mut len_max = 1;
-        while let Some((ids, calls)) = self.begin_round(len_max) {
+        let mut pace = RoundPace::FIRST;
+        while let Some((ids, calls)) = self.begin_round(pace.len_max) {
             let began_ms = now_ms();
             let outcomes = join_all(calls).await;
-            let took_ms = now_ms().saturating_sub(began_ms).max(1);
-            self.end_round(&ids, &outcomes);
-            let fitting = (ids.len() as u64 * ROUND_MS / took_ms) as usize;
-            len_max = fitting.clamp(1, ROUND_LEN_MAX.min(2 * ids.len()));
-            let has_failed =
-                |outcome: &ReadOutcome| outcome.as_ref().is_err_and(CallError::is_temporary);
-            // A handler may block the thread, so followers may only get to join during the pause.
-            let pause = match outcomes.into_iter().all(|outcome| has_failed(&outcome)) {
-                true => FAILED_PAUSE,
-                false => Duration::from_millis(took_ms.min(ROUND_MS).div_ceil(2)),
-            };
-            sleep(pause).await;
+            let pause = pace.after_round(ids.len(), now_ms().saturating_sub(began_ms));
+            let has_timed_out = outcomes
+                .iter()
+                .any(|outcome| matches!(outcome, Err(CallError::Unknown { .. })));
+            self.end_round(&ids, outcomes);
+            sleep(if has_timed_out { TIMEOUT_PAUSE } else { pause }).await;
         }
     }
 
     /// Takes the next reads. If there are none, the next follower gets a new task.
-    fn begin_round(
-        &self,
-        len_max: usize,
-    ) -> Option<(Vec<ReadId>, Vec<BoxFuture<'static, ReadOutcome>>)> {
+    fn begin_round(&self, len_max: usize) -> Option<(Vec<ReadId>, Vec<ReadCall>)> {
         let mut actors = lock(&self.reads.0);
         let mut queue = lock(&self.queue);
         if queue.calls.is_empty() {
@@ -202,7 +220,7 @@ impl ReadTask {
         Some((0..len_max).map_while(|_| queue.begin_next()).unzip())
     }
 
-    fn end_round(&self, ids: &[ReadId], outcomes: &[ReadOutcome]) {
+    fn end_round(&self, ids: &[ReadId], outcomes: Vec<SharedOutcome>) {
         let mut ended = std::mem::take(&mut lock(&self.queue).running);
         for (id, outcome) in ids.iter().zip(outcomes) {
             for (_, follower) in ended.remove(id).into_iter().flat_map(|read| read.followers) {
@@ -224,5 +242,47 @@ impl Drop for ReadTask {
         drop(actors);
         // The followers are woken after the lock is released.
         let _abandoned = std::mem::take(&mut *lock(&self.queue));
+    }
+}
+
+/// Sizes the rounds by their times.
+struct RoundPace {
+    len_max: usize,
+    shortest_ms: u64,
+}
+
+impl RoundPace {
+    const FIRST: Self = Self {
+        len_max: 1,
+        shortest_ms: u64::MAX,
+    };
+
+    /// Returns the pause. A handler may block the thread, so followers may only get to join then.
+    fn after_round(&mut self, len: usize, took_ms: u64) -> Duration {
+        self.shortest_ms = self.shortest_ms.min(took_ms);
+        // The shortest round may be mostly a round trip, or the wait for other calls.
+        let busy_ms = (took_ms - self.shortest_ms * 3 / 4).max(1);
+        let fitting = (len as u64 * ROUND_MS / busy_ms) as usize;
+        self.len_max = fitting.clamp(1, ROUND_LEN_MAX.min(2 * len));
+        Duration::from_millis(busy_ms.min(ROUND_MS).div_ceil(2))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_grow_for_a_distant_actor_but_not_for_a_slow_read() {
+        let longest = |(trip_ms, read_ms): (u64, u64)| {
+            let mut pace = RoundPace::FIRST;
+            let round = |_| {
+                pace.after_round(pace.len_max, trip_ms + read_ms * pace.len_max as u64);
+                pace.len_max
+            };
+            (0..20).map(round).max()
+        };
+        let lens = [(0, 0), (60, 0), (0, 50), (0, 500)].map(longest);
+        assert_eq!(lens, [32, 32, 3, 1].map(Some));
     }
 }

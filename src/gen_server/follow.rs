@@ -9,13 +9,14 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
-use tracing::Instrument;
 
+use crate::call::shared_reads::ReadId;
 use crate::call::{self, Version};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::types::KeyRef;
+use crate::trace::Trace;
 
 use super::handle::{Server, decode_reply};
 use super::{GenServer, ReplyTo, retry};
@@ -48,7 +49,8 @@ impl<G: GenServer> Server<G> {
     /// timers, or it follows its own changes forever. It has no id.
     ///
     /// The streams of a node [share](crate::guide::subscriptions#cost) equal calls, and take turns
-    /// with different ones. The first answer is from a call that began after the first poll.
+    /// with different ones. The wait for a turn has no timeout. The first answer is from a call
+    /// that began after the first poll.
     ///
     /// # Errors
     /// The stream retries while an error is [temporary](CallError::is_temporary). Any other error
@@ -147,18 +149,23 @@ impl<G: GenServer> Server<G> {
     /// `needed` version, or without one all that was written until now.
     async fn shared_read(
         &self,
-        (key, request): (KeyRef<'_>, Request),
+        (key, mut request): (KeyRef<'_>, Request),
         needed: Option<Version>,
     ) -> Result<Blob, CallError> {
         // In the queue, the read of a handler would hide its deadlock.
         if call::of_handler(&request).is_some() {
             return Box::pin(self.encoded_reply(Ok((key, request)))).await;
         }
-        let id = (request.payload.clone(), self.call_timeout);
+        let id = ReadId {
+            payload: request.payload.clone(),
+            caller: self.caller.clone(),
+            timeout: self.call_timeout,
+        };
+        request.trace = Trace::of_caller();
         let call = || {
             let actor = self.clone();
             let reply = async move { actor.encoded_reply(Ok((actor.key()?, request))).await };
-            reply.in_current_span().boxed()
+            reply.boxed()
         };
         let reads = &self.transport.feeds().shared_reads;
         let (ticket, task) = reads.join(key.to_key(), id, needed, call);

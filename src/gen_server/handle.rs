@@ -43,7 +43,7 @@ pub struct Server<G> {
     /// Whether calls are durable: an answer waits for the disks.
     pub(super) is_durable: bool,
     /// The name that handlers see as their caller.
-    caller: Option<Arc<str>>,
+    pub(super) caller: Option<Arc<str>>,
     /// Whether its calls may change no actor.
     pub(super) is_read_only: bool,
     /// The handler that created this handle.
@@ -500,7 +500,7 @@ impl<G: GenServer> Server<G> {
         Request {
             made_ms,
             fingerprint: fingerprint.unwrap_or_default(),
-            trace: Trace::of_caller(),
+            trace: request.trace.or_else(Trace::of_caller),
             ..request
         }
     }

@@ -268,9 +268,7 @@ impl ActorsApi {
         // stream cannot change its status later.
         let exposed = self.types.get(kind)?;
         let _memory = self.node.admit_state_read().await?;
-        exposed
-            .state(self.at(key, None), StateRead::Shared(None))
-            .await?;
+        exposed.state(self.at(key, None), StateRead::Queued).await?;
         let follower = Follower {
             actors: Arc::clone(self),
             of: ActorPath {

@@ -129,3 +129,14 @@ async fn a_dropped_follower_makes_no_read_and_a_failing_one_holds_up_no_other() 
     assert!(!stuck.is_finished());
     Ok(())
 }
+
+#[tokio::test]
+async fn the_many_reads_of_one_caller_do_not_go_before_that_of_another() -> Res {
+    let (_node, board, gate, _first) = blocked_board().await?;
+    let follow = |column, user| polled(board.look(column).with_caller(user).follow());
+    let _of_ann = Vec::from_iter((0..600).map(|column| follow(column, "ann")));
+    let of_bob = follow(0, "bob");
+    gate.open();
+    assert_eq!(next_of_all(&mut [of_bob]).await?[0].1, 3);
+    Ok(())
+}
