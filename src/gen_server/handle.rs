@@ -570,10 +570,20 @@ pub(crate) fn decode_reply<T: DeserializeOwned>(outcome: &[u8]) -> Result<T, Cal
 /// The functions that `untyped` uses to retry a call, and to notice a reused id.
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
 impl<G: GenServer> Server<G> {
-    /// Like [`call`](Self::call), and returns the reply as it is serialized.
-    pub(crate) async fn call_encoded(&self, call: G::Call) -> Result<Blob, CallError> {
+    /// Like [`call`](Self::call), and returns the reply as it is serialized. A call whose reply
+    /// is lost with a node is sent up to `resends` more times.
+    pub(crate) async fn call_encoded(
+        &self,
+        call: G::Call,
+        mut resends: usize,
+    ) -> Result<Blob, CallError> {
         let request = self.prepare(move |id, waiting| self.encode(id, waiting, &call));
-        self.encoded_reply(request).await
+        loop {
+            match self.encoded_reply(request.clone()).await {
+                Err(CallError::Lost) if resends > 0 => resends -= 1,
+                outcome => return outcome,
+            }
+        }
     }
 
     /// A handle whose calls may change no actor.

@@ -193,10 +193,10 @@ impl ActorsApi {
         body: Body,
     ) -> Result<Response, Problem> {
         let (exposed, id) = (self.types.get(kind)?, id_of(headers)?);
-        let (call, _memory) = self.bodies.read(headers, body).await?;
-        let (reply, is_reused) = exposed
-            .call(self.at(key, id), call, Privilege::Client)
-            .await;
+        let (call, mut memory) = self.bodies.read(headers, body).await?;
+        let reply = exposed.call(self.at(key, id), call, Privilege::Client)?;
+        memory.release_values();
+        let (reply, is_reused) = reply.await;
         let response = reply.and_then(|reply| {
             let reply = json::of_value(&reply.read::<Value>()?);
             Ok(answer(&reply.map_err(CallError::Answer)?))

@@ -44,7 +44,18 @@ pub(super) struct BodyReader {
 }
 
 /// Holds the memory of a large body until it is dropped.
-type Reservation<'a> = [Option<SemaphorePermit<'a>>; 2];
+#[derive(Default)]
+pub(super) struct BodyReservation<'a> {
+    _of_text: Option<SemaphorePermit<'a>>,
+    of_values: Option<SemaphorePermit<'a>>,
+}
+
+impl BodyReservation<'_> {
+    /// Records that the parsed value is dropped, so that a slow call holds up no other body.
+    pub(super) fn release_values(&mut self) {
+        self.of_values = None;
+    }
+}
 
 impl BodyReader {
     pub(super) fn new(node: &Node) -> Self {
@@ -61,7 +72,7 @@ impl BodyReader {
         &self,
         headers: &HeaderMap,
         body: Body,
-    ) -> Result<(Value, Reservation<'_>), Problem> {
+    ) -> Result<(Value, BodyReservation<'_>), Problem> {
         let (value, reservation) = self.read_plain(headers, body).await?;
         Ok((json::original(value).map_err(Problem::bad)?, reservation))
     }
@@ -71,7 +82,7 @@ impl BodyReader {
         &self,
         headers: &HeaderMap,
         body: Body,
-    ) -> Result<(Value, Reservation<'_>), Problem> {
+    ) -> Result<(Value, BodyReservation<'_>), Problem> {
         check_type(headers)?;
         // Check the announced length first, so that a client with `Expect` need not send the body.
         let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
@@ -86,7 +97,11 @@ impl BodyReader {
         let bytes = TextDecoder::whole(bytes);
         let value_bytes = VALUE_BYTES * value_count(&bytes);
         let of_values = self.reserve(&self.for_values, value_bytes).await?;
-        Ok((parse(headers, &bytes)?, [of_text, of_values]))
+        let reservation = BodyReservation {
+            _of_text: of_text,
+            of_values,
+        };
+        Ok((parse(headers, &bytes)?, reservation))
     }
 
     async fn bytes_of<'a>(
@@ -206,7 +221,9 @@ mod tests {
         let mut array = read(format!("[{zeros}0]"));
         assert!((&mut array).now_or_never().is_none());
         drop(all);
-        let _parsed = array.await.expect("a value");
+        let (_, mut reservation) = array.await.expect("a value");
         assert!(reader.for_values.available_permits() < PERMITS);
+        reservation.release_values();
+        assert_eq!(reader.for_values.available_permits(), PERMITS);
     }
 }

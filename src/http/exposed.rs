@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use axum::http::StatusCode;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use rmpv::Value;
@@ -15,6 +16,8 @@ use super::json;
 use super::problem::Problem;
 
 type ApiFuture<'a, T> = BoxFuture<'a, Result<T, Problem>>;
+/// A reply, and whether it is that of another call with the same id.
+type ReplyFuture = BoxFuture<'static, (Result<EncodedReply, Problem>, bool)>;
 type ReplyStream = BoxStream<'static, Result<EncodedReply, CallError>>;
 
 /// The actor that a request addresses, the request id, and the name of the caller.
@@ -59,13 +62,8 @@ pub(super) trait Exposed: Send + Sync {
         at: Address<'a>,
         read: StateRead,
     ) -> BoxFuture<'a, Result<Option<String>, CallError>>;
-    /// Also returns whether the result is that of another call with the same id.
-    fn call<'a>(
-        &'a self,
-        at: Address<'a>,
-        call: Value,
-        by: Privilege,
-    ) -> BoxFuture<'a, (Result<EncodedReply, Problem>, bool)>;
+    /// Drops `call` at once.
+    fn call(&self, at: Address<'_>, call: Value, by: Privilege) -> Result<ReplyFuture, Problem>;
     fn cast(&self, at: Address<'_>, call: Value) -> Result<(), Problem>;
     fn follow(&self, at: Address<'_>, call: Value) -> Result<ReplyStream, Problem>;
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool>;
@@ -164,20 +162,11 @@ impl<G: GenServer> Exposed for ExposedType<G> {
         })
     }
 
-    fn call<'a>(
-        &'a self,
-        at: Address<'a>,
-        call: Value,
-        by: Privilege,
-    ) -> BoxFuture<'a, (Result<EncodedReply, Problem>, bool)> {
-        Box::pin(async move {
-            let actor = match self.writable_actor(at) {
-                Ok(actor) => actor,
-                Err(problem) => return (Err(problem), false),
-            };
-            let (reply, is_reused) = untyped::call_detecting_reuse(actor, call, by).await;
-            (reply.map_err(Problem::from), is_reused)
-        })
+    fn call(&self, at: Address<'_>, call: Value, by: Privilege) -> Result<ReplyFuture, Problem> {
+        let reply = untyped::call_detecting_reuse(self.writable_actor(at)?, call, by);
+        Ok(reply
+            .map(|(reply, is_reused)| (reply.map_err(Problem::from), is_reused))
+            .boxed())
     }
 
     fn cast(&self, at: Address<'_>, mut call: Value) -> Result<(), Problem> {

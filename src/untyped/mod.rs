@@ -121,7 +121,7 @@ pub async fn call<G: GenServer>(
 ) -> Result<Value, Unanswered> {
     match call_of(actor, &mut call, by) {
         Ok(typed) => {
-            let reply = send(actor, (typed, call), by).await?;
+            let reply = send(actor, typed).await?;
             reply.read().map_err(Unanswered::Call)
         }
         Err(refusal) => Err(unless_executed(actor, refusal).await),
@@ -162,14 +162,18 @@ async fn unless_executed<G: GenServer>(actor: &Server<G>, refusal: Unanswered) -
 }
 
 /// Calls an actor. Also returns whether the outcome is that of another call with the same id.
-pub async fn call_detecting_reuse<G: GenServer>(
+/// `call` is dropped at once, since it may be many times as large as the typed call.
+pub fn call_detecting_reuse<G: GenServer>(
     mut actor: Server<G>,
     mut call: Value,
     by: Privilege,
-) -> (Result<EncodedReply, Unanswered>, bool) {
-    match fingerprinted_call(&mut actor, &mut call, by) {
-        Ok(typed) => (send(&actor, (typed, call), by).await, actor.is_id_reused()),
-        Err(refusal) => (Err(unless_executed(&actor, refusal).await), false),
+) -> impl Future<Output = (Result<EncodedReply, Unanswered>, bool)> {
+    let typed = fingerprinted_call(&mut actor, &mut call, by);
+    async move {
+        match typed {
+            Ok(typed) => (send(&actor, typed).await, actor.is_id_reused()),
+            Err(refusal) => (Err(unless_executed(&actor, refusal).await), false),
+        }
     }
 }
 
@@ -193,20 +197,10 @@ pub fn fingerprinted_call<G: GenServer>(
     Ok(typed)
 }
 
-/// Sends a call, which is given in both forms, since each attempt consumes the typed one.
-async fn send<G: GenServer>(
-    actor: &Server<G>,
-    (mut typed, mut call): (G::Call, Value),
-    by: Privilege,
-) -> Result<EncodedReply, Unanswered> {
-    let mut resends = if actor.has_id() { RESENDS_MAX } else { 0 };
-    loop {
-        match actor.call_encoded(typed).await {
-            Err(CallError::Lost) if resends > 0 => resends -= 1,
-            outcome => return outcome.map(EncodedReply).map_err(Unanswered::Call),
-        }
-        typed = call_of(actor, &mut call, by)?;
-    }
+async fn send<G: GenServer>(actor: &Server<G>, call: G::Call) -> Result<EncodedReply, Unanswered> {
+    let resends = if actor.has_id() { RESENDS_MAX } else { 0 };
+    let outcome = actor.call_encoded(call, resends).await;
+    outcome.map(EncodedReply).map_err(Unanswered::Call)
 }
 
 /// Serializes a value to MessagePack, as nodes do with states and replies.

@@ -192,8 +192,11 @@ impl TypedResponder {
         request: &Parts,
         body: Body,
     ) -> Result<Response, Problem> {
-        let (id, (arguments, _memory)) = match request.method == Method::GET {
-            true => (None, (arguments_in_query(endpoint, request)?, None)),
+        let (id, (arguments, mut memory)) = match request.method == Method::GET {
+            true => (
+                None,
+                (arguments_in_query(endpoint, request)?, Default::default()),
+            ),
             false => (
                 scoped_id(grant, request)?,
                 self.actors
@@ -213,12 +216,9 @@ impl TypedResponder {
         let at = self.address(endpoint, grant, id);
         let call = Value::Map(vec![(method.name.into(), arguments)]);
         let by = self.privilege(grant);
-        let (reply, is_reused) = self
-            .actors
-            .types
-            .get(endpoint.kind)?
-            .call(at, call, by)
-            .await;
+        let reply = self.actors.types.get(endpoint.kind)?.call(at, call, by)?;
+        memory.release_values();
+        let (reply, is_reused) = reply.await;
         if is_reused && by == Privilege::Anonymous {
             return Err(key_reused());
         }
