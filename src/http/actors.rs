@@ -287,7 +287,7 @@ impl ActorsApi {
         caller: Option<ShareHolder>,
     ) -> Result<SharePermit, Problem> {
         let permit = self.streams.try_acquire(None, caller);
-        permit.ok_or_else(|| Problem::busy("streams"))
+        permit.ok_or_else(|| Problem::busy("streams (--http-streams)"))
     }
 
     pub(super) fn at<'a>(&'a self, key: &'a str, id: Option<CallId>) -> Address<'a> {

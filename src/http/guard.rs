@@ -129,8 +129,9 @@ impl RequestLimits {
         caller: Option<ShareHolder>,
     ) -> Result<SharePermit, Problem> {
         let permit = self.permits.try_acquire(actor, caller);
-        let permit =
-            permit.ok_or_else(|| Problem::busy("requests at a time, in all or for this actor"))?;
+        let permit = permit.ok_or_else(|| {
+            Problem::busy("requests at a time, in all or for this actor (--http-requests)")
+        })?;
         if !self.rate.admits(Instant::now()) {
             let detail = "too many requests in a second; ask less, ask another node, or raise --http-rate (Http::rate_max)";
             return Err(Problem::new(

@@ -221,9 +221,9 @@ impl Http {
         self
     }
 
-    /// Sets the limit on concurrent requests, at least one. Those for one actor may take half of
-    /// it. Further requests get the status 503. The [default](statekeeper::guide::limits#http-api)
-    /// follows the memory budget.
+    /// Sets the limit on concurrent requests, at least one. Those for one actor may take three
+    /// quarters of it. Further requests get the status 503. The
+    /// [default](statekeeper::guide::limits#http-api) follows the memory budget.
     #[must_use]
     pub fn requests_max(mut self, requests: usize) -> Self {
         self.limits.requests_max = Some(requests.max(1));

@@ -1,7 +1,7 @@
 //! The concurrency limits of an API, of which no actor and no caller can take all.
 //!
-//! Each *holder* gets another permit only while it has fewer than are free (a dynamic threshold:
-//! Choudhury and Hahne, 1998). So one holder gets half of the limit, two that compete get a third
+//! A caller gets another permit only while it has fewer than are free (a dynamic threshold:
+//! Choudhury and Hahne, 1998). So one caller gets half of the limit, two that compete get a third
 //! each, and a newcomer still finds a permit.
 
 use std::collections::HashMap;
@@ -21,6 +21,9 @@ const REQUESTS_MIN: usize = 1_024;
 /// The same for streams. On a small node, the limit on connections comes first.
 const BUDGET_PER_STREAM: usize = 80 << 10;
 const STREAMS_MIN: usize = 22_000;
+
+/// An actor may have this multiple of the free permits, so that one caller cannot take its share.
+const ACTOR_FACTOR: usize = 3;
 
 /// The limits that the application or its flags have set for an API.
 #[derive(Clone, Copy, Debug, Default)]
@@ -78,13 +81,11 @@ impl ShareHolder {
 pub struct ShareCounts(HashMap<ShareHolder, usize>);
 
 impl ShareCounts {
-    /// Whether these holders may together take one of so many free permits.
-    pub fn admits(&self, holders: &[Option<ShareHolder>], free: usize) -> bool {
-        let counts = holders
-            .iter()
-            .flatten()
-            .filter_map(|holder| self.0.get(holder));
-        counts.max().unwrap_or(&0) < &free
+    /// How many permits a holder has. A request without a holder has no share.
+    pub fn of(&self, holder: Option<ShareHolder>) -> usize {
+        holder
+            .and_then(|holder| self.0.get(&holder).copied())
+            .unwrap_or(0)
     }
 
     /// Counts a permit for each.
@@ -134,7 +135,11 @@ impl SharedLimit {
     ) -> Option<SharePermit> {
         let holders = [actor, caller];
         let mut permits = self.permits();
-        if !permits.taken.admits(&holders, permits.free) {
+        let weight = permits
+            .taken
+            .of(caller)
+            .max(permits.taken.of(actor) / ACTOR_FACTOR);
+        if weight >= permits.free {
             return None;
         }
         permits.free -= 1;
@@ -161,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_holder_leaves_as_many_permits_as_it_takes() {
+    fn a_caller_gets_half_and_an_actor_three_quarters() {
         let limit = SharedLimit::new(16);
         let take_all = |key: Option<&str>, name: Option<&str>| {
             let actor = key.map(|key| ShareHolder::actor("room", key));
@@ -172,10 +177,10 @@ mod tests {
             take_all(Some("a"), Some("ann")),
             take_all(Some("a"), Some("bob")),
             take_all(Some("b"), Some("ann")),
-            take_all(Some("b"), Some("bob")),
+            take_all(Some("b"), Some("cat")),
             take_all(None, None),
         ];
-        assert_eq!(taken.each_ref().map(Vec::len), [8, 0, 0, 4, 4]);
+        assert_eq!(taken.each_ref().map(Vec::len), [8, 4, 0, 2, 2]);
         drop(taken);
         assert!(limit.permits().taken.0.is_empty());
         assert_eq!(take_all(None, None).len(), 16);

@@ -145,6 +145,14 @@ impl Node {
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
+    /// The same, without the records that must stay in memory.
+    #[doc(hidden)]
+    pub fn budget_for_connections(&self) -> usize {
+        let usage = self.shared.memory().usage();
+        let pinned = usage.stored.saturating_sub(usage.offloadable.unwrap_or(0));
+        self.budget_for_http().saturating_sub(pinned as usize)
+    }
+
     /// Waits until this node has the memory to read a state, and returns a guard for that read. The
     /// size of the state is not known yet, so the largest one on this node counts.
     #[doc(hidden)]

@@ -122,8 +122,8 @@ impl HttpServer {
     }
 
     /// Sets the limit on open connections, at least 8. The default is one for each 80 KiB of the
-    /// [node](Self::node)'s memory budget, and at least 2,048. At most half of the process's limit
-    /// on open files applies.
+    /// [node](Self::node)'s memory budget that its records leave, and at least 2,048. At most half
+    /// of the process's limit on open files applies.
     pub fn connections_max(mut self, connections: usize) -> Self {
         self.connections_max = Some(connections.max(8));
         self
@@ -179,9 +179,9 @@ impl HttpServer {
                 sleep(ACCEPT_BACKOFF).await;
                 continue;
             };
-            // The server may have begun before its node, and the budget may have grown.
-            slots.grow_to(self.connections_max.unwrap_or_else(|| {
-                let budget = self.node.get().map_or(0, Node::budget_for_http);
+            // The server may have begun before its node, and the records change.
+            slots.resize(self.connections_max.unwrap_or_else(|| {
+                let budget = self.node.get().map_or(0, Node::budget_for_connections);
                 CONNECTIONS_MIN.max(budget / BUDGET_PER_CONNECTION)
             }));
             // Without a slot, the limit on open files is extremely low. Close the connection.

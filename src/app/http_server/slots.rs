@@ -7,6 +7,7 @@
 //! no connection of another.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use nix::sys::resource::{Resource, getrlimit};
@@ -48,7 +49,7 @@ pub(super) struct SlotGrant {
 /// A connection's place in the table. It is removed on drop.
 pub(super) struct EvictionEntry {
     slots: Arc<ConnectionSlots>,
-    number: u64,
+    number: AtomicU64,
 }
 
 impl ConnectionSlots {
@@ -62,12 +63,24 @@ impl ConnectionSlots {
         })
     }
 
-    /// Adds slots up to that number, as far as the limit on open files allows.
-    pub(super) fn grow_to(&self, wanted: usize) {
+    /// Changes the number of slots, as far as the limit on open files allows. It removes only free
+    /// slots, and keeps the reserve.
+    pub(super) fn resize(&self, wanted: usize) {
+        let wanted = wanted.min(self.count_max);
         let mut table = self.table();
-        let added = wanted.min(self.count_max).saturating_sub(table.slots);
-        table.slots += added;
-        self.permits.add_permits(added);
+        if wanted >= table.slots {
+            self.permits.add_permits(wanted - table.slots);
+            table.slots = wanted;
+        } else {
+            let surplus = self.beyond_reserve(&table).min(table.slots - wanted);
+            table.slots -= self.permits.forget_permits(surplus);
+        }
+    }
+
+    /// How many slots are free or evictable, without the reserve.
+    fn beyond_reserve(&self, table: &ConnectionTable) -> usize {
+        let not_exempt = table.evictable.len() + self.permits.available_permits();
+        not_exempt.saturating_sub(table.slots / RESERVE_SHARE)
     }
 
     /// Takes a slot, if necessary by evicting a connection. None if no connection is evictable.
@@ -79,10 +92,7 @@ impl ConnectionSlots {
         }
         let permit = Arc::clone(&self.permits).acquire_owned().await.ok()?;
         let (evict, evicted) = oneshot::channel();
-        let mut table = self.table();
-        table.last_number += 1;
-        let number = table.last_number;
-        table.evictable.insert(number, evict);
+        let number = self.table().add_evictable(evict).into();
         let slots = Arc::clone(self);
         Some(SlotGrant {
             permit,
@@ -97,11 +107,17 @@ impl ConnectionSlots {
 }
 
 impl ConnectionTable {
-    fn make_evictable(&mut self, number: u64) {
-        if let Some((caller, evict)) = self.exempt.remove(&number) {
-            self.shares.remove(&[caller]);
-            self.evictable.insert(number, evict);
-        }
+    /// Adds the newest evictable connection, and returns its number.
+    fn add_evictable(&mut self, evict: oneshot::Sender<()>) -> u64 {
+        self.last_number += 1;
+        self.evictable.insert(self.last_number, evict);
+        self.last_number
+    }
+
+    fn remove_exempt(&mut self, number: u64) -> Option<oneshot::Sender<()>> {
+        let (caller, evict) = self.exempt.remove(&number)?;
+        self.shares.remove(&[caller]);
+        Some(evict)
     }
 }
 
@@ -110,17 +126,19 @@ impl EvictionEntry {
     /// its caller, or it has been evicted already. Returns whether it is exempt.
     pub(super) fn exempt(&self, caller: Option<ShareHolder>) -> bool {
         let mut table = self.slots.table();
-        match table.exempt.get(&self.number) {
-            Some((previous, _)) if *previous == caller => return true,
-            _ => table.make_evictable(self.number),
+        let mut number = self.number.load(Relaxed);
+        if matches!(table.exempt.get(&number), Some((previous, _)) if *previous == caller) {
+            return true;
         }
-        let not_exempt = table.evictable.len() + self.slots.permits.available_permits();
-        let free = not_exempt.saturating_sub(table.slots / RESERVE_SHARE);
-        if table.shares.admits(&[caller], free)
-            && let Some(evict) = table.evictable.remove(&self.number)
+        if let Some(evict) = table.remove_exempt(number) {
+            number = table.add_evictable(evict);
+            self.number.store(number, Relaxed);
+        }
+        if table.shares.of(caller) < self.slots.beyond_reserve(&table)
+            && let Some(evict) = table.evictable.remove(&number)
         {
             table.shares.add(&[caller]);
-            table.exempt.insert(self.number, (caller, evict));
+            table.exempt.insert(number, (caller, evict));
             return true;
         }
         false
@@ -129,8 +147,30 @@ impl EvictionEntry {
 
 impl Drop for EvictionEntry {
     fn drop(&mut self) {
+        let number = *self.number.get_mut();
         let mut table = self.slots.table();
-        table.make_evictable(self.number);
-        table.evictable.remove(&self.number);
+        table.remove_exempt(number);
+        table.evictable.remove(&number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_lower_limit_closes_no_connection_and_keeps_the_reserve() {
+        let slots = ConnectionSlots::new();
+        slots.resize(16);
+        let mut open = Vec::new();
+        for _ in 0..10 {
+            open.push(slots.acquire().await.expect("a slot"));
+        }
+        assert!(open.iter().all(|slot| slot.entry.exempt(None)));
+        slots.resize(8);
+        assert_eq!(slots.permits.available_permits(), 2);
+        drop(open);
+        slots.resize(8);
+        assert_eq!(slots.permits.available_permits(), 8);
     }
 }

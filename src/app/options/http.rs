@@ -100,8 +100,8 @@ pub(crate) struct HttpOptions {
           value_parser = |text: &str| number::<usize>(text, 8..=1_000_000))]
     pub(crate) connections_max: Option<usize>,
 
-    /// The limit on concurrent requests, of which one actor or one user may take half [default: one
-    /// for each 256 KiB of the memory budget, and at least 1024]
+    /// The limit on concurrent requests, of which one user may take half [default: one for each
+    /// 256 KiB of the memory budget, and at least 1024]
     #[arg(id = "http-requests", long, value_name = "N", env = "STATEKEEPER_HTTP_REQUESTS", hide_env_values = true,
           value_parser = |text: &str| number::<usize>(text, 1..=1_000_000))]
     pub(crate) requests_max: Option<usize>,

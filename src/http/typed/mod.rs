@@ -150,7 +150,7 @@ impl TypedApi {
         self
     }
 
-    /// Sets the limit on concurrent requests, of which one actor or one named caller may take half:
+    /// Sets the limit on concurrent requests, of which one named caller may take half:
     /// see [`Http::requests_max`](super::Http::requests_max).
     pub fn requests_max(mut self, requests: usize) -> Self {
         self.limits.requests_max = Some(requests.max(1));

@@ -42,11 +42,12 @@ fn the_waiting_calls_of_one_user_or_for_one_actor_leave_requests_to_the_others()
                 answered.send(call.send(site.addr).expect("a response").status)
             });
         }
-        let next = |()| statuses.recv_timeout(WAIT_TIMEOUT).expect("a status");
-        assert_eq!([(); 6].map(next), [503; 6]);
+        let next = || statuses.recv_timeout(WAIT_TIMEOUT).expect("a status");
+        let admitted = if is_one_user { 4 } else { 6 };
+        (admitted..10).for_each(|_| assert_eq!(next(), 503));
         assert_eq!(site.ask("GET /wallet/a/balance"), (200, json!(0)));
         gate.open();
-        assert_eq!([(); 4].map(next), [200; 4]);
+        (0..admitted).for_each(|_| assert_eq!(next(), 200));
     }
 }
 
