@@ -279,6 +279,19 @@ fn work_on_offloaded_actors_stays_within_the_budget_and_ends() {
 }
 
 #[test]
+fn the_repair_of_a_joining_node_leaves_clients_their_memory_and_ends() {
+    let seeds = seeds::choose(at_depth(
+        2,
+        ACTIVATION_SEEDS,
+        DEEP_FACTOR * ACTIVATION_SEEDS,
+    ));
+    let simulate = |seed| activations::join::run(seed, Planted::NONE, false);
+    if let Err((seed, failure)) = run_all(seeds, simulate) {
+        panic!("{}", format_failure(seed, &failure));
+    }
+}
+
+#[test]
 fn a_seed_always_gives_the_same_run_on_any_thread() {
     let seeds = at_depth(2, 4, 4);
     let runs = move |traced| -> Vec<Counts> {

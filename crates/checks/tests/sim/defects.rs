@@ -75,6 +75,7 @@ fn is_found(defect: Defect, recorded: &Recorded) -> bool {
         "workflows" => (workflows::run, 512),
         "backlog" => (workflows::run_until_full, 128),
         "activations" => (activations::run, 128),
+        "join" => (activations::join::run, 128),
         _ => panic!("{FILE}: '{kind}' is no kind of run"),
     };
     // A search among workflows stays in the scenario of the recorded seed.

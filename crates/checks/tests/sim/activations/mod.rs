@@ -2,9 +2,11 @@
 //! ends. The other runs have too few keys for that. These have a thousand, with the shipped shards
 //! and memory ledger, but without membership and checkpoints.
 
+pub mod join;
 mod node;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use statekeeper_harness::rng::Rng;
 use statekeeper_protocol::defect::Planted;
@@ -42,6 +44,8 @@ struct World {
     delay_ms: u64,
     /// No frame arrives before this time.
     stalled_until_ms: u64,
+    /// When the bystander's latest call began.
+    called_at_ms: u64,
     now_ms: u64,
 }
 
@@ -79,7 +83,6 @@ fn simulate(rng: &mut Rng, source: &str, condition: &str, planted: Planted) -> R
     }
     let fault_at = rng.between(3, 20) * TICK_MS + rng.between(0, 5) * STEP_MS;
     let mut progress_at = 0;
-    let mut called_at = 0;
     while !open.is_empty() {
         world.step();
         let now_ms = world.now_ms;
@@ -107,27 +110,14 @@ fn simulate(rng: &mut Rng, source: &str, condition: &str, planted: Planted) -> R
             // A call that was on the lost node is on probation, and waits for all copies.
             world.nodes[1].forget_calls();
         }
-        if let Some(node) = world.nodes.iter().find(|node| node.used() > BUDGET) {
-            return Err(format!(
-                "M2: {} exceeds its budget at {now_ms}, after {:?}",
-                node.id,
-                node.ledger.own()
-            ));
-        }
-        if !world.nodes[1].has_calls() {
-            let bystander = key(actors + rng.next_u64() as usize % BYSTANDERS);
-            world.nodes[1].call(&bystander, WorkClass::Client);
-            called_at = now_ms;
-        } else if now_ms > called_at + BYSTANDER_MS_MAX {
-            return Err(format!("M2: a bystander has waited since {called_at}"));
-        }
+        world.check_budget()?;
+        world.call_as_bystander(rng, actors..actors + BYSTANDERS)?;
     }
     Ok(())
 }
 
 impl World {
     fn new(rng: &mut Rng, planted: Planted) -> Self {
-        let member = |number| Member::new(NodeId::new(format!("n{number}@h").as_str(), 1), "h:1");
         let view = View {
             members: (0..rng.between(3, 5)).map(member).collect(),
             epoch: Epoch(2),
@@ -143,6 +133,7 @@ impl World {
             wire: BTreeMap::new(),
             delay_ms: rng.between(1, 5) * STEP_MS,
             stalled_until_ms: 0,
+            called_at_ms: 0,
             now_ms: 0,
         }
     }
@@ -182,9 +173,40 @@ impl World {
         self.now_ms += STEP_MS;
     }
 
+    fn check_budget(&self) -> Result<(), String> {
+        match self.nodes.iter().find(|node| node.used() > BUDGET) {
+            Some(node) => Err(format!(
+                "M2: {} exceeds its budget at {}, after {:?}",
+                node.id,
+                self.now_ms,
+                node.ledger.own()
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Calls one of these actors, unless the previous call is still under way.
+    fn call_as_bystander(&mut self, rng: &mut Rng, actors: Range<usize>) -> Result<(), String> {
+        if !self.nodes[1].has_calls() {
+            let number = actors.start + rng.next_u64() as usize % actors.len();
+            self.nodes[1].call(&key(number), WorkClass::Client);
+            self.called_at_ms = self.now_ms;
+        } else if self.now_ms > self.called_at_ms + BYSTANDER_MS_MAX {
+            return Err(format!(
+                "M2: a bystander has waited since {}",
+                self.called_at_ms
+            ));
+        }
+        Ok(())
+    }
+
     fn lose_last_node(&mut self) {
         let lost = Vec::from_iter(self.nodes.pop().map(|node| node.id));
-        self.view = self.view.next(&lost, None, &[]);
+        self.install(self.view.next(&lost, None, &[]));
+    }
+
+    fn install(&mut self, view: View) {
+        self.view = view;
         self.nodes
             .iter_mut()
             .for_each(|node| node.install(&self.view));
@@ -200,6 +222,10 @@ impl World {
             .iter_mut()
             .for_each(|node| node.is_exhausted = is_exhausted);
     }
+}
+
+fn member(number: u64) -> Member {
+    Member::new(NodeId::new(format!("n{number}@h").as_str(), 1), "h:1")
 }
 
 fn key(number: usize) -> Key {

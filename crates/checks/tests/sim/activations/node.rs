@@ -49,6 +49,7 @@ pub struct Node {
     /// The calls that are repeated until they get a reply, by token.
     calls: BTreeMap<u64, (Key, WorkClass)>,
     last_token: u64,
+    open_barriers: usize,
     /// The snapshots on the disk. The offset in a stub is an index.
     values: Vec<Blob>,
     writes_until_ms: u64,
@@ -82,6 +83,7 @@ impl Node {
             due: BTreeMap::new(),
             calls: BTreeMap::new(),
             last_token: 0,
+            open_barriers: 0,
             values: Vec::new(),
             writes_until_ms: 0,
             handler_ms,
@@ -132,6 +134,7 @@ impl Node {
 
     pub fn install(&mut self, view: &View) {
         self.ledger.install(&self.id, view);
+        self.open_barriers = SHARDS;
         for shard in 0..SHARDS {
             self.handle(
                 shard,
@@ -141,6 +144,11 @@ impl Node {
                 },
             );
         }
+    }
+
+    /// Whether the barriers of the installed view are complete.
+    pub fn is_repaired(&self) -> bool {
+        self.open_barriers == 0
     }
 
     pub fn used(&self) -> u64 {
@@ -319,7 +327,8 @@ impl Node {
                     self.after(STEP_MS, shard, Input::Loaded(Box::new((key, stub, data))));
                 }
                 Effect::Progress(epoch, BarrierProgress::Complete) => {
-                    self.after(0, shard, Input::Synced(epoch))
+                    self.open_barriers -= 1;
+                    self.after(0, shard, Input::Synced(epoch));
                 }
                 Effect::Broken(reason) | Effect::Refused { reason, .. } => panic!("{reason}"),
                 _ => {}

@@ -32,11 +32,15 @@ impl Engine {
     }
 
     /// Whether the peers should pause their repair, until this shard has offloaded its records.
+    /// Offloaded copies arrive long after they were asked for, so those count already.
     pub(crate) fn is_backlogged(&self) -> bool {
-        self.cx
-            .headroom
-            .for_repair
-            .is_some_and(|max| self.slots.bytes() >= max)
+        self.cx.headroom.for_repair.is_some_and(|max| {
+            let on_their_way = match self.offers.wanted_count() {
+                0 => 0,
+                count => count * self.slots.mean_record_bytes(),
+            };
+            self.slots.bytes() + on_their_way >= max
+        })
     }
 
     /// The credit that a repair copy takes. An offer does not tell its size.

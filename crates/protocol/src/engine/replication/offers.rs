@@ -125,6 +125,8 @@ impl Offers {
         out: &mut dyn Effects,
     ) {
         let has_capacity = self.wanted.len() < WANTED_MAX;
+        // No credit knows of the copies that are on their way, so they stay a debt.
+        let debt_bytes = self.debt_bytes.max(self.wanted.len() * cost_bytes);
         match self.wanted.get_mut(&key).filter(|it| it.version >= version) {
             Some(wanted) if wanted.holders[0] == *from => {}
             _ if cx.planted.has(Defect::OfferAckedEarly) => {
@@ -136,7 +138,7 @@ impl Offers {
                 }
                 return;
             }
-            None if cost_bytes > 0 && self.debt_bytes >= credit_bytes(cx) => return,
+            None if cost_bytes > 0 && debt_bytes >= credit_bytes(cx) => return,
             None if has_capacity => {
                 self.debt_bytes += cost_bytes;
                 let wanted = WantedCopy {
@@ -168,6 +170,11 @@ impl Offers {
                 out.send(holder, Msg::HoldAck { key, gen_, ver });
             }
         }
+    }
+
+    /// How many copies this node has asked for, and still waits for.
+    pub(crate) fn wanted_count(&self) -> usize {
+        self.wanted.len()
     }
 
     /// Renews the credit, and forgets the copies that have not arrived in time.
