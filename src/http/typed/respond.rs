@@ -14,7 +14,7 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use rmpv::Value;
 use statekeeper::untyped::Privilege;
-use statekeeper::{CallId, Node, http_stats};
+use statekeeper::{CallError, CallId, Node, http_stats};
 use tokio::time::timeout;
 
 use super::super::actors::{ActorsApi, ReadQuery};
@@ -241,6 +241,10 @@ impl TypedResponder {
         grant: &Grant,
         request: &Parts,
     ) -> Result<Response, Problem> {
+        // The stream would end at once, without a reason.
+        if !self.node().view().status.answers() {
+            return Err(CallError::Suspended(Vec::new()).into());
+        }
         let permit = self.actors.stream_permit(grant.share_holder())?;
         let call = Value::Map(vec![(
             method.name.into(),

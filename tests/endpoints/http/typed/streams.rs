@@ -209,3 +209,16 @@ fn the_task_of_a_grant_runs_until_its_stream_closes_or_expires() {
         wait_until("both tasks have ended", || running() == 0);
     }
 }
+
+#[test]
+fn a_node_that_does_not_serve_tells_a_follower_why() {
+    let site = Site::start(everything().allow_all());
+    site.runtime
+        .block_on(site.node.leave())
+        .expect("it has left");
+    let (name, details) = next_event(&mut open(&site, request(None, "GET /wallet/a/balance")));
+    assert_eq!(
+        (&*name, &details["code"]),
+        ("problem", &json!("not_serving"))
+    );
+}
