@@ -269,48 +269,30 @@ fn begin(once: Option<RequestId>, waiting: &[u64], to: &mut Vec<u8>) {
 }
 
 /// Serializes a client's request. With `once`, its retries are deduplicated by that id.
+/// With `is_read_only`, the call may change no actor.
 pub(crate) fn request(
     once: Option<RequestId>,
     waiting: &[u64],
     caller: Option<&str>,
+    is_read_only: bool,
     call: &impl Serialize,
 ) -> Result<Request, String> {
     let payload = encoding::collect(|to| {
         begin(once, waiting, to);
-        append_call(caller, call, to)
-    })?;
-    Ok(request_of(payload, once.is_some()))
-}
-
-/// Like [`request`], for a call that may change no actor.
-pub(crate) fn read_only_request(
-    once: Option<RequestId>,
-    waiting: &[u64],
-    caller: Option<&str>,
-    call: &impl Serialize,
-) -> Result<Request, String> {
-    let payload = encoding::collect(|to| {
-        begin(once, waiting, to);
-        to.push(READ_ONLY);
-        append_call(caller, call, to)
-    })?;
-    Ok(request_of(payload, once.is_some()))
-}
-
-fn append_call(
-    caller: Option<&str>,
-    call: &impl Serialize,
-    to: &mut Vec<u8>,
-) -> Result<(), String> {
-    match caller {
-        None => to.push(CALL),
-        Some(name) => {
-            to.push(CALL_OF_CALLER);
-            to.extend((name.len() as u32).to_le_bytes());
-            to.extend(name.as_bytes());
+        if is_read_only {
+            to.push(READ_ONLY);
         }
-    }
-    encoding::append(call, to)
+        match caller {
+            None => to.push(CALL),
+            Some(name) => {
+                to.push(CALL_OF_CALLER);
+                to.extend((name.len() as u32).to_le_bytes());
+                to.extend(name.as_bytes());
+            }
+        }
+        encoding::append(call, to)
+    })?;
+    Ok(request_of(payload, once.is_some()))
 }
 
 /// Whether the request is a plain call of a client, as most are.
@@ -479,7 +461,7 @@ mod tests {
             (Some(id), &[3, 4], Some("zoë")),
             (None, &[5], Some("")),
         ] {
-            let request = request(once, waiting, caller, &"hi").expect("it is written");
+            let request = request(once, waiting, caller, false, &"hi").expect("it is written");
             assert_eq!(request.ids().once, once);
             let (waiting, call) = (waiting.into(), &b"\xa2hi"[..]);
             let expected = Operation::Call {
@@ -504,14 +486,14 @@ mod tests {
 
     #[test]
     fn the_mark_of_a_read_only_call_keeps_its_bytes() {
-        let request = read_only_request(None, &[], Some("a"), &7).expect("it is written");
+        let request = request(None, &[], Some("a"), true, &7).expect("it is written");
         assert_eq!(request.call(), b"\x14\x13\x01\0\0\0a\x07");
     }
 
     #[test]
     fn of_a_long_chain_the_latest_are_recognised() {
         let waiting: Vec<u64> = (0..1_000).collect();
-        let request = request(None, &waiting, None, &()).expect("it is written");
+        let request = request(None, &waiting, None, false, &()).expect("it is written");
         let Some(Operation::Call { waiting: read, .. }) = Operation::read(request.call()) else {
             unreachable!("it is a call");
         };

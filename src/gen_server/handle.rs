@@ -392,10 +392,7 @@ impl<G: GenServer> Server<G> {
     ) -> Result<Request, String> {
         let Some(attempt) = self.attempt.as_deref() else {
             let caller = self.caller.as_deref();
-            let request = match self.marks_read_only() {
-                false => call::request(id, waiting, caller, call)?,
-                true => call::read_only_request(id, waiting, caller, call)?,
-            };
+            let request = call::request(id, waiting, caller, self.marks_read_only(), call)?;
             return call::checked(request, call);
         };
         let fenced = JobRequest::Call(attempt.clone(), encoding::write_checked(call)?);

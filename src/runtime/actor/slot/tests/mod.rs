@@ -286,7 +286,7 @@ fn give(actor: &Arc<dyn Resident>, request: Request) {
 }
 
 fn request(number: i64) -> Request {
-    call::request(None, &[], None, &number).unwrap()
+    call::request(None, &[], None, false, &number).unwrap()
 }
 
 fn said(item: &ToShard) -> String {
