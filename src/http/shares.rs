@@ -88,14 +88,14 @@ impl ShareCounts {
             .unwrap_or(0)
     }
 
-    /// Counts a permit for each.
+    /// Counts a permit for each holder.
     pub fn add(&mut self, holders: &[Option<ShareHolder>]) {
         for holder in holders.iter().flatten() {
             *self.0.entry(*holder).or_default() += 1;
         }
     }
 
-    /// Takes that back.
+    /// Takes one permit back from each holder.
     pub fn remove(&mut self, holders: &[Option<ShareHolder>]) {
         for holder in holders.iter().flatten() {
             match self.0.entry(*holder) {

@@ -145,7 +145,8 @@ impl Node {
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
-    /// The same, without the records that must stay in memory.
+    /// The memory budget without the records that must stay in memory. The default limit on HTTP
+    /// connections follows it.
     #[doc(hidden)]
     pub fn budget_for_connections(&self) -> usize {
         let usage = self.shared.memory().usage();

@@ -3,8 +3,8 @@
 //! At the limit, the oldest evictable connection is closed. A connection that has authenticated, or
 //! has become a WebSocket, is exempt from that. But the last eighth of the slots stays evictable.
 //! So no client can exhaust the node's file descriptors, or lock out a load balancer's health
-//! checks. A named caller has only a share of the exemptions, so that the flood of one user closes
-//! no connection of another.
+//! checks. A named caller has only a share of the exemptions, so that other named callers still
+//! get some. An anonymous client gets none.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -53,7 +53,7 @@ pub(super) struct EvictionEntry {
 }
 
 impl ConnectionSlots {
-    /// No slots yet.
+    /// Creates a table without slots. [`resize`](Self::resize) adds them.
     pub(super) fn new() -> Arc<Self> {
         let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
         Arc::new(Self {

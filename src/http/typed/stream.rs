@@ -9,7 +9,7 @@ use tokio::time::{Sleep, sleep};
 
 use super::access::Grant;
 
-/// What a grant has decided about its stream.
+/// The expiry of one stream, and the application's task that runs while the stream is open.
 pub(super) struct StreamLifetime {
     expiry: Sleep,
     while_open: Option<BoxFuture<'static, ()>>,
