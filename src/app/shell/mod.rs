@@ -29,6 +29,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use statekeeper::door::{Answer, Question};
 use statekeeper::transfer::FOR_THE_SHELL;
+use tokio::sync::RwLock;
 
 use crate::app::language::builtin::{ALLOW_INCOMPLETE, REPLACE};
 use crate::app::language::command::{ParseError, ShellCommand};
@@ -47,6 +48,9 @@ const INTERRUPTED: &str =
     "no longer waited for: the outcome is unknown; 'read' and 'whereis' tell more";
 /// The concurrency limit of `--concurrent`.
 const IN_FLIGHT_MAX: usize = 64;
+
+/// Each `stop_all` holds this until it has its answer. A process has one shell.
+static STOP_ALL: RwLock<()> = RwLock::const_new(());
 
 /// How the shell ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -133,10 +137,8 @@ pub(crate) async fn run(
             }
         };
         return Ok(tokio::select! {
-            // The answer of `stop_all` is ready at the moment when the node stops.
-            biased;
             ended = script => ended,
-            () = target.stopped() => ShellExit::SILENT,
+            () = stopped(target) => ShellExit::SILENT,
         });
     }
     let mut editor = Editor::start(target, log)?;
@@ -147,15 +149,21 @@ pub(crate) async fn run(
         let _ = print(&[about]);
     }
     let ended = tokio::select! {
-        biased;
         ended = run_editor(target, &mut editor, signals) => ended,
-        () = target.stopped() => ShellExit::SILENT,
+        () = stopped(target) => ShellExit::SILENT,
     };
     if editor.close(log).await {
         // This includes the signal that ended the editor.
         signals.forget_interrupts()?;
     }
     Ok(ended)
+}
+
+/// Waits until the node has stopped, and no `stop_all` lacks its answer. Both wait for the same
+/// event, and either may learn of it first.
+async fn stopped(target: &ShellTarget) {
+    target.stopped().await;
+    drop(STOP_ALL.write().await);
 }
 
 /// Executes one line, as in a script. Returns whether it failed.
@@ -367,6 +375,10 @@ async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOut
         let answer = Ok(Vec::new());
         return LineOutcome { answer, last };
     }
+    let _unanswered = match name_of(&command) {
+        "stop_all" => Some(STOP_ALL.read().await),
+        _ => None,
+    };
     // The node may belong to another application, whose parser does not skip a byte-order mark.
     let line = line.trim_matches(is_blank).to_owned();
     let answer = target.ask(Question::Run { line, person }).await;
