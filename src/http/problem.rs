@@ -1,5 +1,6 @@
 //! Error responses as problem details (RFC 9457). Each says what happened, what to do, and in
-//! `outcome` whether anything has changed.
+//! `outcome` whether anything has changed. A refusal before the actor has looked up the id speaks
+//! only of this try, and never advises a new key, since an earlier try may have been applied.
 
 use std::fmt::Display;
 
@@ -12,7 +13,7 @@ use axum::response::{IntoResponse, Response, sse};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use statekeeper::untyped::{self, Unanswered};
-use statekeeper::{CallError, Outcome, Position, http_stats};
+use statekeeper::{CallError, CallId, Outcome, Position, http_stats};
 
 use super::json;
 
@@ -38,7 +39,7 @@ pub(super) struct Problem {
 }
 
 impl Problem {
-    /// A request that has changed nothing.
+    /// A try that has changed nothing.
     pub(super) fn new(status: StatusCode, code: &'static str, detail: impl Display) -> Self {
         Self {
             status,
@@ -86,15 +87,24 @@ impl Problem {
                 "the request was executed, but its reply is lost; do not repeat it"
             }
             (500, _) => {
-                "the request has failed, and has changed nothing; the log of the service has the reason; a new attempt needs a new Idempotency-Key"
+                "this try has failed, and has changed nothing; the log of the service has the reason"
             }
-            (503, _) => "the request was not executed; try again",
+            (503, _) => "this try was not executed; try again, and keep any Idempotency-Key",
             (504, _) => {
                 "the request may have been executed; retry it only with the same Idempotency-Key"
             }
             _ => return self,
         };
         detail.clone_into(&mut self.detail);
+        self
+    }
+
+    /// Adds the advice for a call with that id. An actor remembers the failure of a handler under
+    /// the id, so a retry would only get it again.
+    pub(super) fn with_advice_for(mut self, id: Option<CallId>) -> Self {
+        if id.is_some() && matches!(self.code, "failed" | "crashed") {
+            self.detail += "; a new attempt needs a new Idempotency-Key";
+        }
         self
     }
 
@@ -181,7 +191,7 @@ pub(super) struct Details<'a> {
     code: &'static str,
     /// What happened, and what to do.
     detail: &'a str,
-    /// Whether the actor was changed: `not_done`, `unknown` or `done`.
+    /// Whether this try has changed the actor: `not_done`, `unknown` or `done`.
     outcome: &'static str,
     /// With the code `dropped`: the id after which events are stored again.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -297,4 +307,31 @@ pub(super) fn json_response(text: String) -> Response {
     headers.reserve(6);
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_overloaded_actor_gives_503_with_retry_after_on_both_apis() {
+        let overloaded = || Problem::from(CallError::Overloaded);
+        for problem in [overloaded(), overloaded().concealed()] {
+            let response = problem.into_response();
+            assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
+            assert_eq!(response.headers()[RETRY_AFTER], "1");
+        }
+    }
+
+    #[test]
+    fn a_refusal_before_the_lookup_of_the_id_speaks_only_of_this_try() {
+        for error in [CallError::Overloaded, CallError::Codec(String::new())] {
+            let problem = Problem::from(error).concealed();
+            let detail = problem.with_advice_for(Some("7".into())).detail;
+            assert!(
+                detail.starts_with("this try") && !detail.contains("new"),
+                "{detail}"
+            );
+        }
+    }
 }

@@ -224,7 +224,9 @@ impl From<Denial> for Problem {
                 let detail = "this request needs a user; sign in, and send it again";
                 Self::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail)
             }
-            Denial::Forbidden => Self::forbidden("you may not do this; nothing was changed"),
+            Denial::Forbidden => {
+                Self::forbidden("you may not do this; this try has changed nothing")
+            }
             Denial::Unavailable => Self::busy("authorizations in progress"),
         }
     }

@@ -208,7 +208,7 @@ impl PathWriter<'_> {
             responses["4XX"] = self.problem("The request was rejected.", PROBLEM);
         }
         responses["5XX"] = self.problem(
-            "500: it has failed for good. 503: it was not executed, so try again. 504: the outcome is unknown, so retry with the same Idempotency-Key.",
+            "500: it has failed for good. 503: this try was not executed, so retry with the same Idempotency-Key. 504: the outcome is unknown, so retry with the same Idempotency-Key.",
             PROBLEM,
         );
         let key = (!path.is_empty()).then(|| {

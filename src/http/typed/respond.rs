@@ -229,7 +229,8 @@ impl TypedResponder {
             Err(error) => Err(error.into()),
         });
         // The problem becomes a response here, so it is concealed first.
-        let response = response.map_err(|it| it.concealed_at(request.uri.path()));
+        let path = request.uri.path();
+        let response = response.map_err(|problem| problem.concealed_at(path).with_advice_for(id));
         Ok(self.actors.noting_reuse(response, is_reused))
     }
 

@@ -198,7 +198,34 @@ fn users_see_neither_errors_nor_panics_nor_the_names_of_nodes() {
     assert_eq!(response.header("retry-after"), Some("1"));
     let answer = (response.status, response.json().expect("a body"));
     let detail = problem(answer, (503, "not_serving", "not_done"));
-    assert_eq!(detail, "the request was not executed; try again");
+    assert_eq!(
+        detail,
+        "this try was not executed; try again, and keep any Idempotency-Key"
+    );
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct BrokenGauge;
+
+#[statekeeper::actor(name = "gauge")]
+impl BrokenGauge {
+    #[public]
+    fn level(&self) -> Result<u8, BoxError> {
+        Err("it is broken".into())
+    }
+}
+
+#[test]
+fn only_a_failure_that_is_remembered_under_its_key_advises_a_new_one() {
+    let api = everything().expose::<BrokenGauge>().authorize(any_user);
+    let builder = Node::builder("solo").register(BrokenGauge::actor());
+    let site = Site::with(builder, api, |_, router| router);
+    let advises = |request: Request| {
+        problem(site.answer(&request), (500, "failed", "not_done")).contains("new Idempotency-Key")
+    };
+    assert!(advises(with_key("ann", "POST /gauge/a/level {}")));
+    assert!(!advises(with_key("ann", "GET /gauge/a/level")));
+    assert!(!advises(request(Some("ann"), "POST /gauge/a/level {}")));
 }
 
 fn with_key(user: &str, line: &str) -> Request {
