@@ -251,9 +251,26 @@ pub(super) fn wants_events<B>(request: &Request<B>) -> bool {
     request.method() == Method::GET && accepts_events(request.headers())
 }
 
+/// Whether `Accept` names server-sent events, and does not prefer JSON.
 pub(super) fn accepts_events(headers: &HeaderMap) -> bool {
-    let accept = headers.get(ACCEPT).and_then(|it| it.to_str().ok());
-    accept.is_some_and(|it| it.starts_with(EVENT_STREAM))
+    let events = weight_of(headers, EVENT_STREAM);
+    events > 0.0 && events >= weight_of(headers, "application/json")
+}
+
+/// The weight `q` of a media type in `Accept`. It is 0 if the header does not name that type.
+fn weight_of(headers: &HeaderMap, media_type: &str) -> f32 {
+    let lines = headers.get_all(ACCEPT).iter();
+    for range in lines.flat_map(|line| line.to_str().unwrap_or_default().split(',')) {
+        let mut fields = range.split(';').map(str::trim);
+        if fields
+            .next()
+            .is_some_and(|name| name.eq_ignore_ascii_case(media_type))
+        {
+            let weight = fields.find_map(|field| field.strip_prefix(['q', 'Q'])?.strip_prefix('='));
+            return weight.and_then(|text| text.parse().ok()).unwrap_or(1.0);
+        }
+    }
+    0.0
 }
 
 /// Turns a temporary error into an event stream that ends at once. An `EventSource` reconnects
@@ -333,5 +350,19 @@ mod tests {
                 "{detail}"
             );
         }
+    }
+
+    #[test]
+    fn accept_is_matched_in_any_case_and_order() {
+        let accepts = |lines: &[&'static str]| {
+            let values = lines.iter().copied().map(HeaderValue::from_static);
+            accepts_events(&values.map(|value| (ACCEPT, value)).collect())
+        };
+        assert!(accepts(&["Text/Event-Stream; charset=utf-8"]));
+        assert!(accepts(&["application/json, text/event-stream"]));
+        assert!(accepts(&["text/html", "text/event-stream;q=0.5"]));
+        assert!(!accepts(&["text/event-stream;q=0.5, application/json"]));
+        assert!(!accepts(&["text/event-stream; Q=0"]));
+        assert!(!accepts(&["*/*"]));
     }
 }
