@@ -3,6 +3,7 @@
 //! log through this module.
 
 use std::array;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
@@ -14,8 +15,8 @@ use crate::util::sync::lock;
 /// The log target of these lines, for filters.
 const TARGET: &str = "statekeeper::http";
 
-/// The minimum interval between two log lines about connections that were closed for one reason.
-/// Anybody who reaches the port can cause them.
+/// The minimum interval between two log lines about one limit, or about connections that were
+/// closed for one reason. Anybody who reaches the port can cause them.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The statuses that have a series from the start. Prometheus sees no increase in the first value
@@ -33,6 +34,20 @@ pub fn log_failure(route: &str, reason: &str) {
     if let Some(suppressed) = THROTTLE.pass() {
         let (route, reason) = (one_line(route), one_line(reason));
         warn!(target: TARGET, suppressed, "a request to {route} has failed: {reason}");
+    }
+}
+
+/// Logs which limit has refused a request, since a typed API does not tell its users. Each text
+/// has a throttle of its own, so it must have nothing from the request.
+pub fn log_limit(limit: &'static str) {
+    static THROTTLES: Mutex<BTreeMap<&str, Throttle>> = Mutex::new(BTreeMap::new());
+    let throttle = || Throttle::every(LOG_INTERVAL);
+    let passed = lock(&THROTTLES)
+        .entry(limit)
+        .or_insert_with(throttle)
+        .pass();
+    if let Some(suppressed) = passed {
+        warn!(target: TARGET, suppressed, "a typed API has refused a request: too many {limit}");
     }
 }
 

@@ -287,7 +287,9 @@ impl ActorsApi {
         caller: Option<ShareHolder>,
     ) -> Result<SharePermit, Problem> {
         let permit = self.streams.try_acquire(None, caller);
-        permit.ok_or_else(|| Problem::busy("streams (--http-streams)"))
+        permit.ok_or_else(|| {
+            Problem::busy("streams in all or of one caller (--http-streams, streams_max)")
+        })
     }
 
     pub(super) fn at<'a>(&'a self, key: &'a str, id: Option<CallId>) -> Address<'a> {

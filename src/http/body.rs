@@ -135,7 +135,9 @@ impl BodyReader {
         let count = bytes.div_ceil(permit_bytes).min(PERMITS);
         match timeout(WAIT_MAX, permits.acquire_many(count as u32)).await {
             Ok(permit) => Ok(permit.ok()),
-            Err(_) => Err(Problem::busy("large bodies for its memory budget")),
+            Err(_) => Err(Problem::busy(
+                "large bodies for the memory budget (--memory)",
+            )),
         }
     }
 }

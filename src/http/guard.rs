@@ -130,15 +130,12 @@ impl RequestLimits {
     ) -> Result<SharePermit, Problem> {
         let permit = self.permits.try_acquire(actor, caller);
         let permit = permit.ok_or_else(|| {
-            Problem::busy("requests at a time, in all or for this actor (--http-requests)")
+            Problem::busy(
+                "requests in all, for one actor or of one caller (--http-requests, requests_max)",
+            )
         })?;
         if !self.rate.admits(Instant::now()) {
-            let detail = "too many requests in a second; ask less, ask another node, or raise --http-rate (Http::rate_max)";
-            return Err(Problem::new(
-                StatusCode::TOO_MANY_REQUESTS,
-                "too_fast",
-                detail,
-            ));
+            return Err(Problem::too_fast());
         }
         Ok(permit)
     }

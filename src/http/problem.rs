@@ -36,6 +36,8 @@ pub(super) struct Problem {
     refusal: Option<Box<RawValue>>,
     /// The HTTP methods of the path, unless a router adds them.
     allowed: Option<Box<HeaderValue>>,
+    /// The limit that has refused the request, for the log.
+    limit: Option<&'static str>,
 }
 
 impl Problem {
@@ -49,6 +51,7 @@ impl Problem {
             resume: None,
             refusal: None,
             allowed: None,
+            limit: None,
         }
     }
 
@@ -69,7 +72,8 @@ impl Problem {
     }
 
     /// The problem as the users of an application may see it: without the text of an error or a
-    /// panic, and without the names of nodes. The reason for the status 500 goes to the log.
+    /// panic, and without the names of nodes. The log gets the reason for the status 500, and the
+    /// limit that has refused.
     pub(super) fn concealed(self) -> Self {
         self.concealed_at("a route")
     }
@@ -79,6 +83,9 @@ impl Problem {
         // A type that no node has registered would otherwise fail without a trace.
         if self.status == StatusCode::INTERNAL_SERVER_ERROR || self.code == "not_hosted" {
             http_stats::log_failure(path, &self.detail);
+        }
+        if let Some(limit) = self.limit {
+            http_stats::log_limit(limit);
         }
         let detail = match (self.status.as_u16(), self.outcome) {
             _ if self.refusal.is_some() => return self,
@@ -137,9 +144,21 @@ impl Problem {
     }
 
     /// Load shedding: the HTTP API has reached its limit of `what`.
-    pub(super) fn busy(what: &str) -> Self {
+    pub(super) fn busy(what: &'static str) -> Self {
         let detail = format!("this node has too many {what}; try again, or ask another node");
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", detail)
+        Self {
+            limit: Some(what),
+            ..Self::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", detail)
+        }
+    }
+
+    /// A request beyond the rate limit.
+    pub(super) fn too_fast() -> Self {
+        let detail = "too many requests in a second; ask less, ask another node, or raise --http-rate (Http::rate_max)";
+        Self {
+            limit: Some("requests in a second (--http-rate, rate_max)"),
+            ..Self::new(StatusCode::TOO_MANY_REQUESTS, "too_fast", detail)
+        }
     }
 }
 

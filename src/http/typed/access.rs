@@ -227,7 +227,10 @@ impl From<Denial> for Problem {
             Denial::Forbidden => {
                 Self::forbidden("you may not do this; this try has changed nothing")
             }
-            Denial::Unavailable => Self::busy("authorizations in progress"),
+            Denial::Unavailable => {
+                let detail = "the authorization function cannot decide now; try again";
+                Self::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", detail)
+            }
         }
     }
 }

@@ -117,7 +117,12 @@ impl TypedResponder {
         let turn = self
             .authorizations
             .try_acquire(Some(endpoint.share_holder()), None);
-        let _turn = turn.ok_or(Denial::Unavailable)?;
+        let Some(_turn) = turn else {
+            http_stats::log_limit(
+                "authorizations in all or for one actor (--http-requests, requests_max)",
+            );
+            return Err(Denial::Unavailable);
+        };
         let key = (!matches!(action, Action::List(_))).then(|| endpoint.key.to_string());
         let decision = authorize(Access {
             node: self.node().clone(),

@@ -1,8 +1,9 @@
 //! One user or one actor takes only a share of the requests, the streams and the connections.
 
 use std::future::pending;
+use std::io::Write;
 use std::net::TcpStream;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use serde_json::json;
 use statekeeper::app::HttpServer;
@@ -10,6 +11,7 @@ use statekeeper_harness::{WAIT_TIMEOUT, wait_until};
 
 use super::*;
 use crate::actors::gate::Gate;
+use crate::actors::own_process::{Log, alone};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Turnstile;
@@ -95,4 +97,35 @@ fn the_connections_of_one_user_evict_none_of_another() {
     assert!(ask("bob", &of_bob));
     let open = earlier.iter().filter(|socket| ask("ann", socket));
     assert_eq!(open.count(), 4);
+}
+
+#[test]
+fn the_log_names_each_limit_that_refuses_once() {
+    // A site has a runtime of its own.
+    alone(async { std::thread::spawn(exceed_limits).join().expect("it passes") });
+}
+
+fn exceed_limits() {
+    let log = Log::default();
+    let subscriber = tracing_subscriber::fmt().with_writer(Mutex::new(log.clone()));
+    subscriber.with_ansi(false).init();
+    let read = request(None, "GET /wallet/a/balance");
+
+    let site = Site::start(everything().allow_all().streams_max(1));
+    let _streams = [(); 3].map(|()| open(&site, read.clone()));
+    assert_eq!(log.lines_with("--http-streams").len(), 1);
+
+    let site = Site::start(everything().allow_all().rate_max(1));
+    wait_until("the rate is exceeded", || site.send(&read).status == 429);
+    assert_eq!(log.lines_with("--http-rate").len(), 1);
+
+    let site = Site::start(everything().authorize(|_| pending()).requests_max(1));
+    let _waiting = [(); 2].map(|()| {
+        let mut socket = TcpStream::connect(site.addr).expect("a connection");
+        socket.write_all(read.head().as_bytes()).expect("a request");
+        socket
+    });
+    wait_until("the limit is logged", || {
+        log.lines_with("too many authorizations").len() == 1
+    });
 }
