@@ -59,6 +59,14 @@ pub(crate) fn write_checked<T: Serialize + DeserializeOwned>(value: &T) -> Resul
     Ok(bytes)
 }
 
+/// Returns a function that makes deserialized copies of a value, which need not be `Clone`.
+pub(crate) fn copier<T: Serialize + DeserializeOwned>(
+    value: &T,
+) -> Result<impl Fn() -> T + use<T>, String> {
+    let bytes = write_checked(value)?;
+    Ok(move || read(&bytes).expect("it was read back"))
+}
+
 /// Checks that a value survives a round trip, if the `written` bytes may contain a 128-bit integer.
 /// MessagePack has no such integers, so they are serialized as 16 bytes. Inside `flatten` and some
 /// enums, serde buffers the bytes first, and then looks for a type that they fit.

@@ -143,11 +143,8 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
         F: Future<Output = Result<T, CallError>>,
         Self: ReadRequest,
     {
-        // The arguments need not be `Clone`, so each call is a deserialized copy.
-        match encoding::write_checked(&self.call) {
-            Ok(call) => {
-                (self.actor).follow(move |_| encoding::read(&call).expect("it was read back"))
-            }
+        match encoding::copier(&self.call) {
+            Ok(copy) => self.actor.follow(move |_| copy()),
             Err(reason) => stream::iter([Err(CallError::Codec(reason))]).boxed(),
         }
     }

@@ -258,17 +258,24 @@ where
     // A client that reconnects before its first event must resume here too. Firefox ignores the id
     // of a frame without data.
     let opening = with_data(with_id(start).event("start").retry(RECONNECT_DELAY), &start);
-    let frames = stream::unfold((relay, permit), async |(mut relay, permit)| {
-        Some((relay.next().await?, (relay, permit)))
-    });
-    let node = node.clone();
-    let has_stopped = async move { node.wait_for(|view| !view.status.answers()).await };
-    let frames = stream::iter(opening).chain(frames.take_until(has_stopped));
-    Ok(respond(frames))
+    let frames = stream::unfold(relay, async |mut relay| Some((relay.next().await?, relay)));
+    Ok(respond(node, opening, frames, permit))
 }
 
-/// The response with these server-sent events.
-pub(super) fn respond(frames: impl Stream<Item = sse::Event> + Send + 'static) -> Response {
+/// Responds with `opening`, and then with `frames` until the node stops serving. The stream holds
+/// `permit` until it ends.
+pub(super) fn respond(
+    node: &Node,
+    opening: Option<sse::Event>,
+    frames: impl Stream<Item = sse::Event> + Send + 'static,
+    permit: impl Send + 'static,
+) -> Response {
+    let node = node.clone();
+    let has_stopped = async move {
+        node.wait_for(|view| !view.status.answers()).await;
+        drop(permit);
+    };
+    let frames = stream::iter(opening).chain(frames.take_until(has_stopped));
     let frames = Sse::new(frames.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::new());
     // Otherwise nginx would buffer the events.
     ([("x-accel-buffering", "no")], frames).into_response()

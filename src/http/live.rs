@@ -22,8 +22,7 @@ const EVENT_PAUSE: Duration = Duration::from_millis(20);
 /// The name and the data of an event.
 pub(super) type LiveValue = (&'static str, String);
 
-/// Responds with `opening`, and then with each value that differs from the one before it. The
-/// stream ends when the node stops serving, and holds `permit` until then.
+/// Responds with `opening`, and then with each value that differs from the one before it.
 pub(super) fn respond(
     node: &Node,
     opening: Option<Event>,
@@ -38,12 +37,7 @@ pub(super) fn respond(
         let is_new = last_hash.replace(hash) != Some(hash);
         ready(is_new.then(|| Event::default().event(name).data(data)))
     });
-    let node = node.clone();
-    let has_stopped = async move {
-        node.wait_for(|view| !view.status.answers()).await;
-        drop(permit);
-    };
-    events::respond(stream::iter(opening).chain(frames.take_until(has_stopped)))
+    events::respond(node, opening, frames, permit)
 }
 
 fn paced(values: BoxStream<'static, LiveValue>) -> impl Stream<Item = LiveValue> {

@@ -135,8 +135,7 @@ pub fn follow<G: GenServer>(
 ) -> Result<BoxStream<'static, Result<EncodedReply, CallError>>, Unanswered> {
     actor.key().map_err(Unanswered::Call)?;
     let typed = call_of(actor, &mut call, Privilege::Client)?;
-    let call = encoding::write_checked(&typed).map_err(Unanswered::BadCall)?;
-    let copy = move || encoding::read(&call).expect("it was read back");
+    let copy = encoding::copier(&typed).map_err(Unanswered::BadCall)?;
     Ok(actor.follow_with(copy, |reply| Ok(EncodedReply(reply))))
 }
 
