@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::extract::ConnectInfo;
-use axum::http::header::{CONNECTION, RETRY_AFTER};
+use axum::http::header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{Request, StatusCode};
 use axum::response::IntoResponse;
 use hyper::body::Incoming;
@@ -29,7 +29,7 @@ use super::handler::RequestHandler;
 use super::node::HttpServerNode;
 use super::slots::{EvictionEntry, SlotGrant};
 use super::stream::{BlockedWrites, ConnectionShare, CountedStream};
-use crate::http::{Admitted, Body, Counted, keep_alive};
+use crate::http::{Body, Counted, keep_alive};
 
 /// The timeout for a TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
@@ -120,17 +120,19 @@ impl HttpConnection {
             ..
         } = self;
         let answer = service_fn(|mut request: Request<Incoming>| {
+            entry.begin_request();
             request.extensions_mut().insert(ConnectInfo(peer));
             let (handler, node) = (&handler, &node);
             async move {
                 let handle = |request: Request<_>| handler(request.map(Body::new));
                 let request = request.map(axum::body::Body::new);
                 let mut response = keep_alive::respond(node.get(), request, handle).await;
-                if let Some(Admitted { caller }) = response.extensions().get() {
-                    entry.exempt(*caller);
-                }
+                let kind = response.headers().get(CONTENT_TYPE);
+                let is_stream =
+                    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
+                entry.begin_response(response.extensions().get().copied(), is_stream);
                 // The application takes the socket over, so it cannot be evicted any more.
-                if response.status() == StatusCode::SWITCHING_PROTOCOLS && !entry.exempt(None) {
+                if response.status() == StatusCode::SWITCHING_PROTOCOLS && !entry.exempt() {
                     let why =
                         "this node has too many connections; try again, or ask another node\n";
                     let busy = (

@@ -1,22 +1,31 @@
 //! The connection limit of the HTTP server.
 //!
-//! At the limit, the oldest evictable connection is closed. A connection that has authenticated, or
-//! has become a WebSocket, is exempt from that. But the last eighth of the slots stays evictable.
-//! So no client can exhaust the node's file descriptors, or lock out a load balancer's health
-//! checks. A named caller has only a share of the exemptions, so that other named callers still
-//! get some. An anonymous client gets none.
+//! At the limit, a new connection evicts the oldest one of the lowest [`EvictionRank`] that has an
+//! eighth of the slots, or else of the rank that has most. So streams outlive idle connections, and
+//! a new connection still has the time for its request.
+//!
+//! The last eighth of the slots is never exempt. So no client can exhaust the node's file
+//! descriptors, or lock out a load balancer's health checks. A named caller has only a share of the
+//! slots, and its further connections have the lowest rank.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use nix::sys::resource::{Resource, getrlimit};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use crate::http::{ShareCounts, ShareHolder};
+use crate::http::{Admitted, ShareCounts, ShareHolder};
 
 /// This fraction of the slots stays free or evictable.
 const RESERVE_SHARE: usize = 8;
+
+const EVICTABLE: [EvictionRank; 3] = [
+    EvictionRank::Plain,
+    EvictionRank::Named,
+    EvictionRank::AnonymousStream,
+];
 
 /// The slots of one server.
 pub(super) struct ConnectionSlots {
@@ -26,15 +35,38 @@ pub(super) struct ConnectionSlots {
     table: Mutex<ConnectionTable>,
 }
 
-/// The connections by their numbers. Each has a sender that closes it.
+/// The order of eviction. A connection is ranked again with each response, since a load balancer
+/// reuses it for other clients.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EvictionRank {
+    /// It is new, anonymous, or beyond the share of its caller.
+    Plain,
+    /// It has a named caller, and no stream.
+    Named,
+    AnonymousStream,
+    /// It has presented the token, or is a WebSocket or the stream of a named caller.
+    Exempt,
+}
+
 #[derive(Default)]
 struct ConnectionTable {
     slots: usize,
     last_number: u64,
-    evictable: BTreeMap<u64, oneshot::Sender<()>>,
-    /// Each counts for the caller of its latest response, since a load balancer reuses it.
-    exempt: HashMap<u64, (Option<ShareHolder>, oneshot::Sender<()>)>,
+    /// The connections of each rank, by their numbers.
+    ranks: [BTreeMap<u64, EvictionHandle>; 4],
     shares: ShareCounts,
+}
+
+struct EvictionHandle {
+    evict: oneshot::Sender<()>,
+    is_busy: Arc<AtomicBool>,
+}
+
+/// Where a connection is in the table, and against whose share it counts.
+struct TablePlace {
+    rank: EvictionRank,
+    number: u64,
+    caller: Option<ShareHolder>,
 }
 
 /// What an accepted connection gets.
@@ -49,7 +81,10 @@ pub(super) struct SlotGrant {
 /// A connection's place in the table. It is removed on drop.
 pub(super) struct EvictionEntry {
     slots: Arc<ConnectionSlots>,
-    number: AtomicU64,
+    /// Only the connection's task locks this, so most responses contend for no lock.
+    place: Mutex<TablePlace>,
+    /// Whether a request waits for its response.
+    is_busy: Arc<AtomicBool>,
 }
 
 impl ConnectionSlots {
@@ -72,31 +107,43 @@ impl ConnectionSlots {
             self.permits.add_permits(wanted - table.slots);
             table.slots = wanted;
         } else {
-            let surplus = self.beyond_reserve(&table).min(table.slots - wanted);
+            let surplus = self
+                .available_to(EvictionRank::Named, &table)
+                .min(table.slots - wanted);
             table.slots -= self.permits.forget_permits(surplus);
         }
     }
 
-    /// How many slots are free or evictable, without the reserve.
-    fn beyond_reserve(&self, table: &ConnectionTable) -> usize {
-        let not_exempt = table.evictable.len() + self.permits.available_permits();
-        not_exempt.saturating_sub(table.slots / RESERVE_SHARE)
+    /// How many more slots a rank may take: those that are free or of another evictable rank,
+    /// without the reserve.
+    fn available_to(&self, rank: EvictionRank, table: &ConnectionTable) -> usize {
+        let others = EVICTABLE.into_iter().filter(|other| *other != rank);
+        let evictable: usize = others.map(|other| table.ranks[other as usize].len()).sum();
+        (evictable + self.permits.available_permits()).saturating_sub(table.slots / RESERVE_SHARE)
     }
 
     /// Takes a slot, if necessary by evicting a connection. None if no connection is evictable.
     pub(super) async fn acquire(self: &Arc<Self>) -> Option<SlotGrant> {
         if self.permits.available_permits() == 0 {
-            let (_, oldest) = self.table().evictable.pop_first()?;
+            let victim = self.table().remove_victim()?;
             // If this fails, the connection is already closing.
-            let _ = oldest.send(());
+            let _ = victim.evict.send(());
         }
         let permit = Arc::clone(&self.permits).acquire_owned().await.ok()?;
         let (evict, evicted) = oneshot::channel();
-        let number = self.table().add_evictable(evict).into();
+        let is_busy = Arc::default();
+        let place = Mutex::new(self.table().add_plain(EvictionHandle {
+            evict,
+            is_busy: Arc::clone(&is_busy),
+        }));
         let slots = Arc::clone(self);
         Some(SlotGrant {
             permit,
-            entry: EvictionEntry { slots, number },
+            entry: EvictionEntry {
+                slots,
+                place,
+                is_busy,
+            },
             evicted,
         })
     }
@@ -107,50 +154,101 @@ impl ConnectionSlots {
 }
 
 impl ConnectionTable {
-    /// Adds the newest evictable connection, and returns its number.
-    fn add_evictable(&mut self, evict: oneshot::Sender<()>) -> u64 {
+    /// Adds a connection as the newest of the lowest rank.
+    fn add_plain(&mut self, handle: EvictionHandle) -> TablePlace {
+        let rank = EvictionRank::Plain;
         self.last_number += 1;
-        self.evictable.insert(self.last_number, evict);
-        self.last_number
+        self.ranks[rank as usize].insert(self.last_number, handle);
+        TablePlace {
+            rank,
+            number: self.last_number,
+            caller: None,
+        }
     }
 
-    fn remove_exempt(&mut self, number: u64) -> Option<oneshot::Sender<()>> {
-        let (caller, evict) = self.exempt.remove(&number)?;
-        self.shares.remove(&[caller]);
-        Some(evict)
+    /// Removes a connection, and releases its share. None if it has been evicted.
+    fn remove(&mut self, place: &mut TablePlace) -> Option<EvictionHandle> {
+        self.shares.remove(&[place.caller.take()]);
+        self.ranks[place.rank as usize].remove(&place.number)
+    }
+
+    /// Removes the connection to evict. A named caller's request in progress is the last resort.
+    fn remove_victim(&mut self) -> Option<EvictionHandle> {
+        let candidates = EVICTABLE.into_iter().filter_map(|rank| {
+            let connections = &self.ranks[rank as usize];
+            let (number, _) = connections
+                .iter()
+                .find(|(_, handle)| rank != EvictionRank::Named || !handle.is_busy.load(Relaxed))?;
+            let size = connections.len().min(self.slots / RESERVE_SHARE);
+            Some((Reverse(size), rank as usize, *number))
+        });
+        match candidates.min() {
+            Some((_, rank, number)) => self.ranks[rank].remove(&number),
+            None => Some(self.ranks[EvictionRank::Named as usize].pop_first()?.1),
+        }
     }
 }
 
 impl EvictionEntry {
-    /// Exempts the connection from eviction, unless that would use up the reserve or the share of
-    /// its caller, or it has been evicted already. Returns whether it is exempt.
-    pub(super) fn exempt(&self, caller: Option<ShareHolder>) -> bool {
-        let mut table = self.slots.table();
-        let mut number = self.number.load(Relaxed);
-        if matches!(table.exempt.get(&number), Some((previous, _)) if *previous == caller) {
+    pub(super) fn begin_request(&self) {
+        self.is_busy.store(true, Relaxed);
+    }
+
+    /// Ranks the connection by its response. An anonymous request takes no rank away that
+    /// authentication has given, unless it opens a stream.
+    pub(super) fn begin_response(&self, admitted: Option<Admitted>, is_stream: bool) {
+        let had_stream = self.place().rank == EvictionRank::AnonymousStream;
+        let caller = admitted.and_then(|admitted| admitted.caller);
+        let rank = match admitted {
+            Some(_) if caller.is_some() && !is_stream => Some(EvictionRank::Named),
+            Some(_) => Some(EvictionRank::Exempt),
+            None if is_stream => Some(EvictionRank::AnonymousStream),
+            None => had_stream.then_some(EvictionRank::Plain),
+        };
+        if let Some(rank) = rank {
+            self.move_to(rank, caller);
+        }
+        self.is_busy.store(false, Relaxed);
+    }
+
+    /// Tries to exempt the connection from eviction, and returns whether it is exempt.
+    pub(super) fn exempt(&self) -> bool {
+        self.move_to(EvictionRank::Exempt, None)
+    }
+
+    /// Gives the connection a rank, and returns whether it has it. It gets the lowest one instead
+    /// if it would use up the reserve or the share of its caller.
+    fn move_to(&self, rank: EvictionRank, caller: Option<ShareHolder>) -> bool {
+        let mut place = self.place();
+        if place.rank == rank && place.caller == caller {
             return true;
         }
-        if let Some(evict) = table.remove_exempt(number) {
-            number = table.add_evictable(evict);
-            self.number.store(number, Relaxed);
+        let mut table = self.slots.table();
+        if place.rank != EvictionRank::Plain
+            && let Some(handle) = table.remove(&mut place)
+        {
+            *place = table.add_plain(handle);
         }
-        if table.shares.of(caller) < self.slots.beyond_reserve(&table)
-            && let Some(evict) = table.evictable.remove(&number)
+        if table.shares.of(caller) < self.slots.available_to(rank, &table)
+            && let Some(handle) = table.remove(&mut place)
         {
             table.shares.add(&[caller]);
-            table.exempt.insert(number, (caller, evict));
-            return true;
+            table.ranks[rank as usize].insert(place.number, handle);
+            place.rank = rank;
+            place.caller = caller;
         }
-        false
+        place.rank == rank
+    }
+
+    fn place(&self) -> MutexGuard<'_, TablePlace> {
+        self.place.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for EvictionEntry {
     fn drop(&mut self) {
-        let number = *self.number.get_mut();
-        let mut table = self.slots.table();
-        table.remove_exempt(number);
-        table.evictable.remove(&number);
+        let mut place = self.place();
+        self.slots.table().remove(&mut place);
     }
 }
 
@@ -166,7 +264,7 @@ mod tests {
         for _ in 0..10 {
             open.push(slots.acquire().await.expect("a slot"));
         }
-        assert!(open.iter().all(|slot| slot.entry.exempt(None)));
+        assert!(open.iter().all(|slot| slot.entry.exempt()));
         slots.resize(8);
         assert_eq!(slots.permits.available_permits(), 2);
         drop(open);

@@ -73,21 +73,91 @@ fn one_user_gets_half_of_the_streams_of_all_kinds() {
     });
 }
 
-#[test]
-fn the_connections_of_one_user_evict_none_of_another() {
-    let (runtime, node) = start_solo(register(Node::builder("solo")));
-    let api = everything().authorize(any_user).service(&node);
+/// A site with a limit on its connections. A request without a user is anonymous.
+fn bounded_site(connections: usize, gate: &Arc<Gate>) -> Site {
+    let mut config = statekeeper::config::Config::from("solo");
+    config.call_timeout = WAIT_TIMEOUT;
+    let builder = Node::builder(config).register(Turnstile::actor(Arc::clone(gate)));
+    let (runtime, node) = start_solo(register(builder));
+    let anybody = async |access: Access| Ok(user_of(&access).map_or(Grant::anonymous(), Grant::to));
+    let api = everything()
+        .expose::<Turnstile>()
+        .authorize(anybody)
+        .service(&node);
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"));
-    let server = HttpServer::new(listener.expect("a port")).connections_max(8);
+    let server = HttpServer::new(listener.expect("a port")).connections_max(connections);
     let addr = server.local_addr().expect("a port");
     runtime.spawn(server.serve(Router::new().nest_service("/actors", api), pending::<()>()));
+    Site {
+        addr,
+        node,
+        runtime,
+    }
+}
+
+fn idle_connection(site: &Site, user: &str) -> TcpStream {
+    let socket = TcpStream::connect(site.addr).expect("a connection");
+    let response = request(Some(user), "GET /wallet/a/balance").send_on(&socket);
+    response.expect("a response").json().expect("a body");
+    socket
+}
+
+fn follow_balance(site: &Site, user: Option<&str>) -> Response {
+    let mut stream = open(site, request(user, "GET /wallet/a/balance"));
+    assert_eq!(next_event(&mut stream).1, json!(0));
+    stream
+}
+
+fn assert_open(site: &Site, streams: &mut [Response]) {
+    site.ask(r#"POST /wallet/a/deposit {"cents":1}"#);
+    for stream in streams {
+        assert_eq!(next_event(stream).1, json!(1));
+    }
+}
+
+#[test]
+fn streams_outlive_the_idle_connections_of_named_users() {
+    let site = bounded_site(16, &Arc::default());
+    let _idle = Vec::from_iter((0..20).map(|user| idle_connection(&site, &user.to_string())));
+    let users = [Some("bob"), Some("cat"), None, None, None, None];
+    assert_open(&site, &mut users.map(|user| follow_balance(&site, user)));
+}
+
+#[test]
+fn the_flood_of_a_named_user_closes_no_anonymous_stream() {
+    let site = bounded_site(16, &Arc::default());
+    let mut streams = [(); 6].map(|()| follow_balance(&site, None));
+    let _idle = [(); 20].map(|()| idle_connection(&site, "ann"));
+    let _streams = [(); 20].map(|()| follow_balance(&site, Some("ann")));
+    assert_open(&site, &mut streams);
+}
+
+#[test]
+fn a_flood_of_anonymous_streams_closes_no_request_or_stream_of_a_named_user() {
+    let gate = Arc::<Gate>::default();
+    let site = bounded_site(16, &gate);
+    let mut busy = idle_connection(&site, "ann");
+    let call = request(Some("ann"), "GET /turnstile/a/pass").head();
+    busy.write_all(call.as_bytes()).expect("a request");
+    wait_until("the call runs", || gate.arrivals() == 1);
+    let stream = follow_balance(&site, Some("bob"));
+    let _idle = [(); 4].map(|()| idle_connection(&site, "cat"));
+    let _flood = [(); 20].map(|()| follow_balance(&site, None));
+    gate.open();
+    assert_eq!(Response::on(&busy).expect("a response").status, 200);
+    assert_open(&site, &mut [stream]);
+}
+
+#[test]
+fn the_connections_of_one_user_evict_none_of_another() {
+    let site = bounded_site(8, &Arc::default());
     let ask = |user, socket: &TcpStream| {
         let response = request(Some(user), "GET /wallet/a/balance").send_on(socket);
         response.and_then(|mut response| response.json()).is_ok()
     };
     // A load balancer uses one connection for several users.
     let connect = |users: &[&'static str]| {
-        let socket = TcpStream::connect(addr).expect("a connection");
+        let socket = TcpStream::connect(site.addr).expect("a connection");
         assert!(users.iter().all(|user| ask(*user, &socket)));
         socket
     };
