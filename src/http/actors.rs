@@ -177,7 +177,7 @@ impl ActorsApi {
         is_committed: bool,
     ) -> Result<Response, Problem> {
         let exposed = self.types.get(kind)?;
-        let _memory = self.node.admit_state_read().await?;
+        let _memory = self.admit_state_read().await?;
         let read = match is_committed {
             true => StateRead::Committed,
             false => StateRead::Queued,
@@ -267,7 +267,7 @@ impl ActorsApi {
         // Read once first, so that a bad name or a node that does not serve gets an error status. A
         // stream cannot change its status later.
         let exposed = self.types.get(kind)?;
-        let _memory = self.node.admit_state_read().await?;
+        let _memory = self.admit_state_read().await?;
         exposed.state(self.at(key, None), StateRead::Queued).await?;
         let follower = Follower {
             actors: Arc::clone(self),
@@ -300,6 +300,13 @@ impl ActorsApi {
             caller: None,
             is_read_only: false,
         }
+    }
+
+    async fn admit_state_read(&self) -> Result<impl Send + use<>, Problem> {
+        let memory = self.node.admit_state_read().await;
+        memory.map_err(|_| {
+            Problem::busy("reads of large states for the memory budget (--memory-max)")
+        })
     }
 
     /// Runs a listing within the concurrency limit.

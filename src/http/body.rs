@@ -136,7 +136,7 @@ impl BodyReader {
         match timeout(WAIT_MAX, permits.acquire_many(count as u32)).await {
             Ok(permit) => Ok(permit.ok()),
             Err(_) => Err(Problem::busy(
-                "large bodies for the memory budget (--memory)",
+                "large bodies for the memory budget (--memory-max)",
             )),
         }
     }
