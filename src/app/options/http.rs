@@ -95,7 +95,8 @@ pub(crate) struct HttpOptions {
     pub(crate) refuses_reused_keys: bool,
 
     /// The limit on open connections, WebSockets included; at most half of the limit on open files
-    /// applies [default: one for each 80 KiB of the memory budget, and at least 2048]
+    /// applies [default: one for each 80 KiB of the memory budget that the records leave, and at
+    /// least 2048]
     #[arg(id = "http-connections", long, value_name = "N", env = "STATEKEEPER_HTTP_CONNECTIONS", hide_env_values = true,
           value_parser = |text: &str| number::<usize>(text, 8..=1_000_000))]
     pub(crate) connections_max: Option<usize>,
