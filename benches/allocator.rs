@@ -19,7 +19,7 @@ const IS_SYSTEM: bool = option_env!("STATEKEEPER_BENCH_SYSTEM_ALLOCATOR").is_som
 
 type Chosen = Switches<IS_COUNTING, IS_SYSTEM>;
 
-#[global_allocator]
+#[cfg_attr(not(feature = "mimalloc"), global_allocator)]
 static ALLOCATOR: <Chosen as Choice>::Allocator = Chosen::NEW;
 
 /// The number of allocations so far, if they are counted.

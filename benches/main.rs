@@ -70,6 +70,9 @@ fn drive() -> Res<()> {
         }
         return Ok(());
     };
+    if cfg!(feature = "mimalloc") {
+        return Err("the benchmarks choose their allocator; omit the feature mimalloc".into());
+    }
     if allocator::IS_COUNTING && wanted != "allocations" {
         let switch = allocator::SWITCH;
         return Err(format!("counting allocations would slow {wanted}; unset {switch}").into());

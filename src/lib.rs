@@ -55,6 +55,9 @@
 #[cfg(feature = "http")]
 extern crate self as statekeeper;
 
+// The unit tests can link this crate a second time, and a program has only one allocator.
+#[cfg(all(feature = "mimalloc", not(test)))]
+mod allocator;
 #[cfg(feature = "app")]
 pub mod app;
 mod call;

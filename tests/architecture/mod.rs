@@ -14,7 +14,8 @@ use syn::visit::Visit;
 
 /// The modules from the bottom to the top. A file may import from its own module and from those
 /// listed before it.
-const LAYERS: [&str; 30] = [
+const LAYERS: [&str; 31] = [
+    "allocator",
     "util",
     "log",
     "storage",

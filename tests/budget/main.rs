@@ -64,6 +64,9 @@ fn judge() -> Res<()> {
     {
         return Ok(());
     }
+    if cfg!(feature = "mimalloc") {
+        return Err("allocations are counted only without the feature mimalloc".into());
+    }
     // All players live on the first node, with the clients.
     let fleet = &mut Fleet::serving(Role::new("budget", ""), 2)?;
     fleet[0].order("prepare", "ready")?;

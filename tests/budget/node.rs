@@ -20,7 +20,7 @@ use statekeeper_harness::bench::player::{Call, Player, name};
 use statekeeper_harness::bench::{Res, json};
 use stats_alloc::StatsAlloc;
 
-#[global_allocator]
+#[cfg_attr(not(feature = "mimalloc"), global_allocator)]
 static ALLOCATOR: StatsAlloc<System> = StatsAlloc::system();
 
 const PLAYERS: usize = 1_000;

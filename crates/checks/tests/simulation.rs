@@ -19,6 +19,7 @@ use statekeeper_harness::depth::at_depth;
 use statekeeper_protocol::defect::Planted;
 
 /// The runs allocate for every event, which is faster with this allocator.
+#[cfg(not(feature = "mimalloc"))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

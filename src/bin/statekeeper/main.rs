@@ -6,8 +6,10 @@
 //! | `shell/` | the shell commands about players |
 //! | `erlang.rs` | the players in Erlang |
 //! | `drill/` | a failover drill, which kills a node while players are rewarded |
-//! | `allocator.rs` | the global allocator |
 
+// The default features must leave the choice of an allocator to each application.
+#[cfg(not(feature = "mimalloc"))]
+#[path = "../../allocator.rs"]
 mod allocator;
 mod drill;
 mod erlang;
@@ -43,9 +45,6 @@ use statekeeper::app;
 use crate::app::internal::{Demo, quoted};
 use crate::app::{App, Options};
 use crate::players::Player;
-
-#[global_allocator]
-static ALLOCATOR: allocator::SizeSplitAllocator = allocator::SizeSplitAllocator;
 
 /// Starts a node with its shell: stateful actors whose state survives their node.
 #[derive(clap::Parser)]

@@ -38,3 +38,10 @@ fn each_cargo_feature_has_a_row_with_the_features_that_it_enables() {
     let table = table.map(|row| (plain(&row[0]), plain(&row[1..3].join(" | "))));
     assert_same(PAGE, &table.collect(), &code);
 }
+
+/// A program with an allocator of its own does not compile with that feature.
+#[test]
+fn no_other_feature_installs_mimalloc() {
+    let manifest = read("Cargo.toml");
+    assert!(!manifest.contains("\"mimalloc\"") && !manifest.contains("\"mimalloc/"));
+}

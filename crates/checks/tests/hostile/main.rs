@@ -20,6 +20,7 @@ use coverage::Coverage;
 use statekeeper_harness::depth::at_depth;
 
 /// The runs allocate for every message, which is faster with this allocator.
+#[cfg(not(feature = "mimalloc"))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

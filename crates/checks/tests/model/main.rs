@@ -23,5 +23,6 @@ mod views;
 mod whole;
 
 /// The models allocate for every state, which is faster with this allocator.
+#[cfg(not(feature = "mimalloc"))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

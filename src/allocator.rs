@@ -11,8 +11,11 @@ use mimalloc::MiMalloc;
 /// node with 3 MiB of such records then takes 45 MiB. Only a macro of its C code turns that off.
 const SYSTEM_SIZES: RangeInclusive<usize> = (80 << 10) + 1..=512 << 10;
 
+#[global_allocator]
+static ALLOCATOR: SizeSplitAllocator = SizeSplitAllocator;
+
 /// Chooses the allocator by the size of the block.
-pub(crate) struct SizeSplitAllocator;
+struct SizeSplitAllocator;
 
 // SAFETY: A block is freed and resized with the size that it has, so it reaches the allocator that
 // has made it. Each method passes the guarantees of its caller on.
