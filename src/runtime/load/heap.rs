@@ -3,10 +3,15 @@
 //! By itself, glibc returns only the end of its heap. The gaps that deleted states and delivered
 //! sends leave stay resident, and larger values cannot reuse them. A node would then stay full, or
 //! exceed its budget.
+//!
+//! A trim stops the heartbeats, on whichever thread it runs. So a heap that is large for the lease
+//! is swept instead.
 
-use std::time::Instant;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use super::budget::unexplained_bytes;
+use super::glibc;
 use crate::protocol::memory::{PASSIVATE, Usage};
 
 /// A trim is due when the memory that belongs to no actor has grown by this percentage of the
@@ -17,8 +22,12 @@ const GROWTH_PERCENT: u64 = 2;
 /// that was in use at the last trim may be free now, and no figure shows that.
 const THROTTLED_SAMPLES: u32 = 10;
 
-/// A trim blocks all allocations. So the pause after it is this multiple of its duration.
+/// The pause after a trim or a sweep is this multiple of its duration.
 const PAUSE_FACTOR: u32 = 20;
+
+/// The largest heap that is trimmed, for each millisecond of the lease. At about 200 ms for each
+/// GiB, a trim then takes a tenth of the lease.
+const TRIMMED_BYTES_PER_LEASE_MS: u128 = 512 << 10;
 
 /// Decides when the heap is trimmed.
 #[derive(Debug, Default)]
@@ -28,18 +37,31 @@ pub(super) struct HeapTrimmer {
     /// In how many samples since the last trim the node has refused or delayed work.
     throttled_samples: u32,
     paused_until: Option<Instant>,
+    /// The largest resident size so far. A trim also visits the gaps that are no longer resident.
+    peak_bytes: u64,
+    /// The running sweep, which returns the end of its pause.
+    sweep: Option<JoinHandle<Instant>>,
 }
 
 impl HeapTrimmer {
-    /// Takes a sample, and trims the heap if that is due.
-    pub(super) fn sample(&mut self, usage: &Usage) {
-        let began = Instant::now();
-        if self.is_due(usage) && self.paused_until.is_none_or(|it| it <= began) {
-            trim();
-            *self = Self {
-                paused_until: Some(began + began.elapsed() * PAUSE_FACTOR),
-                ..Self::default()
-            };
+    /// Takes a sample, and trims the heap or begins a sweep if that is due.
+    pub(super) fn sample(&mut self, usage: &Usage, lease: Duration) {
+        self.peak_bytes = self.peak_bytes.max(usage.resident);
+        if let Some(sweep) = self.sweep.take_if(|sweep| sweep.is_finished()) {
+            self.paused_until = sweep.join().ok();
+        }
+        let is_paused = self.paused_until.is_some_and(|end| Instant::now() < end);
+        if !self.is_due(usage) || is_paused || self.sweep.is_some() {
+            return;
+        }
+        self.least_unexplained = None;
+        self.throttled_samples = 0;
+        if u128::from(self.peak_bytes) <= lease.as_millis() * TRIMMED_BYTES_PER_LEASE_MS {
+            self.paused_until = Some(run_paced(glibc::trim));
+        } else {
+            // If no thread starts, the pages stay until the next sweep is due.
+            let thread = thread::Builder::new().name("heap-sweep".into());
+            self.sweep = thread.spawn(|| run_paced(glibc::sweep)).ok();
         }
     }
 
@@ -61,23 +83,69 @@ impl HeapTrimmer {
     }
 }
 
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[expect(unsafe_code, reason = "no maintained crate wraps this function")]
-fn trim() {
-    // SAFETY: This is the signature in glibc's `malloc.h`. The function takes no pointer, locks the
-    // heap itself, and changes no memory that is in use.
-    unsafe extern "C" {
-        safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
-    }
-    malloc_trim(0);
+/// Runs a trim or a sweep, and returns when the next one may begin.
+fn run_paced(release: fn()) -> Instant {
+    let began = Instant::now();
+    release();
+    began + began.elapsed() * PAUSE_FACTOR
 }
-
-#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-fn trim() {}
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Samples a throttled node that once had this size, until its free pages are due.
+    fn sweep_after(peak_mib: u64, lease_ms: u64) -> Option<JoinHandle<Instant>> {
+        let mut trimmer = HeapTrimmer::default();
+        let mut usage = Usage {
+            budget: 1 << 40,
+            resident: peak_mib << 20,
+            refuses_copies: true,
+            ..Usage::default()
+        };
+        for _ in 0..THROTTLED_SAMPLES {
+            trimmer.sample(&usage, Duration::from_millis(lease_ms));
+            usage.resident = 1 << 20;
+        }
+        assert_ne!(trimmer.paused_until.is_some(), trimmer.sweep.is_some());
+        trimmer.sweep
+    }
+
+    #[test]
+    fn a_heap_that_was_ever_large_for_the_lease_is_swept_and_not_trimmed() {
+        assert!(sweep_after(400, 1_000).is_none());
+        assert!(sweep_after(600, 1_000).is_some());
+        assert!(sweep_after(600, 2_000).is_none());
+    }
+
+    /// The test re-executes itself, to be alone in a process with one arena.
+    #[test]
+    #[cfg(all(target_os = "linux", target_env = "gnu", not(feature = "mimalloc")))]
+    fn a_sweep_returns_the_gaps_and_keeps_the_blocks_between_them() {
+        const INSIDE: &str = "STATEKEEPER_TEST_INSIDE";
+        if std::env::var_os(INSIDE).is_none() {
+            let ended = std::process::Command::new(std::env::current_exe().expect("this program"))
+                .arg("a_sweep_returns_the_gaps")
+                .envs([(INSIDE, "1"), ("MALLOC_ARENA_MAX", "1")])
+                .output()
+                .expect("it starts");
+            let stdout = String::from_utf8_lossy(&ended.stdout);
+            assert!(stdout.contains("1 passed"), "{ended:?}");
+            return;
+        }
+        let block = vec![7_u8; 50_000];
+        let mut blocks = vec![block.clone(); 1_000];
+        for freed in blocks.iter_mut().step_by(2) {
+            *freed = Vec::new();
+        }
+        let process = crate::config::memory::RssReader::open().expect("Linux");
+        let before = process.bytes().expect("a size");
+        let sweep = sweep_after(600, 1_000).expect("a sweep");
+        sweep.join().expect("it ends");
+        let after = process.bytes().expect("a size");
+        assert!(after + 15_000_000 < before, "from {before} to {after}");
+        assert!(blocks.iter().skip(1).step_by(2).all(|kept| *kept == block));
+    }
 
     #[test]
     fn a_trim_is_due_when_memory_is_short_and_some_was_freed() {

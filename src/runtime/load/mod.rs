@@ -5,11 +5,13 @@
 //! | `sampler.rs` | sums the counters of the shards |
 //! | `memory.rs` | memory admission control |
 //! | `budget.rs` | the memory budget, which follows the container's limit |
-//! | `heap.rs` | returns the free pages of the heap to the kernel |
+//! | `heap.rs` | decides when and how the free pages of the heap return to the kernel |
+//! | `glibc.rs` | returns them |
 //! | `rebalancer.rs` | decides when actors move, and how many |
 //! | `job_mover.rs` | picks the actors that move because their jobs wait |
 
 pub(crate) mod budget;
+mod glibc;
 mod heap;
 mod job_mover;
 pub(crate) mod memory;

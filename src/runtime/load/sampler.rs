@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::task::JoinHandle;
 
@@ -70,7 +70,8 @@ impl LoadSampler {
         counts.stubs = offload.records;
         counts.offloadable = shared.can_offload().then_some(offload.offloadable_bytes);
         memory.sample(&me, counts, status == Status::Syncing, &disks);
-        self.heap.sample(&memory.usage());
+        let lease = Duration::from_millis(shared.config.timings.lease.0);
+        self.heap.sample(&memory.usage(), lease);
         shared
             .jobs()
             .permits
