@@ -1,12 +1,16 @@
 //! The memory budget of a node. It follows the limit of the container, unless it was set.
 
-use std::env;
+use std::fs;
+use std::sync::LazyLock;
+
+use tokio::runtime::Handle;
 
 use crate::config::memory::Mib;
 use crate::log::{info, warn};
 use crate::protocol::memory::{GROW, Usage};
 use crate::protocol::types::NodeName;
 
+use super::glibc;
 use crate::runtime::report::cluster_log::TARGET;
 
 /// The limit is read again after so many samples: once a second.
@@ -15,9 +19,19 @@ const READ_EVERY: u64 = 10;
 /// From this percentage of the budget on, memory that the node cannot account for is reported.
 const UNEXPLAINED_PERCENT: u64 = 30;
 
+/// More worker threads than this are likely to wait for the lock of glibc's heap.
+const GLIBC_THREADS_MAX: usize = 4;
+
 /// The memory of a container beside its node's process: the init process, the guardian, and the
 /// kernel's tables.
 const BESIDE_PROCESS: u64 = 6 << 20;
+
+/// Whether the process began with a limit on glibc's arenas. `app::main` removes the variable
+/// afterwards, but this file keeps it.
+static HAS_ARENA_LIMIT: LazyLock<bool> = LazyLock::new(|| {
+    let variables = fs::read("/proc/self/environ").unwrap_or_default();
+    String::from_utf8_lossy(&variables).contains("MALLOC_ARENA_MAX=")
+});
 
 /// How much memory a node may take, as it was configured.
 #[derive(Clone, Copy, Debug, Default)]
@@ -84,12 +98,20 @@ impl CurrentBudget {
             && !self.has_warned_of_allocator
             && usage.resident >= usage.watermark(GROW)
             && unexplained >= usage.watermark(UNEXPLAINED_PERCENT)
-            && env::var_os("MALLOC_ARENA_MAX").is_none()
+            && !*HAS_ARENA_LIMIT
         {
             self.has_warned_of_allocator = true;
             let (resident, unexplained) = (Mib(usage.resident), Mib(unexplained));
-            warn!(target: TARGET, %node, "this process takes {resident}, of which {unexplained} belong to no actor; the system allocator keeps freed memory for each thread, and can exceed the budget; if you use it, start the program with MALLOC_ARENA_MAX=1");
+            warn!(target: TARGET, %node, "this process takes {resident}, of which {unexplained} belong to no actor; the allocator keeps freed memory for each thread, and can exceed the budget; start the program with MALLOC_ARENA_MAX=1, and for mimalloc also with MIMALLOC_PAGE_RECLAIM_ON_FREE=-1");
         }
+    }
+}
+
+/// Advises mimalloc if many threads allocate from one arena of glibc.
+pub(super) fn advise_allocator(node: &NodeName) {
+    let threads = Handle::try_current().map_or(0, |runtime| runtime.metrics().num_workers());
+    if threads > GLIBC_THREADS_MAX && *HAS_ARENA_LIMIT && glibc::is_global_allocator() {
+        warn!(target: TARGET, %node, "{threads} threads share the lock of the system allocator, which can limit their throughput; build the program with statekeeper's feature mimalloc");
     }
 }
 

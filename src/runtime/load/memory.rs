@@ -21,7 +21,7 @@ use crate::protocol::types::{Key, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
 
-use super::budget::{Budget, CurrentBudget};
+use super::budget::{Budget, CurrentBudget, advise_allocator};
 
 /// The margin per record: for a table that doubles, the lists of a new view, and the entry
 /// that a read leaves in its dedup window.
@@ -143,6 +143,9 @@ impl NodeMemory {
         state.process = RssReader::open().filter(|_| !budget.ignores_process);
         state.budget.configured = budget;
         state.budget.set_limit(node, config::memory::budget());
+        if !budget.ignores_process {
+            advise_allocator(node);
+        }
     }
 
     /// The budget in bytes. None if there is no limit.

@@ -8,11 +8,6 @@ use std::process::{Command, Stdio};
 use statekeeper_harness::process::KillOnDrop;
 use statekeeper_harness::programs::binary;
 use statekeeper_harness::sandbox::{Ended, Sandbox, run};
-use statekeeper_harness::wait_for;
-
-/// The options that let the allocators reuse the memory of other threads.
-const MIMALLOC: &str = "MIMALLOC_PAGE_RECLAIM_ON_FREE";
-const GLIBC: &str = "MALLOC_ARENA_MAX";
 
 /// Runs a line as a user would who has installed the binary in a private directory.
 fn typed(sandbox: &Sandbox, line: &str, input: &str) -> Ended {
@@ -47,40 +42,6 @@ fn an_installed_program_needs_no_variable_and_names_itself_as_it_is_typed() {
     assert!(help.contains("\n  statekeeper --cluster 3 "), "{help}");
     let completions = typed(&sandbox, "statekeeper completions bash", "").stdout;
     assert!(completions.contains(" -F _statekeeper "), "{completions}");
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_node_gives_its_allocator_the_option_that_it_needs_and_stays_the_same_process() {
-    let sandbox = Sandbox::new();
-    for (option, given, used) in [
-        (MIMALLOC, None, "-1"),
-        (MIMALLOC, Some("0"), "0"),
-        (GLIBC, None, "1"),
-        (GLIBC, Some("4"), "4"),
-    ] {
-        let mut node = sandbox.command(binary());
-        node.args(["a", "--no-shell"])
-            .envs(given.map(|value| (option, value)))
-            .stderr(Stdio::null());
-        let node = KillOnDrop::spawn(&mut node);
-        let of_node = |file: &str| {
-            let path = format!("/proc/{}/{file}", node.0.id());
-            fs::read_to_string(path).unwrap_or_default()
-        };
-        let variables = wait_for("the options", || {
-            Some(of_node("environ")).filter(|it| it.contains(MIMALLOC) && it.contains(GLIBC))
-        });
-        assert!(
-            variables.contains(&format!("{option}={used}\0")),
-            "{variables}"
-        );
-        assert_eq!(
-            of_node("cmdline"),
-            format!("{program}\0a\0--no-shell\0", program = binary())
-        );
-        assert_eq!(of_node("comm"), "statekeeper\n");
-    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Starting, configuring, logging and stopping a node, as operators and service managers do it.
 
+mod allocator;
 mod broken_logs;
 mod capacity;
 mod cluster_log;
