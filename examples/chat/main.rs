@@ -2,7 +2,7 @@
 //! own, or all on one, with the same code; they find each other through the cluster.
 //!
 //! ```text
-//! cargo run --example chat -- --cluster 3    # all services on each node: http://127.0.0.1:21580
+//! cargo run --example chat -F mimalloc -- --cluster 3    # all services: http://127.0.0.1:21580
 //! ```
 //! `docs/examples.md` divides the services among nodes that are named after their HTTP ports, such
 //! as `chat8101`. If a node is lost, another one that hosts the service takes over, and the lost

@@ -1,7 +1,7 @@
 //! A web application whose page calls its actors through the typed API. Users sign in, and each
 //! sees only their own notebook.
 //!
-//! `cargo run --example notes -- --cluster 3`, and open `http://localhost:21580`.
+//! `cargo run --example notes -F mimalloc -- --cluster 3`, and open `http://localhost:21580`.
 
 mod login;
 mod notebook;

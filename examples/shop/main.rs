@@ -2,11 +2,12 @@
 //! start without knowing any backend. The backends are given the frontends, and connect to them.
 //!
 //! ```text
-//! cargo run --example shop -- --cluster 3      # all at once: http://127.0.0.1:21580
-//! cargo run --example shop -- frontend1 --no-actors --http 127.0.0.1:8001    # or one by one
-//! cargo run --example shop -- frontend2 --no-actors --http 127.0.0.1:8002
-//! cargo run --example shop -- backend1 --connect frontend1,frontend2
-//! cargo run --example shop -- backend2 --connect frontend1,frontend2
+//! cargo run --example shop -F mimalloc -- --cluster 3      # all at once: http://127.0.0.1:21580
+//! # or one by one:
+//! cargo run --example shop -F mimalloc -- frontend1 --no-actors --http 127.0.0.1:8001
+//! cargo run --example shop -F mimalloc -- frontend2 --no-actors --http 127.0.0.1:8002
+//! cargo run --example shop -F mimalloc -- backend1 --connect frontend1,frontend2
+//! cargo run --example shop -F mimalloc -- backend2 --connect frontend1,frontend2
 //! ```
 //! Until a backend joins, the frontends answer `503 waiting for a backend`. Kill the active
 //! backend: the other one takes over with the same stock and orders.

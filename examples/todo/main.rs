@@ -1,7 +1,7 @@
 //! A to-do service: one actor for each list, and every node serves HTTP.
 //!
 //! ```text
-//! cargo run --example todo -- --cluster 3    # three nodes, and a shell: http://127.0.0.1:21580
+//! cargo run --example todo -F mimalloc -- --cluster 3    # three nodes: http://127.0.0.1:21580
 //! curl -X POST '127.0.0.1:21580/add_entry?list=bob&date=2026-12-19&title=Dentist'
 //! curl '127.0.0.1:21580/entries?list=bob&date=2026-12-19'
 //! ```

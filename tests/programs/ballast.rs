@@ -1,5 +1,5 @@
-//! The application of the tests of the memory budget. Like the program in README, it has the system
-//! allocator and a plain `app::main`.
+//! The application of the tests of the memory budget. It has the system allocator and a plain
+//! `app::main`.
 
 use std::time::Duration;
 
