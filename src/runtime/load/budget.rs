@@ -1,8 +1,5 @@
 //! The memory budget of a node. It follows the limit of the container, unless it was set.
 
-use std::fs;
-use std::sync::LazyLock;
-
 use tokio::runtime::Handle;
 
 use crate::config::memory::Mib;
@@ -25,13 +22,6 @@ const GLIBC_THREADS_MAX: usize = 4;
 /// The memory of a container beside its node's process: the init process, the guardian, and the
 /// kernel's tables.
 const BESIDE_PROCESS: u64 = 6 << 20;
-
-/// Whether the process began with a limit on glibc's arenas. `app::main` removes the variable
-/// afterwards, but this file keeps it.
-static HAS_ARENA_LIMIT: LazyLock<bool> = LazyLock::new(|| {
-    let variables = fs::read("/proc/self/environ").unwrap_or_default();
-    String::from_utf8_lossy(&variables).contains("MALLOC_ARENA_MAX=")
-});
 
 /// How much memory a node may take, as it was configured.
 #[derive(Clone, Copy, Debug, Default)]
@@ -98,7 +88,7 @@ impl CurrentBudget {
             && !self.has_warned_of_allocator
             && usage.resident >= usage.watermark(GROW)
             && unexplained >= usage.watermark(UNEXPLAINED_PERCENT)
-            && !*HAS_ARENA_LIMIT
+            && !*glibc::HAS_ONE_ARENA
         {
             self.has_warned_of_allocator = true;
             let (resident, unexplained) = (Mib(usage.resident), Mib(unexplained));
@@ -110,7 +100,7 @@ impl CurrentBudget {
 /// Advises mimalloc if many threads allocate from one arena of glibc.
 pub(super) fn advise_allocator(node: &NodeName) {
     let threads = Handle::try_current().map_or(0, |runtime| runtime.metrics().num_workers());
-    if threads > GLIBC_THREADS_MAX && *HAS_ARENA_LIMIT && glibc::is_global_allocator() {
+    if threads > GLIBC_THREADS_MAX && *glibc::HAS_ONE_ARENA && glibc::is_global_allocator() {
         warn!(target: TARGET, %node, "{threads} threads share the lock of the system allocator, which can limit their throughput; build the program with statekeeper's feature mimalloc");
     }
 }

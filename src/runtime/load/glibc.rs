@@ -9,6 +9,7 @@
 use std::ffi::{c_int, c_void};
 use std::hint::black_box;
 use std::ops::Range;
+use std::sync::LazyLock;
 use std::time::Duration;
 use std::{fs, iter, thread};
 
@@ -20,6 +21,15 @@ const BATCH: usize = 256;
 const BATCH_PAUSE: Duration = Duration::from_micros(100);
 
 const MADV_DONTNEED: c_int = 4;
+
+/// Whether the process began with a limit of one arena. `app::main` removes the variable
+/// afterwards, but this file keeps it.
+pub(super) static HAS_ONE_ARENA: LazyLock<bool> = LazyLock::new(|| {
+    let variables = fs::read("/proc/self/environ").unwrap_or_default();
+    variables
+        .split(|byte| *byte == 0)
+        .any(|variable| variable == b"MALLOC_ARENA_MAX=1")
+});
 
 // SAFETY: These are the signatures in glibc's headers. The safe functions take no pointer, lock the
 // heap themselves, and change no memory that is in use.
@@ -37,10 +47,10 @@ pub(super) fn trim() {
     malloc_trim(0);
 }
 
-/// Returns most free pages of the main arena, if this thread allocates from it.
+/// Returns most free pages. With several arenas, only a trim reaches all of them.
 pub(super) fn sweep() {
-    let Some(heap) = main_arena() else {
-        return;
+    let Some(heap) = main_arena().filter(|_| *HAS_ONE_ARENA) else {
+        return trim();
     };
     let page = rustix::param::page_size();
     let mut held = Vec::new();
