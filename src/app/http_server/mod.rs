@@ -52,7 +52,7 @@ const FINISH_MAX: Duration = Duration::from_secs(5);
 /// | --- | --- |
 /// | [2,048 connections or more](Self::connections_max) | an old one is closed, idle ones before event streams, unless it has presented the token of the HTTP API, or is a WebSocket or the stream of a named caller |
 /// | seven eighths of them for those three kinds | a further one can be closed like any other; a further WebSocket gets the status 503 |
-/// | half of those for one named caller of a typed API | a further one is among the first to be closed |
+/// | half of those for the streams or the requests of one named caller of a typed API, and three quarters for both | a further one is among the first to be closed |
 /// | 32 KiB and 100 headers in the head of a request | the status 431 |
 /// | 10 s for a TLS handshake, 65 min for the next head, 30 s without reading | the connection is closed |
 /// | a share of the [node](Self::node)'s memory budget for clients that do not read | the one that has waited longest is closed |
