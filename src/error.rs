@@ -347,11 +347,12 @@ pub enum CallError {
         "the answer got lost: the outcome is unknown; ask again, with the same request id to be safe"
     )]
     Lost,
-    /// Too many requests are already waiting (backpressure), or the actor's outbox has no capacity
-    /// for the handler's [sends](crate::Context::send). Not carried out.
+    /// Too many requests are already waiting ([backpressure](crate::guide::overload)), or the
+    /// actor's outbox has no capacity for the handler's [sends](crate::Context::send). This try was
+    /// not carried out.
     #[doc(alias = "backpressure")]
     #[error(
-        "overloaded, try again: too many requests wait on this node, or too many sends in the actor's outbox"
+        "overloaded, try again: too many requests wait for the actor or on this node, or too many sends in the actor's outbox"
     )]
     Overloaded,
     /// The call would create an actor or grow a state, and there is no capacity: a node is out of
@@ -386,7 +387,8 @@ pub enum CallError {
 /// What became of a call that has no answer: see [`CallError::outcome`].
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Outcome {
-    /// The call has not changed its actor, and never will.
+    /// This try has not changed its actor, and never will. An earlier try with the same id, through
+    /// another handle, may have.
     NotDone,
     /// The call may have been carried out, or may still be. A retry is safe only [with the same
     /// id](crate::Server::with_id).
@@ -448,7 +450,7 @@ impl CallError {
     /// | --- | --- | --- |
     /// | 400 | the key is invalid | changes the request |
     /// | 500 | the handler failed or crashed, or a value cannot be deserialized | does not retry |
-    /// | 503 | not done, and [temporary](Self::is_temporary) | retries, on any node |
+    /// | 503 | not done, and [temporary](Self::is_temporary) | retries on any node, with the same id |
     /// | 504 | the outcome is unknown | retries with the same id |
     ///
     /// To report a client error, a handler [refuses](crate::ReplyTo::refuse) the call, and your own

@@ -6,7 +6,7 @@ use std::array;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{LazyLock, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::log::throttle::Throttle;
 use crate::log::{info, one_line, warn};
@@ -18,6 +18,9 @@ const TARGET: &str = "statekeeper::http";
 /// The minimum interval between two log lines about one limit, or about connections that were
 /// closed for one reason. Anybody who reaches the port can cause them.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// For how long a refusal marks an API as overloaded.
+const OVERLOADED_FOR: Duration = Duration::from_secs(2);
 
 /// The statuses that have a series from the start. Prometheus sees no increase in the first value
 /// of a series.
@@ -59,6 +62,7 @@ pub struct HttpStats {
     /// By [`CloseReason`]: counts the connections, and limits the log lines about them.
     closed: [Throttle; CloseReason::ALL.len()],
     certificate: Mutex<Option<CertificateValidity>>,
+    refused_at: Mutex<Option<Instant>>,
 }
 
 /// Why the HTTP server has closed a connection.
@@ -93,6 +97,7 @@ impl Default for HttpStats {
             responses: Box::new(array::from_fn(|_| AtomicU64::new(0))),
             closed: array::from_fn(|_| Throttle::every(LOG_INTERVAL)),
             certificate: Mutex::default(),
+            refused_at: Mutex::default(),
         }
     }
 }
@@ -103,6 +108,16 @@ impl HttpStats {
         if let Some(count) = self.responses.get(usize::from(status)) {
             count.fetch_add(1, Relaxed);
         }
+    }
+
+    /// Records that the limit on concurrent requests, or a share of it, has refused one.
+    pub fn record_overload(&self) {
+        *lock(&self.refused_at) = Some(Instant::now());
+    }
+
+    /// Whether that has happened lately.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        lock(&self.refused_at).is_some_and(|at| at.elapsed() < OVERLOADED_FOR)
     }
 
     /// Each status that has occurred or is always listed, with its count.

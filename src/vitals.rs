@@ -297,6 +297,9 @@ pub enum AlarmKind {
     Unreadable,
     /// Timers, sends or jobs wait for memory, and are more than 30 seconds behind.
     WorkBehind,
+    /// This node keeps refusing calls, since an actor or its processors are
+    /// [overloaded](crate::guide::overload).
+    Overloaded,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -326,6 +329,7 @@ impl AlarmKind {
         Self::ImportPaused,
         Self::Unreadable,
         Self::WorkBehind,
+        Self::Overloaded,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -351,6 +355,7 @@ impl AlarmKind {
             Self::ImportPaused => "import_paused",
             Self::Unreadable => "unreadable",
             Self::WorkBehind => "work_behind",
+            Self::Overloaded => "overloaded",
             Self::Other => "other",
         }
     }

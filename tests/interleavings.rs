@@ -82,7 +82,7 @@ type Actor = Turns<Vec<u8>, u8, ()>;
 
 /// Runs the queue as a task of the shard does.
 fn run(actor: &Actor) {
-    while let Some((mut handled, call)) = actor.next() {
+    while let Some((mut handled, call)) = actor.next(|_, _| 0) {
         handled.push(call);
         actor.release(handled);
     }

@@ -44,8 +44,8 @@ pub(crate) use outcome::{
 pub(crate) use payload::{
     CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Maintenance, Operation,
     arrival, asked_by, checked, class_of, committed_state, delete, import, is_arrival, is_plain,
-    job_request, of_another_release, of_encoded, of_handler, of_job, request, resume, running,
-    set_running, state, timers, without_id,
+    job_request, of_another_release, of_encoded, of_handler, of_job, request, request_kind, resume,
+    running, set_running, state, timers, without_id,
 };
 pub(crate) use stub::StubTransport;
 pub(crate) use timers::ListedTimer;

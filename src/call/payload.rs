@@ -17,7 +17,8 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::engine::{
-    COMMITTED_READ, HISTORY_READ, IMPORT, MAINTENANCE, Request, SENDS, WorkClass, history_reply,
+    COMMITTED_READ, HISTORY_READ, IMPORT, MAINTENANCE, Request, RequestKind, SENDS, WorkClass,
+    history_reply,
 };
 use crate::protocol::jobs::JobRequest;
 use crate::protocol::sends::SendRequest;
@@ -310,6 +311,19 @@ pub(crate) fn class_of(request: &Request, is_internal: bool) -> WorkClass {
         Some(IMPORT | MAINTENANCE | SENDS) => WorkClass::Background,
         _ if is_internal => WorkClass::Background,
         _ => WorkClass::Client,
+    }
+}
+
+/// How a mailbox must treat a request. Only its caller knows whether a call is a cast or a read.
+#[inline]
+pub(crate) fn request_kind(request: &Request) -> RequestKind {
+    if is_plain(request) {
+        return request.kind;
+    }
+    match Operation::read(request.call()) {
+        Some(Operation::Call { .. } | Operation::State) => request.kind,
+        Some(Operation::Timer | Operation::Sends | Operation::Job(_)) => RequestKind::Stored,
+        _ => RequestKind::Cast,
     }
 }
 

@@ -62,7 +62,8 @@ pub struct Config {
     pub timings: Timings,
     /// What the survivors do when more nodes are lost at once than the backups cover.
     pub on_possible_loss: OnPossibleLoss,
-    /// The timeout of a call. After it, the call's outcome is unknown.
+    /// The timeout of a call. After it, the call's outcome is unknown. A call that would wait for
+    /// longer is [refused](crate::guide::overload).
     pub call_timeout: Duration,
     /// The idle timeout. An actor that gets no call for this long is passivated: it stops, its
     /// records stay, and the next request, on any node, reactivates it. Zero disables passivation

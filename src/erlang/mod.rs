@@ -165,8 +165,9 @@ impl Erlang {
         F: Future<Output = Result<Term, Exception>> + Send + 'static,
     {
         let named = Named::Type(Arc::new(
-            move |node: &Node, key: &str, id: Option<CallId>, call| {
-                let actor = node.actor::<G>(key);
+            move |node: &Node, key: &str, id: Option<CallId>, kind, call| {
+                let mut actor = node.actor::<G>(key);
+                actor.kind = kind;
                 let actor = match id {
                     Some(id) => actor.with_id(id),
                     None => actor,

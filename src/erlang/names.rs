@@ -21,6 +21,7 @@ use super::term::Term;
 use crate::call::CallId;
 use crate::error::Outcome;
 use crate::node::Node;
+use crate::protocol::engine::RequestKind;
 
 /// The result of a request.
 pub(super) type TermResult = Result<Term, Exception>;
@@ -33,8 +34,8 @@ pub(super) const BUILT_IN: [&str; 3] = ["net_kernel", "erlang", "erpc"];
 /// The serial in the pids of registered names. Spawned processes have greater serials.
 const REGISTERED_SERIAL: u32 = 0;
 
-/// The handler of an actor type. It receives the key, the id and the call.
-type TypeHandler = dyn Fn(&Node, &str, Option<CallId>, Term) -> Work + Send + Sync;
+/// The handler of an actor type. It receives the key, the id, the kind and the call.
+type TypeHandler = dyn Fn(&Node, &str, Option<CallId>, RequestKind, Term) -> Work + Send + Sync;
 /// The handler of a module. It receives the function's name and arguments.
 type ModuleHandler = dyn Fn(Node, String, Vec<Term>) -> Work + Send + Sync;
 
@@ -92,7 +93,12 @@ impl RegisteredNames {
 
     /// Prepares a request that a process has sent to a name. Also returns the key, if the request
     /// is for an actor.
-    pub(super) fn request(&self, NameId(at): NameId, request: Term) -> (Option<String>, Work) {
+    pub(super) fn request(
+        &self,
+        NameId(at): NameId,
+        kind: RequestKind,
+        request: Term,
+    ) -> (Option<String>, Work) {
         let (name, named) = &self.list[at];
         let apply = |(module, function, arguments)| {
             let work = self.apply(module, function, arguments);
@@ -118,7 +124,7 @@ impl RegisteredNames {
                 let (node, dispatch, own) = (self.node.clone(), Arc::clone(dispatch), key.clone());
                 (
                     Some(key),
-                    guarded(async move { dispatch(&node, &own, id, call).await }),
+                    guarded(async move { dispatch(&node, &own, id, kind, call).await }),
                 )
             }
             Err(wrong) => (None, ready(Err(wrong)).boxed()),
@@ -169,7 +175,7 @@ impl RegisteredNames {
         };
         let is_type = |NameId(at): &NameId| matches!(self.list[*at].1, Named::Type(_));
         match self.find(name).filter(is_type) {
-            Some(name) => self.request(name, request.clone()).1,
+            Some(name) => self.request(name, RequestKind::Call, request.clone()).1,
             None => ready(Err(Exception::exit(Term::atom("noproc")))).boxed(),
         }
     }

@@ -23,6 +23,7 @@ use super::term::Term;
 use crate::error::Outcome;
 use crate::log::throttle::Throttle;
 use crate::log::{one_line, warn};
+use crate::protocol::engine::RequestKind;
 
 /// The maximum frame size. We skip the remainder of a longer frame, and reject its request.
 pub(super) const FRAME_MAX: usize = 1 << 20;
@@ -172,8 +173,12 @@ impl Session {
         let Some(name) = self.names.find(&to) else {
             return;
         };
+        let kind = match caller {
+            Some(_) => RequestKind::Call,
+            None => RequestKind::Cast,
+        };
         let (key, work) = match request {
-            Some(request) => self.names.request(name, request),
+            Some(request) => self.names.request(name, kind, request),
             None => (None, ready(Err(too_large())).boxed()),
         };
         let lane = (codec::numbers_of(from), name, key);

@@ -14,7 +14,7 @@ use crate::call::shared_reads::ReadId;
 use crate::call::{self, Version};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
-use crate::protocol::engine::Request;
+use crate::protocol::engine::{Request, RequestKind};
 use crate::protocol::types::KeyRef;
 use crate::trace::Trace;
 
@@ -163,7 +163,8 @@ impl<G: GenServer> Server<G> {
         };
         request.trace = Trace::of_caller();
         let call = || {
-            let actor = self.clone();
+            let mut actor = self.clone();
+            actor.kind = RequestKind::Read;
             let reply = async move { actor.encoded_reply(Ok((actor.key()?, request))).await };
             reply.boxed()
         };

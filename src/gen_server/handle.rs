@@ -19,7 +19,7 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::info::TimerInfo;
 use crate::protocol::blob::Blob;
-use crate::protocol::engine::Request;
+use crate::protocol::engine::{Request, RequestKind};
 use crate::protocol::jobs::{AttemptId, JobRequest};
 use crate::protocol::shard::Cast;
 use crate::protocol::types::{ActorKind, Key, KeyRef, RequestId};
@@ -46,6 +46,8 @@ pub struct Server<G> {
     pub(super) caller: Option<Arc<str>>,
     /// Whether its calls may change no actor.
     pub(super) is_read_only: bool,
+    /// How a mailbox treats the calls.
+    pub(crate) kind: RequestKind,
     /// The handler that created this handle.
     pub(super) handler: Option<Arc<Handler>>,
     /// The attempt of the actor's job that created this handle. It fences the calls.
@@ -64,6 +66,7 @@ impl<G: GenServer> Server<G> {
             is_durable: G::DURABLE,
             caller: None,
             is_read_only: false,
+            kind: RequestKind::Call,
             handler: None,
             attempt: None,
             of: PhantomData,
@@ -153,7 +156,10 @@ impl<G: GenServer> Server<G> {
             .map_err(CallError::Codec)?;
         let cast = Cast {
             key: key.to_key(),
-            request: self.stamped(request, None),
+            request: Request {
+                kind: RequestKind::Cast,
+                ..self.stamped(request, None)
+            },
         };
         let cast = match &self.handler {
             Some(handler) => handler.keep(cast),
@@ -467,8 +473,11 @@ impl<G: GenServer> Server<G> {
         let own = Tries::new(RequestId(0));
         let tries = self.once.as_deref().unwrap_or(&own);
         let (mut over, mut pauses) = (self.transport.sleep(time), 0);
+        let end_ms = self.transport.now_ms() + clock::ms_of(time);
         loop {
-            let request = self.stamped(request.clone(), Some(tries));
+            let mut request = self.stamped(request.clone(), Some(tries));
+            let time_left = Duration::from_millis(end_ms.saturating_sub(self.transport.now_ms()));
+            request.timeout_ms = clock::timeout_ms(time_left);
             let made_ms = request.made_ms;
             let tried = pin!(self.try_once(key, request, Some(tries)));
             let error = match select(tried, &mut over).await {
@@ -497,6 +506,7 @@ impl<G: GenServer> Server<G> {
         Request {
             made_ms,
             fingerprint: fingerprint.unwrap_or_default(),
+            kind: self.kind,
             trace: request.trace.or_else(Trace::of_caller),
             ..request
         }
@@ -586,6 +596,7 @@ impl<G: GenServer> Server<G> {
     /// A handle whose calls may change no actor.
     pub(crate) fn read_only(mut self) -> Self {
         self.is_read_only = true;
+        self.kind = RequestKind::Read;
         self
     }
 
@@ -627,6 +638,7 @@ impl<G> Clone for Server<G> {
             is_durable: self.is_durable,
             caller: self.caller.clone(),
             is_read_only: self.is_read_only,
+            kind: self.kind,
             handler: self.handler.clone(),
             attempt: self.attempt.clone(),
             of: PhantomData,

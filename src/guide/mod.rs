@@ -46,6 +46,7 @@ pages! {
     production,
     custom_main,
     sizing,
+    overload,
     memory,
     offloading,
     deploy,

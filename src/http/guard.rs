@@ -54,6 +54,7 @@ pub(super) struct Guard {
 
 /// The rate limit and the concurrency limit of one API.
 pub(super) struct RequestLimits {
+    node: Node,
     rate: RateLimiter,
     permits: SharedLimit,
 }
@@ -117,6 +118,7 @@ impl Guard {
 impl RequestLimits {
     pub(super) fn new(node: &Node, limits: &ApiLimits) -> Self {
         Self {
+            node: node.clone(),
             rate: RateLimiter::new(limits.rate_max.unwrap_or(RATE_MAX), Instant::now()),
             permits: limits.requests(node),
         }
@@ -130,6 +132,7 @@ impl RequestLimits {
     ) -> Result<SharePermit, Problem> {
         let permit = self.permits.try_acquire(actor, caller);
         let permit = permit.ok_or_else(|| {
+            self.node.http_stats().record_overload();
             Problem::busy(
                 "requests in all, for one actor or of one caller (--http-requests, requests_max)",
             )

@@ -51,9 +51,10 @@ impl NodeBuilder {
     /// other calls, many per task. A handler that suspends continues in a task of its own. To see
     /// the caller's spans in each handler, add a [`CallLayer`](crate::CallLayer).
     ///
-    /// So, like any tokio code, a handler should not compute for long or block its thread. That
-    /// delays the calling task, timeouts included, or calls from other nodes, and tokio may leave
-    /// the network unread meanwhile. Use [`tokio::task::spawn_blocking`] for such work.
+    /// So, like any tokio code, a handler should not block its thread. That delays the calling
+    /// task, timeouts included, or calls from other nodes, and tokio may leave the network unread
+    /// meanwhile. Use [`tokio::task::spawn_blocking`] for such work. A method that computes for
+    /// long no longer runs inline [after its first calls](crate::guide::overload).
     #[must_use]
     pub fn register<G: GenServer>(self, server: G) -> Self {
         self.host(Hosted::new(server, false))

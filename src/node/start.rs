@@ -44,6 +44,7 @@ use crate::runtime::shard::runner::{self, Runner, ShardActor};
 use crate::runtime::shared::Shared;
 use crate::runtime::ticker;
 use crate::storage::Store;
+use crate::util::clock;
 
 impl Node {
     pub(super) async fn start(
@@ -142,6 +143,7 @@ impl Node {
                 hosts,
                 off_disk,
                 schemas,
+                call_timeout_ms: clock::timeout_ms(node.shared.config.call_timeout),
                 stopped_gracefully: previous_incarnation.filter(|_| !claim.ended_uncleanly()),
                 ..member(addr)
             };
@@ -204,6 +206,7 @@ impl Node {
             store: store_info.map(|store_info| store_info.id),
             off_disk: off_disk(&types),
             schemas: schemas_of(&types),
+            call_timeout_ms: clock::timeout_ms(config.call_timeout),
             ..Member::new(id.clone(), addr.to_string())
         };
         me.cluster_config.backups = 0;

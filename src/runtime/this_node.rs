@@ -10,6 +10,7 @@ use crate::log::throttle::Throttle;
 use crate::log::warn;
 use crate::protocol::types::NodeName;
 
+use super::actor::compute::ComputePool;
 use super::actor::poison::attempts::NodeAttempts;
 use super::actor::suspensions::Suspensions;
 use super::client::deadlock::OpenCalls;
@@ -30,6 +31,7 @@ pub(crate) struct ThisNode {
     /// The calls that its handlers wait for.
     pub(crate) open_calls: OpenCalls,
     pub(crate) suspensions: Suspensions,
+    pub(crate) compute: Arc<ComputePool>,
     pub(crate) attempts: Arc<NodeAttempts>,
     pub(crate) throttles: Throttles,
     pub(crate) memory: NodeMemory,
@@ -48,6 +50,7 @@ impl ThisNode {
             release: String::new(),
             open_calls: OpenCalls::default(),
             suspensions: Suspensions::default(),
+            compute: Arc::new(ComputePool::new()),
             attempts: Arc::default(),
             throttles: Throttles::default(),
             memory: NodeMemory::default(),

@@ -32,6 +32,13 @@ pub(crate) fn ms_of(time: Duration) -> u64 {
     u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
+/// A timeout as nodes send it. It is never 0, which stands for none.
+pub(crate) fn timeout_ms(timeout: Duration) -> u32 {
+    u32::try_from(timeout.as_millis())
+        .unwrap_or(u32::MAX)
+        .max(1)
+}
+
 /// Formats a Unix time in milliseconds as `2026-12-21T20:08:41Z`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Utc(pub(crate) u64);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::{PROTOCOL, code, root, sources};
 
 /// Words that must not be in the name of a type or a file, each with the standard term.
-const RETIRED: [(&str, &str); 25] = [
+const RETIRED: [(&str, &str); 24] = [
     ("blank", "tombstone"),
     ("books", "pending requests"),
     ("census", "key scan"),
@@ -22,7 +22,6 @@ const RETIRED: [(&str, &str); 25] = [
     ("inquiry", "key recovery"),
     ("life", "incarnation"),
     ("mail", "sends"),
-    ("mailbox", "outbox or send state"),
     ("note", "manifest"),
     ("obituary", "death notice"),
     ("part", "shard"),

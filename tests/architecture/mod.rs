@@ -340,6 +340,8 @@ fn the_protocol_is_pure() {
         .filter(|p| !p.ends_with("tests.rs"))
     {
         for (number, line) in code(&path) {
+            // A duration is only a number, and reads no clock.
+            let line = line.replace("use std::time::Duration;", "");
             if BANNED.iter().any(|word| line.contains(word)) {
                 wrong.push(format!("{}:{number}: {line}", path.display()));
             }

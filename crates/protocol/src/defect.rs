@@ -225,6 +225,14 @@ defects! {
     StubNotWoken,
     /// A node whose disk is behind asks for all copies that repair offers.
     RepairUncounted,
+    /// A mailbox admits calls that cannot be answered in time.
+    LateCallAdmitted,
+    /// A mailbox refuses a call without looking up its id.
+    RefusedWithoutLookup,
+    /// A shard forgets a final refusal, and executes a retransmission of the request.
+    RefusalForgotten,
+    /// A shard matches outcomes in the order of arrival, although a request has overtaken others.
+    OvertakingIgnored,
     /// A home grants a watched key to a peer, and does not notify the watchers.
     GrantForgetsWatchers,
     /// A full member drops a surplus record before its new holders have acknowledged it.

@@ -229,7 +229,11 @@
 //!
 //! - **Backpressure** (`engine/calls/backpressure.rs`). A retry replaces its first attempt if that
 //!   is still pending. A shard refuses a request if too many are pending, in the shard or for the
-//!   key.
+//!   key. A mailbox refuses no call whose client id it knows.
+//! - **Mailbox admission** (`engine/queues/mailboxes.rs`). A call is refused if the requests before
+//!   it would outlast its timeout, at the pace of the actor's recent handlers.
+//! - **Final refusals** (`engine/queues/refusals.rs`). No retransmission of a request is executed
+//!   after its caller may have learned of its refusal.
 //! - **Forwarding** (`engine/calls/forwards.rs`). Only the client's node forwards a request. It
 //!   retransmits the request until it is answered, also under a new view. Any other node redirects
 //!   to the owner. So there are no forwarding loops, and the client's node always knows which node
@@ -267,6 +271,8 @@
 //!   fired.
 //! - **Schedule** (`shard/schedule.rs`). The timers of an actor fire one after the other, and none
 //!   blocks the others. A repeating timer gets its next round even if its handler fails.
+//! - **Mailbox shares** (`shard/shares.rs`). Calls and stored work each get half of a busy actor's
+//!   time, and each keep their order.
 //! - **Timer firing** (`shard/fire_timers.rs`). A timer fires as a cast.
 //! - **Sends** (`sends/mod.rs`). A send is stored with the change that made it. It is delivered,
 //!   settled and forgotten in three steps, each of which waits until the one before is *stable*.

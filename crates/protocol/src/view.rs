@@ -143,6 +143,13 @@ impl View {
         self.members.iter().all(|member| member.level >= level)
     }
 
+    /// The longest call timeout of any member. None while no call may be refused by time: the
+    /// requests of release 0.2.18 do not tell a call from a cast.
+    pub fn call_timeout_ms(&self) -> Option<u32> {
+        let timeouts = self.members.iter().map(|member| member.call_timeout_ms);
+        timeouts.max().filter(|ms| *ms > 0 && self.has_level(2))
+    }
+
     /// The cluster config that all active members were started with, if it differs from the one in
     /// force.
     pub fn wanted_config(&self) -> Option<ClusterConfig> {

@@ -109,7 +109,7 @@ pub struct Options {
 
     /// The number of worker threads [default: the number of processors of the machine or its
     /// container]. If several equally loaded nodes share a machine, give each its share; but with
-    /// one thread, an actor that computes for long blocks the whole node
+    /// one thread, a handler that blocks it stops the whole node
     #[arg(long, value_name = "N", env = "STATEKEEPER_THREADS", hide_env_values = true,
           value_parser = |text: &str| number::<usize>(text, 1..=1024))]
     pub(crate) threads: Option<usize>,

@@ -15,7 +15,7 @@ const FILES_MIN: u64 = 64;
 /// the first.
 const FILES_WANTED: [u64; 2] = [1 << 20, 10_240];
 /// How many threads a node may need besides its workers: for file I/O, name resolution and its
-/// guardian.
+/// guardian. Handlers that compute use further ones only if they can be started.
 const EXTRA_THREADS: usize = 8;
 
 /// Checks the limits for a node with that many worker threads. The default is one per processor.

@@ -17,7 +17,7 @@ use super::slow_handlers::{self, SlowHandlerLog};
 use super::unreadable::{self, UnreadableLog};
 use crate::error::{CallError, waits_for};
 use crate::info::{self, ViewInfo};
-use crate::log::{info, warn};
+use crate::log::{info, one_line, warn};
 use crate::protocol::membership::Status;
 use crate::protocol::types::Millis;
 use crate::runtime::disk_writer::DiskTrouble;
@@ -100,6 +100,7 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::CopyMissing
         | AlarmKind::DiskBehind
         | AlarmKind::TooMuchWaits
+        | AlarmKind::Overloaded
         | AlarmKind::DiskNearLimit
         | AlarmKind::ImportPaused
         | AlarmKind::Unreadable
@@ -174,8 +175,31 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::ImportPaused => import_paused(shared),
         AlarmKind::Unreadable => unreadable::cause(shared),
         AlarmKind::WorkBehind => lag::work_behind(shared),
+        AlarmKind::Overloaded => overloaded(shared),
         AlarmKind::Other => None,
     }
+}
+
+fn overloaded(shared: &Shared) -> Option<String> {
+    if shared.this_node.compute.is_overloaded() {
+        return Some("handlers need more processor time than this node has, so it refuses the calls that would time out; add processors or nodes, or reduce the load".to_owned());
+    }
+    let shards = shared.shards.iter();
+    let keys = Vec::from_iter(shards.flat_map(|shard| lock(&shard.actors).overloaded.clone()));
+    let Some((key, others)) = keys.split_first() else {
+        return shared.stats.http.get()?.is_overloaded().then(|| {
+            "an HTTP API of this node refuses requests, since too many wait in all, for one actor or of one caller; look for a hot actor, or raise --http-requests".to_owned()
+        });
+    };
+    let others = match others.len() {
+        0 => String::new(),
+        count => format!(", like {count} more on this node"),
+    };
+    Some(format!(
+        "{} '{}' gets more calls than it can handle, and refuses the excess{others}; make its handlers faster, split the actor, or reduce the load",
+        shared.type_name(key),
+        one_line(key.name())
+    ))
 }
 
 fn import_paused(shared: &Shared) -> Option<String> {

@@ -3,13 +3,13 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use crate::call::{self, CallFailure, Operation};
+use crate::call::{self, CallFailure, Operation, Transient};
 use crate::gen_server::GenServer;
 use crate::log::{blocked, one_line, warn};
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
-use crate::protocol::shard::{Backup, Cast, FinalSnapshot, Retry};
+use crate::protocol::shard::{Backup, Cast, FailureKind, FinalSnapshot, MailboxShares, Retry};
 use crate::trace::CallSpan;
 
 use super::activation::Instance;
@@ -27,6 +27,9 @@ use crate::runtime::this_node::ThisNode;
 pub(crate) struct ActiveActor<G: GenServer> {
     pub(super) hosting: Arc<Hosting<G>>,
     pub(super) content: ActorContent<G::State>,
+    pub(super) shares: MailboxShares,
+    /// Whether to refuse the current call as overloaded, unless it is a duplicate.
+    pub(super) refuses: bool,
 }
 
 pub(super) enum ActorContent<S> {
@@ -74,7 +77,12 @@ impl<G: GenServer> ActiveActor<G> {
     /// Creates an actor from `data`, its serialized backup at version `ver`.
     pub(crate) fn new(hosting: Arc<Hosting<G>>, data: Blob, ver: u64) -> Self {
         let content = ActorContent::Encoded(data, ver);
-        Self { hosting, content }
+        Self {
+            hosting,
+            content,
+            shares: MailboxShares::default(),
+            refuses: false,
+        }
     }
 
     /// Handles one request.
@@ -164,6 +172,14 @@ impl<G: GenServer> ActiveActor<G> {
         }
         let now_ms = || this_node.transport.now_ms();
         let done = match Operation::read(request.call()) {
+            Some(Operation::Call { .. }) if self.refuses => {
+                // No handler has run, so the deserialized state can stay.
+                let reply = call::failed(&CallFailure::Transient(Transient::Overloaded));
+                let data = live
+                    .backup
+                    .fail(request, &reply, FailureKind::Transient, now_ms);
+                return (Ran::Done { reply, data }, Vec::new());
+            }
             Some(Operation::Call {
                 waiting,
                 caller,

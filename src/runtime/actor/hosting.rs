@@ -7,10 +7,12 @@ use crate::gen_server::{GenServer, read_call, states};
 use crate::protocol::blob::Blob;
 
 use super::contain::discard;
+use super::costs::MethodCosts;
 
 /// The handlers and counters that all actors of a type share.
 pub(crate) struct Hosting<G> {
     pub(crate) handlers: G,
+    pub(super) costs: MethodCosts,
     /// Counts the changed states, to sample the round-trip check.
     states: AtomicU64,
     /// Counts the answers marked as unchanged, to sample the check of that claim.
@@ -29,6 +31,7 @@ impl<G: GenServer> Hosting<G> {
     pub(crate) fn new(handlers: G) -> Self {
         Self {
             handlers,
+            costs: MethodCosts::default(),
             states: AtomicU64::new(0),
             reads: AtomicU64::new(0),
         }

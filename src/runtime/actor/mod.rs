@@ -16,6 +16,8 @@
 //! | `hosted.rs` | a registered actor type, type-erased |
 //! | `hosting.rs` | what the actors of a type share: its handlers, and the checks of its states |
 //! | `contain.rs` | isolates user code that panics or blocks |
+//! | `costs.rs` | times the handlers, and finds the methods that compute |
+//! | `compute.rs` | runs those methods off the runtime's workers |
 //! | `suspensions.rs` | the handlers that are suspended, and since when |
 //! | `done.rs` | the result of a request before its commit |
 //! | `admission.rs` | checks that there is memory for a write |
@@ -34,7 +36,9 @@ pub(crate) mod activation;
 pub(crate) mod active;
 mod admission;
 mod commit;
+pub(crate) mod compute;
 pub(crate) mod contain;
+mod costs;
 mod crashes;
 mod done;
 mod handler;

@@ -117,7 +117,7 @@ impl Shared {
 
     fn refusal(&self, answer: &CallAnswer) -> CallError {
         match answer {
-            CallAnswer::Overloaded => CallError::Overloaded,
+            CallAnswer::Overloaded | CallAnswer::Refused => CallError::Overloaded,
             CallAnswer::Full => {
                 self.this_node.report_refusal();
                 CallError::Full
@@ -194,6 +194,17 @@ impl Calls for NodeTransport {
             false => (call::of_handler(&request), ExistenceProbe::of(&request)),
         };
         request.class = call::class_of(&request, is_handler);
+        request.kind = call::request_kind(&request);
+        let timeout_ms = clock::timeout_ms(call_timeout);
+        // A retry period may end before the timeout.
+        request.timeout_ms = request.timeout_ms_or(timeout_ms).min(timeout_ms);
+        // The usual timeout takes no bytes on the wire.
+        if shard
+            .call_timeout_ms()
+            .is_none_or(|usual| usual == request.timeout_ms)
+        {
+            request.timeout_ms = 0;
+        }
         let is_durable_probe = request.is_durable && probe.is_some();
         let durable_since = is_durable_probe.then(|| shared.members.conditions().epoch);
         let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&shard.this_node)));

@@ -9,7 +9,9 @@ use crate::error::Failure;
 use crate::net::Arrival;
 use crate::protocol::blob::Blob;
 use crate::protocol::durability;
-use crate::protocol::engine::{Offloaded, Ran, RecoveredRecords, Request, Selection};
+use crate::protocol::engine::{
+    MailboxReport, Offloaded, Ran, RecoveredRecords, Request, Selection,
+};
 use crate::protocol::shard::Cast;
 use crate::protocol::stub::Stub;
 use crate::protocol::types::{ActorKind, Epoch, Key, Member, NodeId, NodeName};
@@ -52,6 +54,11 @@ pub(crate) enum ToShard {
     Ran { actor: Arc<Instance>, ran: Ran },
     /// An actor has made a version that announces an attempt.
     Announce { actor: Arc<Instance>, data: Blob },
+    /// An actor reports about its mailbox.
+    Mailbox {
+        actor: Arc<Instance>,
+        report: MailboxReport,
+    },
     /// An actor has answered a queued call out of order.
     AnsweredEarly {
         actor: Arc<Instance>,

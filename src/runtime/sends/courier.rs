@@ -1,14 +1,15 @@
 //! Drives the node's [`Courier`]: makes its requests, waits for the disks and for exports, and
 //! publishes its report. The rules are in `protocol/src/sends/`.
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::task::coop::unconstrained;
-use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
 use crate::call::{self, StartedCall};
@@ -125,8 +126,22 @@ async fn drive(shared: &Shared) {
                 }
             }
         }
-        yield_now().await;
+        requeue().await;
     }
+}
+
+/// Lets other tasks run. After tokio's `yield_now`, no other worker could take this task, so a
+/// receiver that blocks this worker would stop all sends.
+async fn requeue() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 fn answered(

@@ -8,7 +8,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use tokio::runtime::Handle;
@@ -17,10 +17,12 @@ use tokio::task;
 
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{
-    CallAnswer, Holdings, Located, OffloadCounts, Page, REQUEST_BYTES, Request, Selection, WorkLag,
+    CallAnswer, Holdings, Located, OffloadCounts, Page, REQUEST_BYTES, Request, SENDS, Selection,
+    WorkLag,
 };
 use crate::protocol::shard::requests;
 use crate::protocol::types::{ActorKind, Key, KeyRef};
+use crate::protocol::view::View;
 
 use super::backpressure::ShardLoad;
 use super::idle::WheelTime;
@@ -57,6 +59,8 @@ pub(crate) struct ActorCounts {
     pub(crate) paused: usize,
     pub(crate) offload: OffloadCounts,
     pub(crate) lag: WorkLag,
+    /// The actors whose mailboxes have lately refused a call.
+    pub(crate) overloaded: Vec<Key>,
 }
 
 /// The state that the clients, actors and driver of one shard share.
@@ -82,6 +86,8 @@ pub(crate) struct ShardHandle {
     pub(super) durable_casts: Mutex<HashMap<Key, oneshot::Receiver<()>>>,
     /// Whether the disk of any member is marked failed.
     pub(crate) has_failed_disks: AtomicBool,
+    /// See [`call_timeout_ms`](Self::call_timeout_ms). 0 stands for None.
+    call_timeout_ms: AtomicU32,
     /// The runtime on which suspended handlers resume.
     pub(crate) runtime: Handle,
 }
@@ -108,6 +114,7 @@ impl ShardHandle {
             active_bytes: AtomicUsize::new(0),
             durable_casts: Mutex::default(),
             has_failed_disks: AtomicBool::new(false),
+            call_timeout_ms: AtomicU32::new(0),
             runtime: Handle::current(),
         }
     }
@@ -130,6 +137,8 @@ impl ShardHandle {
         let queued = self.load.queue(bytes);
         // A handler that calls another actor must not grow the stack.
         let may_run = self.load.has_capacity() && !contain::is_inside();
+        // One task delivers all sends of the node, so it must not run their handlers.
+        let may_run = may_run && request.call().first() != Some(&SENDS);
         // Only the shard can register a watcher.
         let may_run = may_run && requests::watcher(&request).is_none();
         // Only the shard knows whether a keeper lacks its copy.
@@ -193,6 +202,16 @@ impl ShardHandle {
             selection,
         })?;
         Ok(wait)
+    }
+
+    /// The longest call timeout in the shard's view. None while no call may be refused by time.
+    pub(crate) fn call_timeout_ms(&self) -> Option<u32> {
+        Some(self.call_timeout_ms.load(Relaxed)).filter(|ms| *ms > 0)
+    }
+
+    pub(super) fn set_call_timeout(&self, view: &View) {
+        self.call_timeout_ms
+            .store(view.call_timeout_ms().unwrap_or(0), Relaxed);
     }
 
     /// The current time of the idle timing wheel.

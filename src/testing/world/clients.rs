@@ -115,7 +115,7 @@ impl SimClients {
 pub(super) fn outcome_of(answer: CallAnswer) -> Result<Blob, CallError> {
     Err(match answer {
         CallAnswer::Reply(outcome) => return Ok(outcome),
-        CallAnswer::Overloaded => CallError::Overloaded,
+        CallAnswer::Overloaded | CallAnswer::Refused => CallError::Overloaded,
         CallAnswer::Full => CallError::Full,
         CallAnswer::Unavailable => CallError::PossibleLoss(Vec::new()),
         CallAnswer::Leaving => CallError::Leaving,

@@ -74,6 +74,8 @@ struct ZonedMember {
     #[serde(default, skip_serializing_if = "is_default")]
     schemas: Vec<u8>,
     #[serde(default, skip_serializing_if = "is_default")]
+    call_timeout_ms: u32,
+    #[serde(default, skip_serializing_if = "is_default")]
     more_addrs: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     zone: Option<String>,
@@ -98,6 +100,7 @@ fn zoned(name: &str) -> ZonedMember {
         level: 1,
         responsive_since: None,
         schemas: Vec::new(),
+        call_timeout_ms: 0,
         more_addrs: vec!["192.168.0.1:4000".to_owned()],
         zone: Some("east".to_owned()),
     }
@@ -309,6 +312,10 @@ struct UrgentRequest {
     #[serde(default, skip_serializing_if = "is_default")]
     class: crate::protocol::engine::WorkClass,
     #[serde(default, skip_serializing_if = "is_default")]
+    kind: crate::protocol::engine::RequestKind,
+    #[serde(default, skip_serializing_if = "is_default")]
+    timeout_ms: u32,
+    #[serde(default, skip_serializing_if = "is_default")]
     is_urgent: bool,
 }
 
@@ -325,6 +332,7 @@ enum NewAnswer {
     _Quarantined,
     _Unavailable,
     _DiskFailed,
+    _Refused,
     DiskFull(u64),
 }
 
@@ -358,6 +366,8 @@ fn a_call_may_be_urgent() {
             is_on_probation: false,
             is_durable: false,
             class: Default::default(),
+            kind: Default::default(),
+            timeout_ms: 0,
             is_urgent,
         },
     };

@@ -9,7 +9,7 @@ use crate::protocol::delta::{Delta, DeltaPiece};
 use crate::protocol::durability::{DiskProgress, Manifest, StoreInfo, StoreSummary};
 use crate::protocol::engine::{
     CallAnswer, DelegatedReply, KeyVersion, ListedBackup, Located, Page, Patch, Report, Request,
-    Selection, WorkClass,
+    RequestKind, Selection, WorkClass,
 };
 use crate::protocol::membership::{ClusterConfig, OnPossibleLoss};
 use crate::protocol::site::Site;
@@ -454,6 +454,19 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
                 gen_,
                 ver,
                 window: Some((b"window"[..].into(), 7)),
+            },
+        ),
+        ("Reply: refused", reply(CallAnswer::Refused)),
+        (
+            "Forward: stored work with a timeout",
+            Msg::Forward {
+                key: key("a"),
+                token: 9,
+                request: Request {
+                    kind: RequestKind::Stored,
+                    timeout_ms: 500,
+                    ..Request::default()
+                },
             },
         ),
     ]

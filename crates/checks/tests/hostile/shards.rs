@@ -515,6 +515,7 @@ impl World {
                     CallAnswer::Full => "full",
                     CallAnswer::Unavailable => "unavailable",
                     CallAnswer::DiskFailed => "disk failed",
+                    CallAnswer::Refused => "refused",
                     CallAnswer::NotHosted => "not hosted",
                     CallAnswer::Unknown => "unknown",
                     CallAnswer::Quarantined(_) => "quarantined",

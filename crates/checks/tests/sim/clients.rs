@@ -371,6 +371,7 @@ impl Cluster {
             | CallAnswer::Leaving
             | CallAnswer::NotServing
             | CallAnswer::DiskFailed
+            | CallAnswer::Refused
             | CallAnswer::Full
             | CallAnswer::Unavailable
             | CallAnswer::NotHosted => {

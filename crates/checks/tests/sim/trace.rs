@@ -58,6 +58,7 @@ pub fn input(input: &Input, has_workflows: bool) -> Option<String> {
         | Input::List { .. }
         | Input::Cancel { .. }
         | Input::AnsweredEarly { .. }
+        | Input::Mailbox { .. }
         | Input::AwaitBackup { .. }
         | Input::Exited { .. }
         | Input::Restart { .. }
@@ -103,6 +104,7 @@ pub fn message(msg: &Msg, has_workflows: bool) -> String {
             | CallAnswer::Leaving
             | CallAnswer::NotServing
             | CallAnswer::DiskFailed
+            | CallAnswer::Refused
             | CallAnswer::Full
             | CallAnswer::Unavailable
             | CallAnswer::NotHosted

@@ -40,6 +40,11 @@ impl RequestId {
         self.0 >> NUMBER_BITS
     }
 
+    /// This id in a second sequence of its issuer, which a dedup window tracks apart.
+    pub(crate) fn in_second_sequence(self) -> Self {
+        Self(self.0 ^ (1 << NUMBER_BITS))
+    }
+
     /// The position of this id in the sequence of its issuer.
     pub(super) fn number(self) -> u128 {
         self.0 & ((1 << NUMBER_BITS) - 1)

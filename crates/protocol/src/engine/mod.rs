@@ -63,10 +63,13 @@ pub use input::{Input, Offloaded, Ran};
 pub use machine::Engine;
 pub use messages::{Copied, DelegatedReply, KeyVersion, Msg, Patch, Record, Report};
 pub use queues::activations::WorkLag;
+pub use queues::mailboxes::{MailboxReport, time_limit};
 pub use queues::pending::Origin;
 pub use replication::committed_read::{COMMITTED_READ, HISTORY_READ, history_reply};
 pub(super) use replication::patch::LARGE_BYTES;
-pub use request::{CallAnswer, Located, REQUEST_BYTES, Request, WorkClass};
+pub use request::{
+    CallAnswer, Located, MailboxQueue, REQUEST_BYTES, Request, RequestKind, WorkClass,
+};
 pub use selection::{ListedBackup, Page, Selection};
 pub use slots::{
     CheckpointEnd, CompactionShare, Holdings, PREFETCHED, RecordSink, RecoveredRecords, SLOT_BYTES,

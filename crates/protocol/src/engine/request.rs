@@ -51,6 +51,37 @@ pub struct Request {
     /// The class of work, which selects the credit for an activation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub class: WorkClass,
+    /// How a mailbox treats the request.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kind: RequestKind,
+    /// How long the caller waits. 0 stands for the longest call timeout in the view.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub timeout_ms: u32,
+}
+
+/// How a mailbox treats a request: see `mailboxes.rs`.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
+pub enum RequestKind {
+    /// It is refused if it cannot be answered in time.
+    #[default]
+    Call,
+    /// It is refused like a call, and dropped once its caller has timed out.
+    Read,
+    /// It is never refused by time, and keeps its order with calls.
+    Cast,
+    /// A timer, a send or the request of a job. It is never refused by time.
+    Stored,
+}
+
+/// The two queues of a mailbox. Each keeps its order, and has a share of the actor's time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum MailboxQueue {
+    /// Calls and casts.
+    Calls,
+    /// Timers, sends and the requests of jobs.
+    Stored,
 }
 
 /// The kind of caller of a request. It selects the credit for an activation: see `activations.rs`.
@@ -100,10 +131,31 @@ impl Request {
         };
         Ids {
             once: once.map(|bytes| RequestId::from(*bytes)),
-            id: self.id,
+            // A dedup window takes an overtaken request for a late duplicate. So each queue has its
+            // own sequence of ids.
+            id: match self.queue() {
+                MailboxQueue::Calls => self.id,
+                MailboxQueue::Stored => self.id.map(RequestId::in_second_sequence),
+            },
             span: self.span,
             again: self.again,
             fingerprint: self.fingerprint,
+        }
+    }
+
+    /// The queue in which the request waits for its actor.
+    pub fn queue(&self) -> MailboxQueue {
+        match self.kind {
+            RequestKind::Call | RequestKind::Read | RequestKind::Cast => MailboxQueue::Calls,
+            RequestKind::Stored => MailboxQueue::Stored,
+        }
+    }
+
+    /// How long the caller waits, if nodes have this call timeout.
+    pub fn timeout_ms_or(&self, node_timeout_ms: u32) -> u32 {
+        match self.timeout_ms {
+            0 => node_timeout_ms,
+            own => own,
         }
     }
 
@@ -168,6 +220,9 @@ pub enum CallAnswer {
     /// Not executed: the request is durable, and the disk of the owner or a keeper is marked
     /// failed.
     DiskFailed,
+    /// Not executed, and no retransmission will be: the mailbox has refused the first transmission.
+    /// A client gets [`Self::Overloaded`]. Needs protocol level 2.
+    Refused,
 }
 
 /// Where an actor and its copies are, according to its home.

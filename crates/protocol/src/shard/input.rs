@@ -6,7 +6,9 @@
 //! shard answers only if it has installed that view.
 
 use super::super::blob::Blob;
-use super::super::engine::{Headroom, Offloaded, Ran, RecoveredRecords, Request, Selection};
+use super::super::engine::{
+    Headroom, MailboxReport, Offloaded, Ran, RecoveredRecords, Request, Selection,
+};
 use super::super::stub::Stub;
 use super::super::types::{ActorKind, ClusterId, Epoch, Key, NodeId, NodeName};
 use super::super::view::View;
@@ -72,6 +74,12 @@ pub enum Input {
     },
     /// An actor has made a version that announces an attempt. The outcome of its request follows.
     Announce { key: Key, gen_: Epoch, data: Blob },
+    /// An actor reports about its mailbox.
+    Mailbox {
+        key: Key,
+        gen_: Epoch,
+        report: MailboxReport,
+    },
     /// An actor has answered a request out of turn, and has changed nothing.
     AnsweredEarly {
         key: Key,

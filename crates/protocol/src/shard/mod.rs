@@ -23,6 +23,7 @@
 //! | receiving frames | `acks.rs`, `early.rs` |
 //! | the location cache | `hints.rs` |
 //! | what an actor commits | `backup.rs`, `schedule.rs`, `import_pause.rs`, `write_cost.rs` |
+//! | the order in a mailbox | `shares.rs` |
 //! | possible poison messages | `suspicion.rs` |
 //! | casts, timers, watchers and deleted actors | `casts.rs`, `fire_timers.rs`, `watchers.rs`, `deleted.rs` |
 //! | types and containers, without rules | `frame.rs`, `requests.rs`, `keys.rs` |
@@ -53,6 +54,7 @@ mod repair_pacing;
 pub mod requests;
 mod schedule;
 mod settings;
+mod shares;
 mod suspicion;
 #[cfg(test)]
 mod tests;
@@ -89,6 +91,7 @@ pub use in_flight::WINDOW_FRAMES;
 pub use input::{Input, Leased};
 pub use schedule::{TIMERS_MAX, TimerChange};
 pub use settings::{Settings, TICK_MS};
+pub use shares::{MailboxShares, SLOW_HANDLER};
 pub use watchers::WATCH_POLL_MS;
 pub use write_cost::PendingWrite;
 
@@ -169,6 +172,10 @@ impl Shard {
             } => self.ran(leased, key, gen_, ran, direct),
             Input::Announce { key, gen_, data } => {
                 self.engine.announce((&key, gen_), data, &mut self.out);
+            }
+            Input::Mailbox { key, gen_, report } => {
+                self.engine
+                    .mailbox_report((&key, gen_), report, &mut self.out);
             }
             Input::AnsweredEarly {
                 key,

@@ -123,6 +123,9 @@ pub struct Member {
     /// The schemas of the actor types that it hosts.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub schemas: Schemas,
+    /// The default timeout of its calls. 0 if it is unknown.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub call_timeout_ms: u32,
     /// Fields that later releases add.
     #[serde(default, deserialize_with = "codec::short")]
     pub later: UnknownFields,
@@ -150,6 +153,7 @@ impl Member {
             level: PROTOCOL_LEVEL,
             responsive_since: None,
             schemas: Schemas::default(),
+            call_timeout_ms: 0,
             later: UnknownFields::default(),
         }
     }

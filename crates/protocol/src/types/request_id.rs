@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 // quarter larger. Encoded as 16 bytes, since a varint is written byte by byte.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(from = "[u8; 16]", into = "[u8; 16]")]
-#[repr(Rust, packed(8))]
+#[repr(Rust, packed(4))]
 pub struct RequestId(pub u128);
 
 impl From<[u8; 16]> for RequestId {

@@ -7,21 +7,22 @@
 //!                                  └─ if it suspends, a new task continues it
 //! ```
 //! The task that delivers a call runs its handler inline until the handler first suspends. So a
-//! call needs no wake-up, and a suspended handler delays no other actor. A handler that computes
-//! for long, or blocks, delays the task that delivered the call.
+//! call needs no wake-up, and a suspended handler delays no other actor. A handler that blocks
+//! delays the task that delivered the call. So does one that computes, until `costs.rs` notices.
 //!
 //! An actor may have a ractor actor, which represents it in ractor's supervision tree. If the actor
 //! crashes, the ractor actor fails, and its supervisor is notified. If the ractor actor is killed,
 //! the actor ends as well. Calls do not go through the ractor mailbox.
 //!
-//! `turns.rs` lets one task at a time hold the actor.
+//! `turns.rs` lets one task at a time hold the actor. `mailbox.rs` chooses and begins its calls.
 
+mod mailbox;
 mod turns;
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use futures_util::FutureExt;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
@@ -32,6 +33,7 @@ use crate::protocol::engine::{CallAnswer, REQUEST_BYTES, Ran, Request};
 use crate::protocol::shard::{Cast, FinalSnapshot};
 use crate::util::panics::caught;
 
+use self::mailbox::MailboxEntry;
 use self::turns::{Left, Turns};
 use super::activation::Instance;
 use super::active::{ActiveActor, ActorHealth, Served};
@@ -44,7 +46,8 @@ use crate::runtime::shard::casts;
 use crate::runtime::shard::handle::ShardHandle;
 use crate::runtime::shard::residents::{NotIdle, Resident};
 
-/// Fairness: how many queued calls of one actor a task runs before it yields to other tasks.
+/// Fairness: how many queued calls of one actor a task runs before it yields to other tasks. It
+/// also yields after a slow one.
 const AT_ONCE_MAX: usize = 16;
 
 /// The slot of one actor.
@@ -54,7 +57,10 @@ pub(super) struct ActorSlot<G: GenServer> {
     ractor_actor: Option<ActorRef<Crashed>>,
     /// The queue holds the calls from the shard. The shard matches outcomes to these calls by their
     /// order.
-    turns: Turns<ActiveActor<G>, Request, SuspendedHandler>,
+    turns: Turns<ActiveActor<G>, MailboxEntry, SuspendedHandler>,
+    /// The low bits of the client id of the latest direct call, until a request queues up behind
+    /// it. The shard then needs them, so that it does not refuse a retry.
+    direct_id: AtomicU64,
 }
 
 /// A handler that is suspended at an `await`.
@@ -99,28 +105,8 @@ impl<G: GenServer> ActorSlot<G> {
             shard,
             ractor_actor,
             turns: Turns::new(actor),
+            direct_id: AtomicU64::new(0),
         })
-    }
-
-    /// Runs the handler until it completes or first suspends.
-    fn begin(
-        self: &Arc<Self>,
-        mut actor: ActiveActor<G>,
-        request: Request,
-    ) -> Result<(ActiveActor<G>, Served), Running<G>> {
-        let slot = Arc::clone(self);
-        // The future is large. Allocating first lets the compiler build it in place.
-        let running = Box::write(Box::new_uninit(), async move {
-            let announce = |data| {
-                let actor = Arc::clone(&slot.instance);
-                slot.shard.inbox.push(ToShard::Announce { actor, data });
-            };
-            let served = actor.serve(&slot.instance, &slot.shard.this_node, &request, &announce);
-            let served = served.await;
-            (actor, served)
-        });
-        let mut running: Running<G> = Box::into_pin(running);
-        running.as_mut().now_or_never().ok_or(running)
     }
 
     /// Continues a suspended handler in a task of its own.
@@ -163,10 +149,7 @@ impl<G: GenServer> ActorSlot<G> {
     fn report(&self, ran: Ran, ver: u64, caller: Option<DirectCaller>) {
         self.instance.set_used(self.shard.now());
         let Some(caller) = caller else {
-            self.shard.load.add_outcome(ran.weight());
-            let actor = Arc::clone(&self.instance);
-            self.shard.inbox.put(ToShard::Ran { actor, ran });
-            return;
+            return self.report_queued(ran);
         };
         match self.answer_to_read(&caller.request, ran, ver) {
             // The client may have stopped waiting.
@@ -200,6 +183,12 @@ impl<G: GenServer> ActorSlot<G> {
             });
         }
         reported
+    }
+
+    fn report_queued(&self, ran: Ran) {
+        self.shard.load.add_outcome(ran.weight());
+        let actor = Arc::clone(&self.instance);
+        self.shard.inbox.put(ToShard::Ran { actor, ran });
     }
 
     fn report_served(&self, caller: DirectCaller, ran: Ran) {
@@ -295,10 +284,10 @@ impl<G: GenServer> ActorSlot<G> {
                 reply,
             });
         };
-        let is_it = |call: &Request| probe.is_about(call);
+        let is_it = |call: &MailboxEntry| probe.is_about(&call.request);
         if probe.aborts {
             self.turns
-                .withdraw(is_it, |call| answer(call, DeadlockProbe::refusal()));
+                .withdraw(is_it, |call| answer(call.request, DeadlockProbe::refusal()));
         }
         let is_queued = self.turns.has(is_it);
         let handled = self.turns.inspect_waiting(|handler| handler.call);
@@ -345,7 +334,9 @@ impl<G: GenServer> Resident for ActorSlot<G> {
             }
             return Err((request, queued));
         }
-        let (actor, served) = match self.begin(actor, request.clone()) {
+        let id = request.ids().once.map_or(0, |id| id.0 as u64);
+        self.direct_id.store(id, Relaxed);
+        let (actor, served) = match self.begin(actor, request.clone(), None) {
             Ok(served) => served,
             Err(running) => {
                 let call = call::of_handler(&request);
@@ -386,7 +377,7 @@ impl<G: GenServer> Resident for ActorSlot<G> {
                 self.answer_deadlock_probe(request, probe);
                 false
             }
-            None => self.turns.queue(request),
+            None => self.enqueue(request),
         }
     }
 
@@ -395,15 +386,23 @@ impl<G: GenServer> Resident for ActorSlot<G> {
             if !self.shard.load.has_capacity() {
                 break;
             }
-            let Some((actor, request)) = self.turns.next() else {
+            let Some((actor, entry)) = self.dequeue() else {
                 return;
             };
-            let call = call::of_handler(&request);
-            match self.begin(actor, request) {
+            if self.is_abandoned(&entry) {
+                self.report_queued(Ran::Unknown);
+                self.turns.release(actor);
+                continue;
+            }
+            let call = call::of_handler(&entry.request);
+            match self.begin(actor, entry.request, Some(entry.since)) {
                 Ok((actor, served)) => {
                     let report = || self.report(served.ran, served.ver, None);
                     self.with_casts(served.ver, served.casts, report);
-                    self.release(actor, served.health);
+                    let was_slow = actor.shares.was_slow();
+                    if self.release(actor, served.health) && was_slow {
+                        break;
+                    }
                 }
                 Err(running) => return self.continue_in_task(running, call, None),
             }

@@ -1,5 +1,5 @@
 //! Turn-based concurrency for one actor: only one task at a time holds the actor, and its queued
-//! calls are handled in order. `tests/interleavings.rs` explores all interleavings of a few tasks.
+//! calls are handled once. `tests/interleavings.rs` explores all interleavings of a few tasks.
 
 use crate::protocol::engine::Queue;
 use crate::util::sync::{Mutex, MutexGuard, lock};
@@ -71,11 +71,13 @@ impl<P, C, W> Turns<P, C, W> {
         }
     }
 
-    /// Takes the actor and its next queued call, if the actor is idle and has one.
-    pub(crate) fn next(&self) -> Option<(P, C)> {
+    /// Takes the actor and a queued call, if the actor is idle and has one. `choose` returns the
+    /// position of the call.
+    pub(crate) fn next(&self, choose: impl FnOnce(&mut P, &Queue<C>) -> usize) -> Option<(P, C)> {
         let mut state = self.state();
-        let actor = state.actor.take()?;
-        match state.queue.pop_front() {
+        let mut actor = state.actor.take()?;
+        let at = choose(&mut actor, &state.queue);
+        match state.queue.remove(at) {
             Some(call) => Some((actor, call)),
             None => {
                 state.actor = Some(actor);

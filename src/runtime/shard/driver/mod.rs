@@ -128,6 +128,7 @@ impl Driver {
         view: View,
         supervisor: ActorCell,
     ) -> Self {
+        handle.set_call_timeout(&view);
         Self {
             shard: Shard::new(shared.me(), view, settings(&shared, &handle)),
             lease: Leased::NO,
@@ -295,9 +296,14 @@ impl Driver {
             }
             ToShard::AnsweredEarly { actor, .. }
             | ToShard::Announce { actor, .. }
+            | ToShard::Mailbox { actor, .. }
             | ToShard::Casts { actor, .. }
             | ToShard::AwaitBackup { actor, .. }
                 if actor.has_ended() => {}
+            ToShard::Mailbox { actor, report } => {
+                let (key, gen_) = actor.name();
+                self.step(Input::Mailbox { key, gen_, report });
+            }
             ToShard::Announce { actor, data } => {
                 let (key, gen_) = actor.name();
                 self.step(Input::Announce { key, gen_, data });
@@ -455,6 +461,7 @@ impl Driver {
     fn install(&mut self, view: View, left: Vec<NodeId>) {
         self.lease = self.lease_in(&view);
         self.end_reports(&view);
+        self.handle.set_call_timeout(&view);
         if view.leaving.contains(&self.shared.me()) && self.is_drained() {
             self.actors.retire();
         }
@@ -488,6 +495,7 @@ impl Driver {
             scans: self.mover.scans,
             offload: self.shard.engine().offload_counts(),
             lag: self.shard.engine().work_lag(now_ms),
+            overloaded: self.shard.engine().overloaded().cloned().collect(),
             paused: self.paused.tick(self.shard.engine()),
         };
     }

@@ -7,7 +7,7 @@ use std::mem::take;
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::durability;
-use statekeeper_protocol::engine::{CallAnswer, Ran, Request};
+use statekeeper_protocol::engine::{CallAnswer, Ran, Request, RequestKind};
 use statekeeper_protocol::membership::{self, Status};
 use statekeeper_protocol::memory::MemoryLedger;
 use statekeeper_protocol::sends::{Courier, CourierEffect, CourierInput, Purpose, SendReply};
@@ -18,7 +18,7 @@ use statekeeper_protocol::view::View;
 use super::actor::{Actor, Context, Stage, Turn};
 use super::clients::ClientCall;
 use super::jobs::{Task, TaskStep};
-use super::messages::{Failure, Message};
+use super::messages::{Failure, Message, Operation};
 use super::probation::{AttemptWait, Isolation, POLL_MS, WAIT_MAX_MS};
 use super::shutdown::{Shutdown, ShutdownStep};
 use crate::sim::calls::shard_of;
@@ -263,7 +263,12 @@ impl Cluster {
     }
 
     /// Makes a request. The asker gets exactly one outcome, unless its process ends.
-    pub(super) fn call(&mut self, p: u64, key: Key, request: Request, asker: Asker) {
+    pub(super) fn call(&mut self, p: u64, key: Key, mut request: Request, asker: Asker) {
+        request.kind = match Operation::of(&request) {
+            Operation::Call(_) => request.kind,
+            Operation::Timer | Operation::Sends(_) | Operation::Job(_) => RequestKind::Stored,
+            Operation::History => RequestKind::Cast,
+        };
         let is_inside = !matches!(asker, Asker::Client(_) | Asker::Reader(_));
         let Some(token) = self.register(p, asker, Some(key.clone())) else {
             return;
@@ -554,6 +559,7 @@ fn outcome_of(answer: CallAnswer) -> Outcome {
         | CallAnswer::Leaving
         | CallAnswer::NotServing
         | CallAnswer::DiskFailed
+        | CallAnswer::Refused
         | CallAnswer::Full
         | CallAnswer::Unavailable
         | CallAnswer::NotHosted => Err(CallError::NotExecuted),

@@ -1,33 +1,40 @@
 //! Backpressure and deduplication for incoming requests. A shard does not queue a duplicate of a
 //! pending request, or of one whose reply it has cached. It refuses a request if too many are
-//! pending, in the shard or for its key.
+//! pending, in the shard or in its queue of the mailbox, or if it would be answered too late.
+//!
+//! A mailbox never refuses a call whose client id it knows. Its caller would take the refusal for
+//! the outcome of the first try.
 //!
 //! Rule: **Backpressure** (retries).
 //!
 //! The rule owns no state. [`RequestIntake`] counts a request in [`PendingRequests`], and queues it
 //! in the slot of its key if the actor runs here. It reads the unrouted requests, the replies that
-//! wait for disks, the moves and the leave state.
+//! wait for disks, the moves and the leave state, and records refusals in [`Mailboxes`].
 
-use crate::defect::{Defect, Planted};
+use crate::dedup::{DedupResult, DedupWindow};
+use crate::defect::Defect;
 use crate::engine::effect::Effects;
+use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::Msg;
+use crate::engine::queues::mailboxes::{MailboxLoad, Mailboxes, time_limit};
 use crate::engine::queues::moves::Moves;
 use crate::engine::queues::pending::{Origin, PendingRequest, PendingRequests};
 use crate::engine::queues::unrouted::Unrouted;
 use crate::engine::replication::actor;
 use crate::engine::replication::durable::UnsyncedReplies;
 use crate::engine::replication::leave::LeaveState;
-use crate::engine::request::{CallAnswer, Request};
-use crate::engine::slots::{Slots, Swept};
+use crate::engine::request::{CallAnswer, MailboxQueue, Request, RequestKind};
+use crate::engine::slots::{Own, Slots, Swept};
+use crate::{codec, snapshot};
 
-/// The per-key quota: one key may have `pending_max / KEY_SHARE` pending requests. A hung actor
-/// must not exhaust the quota of the whole shard.
+/// The per-key quota: each queue of a mailbox may have `pending_max / KEY_SHARE` requests. A hung
+/// actor must not exhaust the quota of the whole shard.
 pub(crate) const KEY_SHARE: usize = 16;
 
 /// The lower bound of the per-key quota.
 const KEY_MIN: usize = 64;
 
-/// The most pending requests for one key, if the shard allows `pending_max` in total.
+/// The most pending requests in one queue, if the shard allows `pending_max` in total.
 pub fn key_max(pending_max: usize) -> usize {
     (pending_max / KEY_SHARE).max(KEY_MIN)
 }
@@ -40,7 +47,29 @@ pub(crate) struct RequestIntake<'a> {
     pub(crate) durable: &'a UnsyncedReplies,
     pub(crate) moves: &'a Moves,
     pub(crate) leave: &'a LeaveState,
-    pub(crate) planted: Planted,
+    pub(crate) mailboxes: &'a mut Mailboxes,
+    pub(crate) cx: &'a StepContext,
+}
+
+/// Decides whether the mailbox of a busy actor takes a request.
+struct MailboxAdmission<'a> {
+    cx: &'a StepContext,
+    own: &'a Own,
+    load: Option<&'a MailboxLoad>,
+    /// The requests of the key that wait outside the mailbox, and count against its limit.
+    outside: usize,
+    len_max: usize,
+}
+
+enum MailboxDecision {
+    Admit,
+    /// The dedup window has the outcome. The request goes into the queue of stored work, since the
+    /// calls before it could evict its reply.
+    AdmitDuplicate,
+    /// The actor is overloaded with calls.
+    Refuse,
+    /// The request ends for another reason.
+    Answer(CallAnswer),
 }
 
 impl RequestIntake<'_> {
@@ -51,9 +80,11 @@ impl RequestIntake<'_> {
         self,
         key: Swept<'_>,
         origin: Origin,
-        request: Request,
+        mut request: Request,
         out: &mut dyn Effects,
     ) -> Option<PendingRequest> {
+        let planted = self.cx.planted;
+        let view = self.cx.layout.view();
         let cache = &mut self.pending_requests.reply_cache;
         if let (Origin::Peer(peer, token), Some(id)) = (&origin, request.id)
             && let Some(reply) = cache.lookup(peer, id, request.span)
@@ -70,15 +101,15 @@ impl RequestIntake<'_> {
         if self.pending_requests.is_known(&origin) {
             return None;
         }
-        if let Some(reply) = self.pending_requests.refusal_of(&origin) {
-            origin.answer(CallAnswer::Reply(reply.clone()), out);
+        if let Some(answer) = self.pending_requests.refusal_of(&origin, &request) {
+            origin.answer(answer, out);
             return None;
         }
         let mut own = self.slots.owned(key);
         // A retry replaces its first attempt if that is still pending: there is one answer, and it
         // goes to the latest attempt.
         if request.again
-            && !self.planted.has(Defect::DedupReplyAtOnce)
+            && !planted.has(Defect::DedupReplyAtOnce)
             && let Some(own) = &mut own
             && let Some(first) = own.requests_mut().find(|p| p.request().is_same(&request))
         {
@@ -86,26 +117,126 @@ impl RequestIntake<'_> {
             self.pending_requests.readdress(first, origin);
             return None;
         }
-        let mut of_key =
-            own.as_ref().map_or(0, |own| own.running.len()) + self.unrouted.count(&key);
-        if request.is_durable {
-            of_key += self.durable.slow_count(&key);
-        }
-        // A committed read does not stay in the actor's queue.
-        let is_queued = own.is_none() || !request.is_committed_read();
-        if !self.pending_requests.has_capacity_for(&request)
-            || is_queued && of_key >= key_max(self.pending_requests.pending_max())
-        {
+        if !self.pending_requests.has_capacity_for(&request) {
             origin.answer(CallAnswer::Overloaded, out);
             return None;
+        }
+        // An older owner would not give stored work its own sequence of ids.
+        if request.kind == RequestKind::Stored && !request.is_forwarded() && !view.has_level(2) {
+            request.kind = RequestKind::Cast;
+        }
+        let mut outside = self.unrouted.count(&key);
+        if request.is_durable {
+            outside += self.durable.slow_count(&key);
+        }
+        let len_max = key_max(self.pending_requests.pending_max());
+        // A committed read does not stay in the actor's queue.
+        let is_queued = own.is_none() || !request.is_committed_read();
+        let decision = match own.as_deref() {
+            Some(own) if is_queued && own.running.len() + outside > 0 => MailboxAdmission {
+                cx: self.cx,
+                own,
+                load: self.mailboxes.get(&key),
+                outside,
+                len_max,
+            }
+            .decide(&request),
+            None if outside >= len_max => MailboxDecision::Answer(CallAnswer::Overloaded),
+            Some(_) | None => MailboxDecision::Admit,
+        };
+        match decision {
+            MailboxDecision::Admit => {}
+            MailboxDecision::AdmitDuplicate => request.kind = RequestKind::Stored,
+            MailboxDecision::Answer(answer) => {
+                origin.answer(answer, out);
+                return None;
+            }
+            MailboxDecision::Refuse => {
+                self.mailboxes.record_refusal(&key, self.cx.tick);
+                let is_first = matches!(origin, Origin::Peer(..)) && !request.again;
+                let answer = match is_first && view.call_timeout_ms().is_some() {
+                    true => CallAnswer::Refused,
+                    false => CallAnswer::Overloaded,
+                };
+                if answer == CallAnswer::Refused && !planted.has(Defect::RefusalForgotten) {
+                    self.pending_requests.refuse(&origin, &answer);
+                }
+                origin.answer(answer, out);
+                return None;
+            }
         }
         let pending = self.pending_requests.enter(origin, request);
         let is_deferred = self.leave.defers(&pending) || self.moves.is_draining(&key);
         let Some(mut own) = own.filter(|_| !(is_queued && is_deferred)) else {
             return Some(pending);
         };
-        actor::run(&mut own, pending, self.planted, out);
+        actor::run(&mut own, pending, planted, out);
         None
+    }
+}
+
+impl MailboxAdmission<'_> {
+    fn decide(&self, request: &Request) -> MailboxDecision {
+        let len = self.own.running.len();
+        // Most requests fit even if both queues had that length, which saves counting them.
+        if self.fits(request, len, len) {
+            return MailboxDecision::Admit;
+        }
+        let is_stored = |queued: &&Request| queued.queue() == MailboxQueue::Stored;
+        let stored = self.queued().filter(is_stored).count();
+        if self.fits(request, len - stored, stored) {
+            return MailboxDecision::Admit;
+        }
+        match self.look_up(request) {
+            Some(decision) if len + self.outside < 2 * self.len_max => decision,
+            Some(_) => MailboxDecision::Answer(CallAnswer::Unknown),
+            None if is_stored(&request) => MailboxDecision::Answer(CallAnswer::Overloaded),
+            None => MailboxDecision::Refuse,
+        }
+    }
+
+    /// Whether the request fits if the two queues have these lengths.
+    fn fits(&self, request: &Request, calls: usize, stored: usize) -> bool {
+        let ahead = match request.queue() {
+            MailboxQueue::Calls => calls,
+            MailboxQueue::Stored => stored,
+        };
+        let is_late = |load: &MailboxLoad| {
+            let timeout_ms = self.cx.layout.view().call_timeout_ms();
+            let limit = timeout_ms.and_then(|ms| time_limit(request, ms, load.is_overloaded()));
+            limit.is_some_and(|limit| load.time_behind(calls, stored) > limit)
+        };
+        // The refusal of a retransmission would leave its outcome unknown.
+        let is_exempt =
+            ahead == 0 || request.again || self.cx.planted.has(Defect::LateCallAdmitted);
+        ahead + self.outside < self.len_max && (is_exempt || !self.load.is_some_and(is_late))
+    }
+
+    /// The decision for a request whose id the actor has, or will have.
+    fn look_up(&self, request: &Request) -> Option<MailboxDecision> {
+        let planted = self.cx.planted;
+        let ids = request.ids();
+        if !request.has_id() || planted.has(Defect::RefusedWithoutLookup) {
+            return None;
+        }
+        let window = snapshot::split_at_window(&self.own.data)
+            .and_then(|[_, window, _]| codec::read::<DedupWindow>(window).ok())
+            .unwrap_or_default();
+        let known = window.lookup(ids, planted);
+        if ids.once.is_none() {
+            // A retransmission may have overtaken this request, and left no reply in the cache.
+            return (known != DedupResult::New).then_some(MailboxDecision::Admit);
+        }
+        if matches!(known, DedupResult::Replied(_)) || window.has_failed(ids).is_some() {
+            return Some(MailboxDecision::AdmitDuplicate);
+        }
+        let is_pending = self.load.is_some_and(|load| load.has_direct(request))
+            || self.queued().any(|queued| queued.ids().once == ids.once);
+        is_pending.then_some(MailboxDecision::Admit)
+    }
+
+    fn queued(&self) -> impl Iterator<Item = &Request> {
+        self.own.running.iter().map(PendingRequest::request)
     }
 }
 
@@ -113,8 +244,95 @@ impl RequestIntake<'_> {
 mod tests {
     //! Tests which requests a shard accepts.
 
+    use std::time::Duration;
+
+    use super::*;
+    use crate::dedup::DEDUP_WINDOW_LEN;
     use crate::engine::tests::*;
-    use crate::engine::{CallAnswer, Engine, Msg, Request};
+    use crate::engine::{Effect, Engine, MailboxReport, Ran};
+    use crate::snapshot::Snapshot;
+    use crate::types::Epoch;
+
+    /// The owner of an actor that is busy with request 1, and has no time for a second call. Each
+    /// queue takes 100 requests. One other member has this protocol level.
+    fn busy_owner(level: u8) -> Fixture {
+        let mut view = view(1, &["a@h", "b@h", "c@h"]);
+        view.members[0].call_timeout_ms = 1_000;
+        view.members[1].level = level;
+        let mut shard = Fixture::of("a@h");
+        shard.engine = Engine::new(id("a@h"), view, 1, 1_600, 0);
+        shard.ask(1, request(1));
+        for report in [MailboxReport::Took(MailboxQueue::Calls, Duration::from_secs(1)); 3] {
+            shard
+                .engine
+                .mailbox_report((&shard.key, Epoch(1)), report, &mut Vec::new());
+        }
+        shard
+    }
+
+    fn of_kind(kind: RequestKind) -> Request {
+        Request {
+            kind,
+            ..Request::default()
+        }
+    }
+
+    #[test]
+    fn beside_a_member_of_level_1_only_the_count_refuses_and_not_finally() {
+        for (level, admitted, answer) in
+            [(1, 99, CallAnswer::Overloaded), (2, 0, CallAnswer::Refused)]
+        {
+            let mut shard = busy_owner(level);
+            let asked = (2..200).map(|token| runs(&shard.ask(token, Request::default())));
+            assert_eq!(asked.sum::<usize>(), admitted);
+            let effects = shard.hear("c@h", shard.forward(5, request(5)));
+            assert_eq!(sent_to("c@h", &effects), [&Msg::Reply { token: 5, answer }]);
+        }
+    }
+
+    #[test]
+    fn beside_a_member_of_level_1_stored_work_waits_with_the_calls() {
+        for (level, queue) in [(1, MailboxQueue::Calls), (2, MailboxQueue::Stored)] {
+            let effects = busy_owner(level).ask(2, of_kind(RequestKind::Stored));
+            assert!(
+                matches!(&effects[..], [Effect::Run { request, .. }] if request.queue() == queue)
+            );
+        }
+    }
+
+    #[test]
+    fn each_queue_of_a_mailbox_has_its_own_count_limit() {
+        let casts = (RequestKind::Cast, 99);
+        let stored = (RequestKind::Stored, 100);
+        for order in [[casts, stored], [stored, casts]] {
+            let mut shard = busy_owner(2);
+            let mut tokens = 2..;
+            for (kind, admitted) in order {
+                let tokens = tokens.by_ref().take(150);
+                let asked = tokens.map(|token| runs(&shard.ask(token, of_kind(kind))));
+                assert_eq!(asked.sum::<usize>(), admitted);
+            }
+        }
+    }
+
+    #[test]
+    fn a_late_first_transmission_of_an_executed_request_is_not_refused() {
+        let mut shard = busy_owner(2);
+        let mut snapshot = Snapshot::default();
+        snapshot
+            .dedup
+            .remember(request(1).ids(), b"", DEDUP_WINDOW_LEN);
+        let mut written = Vec::new();
+        codec::write(&snapshot, &mut written).expect("it is serializable");
+        shard.ran_with(Ran::Done {
+            reply: data(""),
+            data: Some(written.into()),
+        });
+        shard.acked("b@h", 1);
+        shard.ask(2, request(2));
+        assert_eq!(runs(&shard.hear("c@h", shard.forward(5, request(1)))), 1);
+        assert_eq!(runs(&shard.hear("c@h", shard.forward(6, request(3)))), 0);
+    }
 
     #[test]
     fn the_retry_of_a_former_owner_does_not_take_the_answer_of_a_local_caller() {

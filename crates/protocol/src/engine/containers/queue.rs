@@ -69,6 +69,15 @@ impl<T> Queue<T> {
         }
     }
 
+    /// Moves the item at this index to the front.
+    pub(crate) fn promote(&mut self, at: usize) {
+        if let Some(item) = self.remove(at)
+            && let Some(second) = self.first.replace(item)
+        {
+            self.tail.get_or_insert_default().push_front(second);
+        }
+    }
+
     /// The items, the oldest first.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         let tail = self.tail.iter().flat_map(|tail| tail.iter());

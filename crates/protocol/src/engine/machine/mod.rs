@@ -30,6 +30,7 @@ use super::home::key_recovery::KeyRecoveries;
 use super::home::key_scan::{KeyScans, Lister};
 use super::home::locate::{LocateQueries, Locator};
 use super::queues::activations::Activations;
+use super::queues::mailboxes::Mailboxes;
 use super::queues::moves::Moves;
 use super::queues::parked::Parked;
 use super::queues::pending::{Origin, PendingRequests};
@@ -56,6 +57,7 @@ pub struct Engine {
     slots: Slots,
     pending_requests: PendingRequests,
     unrouted: Unrouted,
+    mailboxes: Mailboxes,
     forwards: Forwards,
     probation: Probation,
     key_recoveries: KeyRecoveries,
@@ -90,6 +92,7 @@ impl Engine {
             },
             slots: Slots::new(),
             unrouted: Unrouted::default(),
+            mailboxes: Mailboxes::default(),
             forwards: Forwards::default(),
             probation: Probation::default(),
             key_recoveries: KeyRecoveries::default(),
@@ -215,7 +218,8 @@ impl Engine {
             durable: &self.durable,
             moves: &self.moves,
             leave: &self.leave,
-            planted: self.cx.planted,
+            mailboxes: &mut self.mailboxes,
+            cx: &self.cx,
         }
     }
 

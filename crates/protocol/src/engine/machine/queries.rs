@@ -107,6 +107,11 @@ impl Engine {
         self.own(key).map(|own| own.gen_)
     }
 
+    /// The actors whose mailboxes have lately refused a call.
+    pub fn overloaded(&self) -> impl Iterator<Item = &Key> {
+        self.mailboxes.overloaded()
+    }
+
     /// The record of `key` that this node keeps for others.
     pub fn record(&self, key: &Key) -> Option<Record<'_>> {
         let rec = self.slots.unswept().get(key)?.as_rec()?;

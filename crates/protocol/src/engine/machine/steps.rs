@@ -5,6 +5,7 @@ use crate::blob::Blob;
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::input::{Input, Ran};
+use crate::engine::queues::mailboxes::MailboxReport;
 use crate::engine::queues::pending::{Origin, PendingRequest};
 use crate::engine::replication::{actor, owner};
 use crate::engine::request::{CallAnswer, Request};
@@ -88,6 +89,10 @@ impl Engine {
                 self.slots.drop_tombstones_alone(&self.cx);
                 self.slots.tick(&self.cx, out);
                 self.offers.tick(&self.cx);
+                self.mailboxes.tick(self.cx.tick, |key| {
+                    let own = self.slots.unswept().get(key).and_then(Slot::as_own);
+                    own.is_some_and(|own| !own.running.is_empty())
+                });
                 let late = self.moves.expire(self.cx.tick);
                 self.router().resume(&late, out);
                 self.resend(leased, RESEND_AFTER, out);
@@ -176,6 +181,29 @@ impl Engine {
         let key = self.touch(key, out);
         if let Some(mut owner) = self.owner(key, gen_) {
             owner.announce(data, out);
+        }
+        self.follow_up(out);
+    }
+
+    /// Handles the report of an actor about its mailbox.
+    pub fn mailbox_report(
+        &mut self,
+        (key, gen_): (&Key, Epoch),
+        report: MailboxReport,
+        out: &mut dyn Effects,
+    ) {
+        let swept = self.touch(key, out);
+        if let Some(mut own) = self.slots.owned_in(swept, gen_) {
+            let tick = self.cx.tick;
+            match report {
+                MailboxReport::Took(queue, took) => {
+                    self.mailboxes.record_time(key, queue, took, tick)
+                }
+                MailboxReport::Direct(id) => self.mailboxes.record_direct(key, id, tick),
+                MailboxReport::Overtakes(queue) => {
+                    actor::overtake(&mut own, queue, self.cx.planted)
+                }
+            }
         }
         self.follow_up(out);
     }

@@ -15,8 +15,9 @@
 //!              └──finish, discard──▶ answered, or cancelled
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use super::refusals::Refusals;
 use super::reply_cache::ReplyCache;
 use crate::blob::Blob;
 use crate::dedup::{Issuer, OpenIds};
@@ -26,10 +27,6 @@ use crate::engine::effect::{Effect, Effects};
 use crate::engine::messages::Msg;
 use crate::engine::request::{CallAnswer, REQUEST_BYTES, Request};
 use crate::types::{Key, NodeId, RequestId};
-
-/// The most refused requests that are remembered for deduplication. A duplicate arrives shortly
-/// after the original, so the latest are enough.
-const REFUSED_MAX: usize = 1_024;
 
 /// Where the answer to a request goes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -109,6 +106,7 @@ impl PendingRequest {
     /// becomes `Unknown`, since an earlier attempt may have been executed.
     fn outcome(&self, answer: CallAnswer) -> CallAnswer {
         match answer {
+            CallAnswer::Refused => CallAnswer::Overloaded,
             CallAnswer::Overloaded
             | CallAnswer::Leaving
             | CallAnswer::NotServing
@@ -202,9 +200,7 @@ pub(crate) struct PendingRequests {
     bytes_max: usize,
     /// The pending requests that peers forwarded, to deduplicate their retransmissions.
     peer_requests: PeerRequests,
-    /// The requests of peers that were answered before their turn, in this epoch. Nothing else
-    /// remembers them, and a retransmission may already be in flight.
-    refused: BTreeMap<(u64, NodeId), Blob>,
+    refused: Refusals,
     /// Issues the ids of the requests that we forward for clients of this node.
     issuer: Issuer,
     /// The replies that peers may ask for again.
@@ -219,7 +215,7 @@ impl PendingRequests {
             bytes: 0,
             bytes_max: usize::MAX,
             peer_requests: PeerRequests::default(),
-            refused: BTreeMap::new(),
+            refused: Refusals::default(),
             issuer,
             reply_cache,
         }
@@ -387,28 +383,23 @@ impl PendingRequests {
     }
 
     /// Records that a request was answered before its turn, so that no duplicate of it is executed.
-    pub(crate) fn refuse(&mut self, origin: &Origin, reply: &Blob) {
+    pub(crate) fn refuse(&mut self, origin: &Origin, answer: &CallAnswer) {
         if let Origin::Peer(from, token) = origin {
-            if self.refused.len() >= REFUSED_MAX {
-                self.refused.pop_first();
-            }
-            self.refused.insert((*token, from.clone()), reply.clone());
+            self.refused.insert(from, *token, answer.clone());
         }
     }
 
-    /// The answer to a request that was answered before its turn.
-    pub(crate) fn refusal_of(&self, origin: &Origin) -> Option<&Blob> {
+    /// The answer to a request that was answered before its turn, or may have been.
+    pub(crate) fn refusal_of(&self, origin: &Origin, request: &Request) -> Option<CallAnswer> {
         match origin {
-            Origin::Peer(from, token) if !self.refused.is_empty() => {
-                self.refused.get(&(*token, from.clone()))
-            }
-            Origin::Peer(..) | Origin::Local(_) => None,
+            Origin::Peer(from, token) => self.refused.get(from, *token, request.again),
+            Origin::Local(_) => None,
         }
     }
 
     /// Forgets the refused requests: duplicates from another epoch are rejected anyway.
     pub(crate) fn forget_refused(&mut self) {
-        self.refused.clear();
+        self.refused = Refusals::default();
     }
 
     /// Compares the counters with the actual pending work. Returns the name and the result of each

@@ -10,6 +10,7 @@ use crate::blob::Blob;
 use crate::defect::{Defect, Planted};
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::queues::pending::PendingRequest;
+use crate::engine::request::MailboxQueue;
 use crate::engine::slots::{ActorStatus, OwnedSlot};
 
 /// Starts the actor from the state that its keepers have or are being sent.
@@ -40,6 +41,15 @@ pub(crate) fn run(
         pass(own, &pending, planted, out);
     }
     own.running_mut().push_back(pending);
+}
+
+/// Records that the actor handles the oldest request of this queue next.
+pub(crate) fn overtake(own: &mut OwnedSlot<'_>, queue: MailboxQueue, planted: Planted) {
+    let is_next = |pending: &PendingRequest| pending.request().queue() == queue;
+    let at = own.running.iter().position(is_next);
+    if let Some(at) = at.filter(|_| !planted.has(Defect::OvertakingIgnored)) {
+        own.running_mut().promote(at);
+    }
 }
 
 /// Records that the actor has exited. With `again`, its supervisor restarts it later.

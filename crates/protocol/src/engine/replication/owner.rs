@@ -81,9 +81,9 @@ impl Owner<'_> {
                 .pending_requests
                 .finish(pending, CallAnswer::Unknown, out);
         }
-        self.pending_requests.refuse(pending.origin(), &reply);
-        self.pending_requests
-            .finish(pending, CallAnswer::Reply(reply), out);
+        let answer = CallAnswer::Reply(reply);
+        self.pending_requests.refuse(pending.origin(), &answer);
+        self.pending_requests.finish(pending, answer, out);
     }
 
     /// Takes a committed read out of the actor's queue, and holds its reply: see

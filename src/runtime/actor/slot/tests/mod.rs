@@ -273,6 +273,8 @@ impl Bench {
         let mut heard = lock(&self.heard);
         let mut items = Vec::new();
         self.shard.inbox.take(&mut items);
+        // These reports depend on how long a handler happens to take.
+        items.retain(|item| !matches!(item, ToShard::Mailbox { .. }));
         heard.extend(items);
         heard.pop_front()
     }
