@@ -12,6 +12,7 @@ mod ids;
 mod jobs;
 mod lease;
 mod loose;
+mod mailbox;
 mod outage;
 mod roster;
 mod search;

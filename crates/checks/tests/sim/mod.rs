@@ -26,6 +26,7 @@
 //! - The runs of [`workflows`] have other actors and clients, with sends, jobs, timers and events.
 //! - Each of those runs may begin with an [`upgrade`]. `defects.rs` shows that the runs can fail.
 //! - The runs of [`activations`] have many offloaded actors, and a small driver of their own.
+//! - `overload.rs` has one actor that gets more calls than it can handle, and no faults.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
@@ -49,6 +50,7 @@ pub mod moves;
 pub mod network;
 pub mod operators;
 pub mod outages;
+mod overload;
 pub mod plan;
 pub mod power;
 pub mod process;
