@@ -12,6 +12,7 @@ mod harmless;
 mod jobs;
 mod large;
 mod lifecycle;
+mod mailboxes;
 mod memory;
 mod methods;
 mod old_names;

@@ -48,6 +48,16 @@ fn the_waiting_calls_of_one_user_or_for_one_actor_leave_requests_to_the_others()
         let admitted = if is_one_user { 4 } else { 6 };
         (admitted..10).for_each(|_| assert_eq!(next(), 503));
         assert_eq!(site.ask("GET /wallet/a/balance"), (200, json!(0)));
+        if is_one_user {
+            wait_until("lasting refusals raise the alarm", || {
+                let refused = request(Some("bob"), "GET /wallet/a/balance").send(site.addr);
+                assert_eq!(refused.expect("a response").status, 503);
+                site.node
+                    .alarms()
+                    .iter()
+                    .any(|alarm| alarm.text.contains("--http-requests"))
+            });
+        }
         gate.open();
         (0..admitted).for_each(|_| assert_eq!(next(), 200));
     }
