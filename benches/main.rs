@@ -16,6 +16,7 @@ mod large;
 mod leave;
 mod memory;
 mod offload;
+mod overload;
 mod rest;
 mod scale;
 mod sends;
@@ -47,6 +48,7 @@ const BENCHMARKS: &[Benchmark] = &[
     ("memory", memory::run, "bytes per actor"),
     ("capacity", capacity::run, "a cluster whose memory is full"),
     ("offload", offload::run, "a cluster that holds ten times its memory"),
+    ("overload", overload::run, "answered against offered calls, up to ten times the capacity"),
     ("disk", disk::run, "the overhead of disks, and a cold start"),
     ("large", large::run, "calls to an actor with a large state"),
     ("http", http::run, "the overhead of metrics and the dashboard"),
@@ -99,6 +101,7 @@ async fn run_role(role: &[&str]) -> Res<()> {
         ["events", name, has_disk] => events::run_node(name, has_disk.parse()?).await,
         ["jobs", name] => jobs::run_node(name).await,
         ["large", name] => large::run_node(name).await,
+        ["overload", name] => overload::run_node(name).await,
         ["component", _, number] => memory::run_component(number.parse()?).await,
         ["sends", name] => sends::run_node(name).await,
         ["traces", name, subscriber] => traces::run_node(name, subscriber.parse()?).await,
