@@ -249,9 +249,10 @@ impl<G: GenServer> Server<G> {
     /// See [retries](crate::guide::retries).
     ///
     /// Each [temporary](CallError::is_temporary) error is retried, with exponential backoff from 10
-    /// ms to a second. Retries end when this node begins to leave, and after four minutes, since
-    /// ids are remembered for five. The error's [outcome](CallError::outcome) then covers all tries
-    /// together. In a handler, [`CallError::Loop`] also ends the retries.
+    /// ms to a second, or to five after [`CallError::Overloaded`]. Retries end when this node
+    /// begins to leave, and after four minutes, since ids are remembered for five. The error's
+    /// [outcome](CallError::outcome) then covers all tries together. In a handler,
+    /// [`CallError::Loop`] also ends the retries.
     ///
     /// An actor's dedup window holds its latest 15,000 ids, and a try whose id has been evicted is
     /// carried out again. So choose a `time` shorter than the busiest actor needs for that many
@@ -473,6 +474,7 @@ impl<G: GenServer> Server<G> {
         let own = Tries::new(RequestId(0));
         let tries = self.once.as_deref().unwrap_or(&own);
         let (mut over, mut pauses) = (self.transport.sleep(time), 0);
+        let mut refusals = 0;
         let end_ms = self.transport.now_ms() + clock::ms_of(time);
         loop {
             let mut request = self.stamped(request.clone(), Some(tries));
@@ -488,10 +490,14 @@ impl<G: GenServer> Server<G> {
                     return Err(tries.failed(CallError::Unknown { timeout_ms }, false, made_ms));
                 }
             };
-            let pause = self
-                .transport
-                .sleep(retry::backoff(pauses, self.transport.random()));
-            if let Either::Left(_) = select(&mut over, pause).await {
+            let random = self.transport.random();
+            let pause = if error == CallError::Overloaded {
+                refusals += 1;
+                retry::overload_backoff(refusals - 1, random)
+            } else {
+                retry::backoff(pauses, random)
+            };
+            if let Either::Left(_) = select(&mut over, self.transport.sleep(pause)).await {
                 return Err(error);
             }
             pauses += 1;

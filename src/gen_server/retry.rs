@@ -15,6 +15,7 @@ pub(super) const RETRIES_MAX: Duration = Duration::from_millis(REMEMBERED_MS - 6
 
 const BACKOFF_FIRST_MS: u64 = 10;
 const BACKOFF_MAX_MS: u64 = 1_000;
+const OVERLOAD_BACKOFF_MAX_MS: u64 = 5_000;
 
 /// The tries that share one client id.
 pub(super) struct Tries {
@@ -102,9 +103,19 @@ impl Drop for InFlightTry<'_> {
 /// Exponential backoff: the pause after `before` earlier pauses. It doubles up to a limit. Half of
 /// it is random jitter, so that clients do not retry in lockstep.
 pub(super) fn backoff(before: u32, random: u128) -> Duration {
+    backoff_up_to(BACKOFF_MAX_MS, before, random)
+}
+
+/// The pause after `before` earlier refusals for overload. It grows faster and further, since each
+/// try adds to that overload.
+pub(super) fn overload_backoff(before: u32, random: u128) -> Duration {
+    backoff_up_to(OVERLOAD_BACKOFF_MAX_MS, before.saturating_mul(2), random)
+}
+
+fn backoff_up_to(max_ms: u64, doublings: u32, random: u128) -> Duration {
     let half = BACKOFF_FIRST_MS
-        .saturating_mul(2_u64.saturating_pow(before))
-        .min(BACKOFF_MAX_MS)
+        .saturating_mul(2_u64.saturating_pow(doublings))
+        .min(max_ms)
         / 2;
     Duration::from_millis(half + random as u64 % half)
 }
@@ -122,6 +133,12 @@ mod tests {
         assert_eq!(tries.failed(CallError::Alone, false, 20), CallError::Lost);
         assert_eq!(tries.time(30), 20);
         assert_eq!(tries.time(20 + REMEMBERED_MS), 20 + REMEMBERED_MS);
+    }
+
+    #[test]
+    fn pauses_after_overload_grow_up_to_five_seconds() {
+        let shortest = [0, 1, 2, 5, u32::MAX].map(|before| overload_backoff(before, 0).as_millis());
+        assert_eq!(shortest, [5, 20, 80, 2_500, 2_500]);
     }
 
     #[test]
