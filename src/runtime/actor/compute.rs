@@ -183,7 +183,6 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    #[ignore = "slow"]
     async fn a_stuck_handler_is_reported_and_gives_its_permit_to_the_next() {
         let pool = Arc::new(ComputePool::new());
         let (report, reports) = channel();

@@ -12,7 +12,7 @@ use crate::gen_server::GenServer;
 use crate::log::{one_line, warn};
 use crate::protocol::engine::{MailboxReport, Request, RequestKind};
 
-use super::{ActorSlot, Running};
+use super::{ActorSlot, MailboxEntry, Running};
 use crate::runtime::actor::active::{ActiveActor, ActorHealth, Served};
 use crate::runtime::actor::costs::{MethodCost, Stopwatch};
 use crate::runtime::client::pending_replies::TICK;
@@ -20,12 +20,6 @@ use crate::runtime::inbox::messages::ToShard;
 
 /// A caller may wait for so long beyond its timeout, which is counted in ticks.
 const TIMEOUT_SLACK: Duration = TICK.saturating_mul(3);
-
-/// A request in the mailbox.
-pub(super) struct MailboxEntry {
-    pub(super) request: Request,
-    pub(super) since: Instant,
-}
 
 impl<G: GenServer> ActorSlot<G> {
     /// Puts a request into the mailbox. Returns whether the caller must have the queue run.

@@ -22,6 +22,7 @@ mod turns;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Instant;
 
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
@@ -33,7 +34,6 @@ use crate::protocol::engine::{CallAnswer, REQUEST_BYTES, Ran, Request};
 use crate::protocol::shard::{Cast, FinalSnapshot};
 use crate::util::panics::caught;
 
-use self::mailbox::MailboxEntry;
 use self::turns::{Left, Turns};
 use super::activation::Instance;
 use super::active::{ActiveActor, ActorHealth, Served};
@@ -61,6 +61,12 @@ pub(super) struct ActorSlot<G: GenServer> {
     /// The low bits of the client id of the latest direct call, until a request queues up behind
     /// it. The shard then needs them, so that it does not refuse a retry.
     direct_id: AtomicU64,
+}
+
+/// A request in the mailbox.
+struct MailboxEntry {
+    request: Request,
+    since: Instant,
 }
 
 /// A handler that is suspended at an `await`.
