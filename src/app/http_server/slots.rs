@@ -176,9 +176,16 @@ impl ConnectionTable {
     fn remove_victim(&mut self) -> Option<EvictionHandle> {
         let candidates = EVICTABLE.into_iter().filter_map(|rank| {
             let connections = &self.ranks[rank as usize];
-            let (number, _) = connections
-                .iter()
-                .find(|(_, handle)| rank != EvictionRank::Named || !handle.is_busy.load(Relaxed))?;
+            let is_idle = |(_, handle): &(_, &EvictionHandle)| !handle.is_busy.load(Relaxed);
+            let (number, _) = match rank {
+                EvictionRank::Named => connections.iter().find(is_idle),
+                // The caller of a first request is not known yet. The newer half needs its time.
+                _ => connections
+                    .iter()
+                    .take(connections.len() / 2)
+                    .find(is_idle)
+                    .or(connections.first_key_value()),
+            }?;
             let size = connections.len().min(self.slots / RESERVE_SHARE);
             Some((Reverse(size), rank as usize, *number))
         });

@@ -126,6 +126,18 @@ fn assert_open(site: &Site, streams: &mut [Response]) {
 }
 
 #[test]
+fn the_first_request_of_a_connection_outlives_the_idle_connections_of_another_user() {
+    let gate = Arc::<Gate>::default();
+    let site = bounded_site(32, &gate);
+    let call = request(Some("dan"), "GET /turnstile/a/pass");
+    let status = std::thread::spawn(move || call.send(site.addr).expect("a response").status);
+    wait_until("the handler runs", || gate.arrivals() == 1);
+    let _idle = Vec::from_iter((0..64).map(|_| idle_connection(&site, "ann")));
+    gate.open();
+    assert_eq!(status.join().expect("a status"), 200);
+}
+
+#[test]
 fn streams_outlive_the_idle_connections_of_named_users() {
     let site = bounded_site(16, &Arc::default());
     let _idle = Vec::from_iter((0..20).map(|user| idle_connection(&site, &user.to_string())));
