@@ -323,6 +323,7 @@ pub(crate) fn request_kind(request: &Request) -> RequestKind {
     match Operation::read(request.call()) {
         Some(Operation::Call { .. } | Operation::State) => request.kind,
         Some(Operation::Timer | Operation::Sends | Operation::Job(_)) => RequestKind::Stored,
+        Some(Operation::Version) => RequestKind::Follow,
         _ => RequestKind::Cast,
     }
 }

@@ -164,7 +164,7 @@ impl<G: GenServer> Server<G> {
         request.trace = Trace::of_caller();
         let call = || {
             let mut actor = self.clone();
-            actor.kind = RequestKind::Read;
+            actor.kind = RequestKind::Follow;
             let reply = async move { actor.encoded_reply(Ok((actor.key()?, request))).await };
             reply.boxed()
         };

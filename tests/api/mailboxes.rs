@@ -336,6 +336,20 @@ async fn a_timer_a_job_and_a_send_overtake_calls_which_keep_their_order_and_repl
 }
 
 #[tokio::test]
+async fn a_follower_gets_updates_while_the_mailbox_is_full_of_calls() -> Res {
+    let office = Office::start().await?;
+    let _calls = Vec::from_iter((1..=1_600).map(|mark| begun(office.hot(0).dawdle(mark, 3))));
+    let mut follower = office.hot(1).look().follow();
+    for _ in 0..2 {
+        timeout(WAIT_TIMEOUT, follower.next())
+            .await?
+            .ok_or("it has ended")??;
+    }
+    assert!(office.marks().await?.len() < 1_000);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_call_overtakes_a_flood_of_sends() -> Res {
     let office = Office::start().await?;
     let sender = |number: usize| office.cluster.node(1).actor::<Desk>(&number.to_string());

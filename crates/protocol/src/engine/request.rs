@@ -73,6 +73,9 @@ pub enum RequestKind {
     Cast,
     /// A timer, a send or the request of a job. It is never refused by time.
     Stored,
+    /// The read of a follower, or a watch request. Its node paces these, so it waits with stored
+    /// work, and is never refused by time. It is dropped once its caller has timed out.
+    Follow,
 }
 
 /// The two queues of a mailbox. Each keeps its order, and has a share of the actor's time.
@@ -80,7 +83,7 @@ pub enum RequestKind {
 pub enum MailboxQueue {
     /// Calls and casts.
     Calls,
-    /// Timers, sends and the requests of jobs.
+    /// Timers, sends, and the requests of jobs and of followers.
     Stored,
 }
 
@@ -147,7 +150,7 @@ impl Request {
     pub fn queue(&self) -> MailboxQueue {
         match self.kind {
             RequestKind::Call | RequestKind::Read | RequestKind::Cast => MailboxQueue::Calls,
-            RequestKind::Stored => MailboxQueue::Stored,
+            RequestKind::Stored | RequestKind::Follow => MailboxQueue::Stored,
         }
     }
 

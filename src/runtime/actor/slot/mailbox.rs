@@ -53,7 +53,8 @@ impl<G: GenServer> ActorSlot<G> {
             let timeout = Duration::from_millis(request.timeout_ms_or(node_timeout_ms).into());
             since.elapsed() > timeout + TIMEOUT_SLACK
         };
-        request.kind == RequestKind::Read && self.shard.call_timeout_ms().is_some_and(has_timed_out)
+        matches!(request.kind, RequestKind::Read | RequestKind::Follow)
+            && self.shard.call_timeout_ms().is_some_and(has_timed_out)
     }
 
     /// Runs the handler until it completes or first suspends, or queues it in the compute pool.

@@ -122,7 +122,8 @@ impl RequestIntake<'_> {
             return None;
         }
         // An older owner would not give stored work its own sequence of ids.
-        if request.kind == RequestKind::Stored && !request.is_forwarded() && !view.has_level(2) {
+        if request.queue() == MailboxQueue::Stored && !request.is_forwarded() && !view.has_level(2)
+        {
             request.kind = RequestKind::Cast;
         }
         let mut outside = self.unrouted.count(&key);
