@@ -250,6 +250,20 @@ async fn a_burst_that_fits_is_admitted_after_one_slow_call_and_despite_a_short_t
 }
 
 #[tokio::test]
+async fn the_retry_of_a_finished_call_overtakes_the_calls_that_would_evict_its_reply() -> Res {
+    let office = Office::start().await?;
+    let finished = || office.hot(0).work(SENT, 0).with_id("finished");
+    finished().await?;
+    office.block_after(&[30; 4]).await?;
+    let _calls = Vec::from_iter((0..50_u64).map(|id| begun(office.hot(0).work(1, 10).with_id(id))));
+    let retry = begun(finished());
+    office.hot(0).committed_state().await?;
+    office.gate.open();
+    assert_eq!(retry.await, Ok(SENT));
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_full_mailbox_refuses_no_retry_of_a_finished_running_or_queued_call() -> Res {
     let office = Office::start().await?;
     office.hot(0).work(SENT, 0).with_id("finished").await?;

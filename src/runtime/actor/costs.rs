@@ -15,9 +15,9 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::call::Operation;
 use crate::gen_server::GenServer;
-use crate::protocol::engine::Request;
+use crate::protocol::engine::{Request, SLOW_HANDLER};
 use crate::protocol::sends::SendRequest;
-use crate::protocol::shard::{SLOW_HANDLER, requests};
+use crate::protocol::shard::requests;
 use crate::trace::variants;
 use crate::util::sync::lock;
 

@@ -63,7 +63,7 @@ pub use input::{Input, Offloaded, Ran};
 pub use machine::Engine;
 pub use messages::{Copied, DelegatedReply, KeyVersion, Msg, Patch, Record, Report};
 pub use queues::activations::WorkLag;
-pub use queues::mailboxes::{MailboxReport, time_limit};
+pub use queues::mailboxes::{MailboxReport, SLOW_HANDLER, time_limit};
 pub use queues::pending::Origin;
 pub use replication::committed_read::{COMMITTED_READ, HISTORY_READ, history_reply};
 pub(super) use replication::patch::LARGE_BYTES;

@@ -91,7 +91,7 @@ pub use in_flight::WINDOW_FRAMES;
 pub use input::{Input, Leased};
 pub use schedule::{TIMERS_MAX, TimerChange};
 pub use settings::{Settings, TICK_MS};
-pub use shares::{MailboxShares, SLOW_HANDLER};
+pub use shares::MailboxShares;
 pub use watchers::WATCH_POLL_MS;
 pub use write_cost::PendingWrite;
 

@@ -11,10 +11,7 @@
 
 use std::time::Duration;
 
-use crate::engine::{MailboxQueue, MailboxReport};
-
-/// A handler is slow from this time on.
-pub const SLOW_HANDLER: Duration = Duration::from_millis(1);
+use crate::engine::{MailboxQueue, MailboxReport, SLOW_HANDLER};
 
 /// Quick handlers after slow ones are reported too, until they have replaced them in the estimate.
 /// Each so many microseconds of a slow handler earn one report, so a preemption costs few.

@@ -16,7 +16,7 @@ use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::Msg;
-use crate::engine::queues::mailboxes::{MailboxLoad, Mailboxes, time_limit};
+use crate::engine::queues::mailboxes::{MailboxLoad, Mailboxes, SLOW_HANDLER, time_limit};
 use crate::engine::queues::moves::Moves;
 use crate::engine::queues::pending::{Origin, PendingRequest, PendingRequests};
 use crate::engine::queues::unrouted::Unrouted;
@@ -56,7 +56,9 @@ struct MailboxAdmission<'a> {
     cx: &'a StepContext,
     own: &'a Own,
     load: Option<&'a MailboxLoad>,
-    /// The requests of the key that wait outside the mailbox, and count against its limit.
+    /// The requests that wait for the next owner, and will be ahead of a new one there.
+    deferred: usize,
+    /// These, and the replies that wait for a slow disk. All count against the limit.
     outside: usize,
     len_max: usize,
 }
@@ -126,7 +128,8 @@ impl RequestIntake<'_> {
         {
             request.kind = RequestKind::Cast;
         }
-        let mut outside = self.unrouted.count(&key);
+        let deferred = self.unrouted.count(&key);
+        let mut outside = deferred;
         if request.is_durable {
             outside += self.durable.slow_count(&key);
         }
@@ -138,6 +141,7 @@ impl RequestIntake<'_> {
                 cx: self.cx,
                 own,
                 load: self.mailboxes.get(&key),
+                deferred,
                 outside,
                 len_max,
             }
@@ -179,14 +183,21 @@ impl RequestIntake<'_> {
 impl MailboxAdmission<'_> {
     fn decide(&self, request: &Request) -> MailboxDecision {
         let len = self.own.running.len();
-        // Most requests fit even if both queues had that length, which saves counting them.
-        if self.fits(request, len, len) {
-            return MailboxDecision::Admit;
-        }
         let is_stored = |queued: &&Request| queued.queue() == MailboxQueue::Stored;
-        let stored = self.queued().filter(is_stored).count();
-        if self.fits(request, len - stored, stored) {
-            return MailboxDecision::Admit;
+        // Most requests fit even if both queues had that length, which saves counting them.
+        let fits = self.fits(request, len, len) || {
+            let stored = self.queued().filter(is_stored).count();
+            self.fits(request, len - stored, stored)
+        };
+        if fits {
+            // A retry must not lose its reply while it waits. Beside slow handlers, the lookup
+            // costs little.
+            let is_slow = |load: &MailboxLoad| load.time_behind(0, 0) >= SLOW_HANDLER;
+            let looks_up = request.once && self.load.is_some_and(is_slow);
+            return looks_up
+                .then(|| self.look_up(request))
+                .flatten()
+                .unwrap_or(MailboxDecision::Admit);
         }
         match self.look_up(request) {
             Some(decision) if len + self.outside < 2 * self.len_max => decision,
@@ -205,11 +216,12 @@ impl MailboxAdmission<'_> {
         let is_late = |load: &MailboxLoad| {
             let timeout_ms = self.cx.layout.view().call_timeout_ms();
             let limit = timeout_ms.and_then(|ms| time_limit(request, ms, load.is_overloaded()));
-            limit.is_some_and(|limit| load.time_behind(calls, stored) > limit)
+            limit.is_some_and(|limit| load.time_behind(calls + self.deferred, stored) > limit)
         };
         // The refusal of a retransmission would leave its outcome unknown.
-        let is_exempt =
-            ahead == 0 || request.again || self.cx.planted.has(Defect::LateCallAdmitted);
+        let is_exempt = ahead + self.deferred == 0
+            || request.again
+            || self.cx.planted.has(Defect::LateCallAdmitted);
         ahead + self.outside < self.len_max && (is_exempt || !self.load.is_some_and(is_late))
     }
 
@@ -224,15 +236,22 @@ impl MailboxAdmission<'_> {
             .and_then(|[_, window, _]| codec::read::<DedupWindow>(window).ok())
             .unwrap_or_default();
         let known = window.lookup(ids, planted);
-        if ids.once.is_none() {
+        let Some(once) = ids.once.map(<[u8; 16]>::from) else {
             // A retransmission may have overtaken this request, and left no reply in the cache.
             return (known != DedupResult::New).then_some(MailboxDecision::Admit);
-        }
-        if matches!(known, DedupResult::Replied(_)) || window.has_failed(ids).is_some() {
+        };
+        let is_finished = match known {
+            DedupResult::New => false,
+            DedupResult::Replied(_) => true,
+            DedupResult::Forgotten => window.has_failed(ids).is_some(),
+        };
+        if is_finished {
             return Some(MailboxDecision::AdmitDuplicate);
         }
         let is_pending = self.load.is_some_and(|load| load.has_direct(request))
-            || self.queued().any(|queued| queued.ids().once == ids.once);
+            || self
+                .queued()
+                .any(|queued| queued.once && queued.payload.first_chunk() == Some(&once));
         is_pending.then_some(MailboxDecision::Admit)
     }
 
@@ -249,6 +268,7 @@ mod tests {
 
     use super::*;
     use crate::dedup::DEDUP_WINDOW_LEN;
+    use crate::defect::breaks;
     use crate::engine::tests::*;
     use crate::engine::{Effect, Engine, MailboxReport, Ran};
     use crate::snapshot::Snapshot;
@@ -276,6 +296,25 @@ mod tests {
             kind,
             ..Request::default()
         }
+    }
+
+    #[test]
+    fn a_leaving_owner_counts_the_calls_that_wait_for_the_next_one() {
+        breaks(Defect::LateCallAdmitted, |planted| {
+            let mut shard = busy_owner(2);
+            shard.engine.plant(planted);
+            shard.step(crate::engine::Input::Quiesce);
+            let mut is_refused = |token: u64| {
+                let request = Request {
+                    timeout_ms: 5_000,
+                    ..request(token.into())
+                };
+                let answer = CallAnswer::Refused;
+                let effects = shard.hear("c@h", shard.forward(token, request));
+                sent_to("c@h", &effects) == [&Msg::Reply { token, answer }]
+            };
+            (2..10).find(|token| is_refused(*token)) == Some(5)
+        });
     }
 
     #[test]

@@ -16,6 +16,9 @@ use std::time::Duration;
 use crate::engine::request::{MailboxQueue, Request, RequestKind};
 use crate::types::Key;
 
+/// A handler is slow from this time on.
+pub const SLOW_HANDLER: Duration = Duration::from_millis(1);
+
 /// For how many ticks the times of an idle actor count, and a refusal marks an actor as overloaded.
 const RECENT_TICKS: u64 = 100;
 
