@@ -96,7 +96,7 @@ enum End {
     Unknown,
 }
 
-/// What one node has seen of a cell. All times are in seconds.
+/// The measurements of a cell on one node. All times are in seconds.
 #[derive(Default, Serialize, Deserialize)]
 struct Seen {
     offered: usize,

@@ -1,4 +1,4 @@
-//! What a mailbox admits, refuses and drops when its actor is slow, and in which order it runs.
+//! Tests which requests the mailbox of a slow actor admits, refuses and drops, and their order.
 
 use std::sync::Arc;
 use std::time::Duration;

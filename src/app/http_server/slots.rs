@@ -39,12 +39,12 @@ pub(super) struct ConnectionSlots {
 /// reuses it for other clients.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum EvictionRank {
-    /// It is new, anonymous, or beyond the share of its caller.
+    /// The connection is new, anonymous, or beyond the share of its caller.
     Plain,
-    /// It has a named caller, and no stream.
+    /// The connection has a named caller, and no stream.
     Named,
     AnonymousStream,
-    /// It has presented the token, or is a WebSocket or the stream of a named caller.
+    /// The connection has presented the token, or is a WebSocket or the stream of a named caller.
     Exempt,
 }
 

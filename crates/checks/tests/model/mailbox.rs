@@ -44,7 +44,7 @@ struct Client(Place, RequestKind, Option<u8>);
 
 #[derive(Clone, Copy, Debug)]
 struct Scenario {
-    /// They ask in this order. The index of a client is its token, and its call.
+    /// The clients ask in this order. The index of a client is its token, and its call.
     clients: &'static [Client],
     /// Each happens at most once.
     faults: &'static [Action],
@@ -106,7 +106,7 @@ impl Scenario {
         one == other || id(one).is_some() && id(one) == id(other)
     }
 
-    /// Those of the clients that share a queue with `client`.
+    /// Selects the clients that share a queue with `client`.
     fn in_queue_of(&self, client: u8, clients: &[u8]) -> impl Iterator<Item = u8> {
         let is_stored = |client: u8| self.clients[usize::from(client)].1 == Stored;
         let clients = clients.iter().copied();

@@ -64,12 +64,12 @@ pub struct Request {
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
 pub enum RequestKind {
-    /// It is refused if it cannot be answered in time.
+    /// A call is refused if it cannot be answered in time.
     #[default]
     Call,
-    /// It is refused like a call, and dropped once its caller has timed out.
+    /// A read is refused like a call, and dropped once its caller has timed out.
     Read,
-    /// It is never refused by time, and keeps its order with calls.
+    /// A cast is never refused by time, and keeps its order with calls.
     Cast,
     /// A timer, a send or the request of a job. It is never refused by time.
     Stored,

@@ -47,7 +47,7 @@ const DEVIATIONS: f64 = 2.5;
 /// The share of stored work is a moving average over so many ticks, which take so long.
 const SHARE_PERIOD: (u32, Duration) = (20, Duration::from_secs(2));
 
-/// What an actor tells its shard about its mailbox.
+/// A report from an actor to its shard, about the times and the order of its requests.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum MailboxReport {
     /// A request of this queue has occupied the actor for so long.
@@ -82,7 +82,7 @@ pub fn time_limit(
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Mailboxes(BTreeMap<Key, MailboxLoad>);
 
-/// What a shard knows about the mailbox of one actor.
+/// The recent handler times and refusals of one actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct MailboxLoad {
     calls: HandlerTimes,
