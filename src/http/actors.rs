@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 
 use super::body::BodyReader;
 use super::events::{self, EventView};
-use super::exposed::{Address, ExposedTypes, StateRead};
+use super::exposed::{Address, Exposed, ExposedTypes, StateRead};
 use super::idempotency::{REUSED, id_of, key_reused};
 use super::json;
 use super::live::{self, LiveValue};
@@ -176,7 +176,7 @@ impl ActorsApi {
         (kind, key): (&str, &str),
         is_committed: bool,
     ) -> Result<Response, Problem> {
-        let exposed = self.types.get(kind)?;
+        let exposed = self.exposed(kind, None)?;
         let _memory = self.admit_state_read().await?;
         let read = match is_committed {
             true => StateRead::Committed,
@@ -192,7 +192,8 @@ impl ActorsApi {
         headers: &HeaderMap,
         body: Body,
     ) -> Result<Response, Problem> {
-        let (exposed, id) = (self.types.get(kind)?, id_of(headers)?);
+        let id = id_of(headers)?;
+        let exposed = self.exposed(kind, id)?;
         let (call, mut memory) = self.bodies.read(headers, body).await?;
         let reply = exposed.call(self.at(key, id), call, Privilege::Client)?;
         memory.release_values();
@@ -228,14 +229,14 @@ impl ActorsApi {
     ) -> Result<Response, Problem> {
         // A client that has used this id for a call must not get the reply of that call.
         let id = id.map(|id| CallId::from(("delete", id)));
-        match self.types.get(kind)?.delete(self.at(key, id)).await? {
+        match self.exposed(kind, id)?.delete(self.at(key, id)).await? {
             true => Ok(StatusCode::NO_CONTENT.into_response()),
             false => Err(no_actor(kind, key)),
         }
     }
 
     pub(super) async fn list(&self, kind: &str, wanted: &ListQuery) -> Result<Response, Problem> {
-        let exposed = self.types.get(kind)?;
+        let exposed = self.exposed(kind, None)?;
         let limit = wanted.limit.unwrap_or(PAGE);
         if !(1..=PAGE_MAX).contains(&limit) {
             return Err(Problem::bad(format_args!(
@@ -266,7 +267,7 @@ impl ActorsApi {
     ) -> Result<Response, Problem> {
         // Read once first, so that a bad name or a node that does not serve gets an error status. A
         // stream cannot change its status later.
-        let exposed = self.types.get(kind)?;
+        let exposed = self.exposed(kind, None)?;
         let _memory = self.admit_state_read().await?;
         exposed.state(self.at(key, None), StateRead::Queued).await?;
         let follower = Follower {
@@ -302,6 +303,14 @@ impl ActorsApi {
         }
     }
 
+    /// The type of this name, for a request with that id.
+    fn exposed(&self, kind: &str, id: Option<CallId>) -> Result<&dyn Exposed, Problem> {
+        match self.types.get(kind) {
+            Err(_) if self.node.lacks_type_of_peer(kind) => Err(Problem::of_other_release(id)),
+            found => found,
+        }
+    }
+
     async fn admit_state_read(&self) -> Result<impl Send + use<>, Problem> {
         let memory = self.node.admit_state_read().await;
         memory.map_err(|_| {
@@ -325,7 +334,7 @@ async fn read(
     of: ActorPath,
     query: Result<Query<ReadQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    s.types.get(&of.server_type)?;
+    s.exposed(&of.server_type, None)?;
     let Query(ReadQuery { committed }) = query.map_err(Problem::bad)?;
     s.read((&of.server_type, &of.server_key), committed).await
 }
@@ -346,7 +355,8 @@ async fn cast(
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Problem> {
-    let (exposed, id) = (s.types.get(&of.server_type)?, id_of(&headers)?);
+    let id = id_of(&headers)?;
+    let exposed = s.exposed(&of.server_type, id)?;
     let (call, _memory) = s.bodies.read(&headers, body).await?;
     exposed.cast(s.at(&of.server_key, id), call)?;
     Ok(StatusCode::ACCEPTED)
@@ -367,7 +377,7 @@ async fn list(
     query: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let kind = parameters(path)?.server_type;
-    s.types.get(&kind)?; // an unknown type is the first error
+    s.exposed(&kind, None)?; // an unknown type is the first error
     s.list(&kind, &query.map_err(Problem::bad)?.0).await
 }
 
@@ -376,7 +386,7 @@ async fn count(
     path: Result<Path<TypePath>, PathRejection>,
     query: Result<Query<CountQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let exposed = s.types.get(&parameters(path)?.server_type)?;
+    let exposed = s.exposed(&parameters(path)?.server_type, None)?;
     let names = exposed.names(&s.node, &query.map_err(Problem::bad)?.prefix);
     let count = s
         .with_list_permit(async { Ok(names.count().await?) })
@@ -390,7 +400,7 @@ async fn places(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let exposed = s.types.get(&parameters(path)?.server_type)?;
+    let exposed = s.exposed(&parameters(path)?.server_type, None)?;
     let (keys, _memory) = s.bodies.read(&headers, body).await?;
     let keys: Vec<String> = untyped::convert(&keys)
         .map_err(|why| Problem::bad(format_args!("the body is not an array of keys: {why}")))?;
@@ -417,13 +427,13 @@ async fn changes(State(s): ApiState, of: ActorPath) -> Result<Response, Problem>
 
 async fn follow(State(s): ApiState, of: ActorPath, request: Parts) -> Result<Response, Problem> {
     let permit = s.stream_permit(None)?;
-    let exposed = s.types.get(&of.server_type)?;
+    let exposed = s.exposed(&of.server_type, None)?;
     let events = exposed.events(s.at(&of.server_key, None));
     events::follow(&s.node, events, EventView::all(), &request, permit).await
 }
 
 async fn history(State(s): ApiState, of: ActorPath, uri: Uri) -> Result<Response, Problem> {
-    let exposed = s.types.get(&of.server_type)?;
+    let exposed = s.exposed(&of.server_type, None)?;
     let events = exposed.events(s.at(&of.server_key, None));
     events::page(events, EventView::all(), &uri).await
 }

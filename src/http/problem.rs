@@ -115,6 +115,22 @@ impl Problem {
         self
     }
 
+    /// Says that an earlier try of this request may have been applied.
+    pub(super) fn with_unknown_outcome(self) -> Self {
+        let outcome = Outcome::Unknown;
+        Self { outcome, ..self }
+    }
+
+    /// A request for a type or a method that only another release may have. With an id, it may be
+    /// the retry of a call that has run through a node of that release.
+    pub(super) fn of_other_release(id: Option<CallId>) -> Self {
+        let problem = Self::from(CallError::NotHosted);
+        match id {
+            Some(_) => problem.with_unknown_outcome(),
+            None => problem,
+        }
+    }
+
     /// Tells the reader of a history where to resume.
     pub(super) fn resume_after(self, position: Position) -> Self {
         let resume = Some(position);

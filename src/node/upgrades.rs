@@ -31,6 +31,24 @@ impl Node {
         list(&self.shared)
     }
 
+    /// Whether the members have different releases of this actor type.
+    #[doc(hidden)]
+    pub fn has_mixed_releases(&self, actor_type: &str) -> bool {
+        let conditions = self.shared.members.conditions();
+        conditions.mixed.contains(&ActorKind::of(actor_type))
+    }
+
+    /// Whether this node lacks an actor type that another release of its program seems to have. A
+    /// member that shares no type with this node has another role, so it does not count.
+    #[doc(hidden)]
+    pub fn lacks_type_of_peer(&self, actor_type: &str) -> bool {
+        let hosts = self.view().hosts;
+        let is_here = |nodes: &&Vec<_>| nodes.contains(self.name());
+        let mut peers = hosts.values().filter(is_here).flatten();
+        let elsewhere = hosts.get(actor_type).filter(|nodes| !is_here(nodes));
+        elsewhere.is_some_and(|nodes| peers.any(|peer| nodes.contains(peer)))
+    }
+
     /// Discards an item of an actor. Returns false if it has no such item.
     pub(super) async fn discard(&self, item: UnreadableItem) -> Result<bool, CallError> {
         let (items, key) = (&self.shared.this_node.unreadable, item.key.borrowed());

@@ -10,8 +10,10 @@ use axum::extract::Query;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
+use statekeeper::Node;
 
 use super::super::actors::{KEY_IN_QUERY, ListQuery, key_in_query, not_utf8};
+use super::super::idempotency::id_of;
 use super::super::problem::{Problem, accepts_events};
 use super::super::shares::ShareHolder;
 use super::access::Action;
@@ -43,7 +45,11 @@ pub(super) enum TypedOperation<'a> {
 }
 
 impl<'a> Endpoint<'a> {
-    pub(super) fn of(types: &'a TypeTable, request: &'a Parts) -> Result<Self, Problem> {
+    pub(super) fn of(
+        node: &Node,
+        types: &'a TypeTable,
+        request: &'a Parts,
+    ) -> Result<Self, Problem> {
         let mut segments = request.uri.path().split('/').skip(1);
         let mut next = || {
             let decoded = segments
@@ -52,8 +58,14 @@ impl<'a> Endpoint<'a> {
             decoded.transpose().map_err(|_| not_utf8())
         };
         let (kind, key, tail) = (next()?, next()?, [next()?, next()?, next()?]);
-        let found = types.get_key_value(kind.as_deref().unwrap_or_default());
-        let (kind, routes) = found.ok_or_else(no_route)?;
+        // The request is not authorized, so no actor may be asked whether it has seen the id.
+        let of_other_release = || Problem::of_other_release(id_of(&request.headers).ok().flatten());
+        let kind = kind.as_deref().unwrap_or_default();
+        let (kind, routes) = match types.get_key_value(kind) {
+            Some(found) => found,
+            None if node.lacks_type_of_peer(kind) => return Err(of_other_release()),
+            None => return Err(no_route()),
+        };
         // The operations at this path, by their HTTP methods.
         let (mut get, mut post, mut delete) = (None, None, None);
         match (key.as_deref(), tail.each_ref().map(Option::as_deref)) {
@@ -74,6 +86,10 @@ impl<'a> Endpoint<'a> {
             }
             (_, [Some(name), None, _]) => {
                 let method = routes.methods().find(|it| it.name == name);
+                // A private method gets the same response as a name that no release has.
+                if method.is_none() && node.has_mixed_releases(kind) {
+                    return Err(of_other_release());
+                }
                 get = method.filter(|it| it.is_read).map(|read| {
                     match accepts_events(&request.headers) {
                         true => TypedOperation::Follow(read),

@@ -63,7 +63,7 @@ impl ApiResponder for TypedResponder {
         let request = Arc::new(request);
         let mut admitted = None;
         let response = async {
-            let endpoint = Endpoint::of(&self.types, &request)?;
+            let endpoint = Endpoint::of(self.node(), &self.types, &request)?;
             let grant = self.authorize(&endpoint, &request).await?;
             let caller = grant.share_holder();
             admitted = (self.privilege(&grant) == Privilege::Client).then_some(Admitted { caller });
