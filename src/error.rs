@@ -5,7 +5,10 @@ use std::io;
 use std::path::PathBuf;
 
 use crate::log::unlinked;
+use crate::protocol::blob::VALUE_BYTES_MAX;
+use crate::protocol::history::EVENT_BYTES_MAX;
 use crate::protocol::membership::CommandFailure;
+use crate::protocol::snapshot::BACKUP_BYTES_MAX;
 use crate::protocol::types::NodeName;
 
 /// Why a node could not start. Nothing was left behind.
@@ -449,6 +452,7 @@ impl CallError {
     /// | status | when | the client or the load balancer |
     /// | --- | --- | --- |
     /// | 400 | the key is invalid | changes the request |
+    /// | 413 | the call, or what its handler stores, sends or replies, is too large | sends less |
     /// | 500 | the handler failed or crashed, or a value cannot be deserialized | does not retry |
     /// | 503 | not done, and [temporary](Self::is_temporary) | retries on any node, with the same id |
     /// | 504 | the outcome is unknown | retries with the same id |
@@ -458,11 +462,28 @@ impl CallError {
     pub fn http_status(&self) -> u16 {
         match self {
             Self::Key(_) => 400,
+            Self::Codec(reason) | Self::Failed(reason) if is_size_limit(reason) => 413,
             _ if self.outcome() == Outcome::Unknown => 504,
             _ if self.is_temporary() => 503,
             _ => 500,
         }
     }
+}
+
+/// Whether a call has failed at one of this crate's size limits. A failure travels as text, also
+/// from the nodes of earlier releases, so these texts must not change. Only the end is compared,
+/// since a key or a handler's own context may come first.
+fn is_size_limit(reason: &str) -> bool {
+    let endings: [&str; 7] = [
+        &format!(" bytes, and the limit is {VALUE_BYTES_MAX}"),
+        &format!(" bytes, and the limit is {BACKUP_BYTES_MAX}"),
+        &format!(" bytes, and the limit is {EVENT_BYTES_MAX}; split it"),
+        " bytes; emit the rest in a later call",
+        "; send a key in place of the data",
+        " an outbox holds; send the rest in a later call",
+        "; let a job fetch its data with a call",
+    ];
+    endings.iter().any(|ending| reason.ends_with(ending))
 }
 
 /// Names the nodes whose data may be lost. Without names, the actor is damaged, or only other nodes

@@ -31,13 +31,15 @@ pub(super) struct Problem {
     detail: String,
     outcome: Outcome,
     /// The position after which a history has events again.
-    resume: Option<Position>,
+    resume: Option<Box<Position>>,
     /// The `Err` of a method.
     refusal: Option<Box<RawValue>>,
     /// The HTTP methods of the path, unless a router adds them.
     allowed: Option<Box<HeaderValue>>,
     /// The limit that has refused the request, for the log.
     limit: Option<&'static str>,
+    /// The error of the call, if one has failed.
+    cause: Option<Box<CallError>>,
 }
 
 impl Problem {
@@ -52,6 +54,7 @@ impl Problem {
             refusal: None,
             allowed: None,
             limit: None,
+            cause: None,
         }
     }
 
@@ -89,6 +92,10 @@ impl Problem {
         }
         let detail = match (self.status.as_u16(), self.outcome) {
             _ if self.refusal.is_some() => return self,
+            (413, _) if self.cause.is_some() => {
+                http_stats::log_failure(path, &self.detail);
+                "the request, or what it would store or return, is too large; this try has changed nothing"
+            }
             (429, _) => "there are too many requests; try again in a second",
             (500, Outcome::Done) => {
                 "the request was executed, but its reply is lost; do not repeat it"
@@ -109,7 +116,7 @@ impl Problem {
     /// Adds the advice for a call with that id. An actor remembers the failure of a handler under
     /// the id, so a retry would only get it again.
     pub(super) fn with_advice_for(mut self, id: Option<CallId>) -> Self {
-        if id.is_some() && matches!(self.code, "failed" | "crashed") {
+        if id.is_some() && matches!(self.code, "failed" | "crashed" | "too_large") {
             self.detail += "; a new attempt needs a new Idempotency-Key";
         }
         self
@@ -133,7 +140,7 @@ impl Problem {
 
     /// Tells the reader of a history where to resume.
     pub(super) fn resume_after(self, position: Position) -> Self {
-        let resume = Some(position);
+        let resume = Some(Box::new(position));
         Self { resume, ..self }
     }
 
@@ -180,7 +187,6 @@ impl Problem {
 
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
-        let code = untyped::code(&error);
         let advice = match error {
             CallError::Unknown { .. } | CallError::Lost => " (the header Idempotency-Key)",
             // An actor that no longer remembers the value of a refusal replies only with this word.
@@ -193,8 +199,13 @@ impl From<CallError> for Problem {
             _ => "",
         };
         let status = StatusCode::from_u16(error.http_status()).expect("it is a status");
+        let code = match status {
+            StatusCode::PAYLOAD_TOO_LARGE => "too_large",
+            _ => untyped::code(&error),
+        };
         Self {
             outcome: error.outcome(),
+            cause: Some(Box::new(error.clone())),
             ..Self::new(status, code, format_args!("{error}{advice}"))
         }
     }
@@ -251,7 +262,7 @@ impl Problem {
             code: self.code,
             detail: &self.detail,
             outcome: untyped::word(self.outcome),
-            resume: self.resume,
+            resume: self.resume.as_deref().copied(),
             refusal: self.refusal.as_deref(),
         };
         json::line(&details).expect("JSON has texts and numbers")
