@@ -66,3 +66,11 @@ pub(super) fn key_reused() -> Problem {
                   that first call may have counted; check its effect, and send this one with a new key";
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "key_reused", detail)
 }
+
+/// Anonymous clients share their keys, so this may be a retry or the call of another client. The
+/// response reveals nothing about the first call.
+pub(super) fn anonymous_key_reused() -> Problem {
+    let detail = "an earlier request had this Idempotency-Key, and may have been applied; \
+                  this try was not executed, and an anonymous client gets no stored reply; check the effect with a read";
+    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "key_reused", detail).with_unknown_outcome()
+}

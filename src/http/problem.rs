@@ -122,6 +122,17 @@ impl Problem {
         self
     }
 
+    /// Whether the actor knows the id of the call, but has evicted the first reply.
+    pub(super) fn is_reply_evicted(&self) -> bool {
+        match self.cause.as_deref() {
+            Some(CallError::Answer(reason)) => reason == "the actor keeps only its latest answers",
+            Some(CallError::Failed(reason)) => {
+                reason == "the reason is forgotten, many calls came since"
+            }
+            _ => false,
+        }
+    }
+
     /// Says that an earlier try of this request may have been applied.
     pub(super) fn with_unknown_outcome(self) -> Self {
         let outcome = Outcome::Unknown;

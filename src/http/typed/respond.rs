@@ -21,7 +21,7 @@ use super::super::actors::{ActorsApi, ReadQuery};
 use super::super::events::RECONNECT_DELAY;
 use super::super::exposed::Address;
 use super::super::guard::{self, Admitted, RequestLimits};
-use super::super::idempotency::{id_of, key_reused};
+use super::super::idempotency::{anonymous_key_reused, id_of, key_reused};
 use super::super::live;
 use super::super::problem::{Problem, json_response};
 use super::super::service::ApiResponder;
@@ -224,8 +224,9 @@ impl TypedResponder {
         let reply = self.actors.types.get(endpoint.kind)?.call(at, call, by)?;
         memory.release_values();
         let (reply, is_reused) = reply.await;
-        if is_reused && by == Privilege::Anonymous {
-            return Err(key_reused());
+        let is_evicted = || id.is_some() && reply.as_ref().is_err_and(Problem::is_reply_evicted);
+        if by == Privilege::Anonymous && (is_reused || is_evicted()) {
+            return Err(anonymous_key_reused());
         }
         let response = reply.and_then(|reply| match (method.respond)(&reply) {
             Ok(json) => json.map(json_response),

@@ -235,7 +235,7 @@ fn an_anonymous_call_runs_once_and_gets_no_stored_reply() {
     let deposit = request(None, r#"POST /wallet/a/deposit {"cents":5}"#);
     let with_key = |key| site.answer(&deposit.clone().header("idempotency-key", key));
     assert_eq!(with_key("7"), (200, json!(5)));
-    problem(with_key("7"), (422, "key_reused", "not_done"));
+    problem(with_key("7"), (422, "key_reused", "unknown"));
     assert_eq!(with_key("8"), (200, json!(10)));
     let delete = request(None, "DELETE /wallet/a").header("idempotency-key", "7");
     assert_eq!([(); 2].map(|()| site.send(&delete).status), [204, 404]);
