@@ -73,15 +73,17 @@ impl BodyReader {
         headers: &HeaderMap,
         body: Body,
     ) -> Result<(Value, BodyReservation<'_>), Problem> {
-        let (value, reservation) = self.read_plain(headers, body).await?;
+        let (value, reservation) = self.read_plain(headers, body, b"").await?;
         Ok((json::original(value).map_err(Problem::bad)?, reservation))
     }
 
-    /// Like [`read`](Self::read), for JSON in which `$bytes` and the like have no meaning.
+    /// Like [`read`](Self::read), for JSON in which `$bytes` and the like have no meaning. An empty
+    /// body is read as `if_empty`. It needs the content type too, or any site could send it.
     pub(super) async fn read_plain(
         &self,
         headers: &HeaderMap,
         body: Body,
+        if_empty: &[u8],
     ) -> Result<(Value, BodyReservation<'_>), Problem> {
         check_type(headers)?;
         // Check the announced length first, so that a client with `Expect` need not send the body.
@@ -101,7 +103,12 @@ impl BodyReader {
             _of_text: of_text,
             of_values,
         };
-        Ok((parse(headers, &bytes)?, reservation))
+        let bytes = if bytes.is_empty() {
+            if_empty
+        } else {
+            &bytes[..]
+        };
+        Ok((parse(headers, bytes)?, reservation))
     }
 
     async fn bytes_of<'a>(
@@ -180,6 +187,8 @@ fn check_type(headers: &HeaderMap) -> Result<(), Problem> {
     let kind = kind.and_then(|kind| kind.split(';').next());
     let kind = kind.unwrap_or_default().trim().to_ascii_lowercase();
     let subtype = kind.strip_prefix("application/");
+    // The Fetch standard lets a browser send this report to another site without a preflight.
+    let subtype = subtype.filter(|subtype| *subtype != "expect-ct-report+json");
     if subtype.is_some_and(|it| it == "json" || it.ends_with("+json")) {
         return Ok(());
     }
@@ -216,7 +225,7 @@ mod tests {
         let reader = BodyReader::new(&node);
         let json = "application/json".parse().expect("a header");
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
-        let read = |text: String| Box::pin(reader.read_plain(&headers, text.into()));
+        let read = |text: String| Box::pin(reader.read_plain(&headers, text.into(), b""));
         let zeros = "0,".repeat(1_000);
         let all = reader.for_values.try_acquire_many(PERMITS as u32);
         assert!(read(format!(r#"["\"{zeros}"]"#)).await.is_ok());

@@ -141,10 +141,16 @@ impl<'a> Endpoint<'a> {
     }
 }
 
-/// Takes the operation for this HTTP method, from those for `GET`, `POST` and `DELETE`.
+/// Takes the operation for this HTTP method, from those for `GET`, `POST` and `DELETE`. A `HEAD`
+/// is a `GET` whose body the web server drops.
 fn choose<T>(method: &Method, mut operations: [Option<T>; 3]) -> Result<T, Problem> {
-    const METHODS: [&str; 3] = ["GET", "POST", "DELETE"];
-    let at = METHODS.iter().position(|it| *it == method.as_str());
+    const METHODS: [&str; 3] = ["GET, HEAD", "POST", "DELETE"];
+    let at = match *method {
+        Method::GET | Method::HEAD => Some(0),
+        Method::POST => Some(1),
+        Method::DELETE => Some(2),
+        _ => None,
+    };
     at.and_then(|at| operations[at].take()).ok_or_else(|| {
         let allowed = METHODS.iter().zip(&operations).filter(|it| it.1.is_some());
         match Vec::from_iter(allowed.map(|it| *it.0)).join(", ") {

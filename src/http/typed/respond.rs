@@ -99,6 +99,11 @@ impl TypedResponder {
             }
             action => matches!(action, Action::Read(_)),
         };
+        // A `HEAD` gets the headers of a stream, but its user never counts as connected.
+        if request.method == Method::HEAD {
+            grant.stream_time = Duration::ZERO;
+            grant.while_open = None;
+        }
         Ok(grant)
     }
 
@@ -197,7 +202,7 @@ impl TypedResponder {
         request: &Parts,
         body: Body,
     ) -> Result<Response, Problem> {
-        let (id, (arguments, mut memory)) = match request.method == Method::GET {
+        let (id, (arguments, mut memory)) = match request.method != Method::POST {
             true => (
                 None,
                 (arguments_in_query(endpoint, request)?, Default::default()),
@@ -206,7 +211,7 @@ impl TypedResponder {
                 scoped_id(grant, request)?,
                 self.actors
                     .bodies
-                    .read_plain(&request.headers, body)
+                    .read_plain(&request.headers, body, b"{}")
                     .await?,
             ),
         };

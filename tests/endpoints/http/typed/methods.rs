@@ -90,9 +90,12 @@ fn a_bad_request_says_what_is_wrong_and_creates_nothing() {
     };
     assert_eq!(
         allowed("PUT /wallet/a/balance").as_deref(),
-        Some("GET, POST")
+        Some("GET, HEAD, POST")
     );
-    assert_eq!(allowed("POST /wallet/a").as_deref(), Some("GET, DELETE"));
+    assert_eq!(
+        allowed("POST /wallet/a").as_deref(),
+        Some("GET, HEAD, DELETE")
+    );
 }
 
 #[test]
