@@ -90,6 +90,7 @@ pub use events::{event_stream, mapped_event_stream};
 #[doc(hidden)]
 pub use guard::Admitted;
 pub use idempotency::IdempotencyKey;
+pub use problem::RefusalResponse;
 #[doc(hidden)]
 pub use problem::{problem_for_users, starting};
 #[doc(hidden)]

@@ -11,9 +11,9 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use axum::response::{IntoResponse, Response, sse};
 use serde::Serialize;
-use serde_json::value::RawValue;
+use serde_json::value::{RawValue, to_raw_value};
 use statekeeper::untyped::{self, Unanswered};
-use statekeeper::{CallError, CallId, Outcome, Position, http_stats};
+use statekeeper::{CallError, CallId, Outcome, Position, Refusal, http_stats};
 
 use super::json;
 
@@ -295,6 +295,30 @@ impl IntoResponse for Problem {
         let value = HeaderValue::from_static(header.1);
         response.headers_mut().insert(header.0, value);
         response
+    }
+}
+
+/// A refusal as a response of axum 0.8, for your own routes. It has the status and the problem
+/// details that the [typed API](statekeeper::guide::typed_api#refusals) responds with. Its outcome
+/// is `not_done`, so do not use it for an `Err` whose handler has kept its changes.
+///
+/// ```
+/// # use statekeeper::{CallError, http::RefusalResponse};
+/// # async fn withdraw() -> Result<Result<u64, String>, CallError> { Ok(Ok(0)) }
+/// async fn route() -> axum::response::Result<String> {
+///     let balance = withdraw().await?.map_err(RefusalResponse)?;
+///     Ok(balance.to_string())
+/// }
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RefusalResponse<E>(pub E);
+
+impl<E: Refusal> IntoResponse for RefusalResponse<E> {
+    fn into_response(self) -> Response {
+        match to_raw_value(&self.0) {
+            Ok(json) => Problem::refused(self.0.http_status(), json, true).into_response(),
+            Err(error) => problem_for_users(CallError::Codec(format!("a refusal: {error}"))),
+        }
     }
 }
 
