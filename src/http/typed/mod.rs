@@ -23,6 +23,7 @@ mod types;
 
 use std::fmt;
 
+use axum::http::HeaderValue;
 use statekeeper::{ActorType, GenServer, History, Node};
 
 use self::access::{Access, Denial, Grant};
@@ -72,6 +73,7 @@ pub struct TypedApi {
     path: String,
     types: TypeTable,
     policy: AccessPolicy,
+    challenge: Option<HeaderValue>,
     limits: ApiLimits,
     refuses_reused_keys: bool,
     #[cfg(feature = "openapi")]
@@ -86,6 +88,7 @@ impl TypedApi {
             path: path.trim_end_matches('/').to_owned(),
             types: TypeTable::new(),
             policy: AccessPolicy::Nothing,
+            challenge: None,
             limits: ApiLimits::default(),
             refuses_reused_keys: false,
             #[cfg(feature = "openapi")]
@@ -140,6 +143,14 @@ impl TypedApi {
     /// do not expire.
     pub fn allow_all(mut self) -> Self {
         self.policy = AccessPolicy::Everything;
+        self
+    }
+
+    /// Sets the header `WWW-Authenticate` of each response with the status 401, for users who sign
+    /// in by another scheme than the default, `Bearer`.
+    #[doc(alias = "WWW-Authenticate")]
+    pub fn challenge(mut self, challenge: HeaderValue) -> Self {
+        self.challenge = Some(challenge);
         self
     }
 
@@ -215,6 +226,7 @@ impl TypedApi {
             actors: ActorsApi::new(node, exposed, &self.limits, self.refuses_reused_keys),
             types: self.types,
             policy: self.policy,
+            challenge: self.challenge,
             authorizations: self.limits.requests(node),
             limits: RequestLimits::new(node, &self.limits),
         })

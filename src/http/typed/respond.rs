@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Query, Request};
+use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
@@ -48,6 +49,8 @@ pub(super) struct TypedResponder {
     pub(super) actors: Arc<ActorsApi>,
     pub(super) types: TypeTable,
     pub(super) policy: AccessPolicy,
+    /// Replaces the default value of `WWW-Authenticate`.
+    pub(super) challenge: Option<HeaderValue>,
     pub(super) limits: RequestLimits,
     /// The limit on the authorization functions that run at once.
     pub(super) authorizations: SharedLimit,
@@ -73,7 +76,15 @@ impl ApiResponder for TypedResponder {
         let response = response
             .await
             .map_err(|it| it.concealed_at(request.uri.path()));
-        guard::protected(response.into_response(), admitted)
+        let mut response = response.into_response();
+        if let Some(challenge) = &self.challenge
+            && response.status() == StatusCode::UNAUTHORIZED
+        {
+            response
+                .headers_mut()
+                .insert(WWW_AUTHENTICATE, challenge.clone());
+        }
+        guard::protected(response, admitted)
     }
 }
 
