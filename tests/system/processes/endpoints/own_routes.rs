@@ -8,6 +8,7 @@ use std::sync::{Arc, mpsc};
 
 use axum::Router;
 use axum::extract::ws::{WebSocket, WebSocketUpgrade};
+use axum::http::HeaderMap;
 use axum::response::Html;
 use axum::response::sse::{Event, Sse};
 use axum::routing::{get, post};
@@ -61,13 +62,18 @@ impl Application {
             Sse::new(stream::iter([first]).chain(stream::pending()))
         };
         let report = async move |text: String| report.send(text).unwrap_or_default();
+        let forwarded_for = async |headers: HeaderMap| {
+            format!("{:?}", Vec::from_iter(headers.get_all("x-forwarded-for")))
+        };
         let routes = Router::new()
             .route("/", get(async || Html(PAGE)))
             .route("/readyz", get(async || ()))
             .route("/add", post(add.clone()).patch(add))
             .route("/echo", get(upgrade))
             .route("/live", get(live))
-            .route("/report", post(report));
+            .route("/report", post(report))
+            .route("/address", get(forwarded_for))
+            .route("/servers/address", get(forwarded_for));
         let runtime = Runtime::new().expect("a runtime");
         let listener = runtime.block_on(TcpListener::bind(sandbox.addr(0)));
         let listener = listener.expect("a port");
@@ -111,6 +117,32 @@ fn a_post_that_has_reached_a_node_is_not_retried() {
         let expected = (statuses.len() as u64, lost.load(Relaxed));
         let added = application.added.load(Relaxed);
         assert_eq!((added, failed), expected, "{kind:?}: {statuses:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn x_forwarded_for_has_only_the_address_of_the_client() {
+    behind_each(|kind, sandbox, application| {
+        let balancer = Balancer::start(kind, sandbox, [application.addr; 3]);
+        let claiming = |line| Request::new(line).header("x-forwarded-for", "192.0.2.1");
+        for request in [
+            Request::new("GET /address"),
+            claiming("GET /address"),
+            claiming("GET /servers/address"),
+            claiming("GET /address").header("upgrade", "websocket"),
+        ] {
+            let socket = TcpStream::connect(balancer.addr).expect("a connection");
+            let address = socket.local_addr().expect("an address").ip();
+            let seen = request
+                .send_on(&socket)
+                .and_then(|mut response| response.text());
+            assert_eq!(
+                seen.ok(),
+                Some(format!(r#"["{address}"]"#)),
+                "{kind:?}: {request:?}"
+            );
+        }
     });
 }
 
