@@ -79,7 +79,9 @@ impl<G: GenServer> Hosting<G> {
     /// Deserializes the state of a backup.
     pub(super) fn read(backup: &Blob) -> Result<DecodedState<G::State>, String> {
         let value = states::<G>().read(backup)?;
-        let written = encoding::write_state(G::VERSION, &value)?;
+        // The advice at the end keeps this from counting as a call that is too large.
+        let written = encoding::write_state(G::VERSION, &value)
+            .map_err(|reason| reason + "; fix its type or its migration")?;
         let written = (written != *backup).then(|| Box::new(written));
         Ok(DecodedState { value, written })
     }

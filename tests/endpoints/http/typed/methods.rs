@@ -1,13 +1,19 @@
 //! The routes of methods: arguments, refusals, errors, idempotency and limits. Also the helpers for
 //! an application's own routes.
 
+use std::future::{pending, ready};
+use std::sync::Arc;
+
+use axum::body::{Body, to_bytes};
 use axum::extract::Path;
+use axum::http::HeaderValue;
 use axum::routing::post;
 use serde_json::json;
 use statekeeper::config::Config;
-use statekeeper::http::IdempotencyKey;
+use statekeeper::http::{IdempotencyKey, RefusalResponse};
 use statekeeper::testing::{self, Cluster};
 use statekeeper::{Answer, CallError, GenServer, ReplyTo};
+use statekeeper_harness::WAIT_TIMEOUT;
 
 use super::*;
 use crate::actors::Res;
@@ -308,12 +314,22 @@ fn a_reused_key_executes_nothing() {
     assert_eq!([site.cents("a"), strict.cents("a")], [Some(5); 2]);
 }
 
+/// Calls the wallet `a` until it has evicted all its present replies. The oldest goes first.
+fn evict_replies(site: &Site) {
+    let has_reply = |id: u32| {
+        let call = site.node.actor::<Wallet>("a").deposit(0, 0).with_id(id);
+        site.runtime.block_on(call.into_future()).is_ok()
+    };
+    assert!((0..15_000).any(|id| has_reply(id) && !has_reply(0)));
+}
+
 #[test]
 fn a_late_retry_learns_that_its_call_was_executed() {
     let (site, line) = (start(), r#"POST /wallet/a/deposit {"cents":1}"#);
     for user in 0..40 {
         site.send(&with_key(&user.to_string(), line));
     }
+    evict_replies(&site);
     let detail = problem(
         site.answer(&with_key("0", line)),
         (500, "answer_lost", "done"),
@@ -385,4 +401,118 @@ fn an_own_route_returns_a_call_error_and_extracts_the_idempotency_key() {
     problem(tip("ann", Some("")), (400, "bad_request", "not_done"));
     let detail = problem(tip("mallory", None), (500, "failed", "not_done"));
     assert!(!detail.contains("secret"), "{detail}");
+}
+
+#[test]
+fn an_own_route_returns_a_refusal_as_the_typed_api_does() {
+    async fn pay(node: &Node) -> axum::response::Result<String> {
+        let reply = node.actor::<Wallet>("a").withdraw(7, None).await?;
+        Ok(reply.map_err(RefusalResponse)?.to_string())
+    }
+    let api = everything().allow_all();
+    let site = Site::with(Node::builder("solo"), api, |node, router| {
+        router.route("/pay", post(async move || pay(&node).await))
+    });
+    let own = site.answer(&Request::new("POST /pay"));
+    assert_eq!(own, site.ask(r#"POST /wallet/a/withdraw {"cents":7}"#));
+    problem(own, (402, "refused", "not_done"));
+}
+
+#[test]
+fn an_anonymous_retry_has_an_unknown_outcome_also_after_its_reply_is_evicted() {
+    let site = Site::start(everything().authorize(async |_| Ok(Grant::anonymous())));
+    let ask = |line, key: &str| site.answer(&request(None, line).header("idempotency-key", key));
+    let deposit = r#"POST /wallet/a/deposit {"cents":5}"#;
+    let fail = r#"POST /wallet/a/fail {"panics":false}"#;
+    let both = || [ask(deposit, "1"), ask(fail, "2")];
+    assert_eq!(both().map(|(status, _)| status), [200, 500]);
+    let early = both();
+    evict_replies(&site);
+    for answer in early.into_iter().chain(both()) {
+        let detail = problem(answer, (422, "key_reused", "unknown"));
+        assert!(!detail.contains("new"), "{detail}");
+    }
+    assert_eq!(site.cents("a"), Some(5));
+}
+
+#[test]
+fn head_has_the_status_and_the_headers_of_get() {
+    let site = start();
+    site.ask(r#"POST /wallet/a/deposit {"cents":500}"#);
+    for (path, status) in [
+        ("/wallet/a/balance?unit=Euros", 200),
+        ("/wallet/a", 200),
+        ("/wallet", 200),
+        ("/wallet/b", 404),
+    ] {
+        let [get, head] =
+            ["GET", "HEAD"].map(|verb| site.send(&request(Some("ann"), &format!("{verb} {path}"))));
+        assert_eq!(head.status, status, "{path}");
+        assert_eq!(head.header("content-length"), get.header("content-length"));
+    }
+    assert_eq!(site.ask("HEAD /wallet/a/deposit?cents=1").0, 405);
+}
+
+#[tokio::test]
+async fn head_holds_no_stream_even_if_the_web_server_keeps_the_body() -> Res {
+    let node = register(Node::builder("solo")).solo().start().await?;
+    let presence = Arc::new(());
+    let weak = Arc::downgrade(&presence);
+    let api = everything().authorize(move |_| {
+        let held = weak.upgrade();
+        ready(Ok(Grant::to("ann").while_open(async move {
+            pending::<()>().await;
+            drop(held);
+        })))
+    });
+    let mut service = api.service(&node);
+    for path in [
+        "/wallet/a/balance",
+        "/wallet/a/-/changes",
+        "/wallet/a/-/events",
+    ] {
+        let head = axum::http::Request::head(path).header("accept", "text/event-stream");
+        let response =
+            tower_service::Service::call(&mut service, head.body(Body::empty())?).await?;
+        assert_eq!(response.headers()["content-type"], "text/event-stream");
+        assert_eq!(Arc::strong_count(&presence), 1, "{path}");
+        let body = to_bytes(Body::new(response.into_body()), usize::MAX);
+        tokio::time::timeout(WAIT_TIMEOUT, body).await??;
+    }
+    Ok(())
+}
+
+#[test]
+fn an_empty_body_has_no_arguments_and_needs_a_content_type_with_a_preflight() {
+    let site = start();
+    let empty = request(Some("ann"), "POST /wallet/a/balance");
+    assert_eq!(site.answer(&empty).0, 415);
+    for (content_type, status) in [
+        ("application/json", 200),
+        ("application/merge-patch+json", 200),
+        ("application/Expect-CT-Report+json; charset=utf-8", 415),
+        ("text/plain", 415),
+    ] {
+        let typed = empty.clone().header("content-type", content_type);
+        assert_eq!(site.answer(&typed).0, status, "{content_type}");
+    }
+    let deposit = request(Some("ann"), "POST /wallet/a/deposit").json("");
+    problem(site.answer(&deposit), (422, "bad_call", "not_done"));
+}
+
+#[test]
+fn each_401_has_the_challenge_that_the_application_has_set() {
+    let cookie = everything().challenge(HeaderValue::from_static("Cookie"));
+    for (api, challenge) in [(everything(), "Bearer"), (cookie, "Cookie")] {
+        let site = Site::start(api.authorize(any_user));
+        let refused = r#"POST /wallet/a/withdraw {"cents":1,"withStatus":401}"#;
+        for (user, line, expected) in [
+            (None, "GET /wallet/a/balance", Some(challenge)),
+            (Some("ann"), refused, Some(challenge)),
+            (Some("ann"), "GET /wallet/a/balance", None),
+        ] {
+            let response = site.send(&request(user, line));
+            assert_eq!(response.header("www-authenticate"), expected, "{line}");
+        }
+    }
 }

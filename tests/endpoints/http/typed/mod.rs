@@ -6,6 +6,7 @@ mod methods;
 mod presence;
 mod read_only;
 mod shares;
+mod statuses;
 mod streams;
 
 use std::collections::BTreeMap;

@@ -84,7 +84,7 @@ async fn by_role(access: Access) -> Result<Grant, Denial> {
 
 fn reach(user: &str, verb: &str, way: &str, to: &str, depth: u8) -> Request {
     let arguments = match verb {
-        "GET" => format!("?way={way}&to={to}&depth={depth}"),
+        "GET" | "HEAD" => format!("?way={way}&to={to}&depth={depth}"),
         _ => format!(" {}", json!({ "way": way, "to": to, "depth": depth })),
     };
     request(Some(user), &format!("{verb} /agent/a/reach{arguments}"))
@@ -137,6 +137,10 @@ fn a_nested_write_fails_at_any_depth_and_nested_reads_and_init_go_on() {
                 }
             }
         }
+        assert_eq!(
+            site.send(&reach("ann", "HEAD", "call", "old", 0)).status,
+            500
+        );
         let mut stream = open(site, reach("ann", "GET", "call", "old", 0));
         assert_eq!(next_event(&mut stream).0, "problem");
         assert_eq!(site.cents("new"), None);
