@@ -281,8 +281,9 @@ impl<G: GenServer> Server<G> {
     /// An id is remembered for five minutes, even if the actor is deleted meanwhile. An actor's
     /// dedup window holds its latest 15,000 ids: fifty calls a second. A try that arrives later is
     /// carried out again. The actor keeps its latest 32 answers, and of those above 64 KiB only the
-    /// latest. A retry whose answer has been evicted fails with [`CallError::Answer`], which means
-    /// that the call was carried out.
+    /// latest. It also keeps 6 KiB of older small answers: about a hundred numbers or more. A retry
+    /// whose answer has been evicted fails with [`CallError::Answer`], which means that the call
+    /// was carried out.
     ///
     /// After a try with an unknown outcome, a retry through the same handle, or a clone of it,
     /// fails with [`CallError::Lost`] if it does not reach the actor, since the first try may have

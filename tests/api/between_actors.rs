@@ -158,7 +158,7 @@ async fn a_deletion_with_an_id_counts_once() {
     assert_eq!(hall.call(Ask::Sold).await, Ok(0));
     assert_eq!(sell(2).await, Ok(1));
     // Make so many calls that the reply leaves the dedup window, but the id is still remembered.
-    for number in 0..100 {
+    for number in 0..400 {
         let read = hall.clone().with_id(("read", number));
         assert_eq!(read.call(Ask::Sold).await, Ok(1));
     }

@@ -255,7 +255,7 @@ async fn the_retry_of_a_finished_call_overtakes_the_calls_that_would_evict_its_r
     let finished = || office.hot(0).work(SENT, 0).with_id("finished");
     finished().await?;
     office.block_after(&[30; 4]).await?;
-    let _calls = Vec::from_iter((0..50_u64).map(|id| begun(office.hot(0).work(1, 10).with_id(id))));
+    let _calls = Vec::from_iter((0..400_u64).map(|id| begun(office.hot(0).work(1, 1).with_id(id))));
     let retry = begun(finished());
     office.hot(0).committed_state().await?;
     office.gate.open();

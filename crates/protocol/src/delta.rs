@@ -11,6 +11,9 @@
 //! depend on the content (*content-defined chunking*), so an inserted byte shifts the later chunks
 //! but does not change them. A delta therefore costs a few bytes for each changed place, however
 //! far apart the places are.
+//!
+//! Chunking is slow, and each call with an id shifts the entries of a dedup window. So in a
+//! snapshot with many entries, the state, the entries and the rest are compared separately.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,9 +23,14 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::blob::Blob;
+use super::{dedup, snapshot};
 
-/// How many bytes are compared at a time.
+/// How many bytes are compared at a time, and how many within a block that differs.
 const BLOCK: usize = 4_096;
+const STEP: usize = 32;
+
+/// From this size in bytes, the entries of a dedup window are compared separately.
+const ENTRIES_BYTES_MIN: usize = 1_024;
 
 /// The minimum, average and maximum length of a chunk.
 const CHUNK: (usize, usize, usize) = (64, 256, 1_024);
@@ -48,12 +56,19 @@ pub struct Delta(pub Vec<DeltaPiece>);
 impl Delta {
     /// The difference between two byte strings.
     pub(crate) fn between(old: &[u8], new: &[u8]) -> Self {
-        let (start, end) = common(old, new);
         let mut delta = DeltaBuilder::default();
-        delta.take(old, 0..start);
-        let middle = start..old.len() - end;
-        delta.chunks(old, middle, &new[start..new.len() - end]);
-        delta.take(old, old.len() - end..old.len());
+        if let Some((window, entries)) = snapshot::locate_entries(new)
+            && entries.len() >= ENTRIES_BYTES_MIN
+            && let Some((old_window, mut kept)) = snapshot::locate_entries(old)
+        {
+            kept.start += dedup::dropped_bytes(&old[kept.clone()], &new[entries.clone()]);
+            delta.section(old, 0..old_window, &new[..window]);
+            delta.new.extend_from_slice(&new[window..entries.start]);
+            delta.section(old, kept.clone(), &new[entries.clone()]);
+            delta.section(old, kept.end..old.len(), &new[entries.end..]);
+        } else {
+            delta.section(old, 0..old.len(), new);
+        }
         delta.finish()
     }
 
@@ -87,21 +102,27 @@ impl Delta {
 
 /// The lengths of the common prefix and the common suffix of two byte strings.
 fn common(old: &[u8], new: &[u8]) -> (usize, usize) {
-    let blocks = old.chunks(BLOCK).zip(new.chunks(BLOCK));
-    let same = blocks.take_while(|(old, new)| old == new).count();
-    let start = (same * BLOCK).min(old.len()).min(new.len());
-    let tail = old[start..].iter().zip(&new[start..]);
-    let start = start + tail.take_while(|(old, new)| old == new).count();
+    let mut start = common_prefix::<BLOCK>(old, new, 0);
+    start = common_prefix::<STEP>(old, new, start);
+    start = common_prefix::<1>(old, new, start);
     let (old, new) = (&old[start..], &new[start..]);
-    let blocks = old.rchunks(BLOCK).zip(new.rchunks(BLOCK));
-    let same = blocks.take_while(|(old, new)| old == new).count();
-    let end = (same * BLOCK).min(old.len()).min(new.len());
-    let (old, new) = (&old[..old.len() - end], &new[..new.len() - end]);
-    let tail = old.iter().rev().zip(new.iter().rev());
-    (
-        start,
-        end + tail.take_while(|(old, new)| old == new).count(),
-    )
+    let mut end = common_suffix::<BLOCK>(old, new, 0);
+    end = common_suffix::<STEP>(old, new, end);
+    (start, common_suffix::<1>(old, new, end))
+}
+
+/// Extends a common prefix of `known` bytes, by `N` bytes at a time.
+fn common_prefix<const N: usize>(old: &[u8], new: &[u8], known: usize) -> usize {
+    let old = old[known..].as_chunks::<N>().0.iter();
+    let new = new[known..].as_chunks::<N>().0.iter();
+    known + N * old.zip(new).take_while(|(old, new)| old == new).count()
+}
+
+/// Extends a common suffix of `known` bytes, by `N` bytes at a time.
+fn common_suffix<const N: usize>(old: &[u8], new: &[u8], known: usize) -> usize {
+    let old = old[..old.len() - known].as_rchunks::<N>().1.iter().rev();
+    let new = new[..new.len() - known].as_rchunks::<N>().1.iter().rev();
+    known + N * old.zip(new).take_while(|(old, new)| old == new).count()
 }
 
 /// A [`Delta`] under construction.
@@ -115,6 +136,15 @@ struct DeltaBuilder {
 }
 
 impl DeltaBuilder {
+    /// Appends `new`, as its difference from this range of `old`.
+    fn section(&mut self, old: &[u8], range: Range<usize>, new: &[u8]) {
+        let (start, end) = common(&old[range.clone()], new);
+        let middle = range.start + start..range.end - end;
+        self.take(old, range.start..middle.start);
+        self.chunks(old, middle.clone(), &new[start..new.len() - end]);
+        self.take(old, middle.end..range.end);
+    }
+
     /// References a range of old bytes, or copies it as a literal if the delta would reference more
     /// bytes than `old` has.
     fn take(&mut self, old: &[u8], range: Range<usize>) {

@@ -1,6 +1,8 @@
 //! The snapshot format: what the keepers store of an actor, namely its state, its timers, its
 //! send state, its jobs, its history, its attempts and its dedup window.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
@@ -211,6 +213,14 @@ pub(crate) fn split_at_window(snapshot: &[u8]) -> Option<[&[u8]; 3]> {
     let (before, tail) = snapshot.split_at(snapshot.len() - remaining.len());
     dedup::skip(&mut remaining)?;
     Some([before, &tail[..tail.len() - remaining.len()], remaining])
+}
+
+/// The offset of the dedup window in a serialized [`Snapshot`], and the range of its entries.
+pub(crate) fn locate_entries(snapshot: &[u8]) -> Option<(usize, Range<usize>)> {
+    let [before, mut window, after] = split_at_window(snapshot)?;
+    let entries = codec::take_prefixed(&mut window)?;
+    let end = snapshot.len() - after.len() - window.len();
+    Some((before.len(), end - entries.len()..end))
 }
 
 /// Skips a list of structs.

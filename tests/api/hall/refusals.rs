@@ -48,7 +48,7 @@ async fn a_retry_hears_the_same_refusal_and_never_that_it_was_carried_out() -> R
     let hall = opera(&cluster.node(1));
     assert_eq!(take(&hall, &[1]).await, Ok(1));
     assert_eq!(ask(2).await?, Err(Refusal::Empty));
-    for _ in 0..40 {
+    for _ in 0..400 {
         hall.call(Call::Show).await?;
     }
     assert_eq!(

@@ -47,6 +47,8 @@ const LIMITS: &str = "
 | Stored replies | protocol/src/dedup/mod.rs | DEDUP_WINDOW_LEN |
 | Size of the stored replies | protocol/src/dedup/mod.rs | DEDUP_BYTES_MAX |
 | Size of a stored reply | protocol/src/dedup/mod.rs | SHORT_REPLY_MAX |
+| Size of a small reply | protocol/src/dedup/old_replies.rs | OLD_REPLY_MAX |
+| Older small replies | protocol/src/dedup/old_replies.rs | OLD_REPLIES_BYTES_MAX |
 | Time for [Server::retry_for] | gen_server/retry.rs | RETRIES_MAX |
 | Queued requests | config/mod.rs | waiting_max |
 | Queued bytes | config/mod.rs | waiting_bytes_max |

@@ -47,15 +47,21 @@
 //!   produced. So no node loss separates a request's change from its id.
 //! - Requests without a client id have their own quota of entries. However many there are, they
 //!   push out no client id.
+//!
+//! A small reply to a client stays for a while after its eviction: see `dedup/old_replies.rs`.
 
 mod anti_replay;
+mod entry;
 mod fingerprint;
 mod issuer;
 mod old_ids;
+mod old_replies;
 
 use std::fmt;
+use std::ops::Deref;
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::blob::{Blob, Raw};
 use super::codec;
@@ -63,15 +69,17 @@ use super::defect::{Defect, Planted};
 use super::types::RequestId;
 
 use anti_replay::AntiReplayWindow;
+use entry::{DedupEntry, FORWARDED, LONG, OF_CLIENT, entries_of, first_of, prefix_bytes};
 pub use fingerprint::Fingerprint;
 use issuer::SPAN_MAX;
 pub(crate) use issuer::latest_finished;
 pub use issuer::{INCARNATION_MAX, Issuer, OpenIds};
 use old_ids::OldIds;
 pub use old_ids::{REMEMBERED_IDS, REMEMBERED_MS};
+use old_replies::{OLD_REPLIES_BYTES_MAX, OldReplies};
 
 /// The size of the dedup window: how many replies an actor keeps for clients that gave an id, and
-/// as many for nodes that forwarded a request.
+/// as many for nodes that forwarded a request. Older small replies to clients come on top.
 pub const DEDUP_WINDOW_LEN: usize = 32;
 
 /// For how many nodes the latest evicted id is kept. When the list is full, a retransmitted request
@@ -92,28 +100,29 @@ pub fn is_long(reply: usize) -> bool {
 }
 
 /// The replies to the last [`DEDUP_WINDOW_LEN`] requests of each sort (with and without a client
-/// id), and the client ids before them. An empty window is serialized as two bytes.
+/// id), the client ids before them, and the latest small replies to those. An empty window is
+/// serialized as two bytes. `B` holds the bytes, which a window borrows if it is only searched.
 ///
 /// The entries are stored in serialized form, since every write serializes them. An entry consists
 /// of the id, its span or a marker in place of the span, the id from the node if there are two ids,
 /// the length of the reply, the reply, and perhaps a [`Fingerprint`].
-#[derive(Clone, PartialEq, Eq, Hash, Default, Deserialize)]
-#[serde(try_from = "SerializedWindow")]
-pub struct DedupWindow {
-    /// Oldest first.
-    entries: Vec<u8>,
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct DedupWindow<B = Vec<u8>> {
+    /// The old replies, and then the latest entries. Both begin with the oldest.
+    entries: B,
     /// None if no reply was evicted that may still be asked for. This must be the last field: it is
     /// large, and rarely changes.
-    evicted: Option<Box<EvictedIds>>,
+    evicted: Option<Box<EvictedIds<B>>>,
 }
 
 /// The ids of requests whose replies were evicted.
-#[derive(Clone, PartialEq, Eq, Hash, Default, Deserialize)]
-#[serde(from = "(Vec<RequestId>, OldIds)")]
-struct EvictedIds {
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
+struct EvictedIds<B = Vec<u8>> {
     /// For each node, the latest id whose reply was evicted.
     of_nodes: Vec<RequestId>,
-    of_clients: OldIds,
+    of_clients: OldIds<B>,
+    /// Which entries belong to ids in `of_clients`. This is not serialized.
+    replies: OldReplies,
     /// For the nodes in `of_nodes` with an eviction since the window was deserialized. This is not
     /// serialized.
     exactly: Vec<AntiReplayWindow>,
@@ -135,22 +144,11 @@ pub struct Ids {
     pub fingerprint: Fingerprint,
 }
 
-/// Marks a length that does not fit into one byte. The next four bytes hold it.
-const LONG: u8 = u8::MAX;
-
-/// Marks, in place of the span, an id from a client. No span is that long.
-const OF_CLIENT: u16 = u16::MAX;
-
-/// Like [`OF_CLIENT`], for a request that a node has forwarded. The id from that node follows.
-const FORWARDED: u16 = u16::MAX - 1;
-
-const _: () = assert!(SPAN_MAX < FORWARDED);
-
 /// The serialized form of a [`DedupWindow`], not validated yet. It is a tuple and never gains a
 /// field, so it needs no length prefix, which would have to be moved into place with each write.
 /// Later releases add their data as fields of the snapshot.
 #[derive(Deserialize)]
-struct SerializedWindow(Blob, Option<Box<EvictedIds>>);
+struct SerializedWindow(Blob, Option<(Vec<RequestId>, OldIds)>);
 
 /// Skips a serialized [`DedupWindow`] at the front of `bytes`, without copying. None if it is
 /// truncated.
@@ -166,6 +164,24 @@ pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
     Some(())
 }
 
+/// How many bytes were dropped from the front of the serialized entries `old`, if `new` continues
+/// them. 0 if that is not evident. This is only a hint for a delta.
+pub(super) fn dropped_bytes(old: &[u8], new: &[u8]) -> usize {
+    let old = &old[..old.len().min(OLD_REPLIES_BYTES_MAX)];
+    let is_first = |offset: usize| old[offset..].first_chunk::<16>() == new.first_chunk();
+    let dropped = prefix_bytes(old, |_, offset| !is_first(offset));
+    if is_first(dropped) { dropped } else { 0 }
+}
+
+impl Default for DedupWindow {
+    fn default() -> Self {
+        Self {
+            entries: Vec::new(),
+            evicted: None,
+        }
+    }
+}
+
 impl Serialize for DedupWindow {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         (Raw(&self.entries), &self.evicted).serialize(to)
@@ -178,100 +194,28 @@ impl Serialize for EvictedIds {
     }
 }
 
-impl From<(Vec<RequestId>, OldIds)> for EvictedIds {
-    fn from((of_nodes, of_clients): (Vec<RequestId>, OldIds)) -> Self {
-        Self {
-            of_nodes,
-            of_clients,
-            exactly: Vec::new(),
-        }
-    }
-}
-
-impl TryFrom<SerializedWindow> for DedupWindow {
-    type Error = &'static str;
-
+impl<'de> Deserialize<'de> for DedupWindow {
     /// Accepts a window from a peer if all its entries are complete.
-    fn try_from(
-        SerializedWindow(entries, evicted): SerializedWindow,
-    ) -> Result<Self, &'static str> {
-        let mut remaining = &*entries;
-        while !remaining.is_empty() {
-            remaining = first_of(remaining)
-                .ok_or("an entry of the dedup window is truncated")?
-                .1;
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let SerializedWindow(entries, evicted) = SerializedWindow::deserialize(from)?;
+        if prefix_bytes(&entries, |_, _| true) < entries.len() {
+            return Err(D::Error::custom(
+                "an entry of the dedup window is truncated",
+            ));
         }
+        let evicted = evicted.map(|(of_nodes, of_clients)| {
+            Box::new(EvictedIds {
+                replies: OldReplies::among(&entries, &of_clients),
+                of_nodes,
+                of_clients,
+                exactly: Vec::new(),
+            })
+        });
         Ok(Self {
             entries: entries.to_vec(),
             evicted,
         })
     }
-}
-
-/// A remembered request.
-#[derive(Clone, Copy)]
-struct DedupEntry<'a> {
-    /// The id from the client.
-    once: Option<RequestId>,
-    /// The id from a node.
-    id: Option<RequestId>,
-    /// See [`Issuer::span`]. It counts only if the client gave no id.
-    span: u16,
-    reply: &'a [u8],
-    fingerprint: Fingerprint,
-}
-
-impl DedupEntry<'_> {
-    /// Whether the request failed. The layer above flags that in the lowest bit of the reply's
-    /// first byte.
-    fn has_failed(&self) -> bool {
-        self.reply.first().is_some_and(|first| first & 1 == 1)
-    }
-
-    /// Whether the span of this entry shows that request `id` is finished: its reply has arrived,
-    /// or it was abandoned.
-    fn is_after(&self, id: RequestId) -> bool {
-        self.latest_finished()
-            .is_some_and(|finished| id.issuer() == finished.issuer() && id <= finished)
-    }
-
-    /// The latest id that the span of this entry shows to be finished.
-    fn latest_finished(&self) -> Option<RequestId> {
-        latest_finished(self.id.filter(|_| self.once.is_none())?, self.span)
-    }
-}
-
-/// Splits off the first entry. `None` if there is no complete one.
-#[inline(always)]
-fn first_of(entries: &[u8]) -> Option<(DedupEntry<'_>, &[u8])> {
-    let (id, remaining) = entries.split_first_chunk::<16>()?;
-    let (span, mut remaining) = remaining.split_first_chunk::<2>()?;
-    let (id, span) = (RequestId::from(*id), u16::from_le_bytes(*span));
-    let (once, id) = match span {
-        OF_CLIENT => (Some(id), None),
-        FORWARDED => {
-            let (of_node, after) = remaining.split_first_chunk::<16>()?;
-            remaining = after;
-            (Some(id), Some(RequestId::from(*of_node)))
-        }
-        _ => (None, Some(id)),
-    };
-    let (&short, mut remaining) = remaining.split_first()?;
-    let mut length = u32::from(short);
-    if short == LONG {
-        let (long, after) = remaining.split_first_chunk::<4>()?;
-        (length, remaining) = (u32::from_le_bytes(*long), after);
-    }
-    let (reply, mut remaining) = remaining.split_at_checked(usize::try_from(length).ok()?)?;
-    let fingerprint = once.map(|once| Fingerprint::take(once, &mut remaining));
-    let entry = DedupEntry {
-        once,
-        id,
-        span,
-        reply,
-        fingerprint: fingerprint.unwrap_or_default(),
-    };
-    Some((entry, remaining))
 }
 
 /// The result of looking up a request in the dedup window.
@@ -286,7 +230,23 @@ pub enum DedupResult<'a> {
     Forgotten,
 }
 
-impl DedupWindow {
+impl<'a> DedupWindow<&'a [u8]> {
+    /// Borrows a serialized window for lookups, which then scan its old replies too. A window that
+    /// cannot be read is empty.
+    pub(crate) fn borrowed(window: &'a [u8]) -> Self {
+        let (entries, evicted): (_, Option<_>) = codec::read(window).unwrap_or_default();
+        let evicted = evicted.map(|(of_nodes, of_clients)| {
+            Box::new(EvictedIds {
+                of_nodes,
+                of_clients: OldIds::borrowed(of_clients),
+                ..EvictedIds::default()
+            })
+        });
+        Self { entries, evicted }
+    }
+}
+
+impl<B: Deref<Target = [u8]>> DedupWindow<B> {
     /// Looks up a request, to decide whether it may be executed.
     pub fn lookup(&self, ids: Ids, planted: Planted) -> DedupResult<'_> {
         let mut is_over = false;
@@ -303,14 +263,17 @@ impl DedupWindow {
         let is_old = || self.has_failed(ids).is_some() && !planted.has(Defect::IdForgottenEarly);
         let is_over = is_over && !planted.has(Defect::LateRequest);
         if is_over || self.may_have_forgotten(ids, planted) || is_old() {
-            return DedupResult::Forgotten;
+            let reply = ids
+                .once
+                .and_then(|once| self.old_replies().find(&self.entries, once));
+            return reply.map_or(DedupResult::Forgotten, DedupResult::Replied);
         }
         DedupResult::New
     }
 
     /// Whether the window has the reply to another call under the client's id of this request.
     pub fn is_reused(&self, ids: Ids) -> bool {
-        let mut same_id = self.entries().filter(|entry| entry.once == ids.once);
+        let mut same_id = entries_of(&self.entries).filter(|entry| entry.once == ids.once);
         same_id.any(|entry| entry.fingerprint.contradicts(ids.fingerprint))
     }
 
@@ -338,11 +301,23 @@ impl DedupWindow {
         }
     }
 
+    /// The latest entries, without the old replies.
+    fn entries(&self) -> impl Iterator<Item = DedupEntry<'_>> {
+        entries_of(&self.entries[self.old_replies().end()..])
+    }
+
+    fn old_replies(&self) -> OldReplies {
+        let replies = self.evicted.as_ref().map(|evicted| evicted.replies);
+        replies.unwrap_or_default()
+    }
+}
+
+impl DedupWindow {
     /// Advances the clock to this Unix time in milliseconds, and drops expired client ids. A window
     /// whose clock is never advanced drops them only when there are too many.
     pub fn advance_clock(&mut self, now: u64) {
         if let Some(evicted) = &mut self.evicted {
-            evicted.of_clients.advance_clock(now);
+            evicted.change_old_ids(&mut self.entries, |ids| ids.advance_clock(now));
             if evicted.of_nodes.is_empty() && evicted.of_clients.is_empty() {
                 self.evicted = None;
             }
@@ -357,6 +332,7 @@ impl DedupWindow {
 
     /// Remembers the reply to a new request, if the request has an id. Evicts the replies that its
     /// span shows to be finished, and the oldest ones if there are more than `most` of one sort.
+    /// With less than [`DEDUP_WINDOW_LEN`], as in checks, the window gets no old replies.
     ///
     /// # Panics
     /// If the reply is 4 GiB or longer. The limit for serialized replies is far lower.
@@ -397,16 +373,20 @@ impl DedupWindow {
         if has_acknowledged {
             self.retain(|entry| !is_acknowledged(&entry));
         }
-        // A loop, since a window from a peer may have more entries than it should.
+        // A loop, since a window from a peer may have more entries than it should. Only one becomes
+        // an old reply, since `weight_with` allows for the ids of one.
+        let may_stay = |count: usize| count == DEDUP_WINDOW_LEN;
         while count >= most
-            && let Some(forgotten) =
-                self.evict_oldest(|entry| entry.once.is_some() == once.is_some())
+            && let Some(forgotten) = self.evict_oldest(may_stay(count), |entry| {
+                entry.once.is_some() == once.is_some()
+            })
         {
             count -= 1;
             bytes -= of_like(forgotten);
         }
         while bytes > capacity
-            && let Some(forgotten) = self.evict_oldest(|entry| of_like(entry.reply.len()) > 0)
+            && let Some(forgotten) =
+                self.evict_oldest(false, |entry| of_like(entry.reply.len()) > 0)
         {
             bytes -= forgotten;
         }
@@ -416,9 +396,14 @@ impl DedupWindow {
         self.push(now);
     }
 
-    /// Evicts the oldest reply of a sort, and records its ids. Returns the length of the reply.
-    fn evict_oldest(&mut self, is_of_sort: impl Fn(&DedupEntry<'_>) -> bool) -> Option<usize> {
-        let mut remaining = &self.entries[..];
+    /// Evicts the oldest reply of a sort, and records its ids. With `may_stay`, a small one becomes
+    /// an old reply. Returns the length of the reply.
+    fn evict_oldest(
+        &mut self,
+        may_stay: bool,
+        is_of_sort: impl Fn(&DedupEntry<'_>) -> bool,
+    ) -> Option<usize> {
+        let mut remaining = &self.entries[self.old_replies().end()..];
         loop {
             let from = self.entries.len() - remaining.len();
             let (entry, younger) = first_of(remaining)?;
@@ -429,12 +414,17 @@ impl DedupWindow {
                     // Only this entry may show that those requests were executed.
                     evicted.raise_floor(entry.latest_finished());
                 }
-                if let Some(once) = entry.once {
-                    evicted.of_clients.push(once, entry.has_failed());
-                }
+                let of_client = entry.once.map(|once| (once, entry.has_failed()));
                 let forgotten = entry.reply.len();
                 let to = self.entries.len() - younger.len();
-                self.entries.drain(from..to);
+                if may_stay && OldReplies::accept(&entry) {
+                    evicted.replies.add(&mut self.entries, from..to);
+                } else {
+                    self.entries.drain(from..to);
+                }
+                if let Some((once, has_failed)) = of_client {
+                    evicted.change_old_ids(&mut self.entries, |ids| ids.push(once, has_failed));
+                }
                 return Some(forgotten);
             }
             remaining = younger;
@@ -489,9 +479,10 @@ impl DedupWindow {
         lens.filter(|len| is_long(*len)).sum()
     }
 
-    /// Keeps only the entries for which `keep` is true.
+    /// Keeps only those of the latest entries for which `keep` is true.
     fn retain(&mut self, keep: impl Fn(DedupEntry<'_>) -> bool) {
-        let (mut from, mut to) = (0, 0);
+        let mut from = self.old_replies().end();
+        let mut to = from;
         while let Some((entry, remaining)) = first_of(&self.entries[from..]) {
             let next = self.entries.len() - remaining.len();
             if keep(entry) {
@@ -503,7 +494,7 @@ impl DedupWindow {
         self.entries.truncate(to);
     }
 
-    /// How many requests are remembered.
+    /// How many requests are remembered, apart from the old replies.
     pub fn len(&self) -> usize {
         self.entries().count()
     }
@@ -513,27 +504,29 @@ impl DedupWindow {
         self.entries.is_empty()
     }
 
-    /// The remembered requests and their replies, oldest first.
+    /// The latest requests and their replies, oldest first.
     pub fn iter(&self) -> impl Iterator<Item = (RequestId, &[u8])> {
         self.entries()
             .filter_map(|entry| Some((entry.once.or(entry.id)?, entry.reply)))
     }
-
-    fn entries(&self) -> impl Iterator<Item = DedupEntry<'_>> {
-        let mut remaining = &self.entries[..];
-        std::iter::from_fn(move || {
-            let (entry, younger) = first_of(remaining)?;
-            remaining = younger;
-            Some(entry)
-        })
-    }
 }
 
-impl EvictedIds {
+impl<B> EvictedIds<B> {
     /// The index of the latest evicted id from the same node.
     fn latest_of_node(&self, id: RequestId) -> Option<usize> {
         let mut latest = self.of_nodes.iter();
         latest.position(|latest| latest.issuer() == id.issuer())
+    }
+}
+
+impl EvictedIds {
+    /// Changes the old ids, and drops from `entries` the old replies whose ids are then gone.
+    fn change_old_ids(&mut self, entries: &mut Vec<u8>, change: impl FnOnce(&mut OldIds)) {
+        let before = self.of_clients.weight();
+        change(&mut self.of_clients);
+        if self.of_clients.weight() < before {
+            self.replies.expire(entries, &self.of_clients);
+        }
     }
 
     fn forget_node(&mut self, id: RequestId) {

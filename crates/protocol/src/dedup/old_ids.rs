@@ -16,6 +16,8 @@
 //! offset, at most once. A clock that is behind lengthens it. Neither affects later ids, and the
 //! number of ids is bounded whatever the clocks read.
 
+use std::ops::Deref;
+
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::super::blob::{Blob, Raw};
@@ -51,15 +53,16 @@ const BATCHES_MAX: usize = REMEMBERED_IDS.div_ceil(BATCH) * SHARE / (SHARE - 1) 
 /// The client ids whose replies were evicted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Deserialize)]
 #[serde(try_from = "SerializedOldIds")]
-pub(super) struct OldIds {
+#[serde(bound = "Self: TryFrom<SerializedOldIds, Error = &'static str>")]
+pub(super) struct OldIds<B = Vec<u8>> {
     /// The latest clock reading, in milliseconds. 0: none yet.
     last_reading: u64,
     /// The total elapsed time since the first reading, according to the clocks.
     age: u64,
     /// The latest ids, oldest first.
-    open: Vec<u8>,
+    open: B,
     /// Full batches, newest first.
-    closed: Vec<u8>,
+    closed: B,
 }
 
 /// The serialized form of [`OldIds`], not validated yet. Like that of the dedup window, it never
@@ -131,7 +134,21 @@ fn find(batch: &[u8], wanted: u64) -> Option<u64> {
     fingerprints.find(|fingerprint| fingerprint & !FAILED == wanted)
 }
 
-impl OldIds {
+impl<'a> OldIds<&'a [u8]> {
+    /// Borrows the fields of a [`SerializedOldIds`].
+    pub(super) fn borrowed(
+        (last_reading, age, open, closed): (u64, u64, &'a [u8], &'a [u8]),
+    ) -> Self {
+        Self {
+            last_reading,
+            age,
+            open,
+            closed,
+        }
+    }
+}
+
+impl<B: Deref<Target = [u8]>> OldIds<B> {
     /// Whether the call with this id failed. None if the id is not stored.
     pub(super) fn has_failed(&self, id: RequestId) -> Option<bool> {
         let wanted = fingerprint(id);
@@ -142,6 +159,21 @@ impl OldIds {
         found.map(|fingerprint| fingerprint & FAILED != 0)
     }
 
+    fn open(&self) -> impl Iterator<Item = &[u8; ID]> {
+        self.open.as_chunks().0.iter()
+    }
+
+    /// The closed batches, the newest one first: when each was closed, and its ids.
+    fn batches(&self) -> impl DoubleEndedIterator<Item = (u64, &[u8])> {
+        let batches = self.closed.chunks_exact(BATCH_BYTES);
+        batches.filter_map(|batch| {
+            let (closed, ids) = batch.split_first_chunk()?;
+            Some((u64::from_le_bytes(*closed), ids))
+        })
+    }
+}
+
+impl OldIds {
     /// Adds an id that is not stored yet.
     pub(super) fn push(&mut self, id: RequestId, has_failed: bool) {
         let failed = if has_failed { FAILED } else { 0 };
@@ -190,19 +222,6 @@ impl OldIds {
         }
     }
 
-    fn open(&self) -> impl Iterator<Item = &[u8; ID]> {
-        self.open.as_chunks().0.iter()
-    }
-
-    /// The closed batches, the newest one first: when each was closed, and its ids.
-    fn batches(&self) -> impl DoubleEndedIterator<Item = (u64, &[u8])> {
-        let batches = self.closed.chunks_exact(BATCH_BYTES);
-        batches.filter_map(|batch| {
-            let (closed, ids) = batch.split_first_chunk()?;
-            Some((u64::from_le_bytes(*closed), ids))
-        })
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.open.is_empty() && self.closed.is_empty()
     }
@@ -231,7 +250,7 @@ mod tests {
 
     /// An actor that gets an id every `pause` milliseconds.
     fn called(ids: usize, pause: u64) -> OldIds {
-        let mut old = OldIds::default();
+        let mut old = <OldIds>::default();
         for n in 0..ids {
             old.advance_clock(BEGIN + n as u64 * pause);
             old.push(id(n), n % 3 == 0);
@@ -254,7 +273,7 @@ mod tests {
     fn however_many_come_the_memory_has_a_bound() {
         let most = BATCHES_MAX * BATCH_BYTES + BATCH * ID;
         assert!(most < 144 * 1024, "{most}");
-        let mut old = OldIds::default();
+        let mut old = <OldIds>::default();
         for n in 0..3 * REMEMBERED_IDS {
             old.push(id(n), false);
             assert!(old.weight() <= most);
@@ -331,7 +350,7 @@ mod tests {
         fn an_id_is_known_until_its_time_is_over(
             calls in proptest::collection::vec((0..20_u32, 0..SKEW), 1..300),
         ) {
-            let (mut old, mut now, mut given) = (OldIds::default(), BEGIN, Vec::new());
+            let (mut old, mut now, mut given) = (<OldIds>::default(), BEGIN, Vec::new());
             for (n, (pause, behind)) in calls.into_iter().enumerate() {
                 // From zero to a few minutes.
                 now += (1 << pause) - 1;

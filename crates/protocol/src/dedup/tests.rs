@@ -219,7 +219,7 @@ fn a_repeated_request_that_never_ran_is_carried_out_however_many_others_were() {
     let heard = a.issue();
     dedup.record(heard, 1, b"heard");
     a.close(heard);
-    for n in 0..3 * DEDUP_WINDOW_LEN {
+    for n in 0..12 * DEDUP_WINDOW_LEN {
         let of_b = (n % 2 == 0).then(|| b.issue());
         dedup.remember(of_client(id(n), of_b), &reply(n), DEDUP_WINDOW_LEN);
     }
@@ -233,7 +233,7 @@ fn a_repeated_request_that_never_ran_is_carried_out_however_many_others_were() {
     }
     // These requests were executed, so they are not executed twice.
     assert_eq!(lookup_late(&dedup, heard), DedupResult::Replied(b"heard"));
-    let first_of_b = RequestId(of_b.0 - 3 * DEDUP_WINDOW_LEN as u128 / 2);
+    let first_of_b = RequestId(of_b.0 - 12 * DEDUP_WINDOW_LEN as u128 / 2);
     let ran = of_client(id(0), Some(first_of_b));
     assert_eq!(lookup_again(&dedup, ran), DedupResult::Forgotten);
     // The node that sends this request handled it before, and so gave it no id.
@@ -473,4 +473,96 @@ fn an_id_that_is_further_back_than_any_span_counts_as_evicted() {
     }
     let is_new = [10, 11, 69_999, 70_000].map(|n| again(&dedup, id(n)) == DedupResult::New);
     assert_eq!(is_new, [false, false, true, false]);
+}
+
+/// A call of the typed API that a node has forwarded.
+fn typed(n: usize) -> Ids {
+    Ids {
+        id: Some(id(n)),
+        ..fingerprinted(n, 5, 6)
+    }
+}
+
+/// A window after so many calls of the typed API, among plain calls of another node.
+fn shared(calls: usize) -> DedupWindow {
+    let mut dedup = DedupWindow::default();
+    let mut other = Issuer::new(&NodeId::new("a@h", 1), 2);
+    for n in 0..calls {
+        let weight = dedup.weight_with(reply(n).len());
+        dedup.remember(typed(n), &reply(n), DEDUP_WINDOW_LEN);
+        assert!(postcard::to_stdvec(&dedup).expect("it encodes").len() <= weight);
+        if n % 50 == 0 {
+            dedup.record(other.issue(), 1, b"plain");
+        }
+    }
+    dedup
+}
+
+#[test]
+fn small_replies_are_limited_by_their_bytes_also_in_a_deserialized_or_borrowed_window() {
+    let active = shared(500);
+    let moved = deserialized(&active);
+    assert_eq!(moved.len(), DEDUP_WINDOW_LEN + 1);
+    let mut bytes = Vec::new();
+    codec::write(&active, &mut bytes).expect("it encodes");
+    let borrowed = DedupWindow::borrowed(&bytes);
+    for n in 0..=500 {
+        let reply = reply(n);
+        let expected = match 500 - n {
+            0 => DedupResult::New,
+            // An entry has 57 bytes, so 107 old replies fit.
+            1..=139 => DedupResult::Replied(&reply),
+            _ => DedupResult::Forgotten,
+        };
+        for retry in [typed(n), of_client(id(n), None)] {
+            assert_eq!(active.lookup(retry, Planted::NONE), expected, "{n}");
+            assert_eq!(moved.lookup(retry, Planted::NONE), expected, "{n}");
+            assert_eq!(borrowed.lookup(retry, Planted::NONE), expected, "{n}");
+        }
+    }
+    assert!(active.is_reused(fingerprinted(400, 7, 8)));
+    assert_eq!(
+        borrowed.lookup(of_node(id(1), 0), Planted::NONE),
+        DedupResult::Forgotten
+    );
+}
+
+#[test]
+fn old_replies_expire_with_their_ids() {
+    let mut dedup = deserialized(&shared(100));
+    dedup.advance_clock(1);
+    dedup.advance_clock(REMEMBERED_MS);
+    assert_eq!(entries_of(&dedup.entries).count(), 101);
+    // The first batch of 64 ids expires.
+    dedup.advance_clock(REMEMBERED_MS + 2);
+    assert_eq!(entries_of(&dedup.entries).count(), 101 - 64);
+    dedup.advance_clock(3 * REMEMBERED_MS);
+    assert_eq!(entries_of(&dedup.entries).count(), DEDUP_WINDOW_LEN + 1);
+}
+
+#[test]
+fn an_old_reply_outlasts_larger_replies_until_its_id_is_pushed_out() {
+    let mut dedup = shared(1);
+    for n in 1..2 * REMEMBERED_IDS {
+        dedup.remember(typed(n), &[0; 201], DEDUP_WINDOW_LEN);
+        if n == REMEMBERED_IDS {
+            assert_eq!(lookup_again(&dedup, typed(0)), DedupResult::Replied(b"0"));
+        }
+    }
+    assert_eq!(lookup_again(&dedup, typed(0)), DedupResult::Forgotten);
+}
+
+/// Release 0.2.18 lets the ids expire, and keeps their old replies.
+#[test]
+fn old_replies_without_their_ids_are_ordinary_entries() {
+    let mut stored = shared(100);
+    stored.evicted = None;
+    let mut dedup = deserialized(&stored);
+    let retry = of_client(id(0), None);
+    assert_eq!(
+        dedup.lookup(retry, Planted::NONE),
+        DedupResult::Replied(b"0")
+    );
+    dedup.remember(typed(100), b"", DEDUP_WINDOW_LEN);
+    assert_eq!(dedup.lookup(retry, Planted::NONE), DedupResult::Forgotten);
 }

@@ -719,7 +719,7 @@ mod tests {
         let mut backup = Backup::read(&[], 0).expect("it is new");
         let (answer, failure) = ([0, 5], [1, 5]);
         let first = [(1, &answer), (2, &failure)].map(|(id, reply)| commit(&mut backup, id, reply));
-        for id in 3..100 {
+        for id in 3..400 {
             commit(&mut backup, id, &answer);
         }
         (backup, first)
@@ -741,7 +741,7 @@ mod tests {
             .final_snapshot(now_ms)
             .expect("there is something to forget");
         let mut passivated = Backup::read(&data, ver).expect("it is whole");
-        assert_eq!((ver, passivated.dedup.has_expiring_ids()), (99, false));
+        assert_eq!((ver, passivated.dedup.has_expiring_ids()), (399, false));
         let mut active = backup.dedup.clone();
         assert!(active.has_expiring_ids());
         active.advance_clock(now_ms());
@@ -749,7 +749,7 @@ mod tests {
         // The entries stay, and only they identify a retry now.
         let known = passivated.dedup.lookup(request.ids(), Planted::NONE);
         assert_eq!(known, DedupResult::New);
-        commit(&mut passivated, 100, b"");
+        commit(&mut passivated, 400, b"");
         assert!(
             passivated.dedup.has_expiring_ids(),
             "the 33rd reply from the end"

@@ -326,7 +326,7 @@ fn evict_replies(site: &Site) {
 #[test]
 fn a_late_retry_learns_that_its_call_was_executed() {
     let (site, line) = (start(), r#"POST /wallet/a/deposit {"cents":1}"#);
-    for user in 0..40 {
+    for user in 0..200 {
         site.send(&with_key(&user.to_string(), line));
     }
     evict_replies(&site);
@@ -335,7 +335,32 @@ fn a_late_retry_learns_that_its_call_was_executed() {
         (500, "answer_lost", "done"),
     );
     assert!(detail.contains("do not repeat"), "{detail}");
-    assert_eq!(site.cents("a"), Some(40));
+    assert_eq!(site.cents("a"), Some(200));
+}
+
+#[test]
+fn a_retry_finds_its_small_reply_after_many_calls_of_others_and_a_failover() -> Res {
+    let runtime = Runtime::new()?;
+    let builder = |config: Config| register(crate::actors::steady(config));
+    let cluster = runtime.block_on(Cluster::start(3, builder))?;
+    // The first node becomes the owner, so the second one forwards the calls.
+    let wallet = cluster.node(0).actor::<Wallet>("joint");
+    runtime.block_on(wallet.deposit(0, 0).into_future())?;
+    let service = everything().authorize(any_user).service(&cluster.node(1));
+    let addr = serve(&runtime, Router::new().nest_service("/actors", service));
+    let deposit = |user: u64| -> Res<Value> {
+        let line = r#"POST /wallet/joint/deposit {"cents":1}"#;
+        Ok(with_key(&user.to_string(), line).send(addr)?.json()?)
+    };
+    for user in 1..=120 {
+        assert_eq!(deposit(user)?, json!(user));
+    }
+    assert_eq!(deposit(1)?, json!(1));
+    runtime.block_on(cluster.kill(0));
+    runtime.block_on(cluster.ready())?;
+    assert_eq!(deposit(121)?, json!(121));
+    assert_eq!(deposit(1)?, json!(1));
+    Ok(())
 }
 
 #[test]

@@ -24,7 +24,7 @@ fn a_first_try_that_arrives_after_many_other_rewards_is_not_counted_again() {
     let player = cluster.player_on("a", "b");
     let (mut id, mut total) = (0, 1);
     // All these rewards must end before the wait for the first try does, also on a busy machine.
-    for others in [40, at_depth(100, 100, 1_000)] {
+    for (others, answer) in [(40, "1001"), (at_depth(350, 350, 1_000), LATE)] {
         id += 1;
         let reward = format!("reward_player {player} 1000 --id {id}");
         cluster.stop("c");
@@ -39,7 +39,7 @@ fn a_first_try_that_arrives_after_many_other_rewards_is_not_counted_again() {
                 assert_eq!(a.ask(&other), total.to_string());
             }
             cluster.cont("c");
-            assert_eq!(first_try.join().expect("an answer"), LATE);
+            assert_eq!(first_try.join().expect("an answer"), answer);
         });
         assert_eq!(b.points(&player), total, "after {others} others");
     }

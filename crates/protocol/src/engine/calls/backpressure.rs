@@ -25,7 +25,7 @@ use crate::engine::replication::durable::UnsyncedReplies;
 use crate::engine::replication::leave::LeaveState;
 use crate::engine::request::{CallAnswer, MailboxQueue, Request, RequestKind};
 use crate::engine::slots::{Own, Slots, Swept};
-use crate::{codec, snapshot};
+use crate::snapshot;
 
 /// The per-key quota: each queue of a mailbox may have `pending_max / KEY_SHARE` requests. A hung
 /// actor must not exhaust the quota of the whole shard.
@@ -232,9 +232,8 @@ impl MailboxAdmission<'_> {
         if !request.has_id() || planted.has(Defect::RefusedWithoutLookup) {
             return None;
         }
-        let window = snapshot::split_at_window(&self.own.data)
-            .and_then(|[_, window, _]| codec::read::<DedupWindow>(window).ok())
-            .unwrap_or_default();
+        let window = snapshot::split_at_window(&self.own.data).map(|[_, window, _]| window);
+        let window = DedupWindow::borrowed(window.unwrap_or_default());
         let known = window.lookup(ids, planted);
         let Some(once) = ids.once.map(<[u8; 16]>::from) else {
             // A retransmission may have overtaken this request, and left no reply in the cache.
@@ -267,6 +266,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::codec;
     use crate::dedup::DEDUP_WINDOW_LEN;
     use crate::defect::breaks;
     use crate::engine::tests::*;

@@ -97,7 +97,7 @@ mod tests {
 
     /// A busy actor has 140 KB of old client ids.
     #[test]
-    fn the_old_ids_of_clients_are_not_sent_with_each_call() {
+    fn the_old_ids_and_replies_of_clients_are_not_sent_with_each_call() {
         const CALLS: usize = 4_000;
         let mut dedup = DedupWindow::default();
         let mut call = |n: usize| {
@@ -121,11 +121,13 @@ mod tests {
         let mut sent = 0;
         for n in REMEMBERED_IDS..REMEMBERED_IDS + CALLS {
             let now = call(n);
-            sent += Delta::between(&before, &now).len();
+            let delta = Delta::between(&before, &now);
+            assert_eq!(delta.apply(&before).as_ref(), Some(&now));
+            sent += delta.len();
             before = now;
         }
         assert!(before.len() > 100 * 1024, "{}", before.len());
-        assert!(sent / CALLS < 1_600, "{} bytes for each call", sent / CALLS);
+        assert!(sent / CALLS < 350, "{} bytes for each call", sent / CALLS);
     }
 
     #[test]
