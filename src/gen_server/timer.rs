@@ -104,7 +104,7 @@ impl<G: GenServer> Timer<'_, G> {
     }
 
     /// The actor gets `call` periodically, starting one `period` after [`Context::now`]. The period
-    /// must not be zero.
+    /// must not be zero. Setting the timer again postpones its next tick, even a due one.
     ///
     /// The timer keeps firing if a handler fails or panics. It does not drift: after a late firing,
     /// the next one is on schedule, and those missed in between are skipped.
@@ -115,9 +115,13 @@ impl<G: GenServer> Timer<'_, G> {
         self.set(FirstFiring::After(period), Some(period), call)
     }
 
-    /// Like [`every`](Self::every), with the first firing at that time. Firings in the past are
-    /// skipped: so with [`UNIX_EPOCH`](SystemTime::UNIX_EPOCH) and an hour, the call comes at each
-    /// full hour.
+    /// Like [`every`](Self::every), with the first firing at that time. Firings before
+    /// [`Context::now`] are skipped: so with [`UNIX_EPOCH`](SystemTime::UNIX_EPOCH) and an hour,
+    /// the call comes at each full hour. With `cx.now()`, the first one comes at once.
+    ///
+    /// Setting the timer again repeats no tick. With the same period and phase, a due tick stays,
+    /// and gets the new `call`, unless `first` is more than a period away. See
+    /// [periodic timers](crate::guide::timers#periodic-timers).
     pub fn every_from<C>(self, first: SystemTime, period: Duration, call: C) -> Result<(), BoxError>
     where
         G: Accepts<C>,
@@ -166,7 +170,11 @@ impl<G: GenServer> Timer<'_, G> {
             every: period.map_or(0, clock::ms_of),
             ..snapshot::StoredTimer::new(due, after, call)
         };
-        lock(&cx.timers).push(TimerChange::Set(timer));
+        let made_ms = cx.time.now_ms;
+        lock(&cx.timers).push(match (first, period) {
+            (FirstFiring::At(_), Some(_)) => TimerChange::SetInPhase { timer, made_ms },
+            _ => TimerChange::Set(timer),
+        });
         Ok(())
     }
 }

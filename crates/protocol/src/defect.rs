@@ -194,6 +194,12 @@ defects! {
     PausedTimerFires,
     /// A repeating timer ends when its handler fails once.
     FailureEndsRepeats,
+    /// A periodic timer loses its due tick when it is set again with the same period and phase.
+    DueTickDropped,
+    /// The ticks of a periodic timer count from the commit, not from the time of the call.
+    CallTimeIsPast,
+    /// A periodic timer that is set again forgets which ticks were handled.
+    TickRepeated,
     /// A home answers a key scan before its barrier is complete.
     ListBeforeBarrier,
     /// An actor is passivated although a node watches for its next change.

@@ -271,6 +271,8 @@
 //!   fired.
 //! - **Schedule** (`shard/schedule.rs`). The timers of an actor fire one after the other, and none
 //!   blocks the others. A repeating timer gets its next round even if its handler fails.
+//! - **Ticks** (`shard/ticks.rs`). A periodic timer that is set again with the same period and
+//!   phase keeps its due tick, and repeats no handled one.
 //! - **Mailbox shares** (`shard/shares.rs`). Calls and stored work each get half of a busy actor's
 //!   time, and each keep their order.
 //! - **Timer firing** (`shard/fire_timers.rs`). A timer fires as a cast.

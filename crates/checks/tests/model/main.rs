@@ -18,6 +18,7 @@ mod roster;
 mod search;
 mod sends;
 mod shard;
+mod ticks;
 mod trail;
 mod value_files;
 mod views;

@@ -217,7 +217,10 @@ impl Backup {
         };
         // A timer that has fired frees memory for the state. The time does not affect the size.
         let counts = !timers.is_empty() || self.is_timer_firing() && after > before;
-        let next = counts.then(|| self.timers.after(self.fired, timers.to_vec(), 0));
+        let next = counts.then(|| {
+            self.timers
+                .after(self.fired, timers.to_vec(), 0, self.planted)
+        });
         let next = next.and_then(Result::ok);
         let of_timers = next.map_or((0, 0), |next| (self.timers.weight(), next.weight()));
         (after + of_timers.1).saturating_sub(before + of_timers.0)
@@ -542,7 +545,9 @@ impl Backup {
             // If our clock is behind the home's, the home would otherwise fire the next round at
             // once.
             let now_ms = now_ms().max(self.fired.map_or(0, |_| request.made_ms));
-            let next = self.timers.after(self.fired, timers, now_ms)?;
+            let next = self
+                .timers
+                .after(self.fired, timers, now_ms, self.planted)?;
             schedule = (next != self.timers).then_some(next);
         }
         let jobs = (!jobs.is_empty()).then(|| self.jobs().after(&jobs));

@@ -22,7 +22,7 @@
 //! | sending frames | `out.rs`, `exchange.rs`, `peer_queue.rs`, `in_flight.rs`, `repair_pacing.rs` |
 //! | receiving frames | `acks.rs`, `early.rs` |
 //! | the location cache | `hints.rs` |
-//! | what an actor commits | `backup.rs`, `schedule.rs`, `import_pause.rs`, `write_cost.rs` |
+//! | what an actor commits | `backup.rs`, `schedule.rs`, `ticks.rs`, `import_pause.rs`, `write_cost.rs` |
 //! | the order in a mailbox | `shares.rs` |
 //! | possible poison messages | `suspicion.rs` |
 //! | casts, timers, watchers and deleted actors | `casts.rs`, `fire_timers.rs`, `watchers.rs`, `deleted.rs` |
@@ -58,6 +58,7 @@ mod shares;
 mod suspicion;
 #[cfg(test)]
 mod tests;
+mod ticks;
 mod watchers;
 mod write_cost;
 

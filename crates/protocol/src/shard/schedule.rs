@@ -15,12 +15,14 @@
 //!
 //! This file touches no other state. All times are Unix time in milliseconds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use smol_str::SmolStr;
 
 use super::super::dedup::REMEMBERED_MS;
+use super::super::defect::Planted;
 use super::super::snapshot::StoredTimer;
+use super::ticks::{TimerReplacement, catch_up, correct_skew, postpone, restarted};
 
 /// The most named timers that an actor can have: see `Context::timer`.
 pub const TIMERS_MAX: usize = 1_000;
@@ -32,10 +34,6 @@ const RETRY_WINDOW_MS: u64 = REMEMBERED_MS;
 /// The retry delay (a fixed backoff) of a timer.
 const RETRY_DELAY_MS: u64 = 1_000;
 
-/// Tolerance for clock skew: a timer that is this much further away than requested was set by a
-/// wrong clock.
-const CLOCK_SKEW_MAX_MS: u64 = 60_000;
-
 /// The most bytes that the numbers and lengths of a serialized timer take.
 const TIMER_BYTES: usize = 66;
 
@@ -44,6 +42,13 @@ const TIMER_BYTES: usize = 66;
 pub enum TimerChange {
     /// The handler sets this timer, replacing any with the same name.
     Set(StoredTimer),
+    /// The handler sets a periodic timer with a fixed phase: see `ticks.rs`.
+    SetInPhase {
+        /// The timer, with its first tick as the due time.
+        timer: StoredTimer,
+        /// The time of the handler's call.
+        made_ms: u64,
+    },
     /// The handler cancels the timer with this name.
     Cancel(SmolStr),
 }
@@ -112,10 +117,12 @@ impl Schedule {
         outcome: Option<TimerOutcome>,
         changes: Vec<TimerChange>,
         now: u64,
+        planted: Planted,
     ) -> Result<Self, String> {
         let mut next = self.clone();
         let again = outcome.and_then(|outcome| next.fire(outcome, now));
-        let new = next.change(again, changes, now);
+        let firing = outcome.and(self.0.first()).map(|timer| &timer.name);
+        let new = next.change(firing, again, changes, now, planted);
         // A later release may allow more.
         let count = next.named().count() + new.iter().filter(|it| !it.name.is_empty()).count();
         if count > TIMERS_MAX.max(self.named().count()) {
@@ -173,23 +180,49 @@ impl Schedule {
     /// fires `again`. Of several changes to one name, the last wins.
     fn change(
         &mut self,
+        firing: Option<&SmolStr>,
         again: Option<StoredTimer>,
         changes: Vec<TimerChange>,
         now: u64,
+        planted: Planted,
     ) -> Vec<StoredTimer> {
         let mut last = BTreeMap::new();
+        let mut cancelled = BTreeSet::new();
         for change in changes {
             match change {
-                TimerChange::Set(timer) => last.insert(timer.name.clone(), Some(timer)),
-                TimerChange::Cancel(name) => last.insert(name, None),
+                TimerChange::Set(timer) => last.insert(timer.name.clone(), Some((timer, None))),
+                TimerChange::SetInPhase { timer, made_ms } => {
+                    last.insert(timer.name.clone(), Some((timer, Some(made_ms))))
+                }
+                TimerChange::Cancel(name) => {
+                    cancelled.insert(name.clone());
+                    last.insert(name, None)
+                }
             };
         }
+        let mut wanted: Vec<_> = last.values_mut().filter_map(Option::take).collect();
+        // Timers that are already late keep their order.
+        wanted.sort_by_key(|(timer, _)| timer.due);
+        let new = wanted.into_iter().map(|(timer, made_ms)| {
+            let is_firing = firing == Some(&timer.name);
+            let Some(made) = made_ms else {
+                return restarted(timer, is_firing, now);
+            };
+            let replacement = TimerReplacement {
+                previous: again
+                    .iter()
+                    .chain(&self.0)
+                    .find(|other| other.name == timer.name),
+                is_firing,
+                is_cancelled: cancelled.contains(&timer.name),
+                now,
+                planted,
+            };
+            replacement.in_phase(timer, made)
+        });
+        let new: Vec<StoredTimer> = new.collect();
         self.0.retain(|timer| !last.contains_key(&timer.name));
         let again = again.filter(|timer| !last.contains_key(&timer.name));
-        let mut new: Vec<StoredTimer> = last.into_values().flatten().collect();
-        // Timers that are already late keep their order.
-        new.sort_by_key(|timer| timer.due);
-        new.iter_mut().for_each(|timer| catch_up(timer, now));
         again.into_iter().chain(new).collect()
     }
 
@@ -228,33 +261,6 @@ fn may_retry(timer: &StoredTimer, now: u64) -> bool {
     age < RETRY_WINDOW_MS && (timer.every == 0 || age + RETRY_DELAY_MS < timer.every)
 }
 
-/// Postpones a timer to `earliest` or later. Its handler sees the same time as before.
-fn postpone(timer: &mut StoredTimer, earliest: u64) {
-    let due = timer.due.max(earliest);
-    (timer.due, timer.late) = (due, due - timer.time());
-}
-
-/// Moves a timer out of the past: to `now`, or to its first round from then on.
-fn catch_up(timer: &mut StoredTimer, now: u64) {
-    let (behind, step) = (now.saturating_sub(timer.due), timer.every.max(1));
-    timer.due = timer
-        .due
-        .saturating_add(behind.div_ceil(step).saturating_mul(step));
-    if behind > 0 {
-        timer.after = timer.every;
-    }
-}
-
-/// Restarts the wait of a timer that was set by a wrong clock. A repeating timer keeps its phase.
-fn correct_skew(timer: &mut StoredTimer, now: u64) {
-    let longest = now.saturating_add(timer.after);
-    if timer.due > longest.saturating_add(CLOCK_SKEW_MAX_MS) {
-        let step = timer.every.max(1);
-        let ahead = timer.time().saturating_sub(longest).div_ceil(step);
-        (timer.due, timer.late) = (timer.time().saturating_sub(ahead.saturating_mul(step)), 0);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -273,13 +279,13 @@ mod tests {
     fn schedule(changes: impl IntoIterator<Item = TimerChange>, now: u64) -> Schedule {
         let changes = changes.into_iter().collect();
         Schedule::default()
-            .after(None, changes, now)
+            .after(None, changes, now, Planted::NONE)
             .expect("they are few")
     }
 
     fn fire(schedule: &Schedule, outcome: TimerOutcome, now: u64) -> Schedule {
         schedule
-            .after(Some(outcome), Vec::new(), now)
+            .after(Some(outcome), Vec::new(), now, Planted::NONE)
             .expect("none is new")
     }
 
@@ -295,7 +301,9 @@ mod tests {
             set("a", 10, 0),
             TimerChange::Cancel("b".into()),
         ];
-        let after = before.after(None, changes, 0).expect("they are few");
+        let after = before
+            .after(None, changes, 0, Planted::NONE)
+            .expect("they are few");
         assert_eq!(dues(&after), [("a", 10), ("", 25)]);
     }
 
@@ -329,6 +337,44 @@ mod tests {
     fn a_new_timer_is_not_due_in_the_past() {
         let late = schedule([set("once", 7, 0), set("rounds", 7, 100)], 1_000);
         assert_eq!(dues(&late), [("once", 1_000), ("rounds", 1_007)]);
+    }
+
+    /// Sets the timer "a" with a period of 100, in a call that was made at `made_ms`.
+    fn every_from(first: u64, made_ms: u64) -> TimerChange {
+        let timer = StoredTimer {
+            name: "a".into(),
+            every: 100,
+            ..StoredTimer::new(first, u64::MAX, b"new"[..].into())
+        };
+        TimerChange::SetInPhase { timer, made_ms }
+    }
+
+    #[test]
+    fn a_due_tick_gets_the_new_call_unless_it_is_cancelled_or_postponed() {
+        let before = schedule([set("a", 100, 100)], 0);
+        let after = |changes| {
+            before
+                .after(None, changes, 150, Planted::NONE)
+                .expect("they are few")
+        };
+        let kept = after(vec![every_from(0, 150)]);
+        assert_eq!((kept.0[0].due, &*kept.0[0].call), (100, &b"new"[..]));
+        let cancelled = after(vec![TimerChange::Cancel("a".into()), every_from(0, 150)]);
+        assert_eq!(dues(&cancelled), [("a", 200)]);
+        assert_eq!(dues(&after(vec![set("a", 200, 100)])), [("a", 200)]);
+        assert_eq!(dues(&after(vec![every_from(300, 150)])), [("a", 300)]);
+    }
+
+    #[test]
+    fn the_start_of_a_period_is_no_handled_tick_but_a_single_firing_is() {
+        let next = |before, outcome| {
+            let after =
+                schedule([before], 0).after(outcome, vec![every_from(0, 0)], 5, Planted::NONE);
+            after.expect("they are few").0[0].time()
+        };
+        assert_eq!(next(set("a", 100, 100), None), 0);
+        assert_eq!(next(set("a", 0, 0), Some(TimerOutcome::Handled)), 100);
+        assert_eq!(next(set("b", 0, 0), Some(TimerOutcome::Handled)), 0);
     }
 
     #[test]
@@ -393,7 +439,10 @@ mod tests {
     #[test]
     fn a_full_schedule_takes_changes_but_no_new_name() {
         let full = schedule((0..TIMERS_MAX).map(|n| set(&n.to_string(), 10, 0)), 0);
-        let takes = |outcome, name| full.after(outcome, vec![set(name, 20, 0)], 0).is_ok();
+        let takes = |outcome, name| {
+            full.after(outcome, vec![set(name, 20, 0)], 0, Planted::NONE)
+                .is_ok()
+        };
         assert!(takes(None, "7") && takes(None, "") && takes(Some(TimerOutcome::Handled), "new"));
         assert!(!takes(None, "new"));
     }
