@@ -117,7 +117,8 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
     }
 
     /// Like [`send`](Self::send), and gives the sender the outcome. `on_result` builds the request
-    /// that takes it, as in `|result| cx.me().decided(result)`.
+    /// that takes it, as in `|result| cx.me().decided(result)`. The receiver's later sends can
+    /// [overtake the result](crate::guide::sends#the-result-of-a-send).
     ///
     /// # Errors
     /// As for [`Context::send_with_result`], or that request is for another actor.

@@ -82,6 +82,9 @@ impl<G: GenServer> Context<G> {
     /// its call. The handler of that call must not refuse or fail: the result would then be
     /// dropped, and only logged.
     ///
+    /// A send from the receiver to this actor usually overtakes the result, even if a later call
+    /// has made it. If their order matters, let the receiver answer with a send too.
+    ///
     /// A serialized result may have 4 KiB. If the receiver's handler gives a larger answer or none,
     /// its change is rolled back, and the send has failed. See
     /// [results](crate::guide::sends#the-result-of-a-send).

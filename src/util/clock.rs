@@ -14,6 +14,13 @@ pub(crate) fn now_ms() -> u64 {
     u64::try_from(now().as_millis()).unwrap_or(u64::MAX)
 }
 
+/// The latest millisecond that has fully elapsed. Timers fire by this time: a delay is added to a
+/// time that is rounded down, so it can end anywhere within its due millisecond. Rounding that time
+/// up instead would make a chain of timers drift.
+pub(crate) fn elapsed_ms() -> u64 {
+    now_ms().saturating_sub(1)
+}
+
 /// Converts a Unix time in milliseconds.
 pub(crate) fn from_ms(ms: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(ms)
@@ -71,6 +78,16 @@ impl fmt::Display for Utc {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_delay_has_passed_when_its_due_millisecond_has_elapsed() {
+        for delay in (0..20).map(|step| Duration::from_micros(250 * step)) {
+            let end = now() + delay;
+            let due_ms = now_ms() + ms_of(delay);
+            while elapsed_ms() < due_ms {}
+            assert!(now() >= end && now_ms() > due_ms, "{delay:?}");
+        }
+    }
 
     #[test]
     fn times_are_formatted_as_rfc_3339() {

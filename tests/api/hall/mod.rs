@@ -5,6 +5,7 @@ mod following;
 mod names;
 mod refusals;
 mod retries;
+mod ticks;
 mod time;
 mod traces;
 

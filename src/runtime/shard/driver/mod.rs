@@ -481,7 +481,9 @@ impl Driver {
             self.step(Input::Headroom(Box::new(limits.headroom)));
         }
         let now_ms = clock::now_ms();
-        self.step(Input::Tick { now_ms });
+        self.step(Input::Tick {
+            now_ms: clock::elapsed_ms(),
+        });
         self.tick_actors();
         self.tick_readers(now_ms);
         self.offload();
