@@ -4,17 +4,21 @@
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::future::join_all;
+use jiff::{Timestamp, ToSpan, civil::date, tz::TimeZone};
 use statekeeper::testing::{Cluster, Sim, Simulation};
 use statekeeper::{CallError, Node};
 use statekeeper_harness::WAIT_TIMEOUT;
 use statekeeper_harness::depth::{at_depth, seeds_at_depth};
 use tempfile::TempDir;
 
-use crate::actors::{Res, number_of, steady};
+use crate::actors::{Res, number_of, solo, steady};
 
+#[allow(unreachable_pub, reason = "users copy it into a module of their own")]
+#[path = "../../examples/recipes/daily.rs"]
+mod daily;
 #[allow(unreachable_pub, reason = "users copy it into a module of their own")]
 #[path = "../../examples/recipes/exchange.rs"]
 mod exchange;
@@ -67,6 +71,7 @@ mod database {
     }
 }
 
+use daily::Daily;
 use database::{Player, Table};
 use exchange::Trader;
 use payments::Account;
@@ -308,11 +313,63 @@ fn random_trades_neither_lose_nor_duplicate_gold_or_swords_under_simulated_fault
 
 #[test]
 #[ignore = "slow"]
+fn the_daily_report_follows_summer_time_and_a_start_neither_skips_nor_repeats_a_day() {
+    let simulation = Simulation::new().register(Daily::actor());
+    simulation.run(seeds_at_depth(2, 6, 30), async |sim| {
+        for (first, utc_hours) in [
+            (date(2030, 3, 30), [6, 5, 5]),
+            (date(2030, 10, 26), [5, 6, 6]),
+        ] {
+            let days = Vec::from_iter(first.series(1.day()).take(3));
+            let daily = sim.actor::<Daily>(&first.to_string()).retry_for(MINUTE);
+            for (day, hour) in days.iter().zip(utc_hours) {
+                let due = SystemTime::from(TimeZone::UTC.to_timestamp(day.at(hour, 0, 0, 0))?);
+                sim.sleep(due.duration_since(sim.now())? - 5 * MINUTE).await;
+                daily.start().await?;
+                assert_eq!(daily.timers().await?[0].due, due);
+                // This call races with the tick.
+                let race =
+                    due - Duration::from_millis(5) + Duration::from_millis(sim.random(0..10));
+                sim.sleep(race.duration_since(sim.now())?).await;
+                daily.start().await?;
+            }
+            sim.sleep(5 * MINUTE).await;
+            sim.settle().await;
+            assert_eq!(daily.state().await?.ok_or("no state")?.reported, days);
+            daily.delete().await?;
+            sim.resume_faults();
+        }
+        Ok(())
+    });
+}
+
+#[tokio::test]
+async fn the_daily_report_makes_up_for_each_day_of_an_outage() -> Res {
+    let first = TimeZone::UTC.to_datetime(Timestamp::now()).date() - 3.days();
+    let missed = Vec::from_iter(first.series(1.day()).take(3));
+    let stored = serde_json::json!({
+        "type": "daily",
+        "key": "sales",
+        "timers": [{"name": "daily", "due_ms": 1, "call": {"tick": {"day": first}}}],
+        "state": {"next": first, "reported": []},
+    });
+    let node = solo(Daily::actor()).await?;
+    node.import(format!("{stored}\n").as_bytes()).await?;
+    let daily = node.actor::<Daily>("sales");
+    daily.start().await?;
+    let has_all = async || matches!(daily.state().await, Ok(Some(state)) if state.reported.starts_with(&missed));
+    statekeeper_harness::until("each missed day is reported", has_all).await;
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow"]
 fn the_guide_shows_the_recipes_as_they_are_tested() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     for (recipe, page) in [
         ("recipes/payments", "sends"),
         ("recipes/exchange", "sends"),
+        ("recipes/daily", "timers"),
         ("recipes/index", "indexes"),
         ("recipes/database", "databases"),
         ("recipes/traces", "tracing"),
