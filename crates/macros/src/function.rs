@@ -76,7 +76,12 @@ impl Function {
             );
         }
         for attribute in named(&item.attrs, "public") {
-            attribute.meta.require_path_only()?;
+            if !matches!(attribute.meta, Meta::Path(_)) && !is_for_backends(attribute) {
+                return fail(
+                    attribute,
+                    "write `#[public]`, or `#[public(backend)]` for a method that no typed API serves",
+                );
+            }
         }
         let Some(role) = role else {
             return Ok(None);
@@ -144,6 +149,11 @@ impl Function {
 
     pub(crate) fn is_public(&self) -> bool {
         self.attributes("public").next().is_some()
+    }
+
+    /// Whether a typed API serves the method.
+    pub(crate) fn has_route(&self) -> bool {
+        self.is_public() && !self.attributes("public").any(is_for_backends)
     }
 
     pub(crate) fn stored_name(&self) -> String {
@@ -288,6 +298,12 @@ impl StoredArgument {
         let kept = kept.into_iter().flatten();
         quote!(#(#kept)* #name: #kind)
     }
+}
+
+fn is_for_backends(public: &Attribute) -> bool {
+    public
+        .parse_args::<Ident>()
+        .is_ok_and(|audience| audience == "backend")
 }
 
 fn role_of(item: &ImplItemFn) -> Result<Option<FnRole>> {

@@ -12,7 +12,7 @@ use crate::types::{Returns, last_name};
 pub(crate) fn generate(block: &Block) -> TokenStream {
     let (handlers, interface) = (block.generated("Actor"), local("interface"));
     let about = doc_text(named(&block.attributes, "doc"));
-    let methods = block.calls().filter(|it| it.is_public()).map(|function| {
+    let methods = block.calls().filter(|it| it.has_route()).map(|function| {
         let (cfg, method) = (function.attributes("cfg"), method(block, function));
         quote!(#(#cfg)* let #interface = #interface.method({ #method });)
     });
@@ -20,7 +20,10 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
         let (state, event) = (&block.state, block.event.iter());
         quote_spanned!(state.span()=> .state_schema::<#state>() #(.event_schema::<#event>())*)
     });
+    let method_enum = method_enum(block);
     let generated = quote! {
+        #method_enum
+
         #[allow(dead_code, clippy::all)]
         impl ::statekeeper::http::HasInterface for #handlers {
             fn interface() -> ::statekeeper::http::Interface {
@@ -47,6 +50,44 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
         // Without the feature, the compiler then names what is missing.
         true => generated,
         false => quote!(::statekeeper::if_http! { #generated }),
+    }
+}
+
+/// The enum of the methods that have routes. It is in an unnamed constant, so that its name cannot
+/// collide with one of the user's.
+fn method_enum(block: &Block) -> TokenStream {
+    let handlers = block.generated("Actor");
+    let methods = format_ident!("{}Method", last_name(&block.state));
+    let routed = || block.calls().filter(|function| function.has_route());
+    let variants = routed().map(|function| {
+        let cfg = function.attributes("cfg");
+        let about = format!("The method `{}`.", function.name);
+        let variant = function.variant();
+        quote!(#(#cfg)* #[doc = #about] #variant)
+    });
+    let entries = routed().map(|function| {
+        let cfg = function.attributes("cfg");
+        let name = function.stored_name();
+        let variant = function.variant();
+        let action = match function.role {
+            FnRole::Read => quote!(Read),
+            _ => quote!(Write),
+        };
+        quote!(#(#cfg)* (::statekeeper::http::Action::#action(#name), #methods::#variant))
+    });
+    quote! {
+        #[allow(unreachable_pub, clippy::all)]
+        const _: () = {
+            /// The methods that have routes in a typed API.
+            #[derive(::core::clone::Clone, ::core::marker::Copy, ::core::fmt::Debug)]
+            #[derive(::core::cmp::PartialEq, ::core::cmp::Eq)]
+            pub enum #methods { #(#variants,)* }
+
+            impl ::statekeeper::http::HasMethods for #handlers {
+                type Method = #methods;
+                const METHODS: &'static [(::statekeeper::http::Action, #methods)] = &[#(#entries,)*];
+            }
+        };
     }
 }
 

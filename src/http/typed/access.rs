@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
-use statekeeper::{CallError, Node, http_stats};
+use statekeeper::{ActorType, CallError, GenServer, Node, http_stats};
 
 use super::super::problem::Problem;
 use super::super::shares::ShareHolder;
@@ -54,6 +54,19 @@ impl Access {
     pub fn action(&self) -> &Action {
         &self.action
     }
+
+    /// The method that the request calls or follows, as a value that the compiler checks. It is
+    /// None for any other action, and for an actor of another type than `A`.
+    ///
+    /// It is also None if the `POST` of a read asks for [`Write`](Action::Write). So a read that
+    /// you grant by this value can change no actor.
+    pub fn method_of<A: ActorType<Actor: HasMethods>>(&self) -> Option<MethodOf<A>> {
+        if self.actor_type != A::Actor::NAME {
+            return None;
+        }
+        let mut methods = A::Actor::METHODS.iter();
+        methods.find_map(|(action, method)| (*action == self.action).then_some(*method))
+    }
 }
 
 impl fmt::Debug for Access {
@@ -87,6 +100,19 @@ pub enum Action {
     List(String),
     /// Delete the actor.
     Delete,
+}
+
+/// The enum of the methods that a typed API serves for the actor type `A`: see
+/// [`Access::method_of`]. The method `add_note` is the variant `AddNote`, whatever its stored name.
+pub type MethodOf<A> = <<A as ActorType>::Actor as HasMethods>::Method;
+
+/// An actor type whose methods an authorization function can name with [`MethodOf`]. The attribute
+/// [`actor`](statekeeper::guide::actors) implements it.
+pub trait HasMethods: GenServer {
+    /// An enum with a variant for each method that has a route.
+    type Method: Copy;
+    /// Each variant, with the action that calls its method.
+    const METHODS: &'static [(Action, Self::Method)];
 }
 
 /// A function that hides or changes events.

@@ -7,11 +7,12 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, Method};
 use serde_json::json;
 use statekeeper::config::Config;
-use statekeeper::http::Action;
+use statekeeper::http::{Action, MethodOf};
 use statekeeper_harness::http::TOKEN;
 use statekeeper_harness::wait_until;
 use tower_http::cors::CorsLayer;
 
+use super::super::Api;
 use super::*;
 
 /// Lets each user reach only the actors under their own name.
@@ -276,4 +277,88 @@ fn another_site_can_change_nothing_unless_a_cors_layer_admits_it() {
     assert_eq!(response.header("access-control-allow-origin"), Some(FRIEND));
     assert_eq!(response.header("cache-control"), Some("no-store"));
     assert_eq!(site.cents("ann"), Some(5));
+}
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+struct Card {
+    cents: u64,
+}
+
+/// Has no schema, since only a backend sends it.
+#[derive(Serialize, Deserialize)]
+struct Payment(u64);
+
+#[statekeeper::actor(name = "card", openapi)]
+impl Card {
+    #[public(backend)]
+    fn top_up(&mut self, payment: Payment) -> u64 {
+        self.cents += payment.0;
+        self.cents
+    }
+
+    /// Has the name of a method of the wallet.
+    #[public]
+    fn balance(&self) -> u64 {
+        self.cents
+    }
+
+    #[public]
+    #[serde(rename = "clear")]
+    fn pay_out(&mut self) -> u64 {
+        std::mem::take(&mut self.cents)
+    }
+
+    #[public]
+    async fn audit(&self, cx: &Context<Self>) -> Result<(), BoxError> {
+        Ok(cx.actor::<Wallet>(cx.key()).mint().await?)
+    }
+}
+
+fn site_with_cards(api: TypedApi) -> Site {
+    let builder = Node::builder("solo").register(Card::actor());
+    Site::with(builder, api.expose::<Card>(), |_, router| router)
+}
+
+#[test]
+fn a_backend_method_needs_the_token_and_has_no_route_for_users() {
+    let site = site_with_cards(everything().authorize(any_user));
+    let as_user = site.ask(r#"POST /card/ann/top_up {"payment":7}"#);
+    problem(as_user, (404, "no_route", "not_done"));
+
+    let backend = Api::open(&site.runtime, &site.node, |http| http.expose::<Card>());
+    let top_up = Request::new("POST /servers/card/ann").json(r#"{"top_up":{"payment":5}}"#);
+    assert_eq!(backend.send(&top_up).status, 200);
+    assert_eq!(site.ask("GET /card/ann/balance"), (200, json!(5)));
+
+    let document = TypedApi::new("").expose::<Card>().openapi().to_string();
+    assert!(document.contains("/balance") && !document.contains("top_up"));
+}
+
+type CardMethod = MethodOf<Card>;
+
+async fn by_method(access: Access) -> Result<Grant, Denial> {
+    let user = user_of(&access)?;
+    let is_allowed = match access.method_of::<Card>() {
+        Some(CardMethod::Balance | CardMethod::Audit) => true,
+        Some(CardMethod::PayOut) => access.key() == Some(&user),
+        None => false,
+    };
+    is_allowed.then(|| Grant::to(user)).ok_or(Denial::Forbidden)
+}
+
+#[test]
+fn an_authorization_names_the_methods_of_one_type_by_an_enum() {
+    let site = site_with_cards(everything().expose_state::<Card>().authorize(by_method));
+    for (line, status) in [
+        ("GET /card/bob/balance", 200),
+        ("POST /card/bob/balance {}", 200),
+        ("GET /wallet/bob/balance", 403),
+        ("POST /card/ann/clear {}", 200),
+        ("POST /card/bob/clear {}", 403),
+        ("GET /card/ann", 403),
+        ("POST /card/ann/audit {}", 500),
+    ] {
+        assert_eq!(site.ask(line).0, status, "{line}");
+    }
+    assert_eq!(site.cents("ann"), None, "a granted read cannot write");
 }
