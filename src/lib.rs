@@ -118,6 +118,8 @@ pub use gen_server::history::emit::History;
 pub use gen_server::history::event::{Event, EventPage, HistoryError};
 pub use gen_server::history::events::Events;
 pub use gen_server::job::{Job, JobContext, JobFailure, NamedJob};
+#[doc(hidden)]
+pub use gen_server::method_error::error_role;
 pub use gen_server::method_error::{MethodError, Refusal, Reply};
 pub use gen_server::request::ActorRequest;
 pub use gen_server::send::Sent;

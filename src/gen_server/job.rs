@@ -118,6 +118,7 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
 
 /// Why a job has failed: see [`Job::failed`]. Its external effects may or may not have happened.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
+#[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
 #[error("{reason}")]
 #[non_exhaustive]
 pub struct JobFailure {

@@ -84,3 +84,52 @@ macro_rules! failures {
 }
 
 failures!(BoxError, CallError, HistoryError, TimedOut);
+
+/// Lets the compiler decide whether an error that is named `CallError` refuses or fails. The
+/// attribute `actor` sees only that name, which may be this crate's type or the application's.
+#[doc(hidden)]
+pub mod error_role {
+    use super::{BoxError, DeserializeOwned, Serialize};
+
+    /// Tells whether `E` can be serialized. An inherent constant takes precedence over a trait's.
+    #[derive(Debug)]
+    pub struct ErrorProbe<E>(E);
+
+    impl<E: Serialize + DeserializeOwned> ErrorProbe<E> {
+        pub const REFUSES: bool = true;
+    }
+
+    pub trait FailsByDefault {
+        const REFUSES: bool = false;
+    }
+
+    impl<E> FailsByDefault for ErrorProbe<E> {}
+
+    /// The types of a method that has this error. `M` is the refusal for a missing actor, or `()`.
+    pub trait ErrorRole<const REFUSES: bool, M>: Sized {
+        type Refusal;
+        /// The reply of an actor type that has no option `missing`.
+        type Reply<T>;
+
+        /// Separates the result that the caller gets from a failure.
+        fn split<T>(result: Result<T, Self>) -> Result<Result<T, Self::Refusal>, BoxError>;
+    }
+
+    impl<E, M> ErrorRole<true, M> for E {
+        type Refusal = E;
+        type Reply<T> = Result<T, E>;
+
+        fn split<T>(result: Result<T, E>) -> Result<Result<T, E>, BoxError> {
+            Ok(result)
+        }
+    }
+
+    impl<E: Into<BoxError>, M> ErrorRole<false, M> for E {
+        type Refusal = M;
+        type Reply<T> = T;
+
+        fn split<T>(result: Result<T, E>) -> Result<Result<T, M>, BoxError> {
+            result.map(Ok).map_err(Into::into)
+        }
+    }
+}

@@ -101,7 +101,7 @@ pub use shares::RATE_MAX;
 pub use shares::{ApiLimits, ShareCounts, ShareHolder};
 pub use token::{Token, TokenError};
 pub use typed::TypedApi;
-pub use typed::access::{Access, Action, Denial, Grant};
+pub use typed::access::{Access, Action, Denial, Grant, HasMethods, MethodOf};
 pub use typed::interface::{HasInterface, Interface, PublicMethod};
 
 /// A builder for the HTTP API: which actor types it exposes, and to which clients.

@@ -1,7 +1,7 @@
 //! Parses the `impl` block and the options of the attribute, and checks how its functions fit.
 
 use proc_macro2::{Span, TokenStream};
-use quote::format_ident;
+use quote::{format_ident, quote};
 use syn::parse::Parser;
 use syn::punctuated::Punctuated;
 use syn::spanned::Spanned;
@@ -11,7 +11,7 @@ use syn::{
 };
 
 use crate::function::{ATTRIBUTES, FnRole, Function, fail, named};
-use crate::types::{Returns, is_context, last_name, type_arguments, with_self};
+use crate::types::{Returns, ambiguous_error, is_context, last_name, type_arguments, with_self};
 
 /// The options of `#[job]`. All but the first are constants of `Job`.
 const JOB_OPTIONS: [&str; 6] = [
@@ -49,6 +49,14 @@ pub(crate) struct Block {
     pub(crate) functions: Vec<Function>,
     /// The constants and the other associated functions. Some may belong to the traits.
     others: Vec<(Ident, Vec<syn::Attribute>)>,
+}
+
+/// An error that is a failure by its name, but a refusal if the compiler finds it serializable.
+pub(crate) struct AmbiguousError {
+    /// A constant block of the type `bool`.
+    pub(crate) refuses: TokenStream,
+    /// The path to the items of its `ErrorRole`.
+    pub(crate) role: TokenStream,
 }
 
 impl Block {
@@ -105,7 +113,31 @@ impl Block {
 
     /// The type that the caller of a method gets.
     pub(crate) fn reply(&self, method: &Function) -> Type {
-        method.reply(self.missing.as_ref().map(|(_, refusal)| refusal))
+        let Some(AmbiguousError { role, .. }) = self.ambiguous_error(method) else {
+            return method.reply(self.missing.as_ref().map(|(_, refusal)| refusal));
+        };
+        let value = method.owned_value();
+        match self.missing {
+            Some(_) => parse_quote!(::core::result::Result<#value, #role::Refusal>),
+            None => parse_quote!(#role::Reply<#value>),
+        }
+    }
+
+    pub(crate) fn ambiguous_error(&self, method: &Function) -> Option<AmbiguousError> {
+        if method.returns != Returns::ValueOrFailure {
+            return None;
+        }
+        let error = ambiguous_error(&method.output)?;
+        let missing = match &self.missing {
+            Some((_, refusal)) => quote!(#refusal),
+            None => quote!(()),
+        };
+        let refuses = quote!({
+            use ::statekeeper::error_role::FailsByDefault as _;
+            <::statekeeper::error_role::ErrorProbe<#error>>::REFUSES
+        });
+        let role = quote!(<#error as ::statekeeper::error_role::ErrorRole<#refuses, #missing>>);
+        Some(AmbiguousError { refuses, role })
     }
 
     /// The functions that are variants of the call enum.

@@ -25,7 +25,7 @@ pub(crate) struct Function {
     pub(crate) returns: Returns,
     /// The type of the value, without the `Result` around it.
     pub(crate) value: Type,
-    output: Type,
+    pub(crate) output: Type,
     attributes: Vec<Attribute>,
     is_async: bool,
     parameters: Vec<Parameter>,

@@ -4,7 +4,7 @@ use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 use syn::spanned::Spanned;
 
-use crate::block::Block;
+use crate::block::{AmbiguousError, Block};
 use crate::function::{FnRole, Function, StoredArgument, local};
 use crate::jobs;
 use crate::types::{Returns, last_name};
@@ -165,9 +165,13 @@ fn arm(block: &Block, function: &Function) -> TokenStream {
     if is_read && function.takes_context() {
         run = quote_spanned!(span=> #cx.read_only(async { #run }).await?);
     }
+    let ambiguous = block.ambiguous_error(function);
     let (mut run, may_refuse) = match function.returns {
         Returns::Value => (run, false),
-        Returns::ValueOrFailure => (quote_spanned!(span=> #run?), false),
+        Returns::ValueOrFailure => match &ambiguous {
+            Some(AmbiguousError { role, .. }) => (quote_spanned!(span=> #role::split(#run)?), true),
+            None => (quote_spanned!(span=> #run?), false),
+        },
         Returns::ValueOrRefusal => (run, true),
         Returns::Reply => (
             quote_spanned!(span=> ::statekeeper::MethodError::split(#run)?),
@@ -180,13 +184,18 @@ fn arm(block: &Block, function: &Function) -> TokenStream {
     if let FnRole::Create(_) = function.role {
         run = quote_spanned!(span=> #run.map(|#value| *#state = ::core::option::Option::Some(#value)));
     }
-    let answer = match may_refuse || block.missing.is_some() {
-        true => {
-            quote_spanned!(span=> ::statekeeper::ReplyTo::reply_or_refuse(::statekeeper::ReplyTo::NOBODY, #value))
-        }
-        false => {
-            quote_spanned!(span=> ::statekeeper::ReplyTo::reply(::statekeeper::ReplyTo::NOBODY, &#value))
-        }
+    let plain = quote_spanned!(span=> ::statekeeper::ReplyTo::reply(::statekeeper::ReplyTo::NOBODY, &#value));
+    let refusing = quote_spanned!(span=> ::statekeeper::ReplyTo::reply_or_refuse(::statekeeper::ReplyTo::NOBODY, #value));
+    let answer = match ambiguous {
+        _ if block.missing.is_some() => refusing,
+        Some(AmbiguousError { refuses, .. }) => quote! {
+            if const #refuses { #refusing } else {
+                let ::core::result::Result::Ok(#value) = #value else { ::core::unreachable!() };
+                #plain
+            }
+        },
+        None if may_refuse => refusing,
+        None => plain,
     };
     let unchanged = is_read.then(|| quote!(.map(::statekeeper::Answer::unchanged)));
     let (cfg, call, variant) = (

@@ -5,7 +5,7 @@ use quote::{format_ident, quote, quote_spanned};
 use syn::Attribute;
 use syn::spanned::Spanned;
 
-use crate::block::Block;
+use crate::block::{AmbiguousError, Block};
 use crate::function::{FnRole, Function, local, named};
 use crate::types::{Returns, last_name};
 
@@ -14,7 +14,7 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
     let about = doc_text(named(&block.attributes, "doc"));
     let methods = block.calls().filter(|it| it.has_route()).map(|function| {
         let (cfg, method) = (function.attributes("cfg"), method(block, function));
-        quote!(#(#cfg)* let #interface = #interface.method({ #method });)
+        quote!(#(#cfg)* let #interface = { #method };)
     });
     let schemas = block.openapi.then(|| {
         let (state, event) = (&block.state, block.event.iter());
@@ -91,7 +91,7 @@ fn method_enum(block: &Block) -> TokenStream {
     }
 }
 
-/// The statements that end in the `PublicMethod` of a function.
+/// The statements that add the `PublicMethod` of a function to the interface, and end in that.
 fn method(block: &Block, function: &Function) -> TokenStream {
     let (span, name) = (function.output_span(), function.stored_name());
     let (reply, value) = (block.reply(function), function.owned_value());
@@ -100,19 +100,36 @@ fn method(block: &Block, function: &Function) -> TokenStream {
         _ => quote!(write),
     };
     let can_refuse = matches!(function.returns, Returns::ValueOrRefusal | Returns::Reply);
-    let refusal = (can_refuse || block.missing.is_some()).then(|| {
-        quote_spanned!(span=> .refusal(<GeneratedStatusProbe<<#reply as GeneratedRefusingReply>::Refusal>>::STATUS))
-    });
     let about = doc_text(function.attributes("doc"));
-    let method = quote_spanned! {span=>
-        ::statekeeper::http::PublicMethod::<#value>::#kind(#name) #refusal .about(#about)
+    // The struct must not shadow the type of an argument, so only its schema has the plain name.
+    let title = format!("{}{}Arguments", last_name(&block.state), function.variant());
+    let arguments = format_ident!("Generated{title}");
+    let schemas = block
+        .openapi
+        .then(|| quote_spanned!(span=> .schemas::<#arguments>()));
+    let add = |refusal: Option<TokenStream>| {
+        let interface = local("interface");
+        let refusal = refusal.iter();
+        quote_spanned! {span=>
+            #interface.method(
+                ::statekeeper::http::PublicMethod::<#value>::#kind(#name)
+                    #(.refusal(<GeneratedStatusProbe<#refusal>>::STATUS))* .about(#about) #schemas
+            )
+        }
+    };
+    let method = if can_refuse || block.missing.is_some() {
+        add(Some(
+            quote_spanned!(span=> <#reply as GeneratedRefusingReply>::Refusal),
+        ))
+    } else if let Some(AmbiguousError { refuses, role }) = block.ambiguous_error(function) {
+        let [refusing, plain] = [Some(quote!(#role::Refusal)), None].map(add);
+        quote!(if const #refuses { #refusing } else { #plain })
+    } else {
+        add(None)
     };
     if !block.openapi {
         return method;
     }
-    // The struct must not shadow the type of an argument, so only its schema has the plain name.
-    let title = format!("{}{}Arguments", last_name(&block.state), function.variant());
-    let arguments = format_ident!("Generated{title}");
     let fields = function.arguments().map(|it| it.schema_field());
     let renaming = function.serde_option("rename_all").into_iter();
     quote_spanned! {span=>
@@ -121,7 +138,7 @@ fn method(block: &Block, function: &Function) -> TokenStream {
         #(#[serde(#renaming)])*
         struct #arguments { #(#fields),* }
 
-        #method.schemas::<#arguments>()
+        #method
     }
 }
 

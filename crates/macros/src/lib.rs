@@ -10,8 +10,8 @@
 //! | `interface.rs` | generates the description of the public methods, for the typed HTTP API |
 //! | `jobs.rs` | generates a `Job` for each function with `#[job]` |
 //!
-//! The generated code uses only the documented API of `statekeeper`, and its macro `if_http`. Where
-//! it can fail to compile, it has the span of the user's code that is at fault.
+//! The generated code uses only the documented API of `statekeeper`, its macro `if_http` and its
+//! module `error_role`. Where it can fail to compile, it has the span of the user's faulty code.
 
 mod block;
 mod client;

@@ -36,9 +36,22 @@ pub(crate) fn classify(output: &Type) -> (Returns, Type) {
 
 /// Whether a type is one of the usual errors that cannot be serialized, and so cannot be refusals.
 fn is_failure(kind: &Type) -> bool {
-    let is_marker = |it| matches!(it, TokenTree::Ident(name) if name == "anyhow" || name == "dyn");
     matches!(&*last_name(kind), "BoxError" | "CallError")
-        || kind.to_token_stream().into_iter().any(is_marker)
+        || has_word(kind, "anyhow")
+        || has_word(kind, "dyn")
+}
+
+/// The error of a `Result`, if it is named `CallError` and may be the application's own type.
+pub(crate) fn ambiguous_error(output: &Type) -> Option<Type> {
+    let mut output = output.clone();
+    let error = type_arguments(&mut output).into_iter().nth(1)?;
+    let is_ours = has_word(error, "statekeeper");
+    (last_name(error) == "CallError" && !is_ours).then(|| error.clone())
+}
+
+pub(crate) fn has_word(syntax: &impl ToTokens, word: &str) -> bool {
+    let mut tokens = syntax.to_token_stream().into_iter();
+    tokens.any(|token| matches!(token, TokenTree::Ident(name) if name == word))
 }
 
 /// The type as which a reply is deserialized: the same one without references.

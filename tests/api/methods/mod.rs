@@ -4,6 +4,7 @@
 //! | file | subject |
 //! | --- | --- |
 //! | `signatures.rs` | parameters, return types, creation, and who may call |
+//! | `names.rs` | names and attributes of the application that the macro could misread |
 //! | `deliveries.rs` | one request for each way to deliver it |
 //! | `callers.rs` | the name of the caller |
 //! | `followers.rs` | many followers of one actor |
@@ -14,5 +15,6 @@ mod callers;
 mod compatibility;
 mod deliveries;
 mod followers;
+mod names;
 mod signatures;
 mod upgrades;
