@@ -13,9 +13,10 @@ use syn::{
 use crate::function::{ATTRIBUTES, FnRole, Function, fail, named};
 use crate::types::{Returns, ambiguous_error, is_context, last_name, type_arguments, with_self};
 
-/// The options of `#[job]`. All but the first are constants of `Job`.
-const JOB_OPTIONS: [&str; 6] = [
+/// The options of `#[job]`. All but the first two are constants of `Job`.
+const JOB_OPTIONS: [&str; 7] = [
     "result",
+    "type_name",
     "name",
     "attempts",
     "backoff",
@@ -75,6 +76,12 @@ impl Block {
         }
         if last_name(&item.self_ty).is_empty() {
             return fail(&item.self_ty, "name a struct or an enum here");
+        }
+        if let Some(attribute) = named(&item.attrs, "serde").next() {
+            return fail(
+                attribute,
+                "put this attribute on each method or argument that it is for",
+            );
         }
         let mut block = Self::with_options(options, item)?;
         for item in &item.items {
@@ -237,7 +244,10 @@ impl Block {
                 "EVENT_VERSION" | "RETENTION" | "migrate_event" if self.event.is_none() => {
                     "this needs the type of the events in the attribute: `event = YourEvent`"
                 }
-                other => match CONSTANTS.iter().find(|known| is_typo(other, known)) {
+                other => match CONSTANTS
+                    .iter()
+                    .find(|known| is_typo(other.as_bytes(), known.as_bytes()))
+                {
                     Some(known) => &format!("did you mean `{known}`? If not, choose another name"),
                     None => continue,
                 },
@@ -340,6 +350,8 @@ impl Block {
 pub(crate) fn strip(item: &mut ItemImpl) {
     let state = (*item.self_ty).clone();
     let is_kept = |it: &syn::Attribute| !ATTRIBUTES.iter().any(|name| it.path().is_ident(name));
+    item.attrs
+        .retain(|attribute| !attribute.path().is_ident("serde"));
     for item in &mut item.items {
         let ImplItem::Fn(function) = item else {
             continue;
@@ -365,17 +377,15 @@ pub(crate) fn strip(item: &mut ItemImpl) {
     }
 }
 
-/// Whether a name differs from a known one only in the order of its letters, and in one letter.
-fn is_typo(name: &str, known: &str) -> bool {
-    let mut missing = Vec::from_iter(known.chars());
-    let is_extra = |letter: &char| {
-        missing
-            .iter()
-            .position(|it| it == letter)
-            .map(|at| missing.remove(at))
-            .is_none()
-    };
-    name != known && name.chars().filter(is_extra).count() <= 1 && missing.len() <= 1
+/// Whether a name differs from a known one in one letter, or in the order of two neighbours.
+fn is_typo(name: &[u8], known: &[u8]) -> bool {
+    match (name, known) {
+        ([a, name @ ..], [b, known @ ..]) | ([name @ .., a], [known @ .., b]) if a == b => {
+            is_typo(name, known)
+        }
+        ([a, b], swapped) => swapped == [*b, *a],
+        _ => name.len().max(known.len()) == 1,
+    }
 }
 
 fn generated(state: &Type, suffix: &str) -> Ident {

@@ -11,7 +11,8 @@ use syn::{
 };
 
 use crate::types::{
-    Returns, classify, is_context, last_name, owned, type_arguments, ungrouped, with_self,
+    Returns, borrows, classify, has_word, is_context, last_name, owned, type_arguments, ungrouped,
+    with_self,
 };
 
 /// The attributes of a function that the macro consumes.
@@ -26,6 +27,7 @@ pub(crate) struct Function {
     /// The type of the value, without the `Result` around it.
     pub(crate) value: Type,
     pub(crate) output: Type,
+    pub(crate) body: TokenStream,
     attributes: Vec<Attribute>,
     is_async: bool,
     parameters: Vec<Parameter>,
@@ -45,7 +47,8 @@ pub(crate) enum FnRole {
 }
 
 enum Parameter {
-    Context,
+    /// The context, with its name unless that is a pattern.
+    Context(Option<Ident>),
     Services,
     Argument(Box<StoredArgument>),
 }
@@ -108,6 +111,7 @@ impl Function {
             returns,
             value,
             output,
+            body: item.block.to_token_stream(),
             attributes: item.attrs.clone(),
             is_async: signature.asyncness.is_some(),
             parameters: parameters.collect::<Result<_>>()?,
@@ -128,7 +132,16 @@ impl Function {
     pub(crate) fn takes_context(&self) -> bool {
         self.parameters
             .iter()
-            .any(|it| matches!(it, Parameter::Context))
+            .any(|it| matches!(it, Parameter::Context(_)))
+    }
+
+    pub(crate) fn context_name(&self) -> Option<&Ident> {
+        self.parameters
+            .iter()
+            .find_map(|parameter| match parameter {
+                Parameter::Context(name) => name.as_ref(),
+                _ => None,
+            })
     }
 
     /// The name in the style of a type or a variant.
@@ -192,7 +205,7 @@ impl Function {
     pub(crate) fn invocation(&self, state: &Type, receiver: TokenStream) -> TokenStream {
         let (name, span) = (&self.name, self.name.span());
         let values = self.parameters.iter().map(|parameter| match parameter {
-            Parameter::Context => local("cx"),
+            Parameter::Context(_) => local("cx"),
             Parameter::Services => local("services"),
             Parameter::Argument(argument) => argument.name.clone(),
         });
@@ -241,16 +254,18 @@ impl Parameter {
         }
         let kind = with_self(&typed.ty, state)?;
         let text = |kind: &Type| kind.to_token_stream().to_string();
+        let actor_names = ["", "Actor"].map(|suffix| last_name(state) + suffix);
+        let names_actor = |kind| actor_names.iter().any(|name| has_word(kind, name));
         match (ungrouped(&kind), &*typed.pat) {
-            (Type::Reference(to), _) if to.mutability.is_none() && is_context(&to.elem) => {
-                Ok(Self::Context)
-            }
             (Type::Reference(to), _) if services.map(text) == Some(text(&to.elem)) => {
                 Ok(Self::Services)
             }
+            (Type::Reference(to), pattern) if to.mutability.is_none() && is_context(&to.elem) => {
+                Ok(Self::Context(syn::parse2(pattern.to_token_stream()).ok()))
+            }
             (Type::Reference(to), _) if is_context(&to.elem) => fail(&typed.ty, BY_REFERENCE),
-            (kind, _) if is_context(kind) => fail(&typed.ty, BY_REFERENCE),
-            (Type::Reference(_), _) => fail(
+            (kind, _) if is_context(kind) && names_actor(kind) => fail(&typed.ty, BY_REFERENCE),
+            (kind, _) if matches!(kind, Type::Reference(_)) || borrows(kind) => fail(
                 &typed.ty,
                 "an argument is stored, so it must own its data, as `String` and `Vec` do; a method that is no call needs `#[helper]`, and services need the option `services = YourType`",
             ),
@@ -288,7 +303,7 @@ impl StoredArgument {
         let default =
             (last_name(kind) == "Option" && !has_default).then(|| quote!(#[serde(default)]));
         let serde = named(attributes, "serde");
-        quote!(#(#serde)* #default #name: #kind)
+        quote!(#[doc = "The argument of this name."] #(#serde)* #default #name: #kind)
     }
 
     /// The field that describes the argument in a schema.

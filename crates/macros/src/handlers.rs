@@ -41,7 +41,7 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
 
         #[doc = #about_call]
         #[derive(::serde::Serialize, ::serde::Deserialize)]
-        #[allow(missing_debug_implementations, missing_docs, private_interfaces, unreachable_pub)]
+        #[allow(missing_debug_implementations, private_interfaces, unreachable_pub)]
         #[allow(clippy::enum_variant_names, clippy::large_enum_variant)]
         pub enum #call { #(#variants,)* }
 
@@ -137,7 +137,8 @@ fn variant(function: &Function) -> TokenStream {
         function.variant(),
         function.arguments().map(StoredArgument::field),
     );
-    quote!(#(#cfg)* #rename #(#serde)* #variant { #(#fields),* })
+    let about = format!("A call of the method `{}`.", function.name);
+    quote!(#(#cfg)* #[doc = #about] #rename #(#serde)* #variant { #(#fields),* })
 }
 
 /// The arm of `handle_call` that runs a method, and replies.
@@ -330,7 +331,7 @@ fn alias_checks(block: &Block) -> TokenStream {
             Returns::ValueOrRefusal => quote_spanned!(span=> can_refuse::<#reply>()),
             Returns::Reply => quote!(()),
         };
-        quote!(#(#cfg)* const _: () = #check;)
+        quote!(#(#cfg)* [(); { #check; 0 }])
     });
     quote! {
         #[allow(dead_code, clippy::all)]
@@ -342,14 +343,15 @@ fn alias_checks(block: &Block) -> TokenStream {
 
             #[diagnostic::on_unimplemented(
                 message = "the `Err` of this method is a refusal, but cannot be serialized",
-                note = "derive `Serialize` and `Deserialize` for it; or to fail instead, write `Result<T, BoxError>` or `anyhow::Result<T>`"
+                note = "derive `Serialize` and `Deserialize` for it; or to fail instead, write `Result<T, BoxError>` or `anyhow::Result<T>`, without an alias or an import of `Result`"
             )]
             trait CanRefuse {}
             #[diagnostic::do_not_recommend]
             impl<T, E: ::serde::Serialize> CanRefuse for ::core::result::Result<T, E> {}
             const fn can_refuse<R: CanRefuse>() {}
 
-            #(#checks)*
+            // The compiler checks the types of fields before any function, so the advice is first.
+            struct GeneratedChecks(#(#checks),*);
         };
     }
 }

@@ -1,9 +1,9 @@
 //! Generates a `Job` for each function with `#[job]`. Its fields are the function's arguments.
 
 use proc_macro2::TokenStream;
-use quote::{format_ident, quote, quote_spanned};
+use quote::{ToTokens, format_ident, quote, quote_spanned};
+use syn::MetaNameValue;
 use syn::ext::IdentExt;
-use syn::{Ident, MetaNameValue};
 
 use crate::block::Block;
 use crate::function::{Function, StoredArgument, local};
@@ -19,21 +19,28 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
 pub(crate) fn list(block: &Block) -> TokenStream {
     let (written, generated) = (
         &block.job_types,
-        block.jobs().map(|(function, _)| {
-            let (cfg, job) = (function.attributes("cfg"), type_of(function));
+        block.jobs().map(|(function, options)| {
+            let (cfg, job) = (function.attributes("cfg"), type_of(function, options));
             quote!(#(#cfg)* ::statekeeper::JobType::of::<#job>())
         }),
     );
     quote!(#(::statekeeper::JobType::of::<#written>(),)* #(#generated,)*)
 }
 
-fn type_of(function: &Function) -> Ident {
-    format_ident!("{}Job", function.variant(), span = function.name.span())
+fn type_of(function: &Function, options: &[MetaNameValue]) -> TokenStream {
+    let default = format_ident!("{}Job", function.variant(), span = function.name.span());
+    match options
+        .iter()
+        .find(|option| option.path.is_ident("type_name"))
+    {
+        Some(option) => option.value.to_token_stream(),
+        None => default.into_token_stream(),
+    }
 }
 
 fn job(block: &Block, function: &Function, options: &[MetaNameValue]) -> TokenStream {
     let (job, handlers, call) = (
-        type_of(function),
+        type_of(function, options),
         block.generated("Actor"),
         block.generated("Call"),
     );

@@ -4,7 +4,9 @@
 //! | --- | --- |
 //! | `types.rs` | reads and rewrites the syntax of types |
 //! | `function.rs` | parses one function: its role, its parameters and its return type |
+//! | `source.rs` | reads the tokens, despite conditional attributes or a syntax error in a body |
 //! | `block.rs` | parses the `impl` block and the options, and checks how its functions fit |
+//! | `advice.rs` | explains mistakes for which the compiler's errors would mislead |
 //! | `handlers.rs` | generates the `GenServer` and its call enum |
 //! | `client.rs` | generates the client |
 //! | `interface.rs` | generates the description of the public methods, for the typed HTTP API |
@@ -13,31 +15,32 @@
 //! The generated code uses only the documented API of `statekeeper`, its macro `if_http` and its
 //! module `error_role`. Where it can fail to compile, it has the span of the user's faulty code.
 
+mod advice;
 mod block;
 mod client;
 mod function;
 mod handlers;
 mod interface;
 mod jobs;
+mod source;
 mod types;
 
 use proc_macro::TokenStream;
 use quote::quote;
-use syn::{Error, ItemImpl};
 
 use self::block::Block;
 
 /// The feature `macros` provides this attribute.
 #[proc_macro_attribute]
 pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
-    let Ok(mut item) = syn::parse::<ItemImpl>(item.clone()) else {
-        let advice = "put this attribute on an `impl` block, such as `impl Counter { .. }`";
-        let error = Error::new(proc_macro2::Span::call_site(), advice).into_compile_error();
-        return TokenStream::from_iter([item, error.into()]);
+    let mut item = match source::parse(item.clone().into()) {
+        Ok(item) => item,
+        Err(error) => return TokenStream::from_iter([item, error.into_compile_error().into()]),
     };
     let generated = match Block::parse(options.into(), &item) {
         Ok(block) => {
             let parts = [
+                advice::generate,
                 handlers::generate,
                 client::generate,
                 interface::generate,

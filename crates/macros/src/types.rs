@@ -3,7 +3,7 @@
 use proc_macro2::{Group, TokenStream, TokenTree};
 use quote::ToTokens;
 use syn::ext::IdentExt;
-use syn::{GenericArgument, PathArguments, Result, Type, TypeSlice, parse_quote};
+use syn::{GenericArgument, Lifetime, PathArguments, Result, Type, TypeSlice, parse_quote};
 
 /// The form of a return type.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,6 +62,16 @@ pub(crate) fn owned(reply: &Type) -> Type {
         text if last_name(text) == "str" => parse_quote!(::std::string::String),
         other => other.clone(),
     };
+    if let Type::Path(path) = &mut reply
+        && let Some(last) = path.path.segments.last_mut()
+        && let PathArguments::AngleBracketed(list) = &mut last.arguments
+    {
+        for argument in &mut list.args {
+            if let GenericArgument::Lifetime(lifetime) = argument {
+                *lifetime = Lifetime::new("'static", lifetime.span());
+            }
+        }
+    }
     let parts = match &mut reply {
         Type::Tuple(tuple) => tuple.elems.iter_mut().collect(),
         other => type_arguments(other),
@@ -74,6 +84,17 @@ pub(crate) fn owned(reply: &Type) -> Type {
         *part = owned(part);
     }
     reply
+}
+
+/// Whether a type has a reference without a lifetime, as `Option<&str>` does.
+pub(crate) fn borrows(kind: &Type) -> bool {
+    match ungrouped(kind) {
+        Type::Reference(reference) => reference.lifetime.is_none(),
+        Type::Tuple(tuple) => tuple.elems.iter().any(borrows),
+        other => type_arguments(&mut other.clone())
+            .iter()
+            .any(|part| borrows(part)),
+    }
 }
 
 pub(crate) fn is_context(kind: &Type) -> bool {

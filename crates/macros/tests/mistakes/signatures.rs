@@ -80,4 +80,27 @@ impl Aliased {
     fn add(&mut self, #[serde(alias = "count")] _pieces: u8) {}
 }
 
+struct BorrowedInside;
+
+#[statekeeper::actor(name = "a")]
+impl BorrowedInside {
+    fn set(&mut self, _name: Option<&str>) {}
+}
+
+struct UnknownAudience;
+
+#[statekeeper::actor(name = "a")]
+impl UnknownAudience {
+    #[public(token)]
+    fn set(&mut self) {}
+}
+
+struct RenamedBlock;
+
+#[statekeeper::actor(name = "a")]
+#[serde(rename_all = "camelCase")]
+impl RenamedBlock {
+    fn set(&mut self) {}
+}
+
 fn main() {}
