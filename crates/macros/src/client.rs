@@ -137,6 +137,7 @@ fn handle_methods(block: &Block) -> TokenStream {
         let name = &method.sig.ident;
         let link = format!(" See [`Server::{name}`](::statekeeper::Server::{name}).");
         method.attrs.push(parse_quote!(#[doc = #link]));
+        method.attrs.push(parse_quote!(#[inline]));
         block.calls().all(|it| it.name.unraw() != *name)
     });
     let methods = all.items;

@@ -118,6 +118,7 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
         }
 
         impl ::statekeeper::testing::IntoSimulatedActor<Self> for #handlers {
+            #[inline]
             fn register_in(self, simulation: ::statekeeper::testing::Simulation) -> ::statekeeper::testing::Simulation {
                 ::statekeeper::ActorRegistry::register(simulation, self)
             }

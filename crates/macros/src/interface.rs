@@ -26,6 +26,7 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
 
         #[allow(dead_code, clippy::all)]
         impl ::statekeeper::http::HasInterface for #handlers {
+            #[inline]
             fn interface() -> ::statekeeper::http::Interface {
                 // An alias may hide the type of a refusal.
                 trait GeneratedRefusingReply { type Refusal; }

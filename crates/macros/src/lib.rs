@@ -14,6 +14,7 @@
 //!
 //! The generated code uses only the documented API of `statekeeper`, its macro `if_http` and its
 //! module `error_role`. Where it can fail to compile, it has the span of the user's faulty code.
+//! A costly function that a program may not use is `#[inline]`, so only a caller compiles it.
 
 mod advice;
 mod block;
