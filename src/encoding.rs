@@ -2,8 +2,6 @@
 //! all serde attributes work, and a release may add fields. Messages between nodes use another
 //! codec: see `wire/mod.rs`.
 
-use std::fmt::{self, Write};
-
 use rmp_serde::{Deserializer, Serializer};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -20,8 +18,8 @@ pub const VALUE_BYTES_MAX: usize = blob::VALUE_BYTES_MAX;
 /// down.
 const DEPTH_MAX: usize = 128;
 
-/// The MessagePack header of a 16-byte string. A 128-bit integer has it too.
-const WIDE: [u8; 2] = [0xc4, 16];
+/// The MessagePack of null, `None` and `()`.
+pub(crate) const NULL: u8 = 0xc0;
 
 /// Collects the bytes that `write` appends, within [`VALUE_BYTES_MAX`].
 pub(crate) fn collect(
@@ -47,54 +45,6 @@ pub(crate) fn append<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), St
         return Err(format!("it has more than {DEPTH_MAX} levels of nesting"));
     }
     Ok(())
-}
-
-/// Serializes a value that is stored for later, and reads it back. Otherwise it might wait for ever
-/// for a release that can read it.
-pub(crate) fn write_checked<T: Serialize + DeserializeOwned>(value: &T) -> Result<Blob, String> {
-    let bytes = collect(|to| append(value, to))?;
-    check_wide(value, &bytes)?;
-    read::<T>(&bytes)
-        .map_err(|reason| format!("{reason}; change its type or its serde attributes"))?;
-    Ok(bytes)
-}
-
-/// Returns a function that makes deserialized copies of a value, which need not be `Clone`.
-pub(crate) fn copier<T: Serialize + DeserializeOwned>(
-    value: &T,
-) -> Result<impl Fn() -> T + use<T>, String> {
-    let bytes = write_checked(value)?;
-    Ok(move || read(&bytes).expect("it was read back"))
-}
-
-/// Checks that a value survives a round trip, if the `written` bytes may contain a 128-bit integer.
-/// MessagePack has no such integers, so they are serialized as 16 bytes. Inside `flatten` and some
-/// enums, serde buffers the bytes first, and then looks for a type that they fit.
-pub(crate) fn check_wide<T: Serialize + DeserializeOwned>(
-    value: &T,
-    written: &[u8],
-) -> Result<(), String> {
-    // Text rarely contains the first byte, and searching for a single byte is fast.
-    if !written.contains(&WIDE[0]) || !written.windows(2).any(|start| start == WIDE) {
-        return Ok(());
-    }
-    let again = collect(|to| append(value, to)).and_then(|alone| read::<T>(&alone));
-    match again {
-        Ok(again) if !differs(value, &again) => Ok(()),
-        Ok(_) | Err(_) => Err(
-            "a number of 128 bits is not read back inside of `flatten`, `tag` or `untagged`; serialize it as text there"
-                .to_owned(),
-        ),
-    }
-}
-
-/// Whether two values of a type differ, as far as their byte histograms show.
-fn differs<T: Serialize>(one: &T, other: &T) -> bool {
-    // Unlike MessagePack, postcard and the debug text distinguish such values.
-    match (Histogram::of(one), Histogram::of(other)) {
-        (Some(one), Some(other)) => one != other,
-        _ => false,
-    }
 }
 
 /// Deserializes a value. Trailing bytes are an error.
@@ -262,72 +212,6 @@ pub(crate) fn read_state<T: DeserializeOwned>(version: u32, bytes: &[u8]) -> Res
     read(bytes)
 }
 
-/// Checks that a serialized state deserializes to the same value. Some values do not: MessagePack
-/// serializes `Some(None)` and `None` alike. `discard` gets the deserialized value, since its
-/// destructor is user code.
-pub(crate) fn check_state<T: Serialize + DeserializeOwned>(
-    version: u32,
-    state: &T,
-    written: &[u8],
-    discard: impl FnOnce(T),
-) -> Result<(), String> {
-    let again: T = read_state(version, written)?;
-    let differs = differs(state, &again);
-    discard(again);
-    if differs {
-        return Err(
-            "it is read back as another value, as `Some(None)` is, or a skipped field with another default; \
-             change the type of the state"
-                .to_owned(),
-        );
-    }
-    Ok(())
-}
-
-/// How often each byte occurs in a value's postcard encoding, or in its debug text if postcard
-/// cannot serialize the type. Order is ignored, since a `HashMap` has its entries in any order.
-#[derive(PartialEq)]
-struct Histogram([u32; 256]);
-
-impl Histogram {
-    fn of<T: Serialize>(value: &T) -> Option<Self> {
-        let written = postcard::serialize_with_flavor(value, Self([0; 256]));
-        written.ok().or_else(|| {
-            let mut text = Self([0; 256]);
-            write!(text, "{:?}", serde_fmt::to_debug(value)).ok()?;
-            Some(text)
-        })
-    }
-}
-
-impl Write for Histogram {
-    fn write_str(&mut self, text: &str) -> fmt::Result {
-        postcard::ser_flavors::Flavor::try_extend(self, text.as_bytes()).map_err(|_| fmt::Error)
-    }
-}
-
-impl postcard::ser_flavors::Flavor for Histogram {
-    type Output = Self;
-
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0[usize::from(byte)] += 1;
-        Ok(())
-    }
-
-    // Without optimisation, an iterator would make several calls for each byte.
-    fn try_extend(&mut self, mut bytes: &[u8]) -> postcard::Result<()> {
-        while let [byte, remaining @ ..] = bytes {
-            self.0[*byte as usize] += 1;
-            bytes = remaining;
-        }
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<Self> {
-        Ok(self)
-    }
-}
-
 /// Whether these bytes are exactly one value that is not nested too deeply. rmp-serde does not
 /// check this: it ignores trailing bytes, and nested enums overflow its stack.
 fn is_valid(bytes: &[u8]) -> bool {
@@ -393,7 +277,7 @@ fn extent(marker: u8, after: &[u8]) -> Option<(u64, u64)> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, HashMap};
+    use std::collections::BTreeMap;
     use std::net::IpAddr;
 
     use super::*;
@@ -462,65 +346,6 @@ mod tests {
             assert_eq!(read_state::<i32>(here, &state).is_ok(), is_read);
         }
         assert!(read_state::<i32>(1, &[VERSIONED, 1]).is_err());
-    }
-
-    #[test]
-    fn what_is_not_read_back_as_it_was_is_found() {
-        let check = |value: &Option<Option<u8>>| {
-            let written = write_state(0, value).expect("it is written");
-            check_state(0, value, &written, drop)
-        };
-        assert_eq!(check(&Some(Some(1))), Ok(()));
-        assert!(check(&Some(None)).is_err());
-    }
-
-    #[derive(Serialize, Deserialize, PartialEq, Debug)]
-    #[serde(untagged)]
-    enum Loose {
-        Text(String),
-        Wide(u128),
-    }
-
-    #[derive(Serialize, Deserialize, PartialEq, Debug)]
-    #[serde(tag = "kind")]
-    enum Tagged {
-        Wide { number: i128 },
-    }
-
-    #[test]
-    fn a_wide_number_never_becomes_another_value() {
-        fn check<T: Serialize + DeserializeOwned>(value: &T) -> Result<(), String> {
-            check_wide(value, &write(value).expect("it is written"))
-        }
-        let is_written = |value: &Loose| check(value).is_ok();
-        // Its bytes are also valid text.
-        assert!(!is_written(&Loose::Wide(5)) && !is_written(&Loose::Wide(u128::MAX)));
-        assert!(is_written(&Loose::Text("five".to_owned())));
-        assert!(check(&Tagged::Wide { number: -5 }).is_err());
-        assert_eq!(check(&(u128::MAX, i128::MIN)), Ok(()));
-    }
-
-    /// A state that preserves fields added by later releases.
-    #[derive(Serialize, Deserialize)]
-    struct Flat {
-        odd: Option<Option<u8>>,
-        names: HashMap<String, f64>,
-        #[serde(flatten)]
-        unknown: BTreeMap<String, serde_json::Value>,
-    }
-
-    #[test]
-    fn what_is_not_read_back_as_it_was_is_found_beside_unknown_fields() {
-        let value = serde_json::json!({"a": [1, -2, 2.5, true], "b": null});
-        for (odd, is_valid) in [(Some(Some(1)), true), (None, true), (Some(None), false)] {
-            let state = Flat {
-                odd,
-                names: (0..20).map(|n| (n.to_string(), 0.1)).collect(),
-                unknown: [("later".to_owned(), value.clone())].into(),
-            };
-            let written = write_state(0, &state).expect("it is written");
-            assert_eq!(check_state(0, &state, &written, drop).is_ok(), is_valid);
-        }
     }
 
     #[test]

@@ -87,6 +87,7 @@ mod lenient;
 mod log;
 mod net;
 mod node;
+mod round_trip;
 mod runtime;
 mod storage;
 mod supervisor;

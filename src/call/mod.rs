@@ -11,7 +11,7 @@
 //! | `transport.rs` | the traits that carry calls, in a real node or in the simulator |
 //! | `stub.rs` | a stub transport for an actor in isolation |
 //! | `handler.rs` | what a running handler needs to call other actors |
-//! | `read_only.rs` | the calls that may change no actor |
+//! | `mode.rs` | the options of a call from outside, such as read-only |
 //! | `feeds.rs` | the buffers of events that the live readers of a node share |
 //! | `shared_reads.rs` | the reads that the followers of an actor share |
 //! | `reads.rs` | the limit on the memory of reads in progress |
@@ -22,9 +22,9 @@ pub(crate) mod feeds;
 mod handler;
 mod id;
 pub(crate) mod meter;
+pub(crate) mod mode;
 mod outcome;
 mod payload;
-pub(crate) mod read_only;
 pub(crate) mod reads;
 pub(crate) mod shared_reads;
 mod stub;
@@ -35,15 +35,17 @@ mod version;
 
 pub(crate) use handler::Handler;
 pub use id::CallId;
-#[cfg(any(feature = "erlang", feature = "http-parts"))]
-pub(crate) use outcome::NO_ANSWER;
 pub(crate) use outcome::{
     CallFailure, REASON_MAX, Transient, answered, failed, failure, is_refusal, of_first_use,
-    read_history_slice, read_outcome, read_send_reply, refused, reused,
+    read_history_slice, read_outcome, read_send_reply, refused, reused, with_json,
 };
+#[cfg(any(feature = "erlang", feature = "http-parts"))]
+pub(crate) use outcome::{NO_ANSWER, json_in};
+#[cfg(test)]
+pub(crate) use payload::sample_request;
 pub(crate) use payload::{
     CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Maintenance, Operation,
-    arrival, asked_by, checked, class_of, committed_state, delete, import, is_arrival, is_plain,
+    arrival, asked_by, class_of, committed_state, delete, import, is_arrival, is_plain,
     job_request, of_another_release, of_encoded, of_handler, of_job, request, request_kind, resume,
     running, set_running, state, timers, without_id,
 };

@@ -28,6 +28,10 @@ const REUSED: u8 = 2;
 /// So an actor that has forgotten the answer still reports that the call was not carried out.
 const REFUSED: &[u8] = b"\x01\x01\x07refused";
 
+/// This byte encloses the JSON at the front of an answer: see [`with_json`]. It begins no value of
+/// MessagePack, and UTF-8 never has it.
+const JSON: u8 = 0xc1;
+
 /// The length, in characters, to which the reason for a handler's failure or crash is truncated,
 /// since clients can cause long ones.
 pub(crate) const REASON_MAX: usize = 1024;
@@ -148,6 +152,31 @@ pub(crate) fn refused(answer: &impl Serialize) -> Result<Blob, String> {
     })
 }
 
+/// The same outcome with the JSON of its answer, unless that is too large. An `Err` also keeps its
+/// MessagePack, from which the typed API computes the status.
+pub(crate) fn with_json(outcome: &[u8], json: &str) -> Option<Blob> {
+    let answer = read_outcome(outcome).ok()?;
+    let with_json = encoding::collect(|to| {
+        to.extend(&outcome[..outcome.len() - answer.len()]);
+        to.push(JSON);
+        to.extend(json.as_bytes());
+        to.push(JSON);
+        if encoding::variant_name(answer) == Some("Err") {
+            to.extend(answer);
+        }
+        Ok(())
+    });
+    with_json.ok()
+}
+
+/// Splits an answer of [`with_json`] into its JSON and its MessagePack, which may be empty.
+#[cfg(any(feature = "erlang", feature = "http-parts"))]
+pub(crate) fn json_in(answer: &[u8]) -> Option<(&str, &[u8])> {
+    let tail = answer.strip_prefix(&[JSON])?;
+    let json = tail.utf8_chunks().next()?.valid();
+    Some((json, tail[json.len()..].strip_prefix(&[JSON])?))
+}
+
 /// Whether [`refused`] produced the outcome.
 pub(crate) fn is_refusal(outcome: &[u8]) -> bool {
     outcome.len() > REFUSED.len() && outcome.starts_with(REFUSED)
@@ -241,6 +270,16 @@ mod tests {
         let plain = CallFailure::Failed("refused".to_owned());
         assert!(read_outcome(&failed(&plain)).is_err());
         assert_eq!(failure(&refusal), Some(plain));
+    }
+
+    #[test]
+    fn a_stored_answer_with_json_keeps_its_bytes() {
+        let answer = with_json(&answered(&5).unwrap(), "5").unwrap();
+        assert_eq!(*answer, *b"\0\xc15\xc1");
+        let refusal = with_json(&refused(&Err::<(), _>(7)).unwrap(), r#"{"Err":7}"#).unwrap();
+        assert!(is_refusal(&refusal));
+        let expected = (r#"{"Err":7}"#, &b"\x81\xa3Err\x07"[..]);
+        assert_eq!(json_in(read_outcome(&refusal).unwrap()), Some(expected));
     }
 
     #[test]

@@ -6,10 +6,10 @@
 
 use std::cell::Cell;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use super::mode::CallMode;
 use super::outcome::{CallFailure, Transient, answered, failed};
 use super::unreadable::UnreadableKind;
 use crate::encoding;
@@ -44,8 +44,8 @@ const _: () = assert!(COMMITTED_READ[0] == STATE);
 const JOB: u8 = 16;
 /// Like [`CALL`], after the length and the name of its caller.
 const CALL_OF_CALLER: u8 = 19;
-/// A call follows that may change no actor: see `read_only.rs`. It needs protocol level 2.
-const READ_ONLY: u8 = 20;
+/// A [`CallMode`] follows, and then a call. It needs protocol level 2.
+const MODE: u8 = 20;
 
 /// See [`arrival`]. The second byte distinguishes it from a request for the timers.
 const ARRIVAL: [u8; 2] = [TIMERS, 1];
@@ -92,8 +92,8 @@ pub(crate) enum Operation<'a> {
         waiting: CallChain,
         /// The name of the caller: see [`Context::caller`](crate::Context::caller).
         caller: Option<&'a str>,
-        /// Whether the call may change no actor.
-        is_read_only: bool,
+        /// The options of the call.
+        mode: CallMode,
         /// The call.
         call: &'a [u8],
     },
@@ -132,13 +132,16 @@ impl<'a> Operation<'a> {
     /// Parses the operation of a request. None if no node of this release sends such a request.
     pub(crate) fn read(asked: &'a [u8]) -> Option<Self> {
         let (_, waiting, asked) = read_call_chain(asked)?;
-        let is_read_only = matches!(asked, [READ_ONLY, CALL | CALL_OF_CALLER, ..]);
-        let (&what, tail) = asked[usize::from(is_read_only)..].split_first()?;
+        let (mode, operation) = match asked {
+            [MODE, bits, CALL | CALL_OF_CALLER, ..] => (CallMode::from_bits(*bits)?, &asked[2..]),
+            _ => (CallMode::empty(), asked),
+        };
+        let (&what, tail) = operation.split_first()?;
         Some(match what {
             CALL => Self::Call {
                 waiting,
                 caller: None,
-                is_read_only,
+                mode,
                 call: tail,
             },
             CALL_OF_CALLER => {
@@ -147,7 +150,7 @@ impl<'a> Operation<'a> {
                 Self::Call {
                     waiting,
                     caller: Some(str::from_utf8(name).ok()?),
-                    is_read_only,
+                    mode,
                     call,
                 }
             }
@@ -270,18 +273,18 @@ fn begin(once: Option<RequestId>, waiting: &[u64], to: &mut Vec<u8>) {
 }
 
 /// Serializes a client's request. With `once`, its retries are deduplicated by that id.
-/// With `is_read_only`, the call may change no actor.
+/// `append_call` appends the serialized call.
 pub(crate) fn request(
     once: Option<RequestId>,
     waiting: &[u64],
     caller: Option<&str>,
-    is_read_only: bool,
-    call: &impl Serialize,
+    mode: CallMode,
+    append_call: &dyn Fn(&mut Vec<u8>) -> Result<(), String>,
 ) -> Result<Request, String> {
     let payload = encoding::collect(|to| {
         begin(once, waiting, to);
-        if is_read_only {
-            to.push(READ_ONLY);
+        if !mode.is_empty() {
+            to.extend([MODE, mode.bits()]);
         }
         match caller {
             None => to.push(CALL),
@@ -291,7 +294,7 @@ pub(crate) fn request(
                 to.extend(name.as_bytes());
             }
         }
-        encoding::append(call, to)
+        append_call(to)
     })?;
     Ok(request_of(payload, once.is_some()))
 }
@@ -328,13 +331,16 @@ pub(crate) fn request_kind(request: &Request) -> RequestKind {
     }
 }
 
-/// Checks that the actor will deserialize the same call.
-pub(crate) fn checked<T: Serialize + DeserializeOwned>(
-    request: Request,
-    call: &T,
-) -> Result<Request, String> {
-    encoding::check_wide(call, request.call())?;
-    Ok(request)
+/// The request for a call without options.
+#[cfg(test)]
+pub(crate) fn sample_request(
+    once: Option<RequestId>,
+    waiting: &[u64],
+    caller: Option<&str>,
+    call: &impl Serialize,
+) -> Request {
+    let append = |to: &mut Vec<u8>| encoding::append(call, to);
+    request(once, waiting, caller, CallMode::empty(), &append).expect("it is serialized")
 }
 
 /// The request to delete an actor.
@@ -476,13 +482,13 @@ mod tests {
             (Some(id), &[3, 4], Some("zoë")),
             (None, &[5], Some("")),
         ] {
-            let request = request(once, waiting, caller, false, &"hi").expect("it is written");
+            let request = sample_request(once, waiting, caller, &"hi");
             assert_eq!(request.ids().once, once);
             let (waiting, call) = (waiting.into(), &b"\xa2hi"[..]);
             let expected = Operation::Call {
                 waiting,
                 caller,
-                is_read_only: false,
+                mode: CallMode::empty(),
                 call,
             };
             assert_eq!(Operation::read(request.call()), Some(expected));
@@ -495,20 +501,24 @@ mod tests {
         assert_eq!(watcher(&watch(&node)), Some(node));
         assert_eq!(watcher(&timer(7, 9)), None);
         assert_eq!(Operation::read(&[99]), None);
-        assert_eq!(Operation::read(&[READ_ONLY, DELETE]), None);
+        assert_eq!(Operation::read(&[MODE, 1, DELETE]), None);
+        assert_eq!(Operation::read(&[MODE, 128, CALL]), None);
         assert_eq!(Operation::read(&[OF_HANDLER, 9, 0, 1]), None);
     }
 
     #[test]
-    fn the_mark_of_a_read_only_call_keeps_its_bytes() {
-        let request = request(None, &[], Some("a"), true, &7).expect("it is written");
-        assert_eq!(request.call(), b"\x14\x13\x01\0\0\0a\x07");
+    fn the_mode_of_a_call_keeps_its_bytes() {
+        let request = request(None, &[], Some("a"), CallMode::all(), &|to| {
+            encoding::append(&7, to)
+        })
+        .expect("it is written");
+        assert_eq!(request.call(), b"\x14\x0f\x13\x01\0\0\0a\x07");
     }
 
     #[test]
     fn of_a_long_chain_the_latest_are_recognised() {
         let waiting: Vec<u64> = (0..1_000).collect();
-        let request = request(None, &waiting, None, false, &()).expect("it is written");
+        let request = sample_request(None, &waiting, None, &());
         let Some(Operation::Call { waiting: read, .. }) = Operation::read(request.call()) else {
             unreachable!("it is a call");
         };

@@ -50,12 +50,14 @@ impl Exception {
 
     pub(super) fn of(unanswered: Unanswered) -> Self {
         match unanswered {
-            Unanswered::BadCall(text) if text.contains("expected a string, found an array") => {
+            Unanswered::BadCall { reason: text, .. }
+                if text.contains("expected a string, found an array") =>
+            {
                 Self::bad_call(format_args!(
                     "{text}; send a string as a binary, such as <<\"abc\">>"
                 ))
             }
-            Unanswered::BadCall(text) => Self::bad_call(text),
+            Unanswered::BadCall { reason: text, .. } => Self::bad_call(text),
             Unanswered::Call(error) => error.into(),
         }
     }

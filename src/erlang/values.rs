@@ -10,7 +10,7 @@ use super::exception::Exception;
 use super::term::Term;
 use super::writer::{self, TermSerializer};
 use crate::call::CallId;
-use crate::untyped;
+use crate::lenient;
 
 /// The atoms that mean "no value" in Elixir, JSON and Erlang.
 const NOTHING: [&str; 3] = ["nil", "null", "undefined"];
@@ -22,7 +22,9 @@ impl Term {
     /// # Errors
     /// The term does not match the type: a [bad call](Exception::bad_call).
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, Exception> {
-        untyped::read(&mut value_of(self.clone())?).map_err(Exception::bad_call)
+        let (value, _) =
+            lenient::read(&mut value_of(self.clone())?).map_err(Exception::bad_call)?;
+        Ok(value)
     }
 
     /// Serializes a value as [the idiomatic Erlang
@@ -186,7 +188,7 @@ mod tests {
 
     /// Formats a reply as `expose` returns it.
     fn plain(value: &impl Serialize) -> String {
-        let bytes = untyped::packed(value).unwrap();
+        let bytes = crate::untyped::packed(value).unwrap();
         answer_of(rmpv::decode::read_value(&mut &bytes[..]).unwrap()).to_string()
     }
 

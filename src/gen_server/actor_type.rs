@@ -65,7 +65,7 @@ impl<G: GenServer> Context<G> {
         });
         let mut actor = Server::new(self.transport(), key);
         actor.handler = Some(Arc::clone(handler));
-        actor.is_read_only = self.is_read_only;
+        actor.mode = self.mode;
         actor.into()
     }
 

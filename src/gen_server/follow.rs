@@ -62,13 +62,28 @@ impl<G: GenServer> Server<G> {
         &self,
         mut ask: impl FnMut(ReplyTo<T>) -> G::Call + Send + 'static,
     ) -> BoxStream<'static, Result<T, CallError>> {
-        self.follow_with(move || ask(ReplyTo::NOBODY), |reply| decode_reply(&reply))
+        self.follow_with(
+            move |actor, waiting| actor.encode(None, waiting, &ask(ReplyTo::NOBODY)),
+            |reply| decode_reply(&reply),
+        )
     }
 
-    /// Like [`follow`](Self::follow). `decode` gets each reply as it is serialized.
-    pub(crate) fn follow_with<T: Send + 'static>(
+    /// Like [`follow`](Self::follow), with the call and the replies serialized.
+    #[cfg(any(feature = "erlang", feature = "http-parts"))]
+    pub(crate) fn follow_encoded(
         &self,
-        ask: impl FnMut() -> G::Call + Send + 'static,
+        call: Vec<u8>,
+    ) -> BoxStream<'static, Result<Blob, CallError>> {
+        self.follow_with(
+            move |actor, waiting| actor.request_of(None, waiting, &call),
+            Ok,
+        )
+    }
+
+    /// `ask` builds the request for a call chain, and `decode` gets each serialized reply.
+    fn follow_with<T: Send + 'static>(
+        &self,
+        ask: impl FnMut(&Self, &[u64]) -> Result<Request, String> + Send + 'static,
         decode: fn(Blob) -> Result<T, CallError>,
     ) -> BoxStream<'static, Result<T, CallError>> {
         let versions = match self.key().and_then(|key| self.transport.versions(key)) {
@@ -181,12 +196,12 @@ impl<G: GenServer> Server<G> {
     /// Makes the read of a follower, and retries it with backoff after each temporary error.
     async fn read(
         &self,
-        mut ask: impl FnMut() -> G::Call,
+        mut ask: impl FnMut(&Self, &[u64]) -> Result<Request, String>,
         needed: Option<Version>,
     ) -> Result<Blob, CallError> {
         let (mut pauses, mut loops) = (0_u32, 0);
         loop {
-            let request = self.prepare(|id, waiting| self.encode(id, waiting, &ask()))?;
+            let request = self.prepare(|_, waiting| ask(self, waiting))?;
             match self.shared_read(request, needed).await {
                 Err(CallError::Loop) if loops == LOOPS_MAX => return Err(CallError::Loop),
                 Err(CallError::Loop) => loops += 1,

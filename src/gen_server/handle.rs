@@ -14,7 +14,8 @@ use siphasher::sip128::{Hasher128, SipHasher13};
 use smol_str::SmolStr;
 
 use crate::call::meter::Meter;
-use crate::call::{self, CallId, CallTransport, Handler, ListedTimer, read_only};
+use crate::call::mode::{CallMode, READ_ONLY_REFUSAL};
+use crate::call::{self, CallId, CallTransport, Handler, ListedTimer};
 use crate::encoding;
 use crate::error::CallError;
 use crate::info::TimerInfo;
@@ -23,6 +24,7 @@ use crate::protocol::engine::{Request, RequestKind};
 use crate::protocol::jobs::{AttemptId, JobRequest};
 use crate::protocol::shard::Cast;
 use crate::protocol::types::{ActorKind, Key, KeyRef, RequestId};
+use crate::round_trip;
 use crate::trace::Trace;
 use crate::util::clock;
 
@@ -44,8 +46,7 @@ pub struct Server<G> {
     pub(super) is_durable: bool,
     /// The name that handlers see as their caller.
     pub(super) caller: Option<Arc<str>>,
-    /// Whether its calls may change no actor.
-    pub(super) is_read_only: bool,
+    pub(crate) mode: CallMode,
     /// How a mailbox treats the calls.
     pub(crate) kind: RequestKind,
     /// The handler that created this handle.
@@ -65,7 +66,7 @@ impl<G: GenServer> Server<G> {
             call_timeout: None,
             is_durable: G::DURABLE,
             caller: None,
-            is_read_only: false,
+            mode: CallMode::empty(),
             kind: RequestKind::Call,
             handler: None,
             attempt: None,
@@ -149,11 +150,13 @@ impl<G: GenServer> Server<G> {
     /// See [`CallError`]. The call was not sent.
     #[doc(alias = "tell")]
     pub fn cast(&self, call: G::Call) -> Result<(), CallError> {
+        self.cast_request(self.encode(self.id(), &[], &call))
+    }
+
+    fn cast_request(&self, request: Result<Request, String>) -> Result<(), CallError> {
         self.check_may_write()?;
         let key = self.key()?;
-        let request = self
-            .encode(self.id(), &[], &call)
-            .map_err(CallError::Codec)?;
+        let request = request.map_err(CallError::Codec)?;
         let cast = Cast {
             key: key.to_key(),
             request: Request {
@@ -375,19 +378,29 @@ impl<G: GenServer> Server<G> {
         Ok(KeyRef::new(ActorKind::of(G::NAME), &self.name))
     }
 
-    fn may_write(&self) -> bool {
-        !self.is_read_only && !read_only::is_in_scope()
+    /// The mode of this handle, with the options that the running handler passes on.
+    fn full_mode(&self) -> CallMode {
+        self.mode | CallMode::current().inherited()
     }
 
-    /// Release 0.2.18 does not know the mark.
-    fn marks_read_only(&self) -> bool {
-        !self.may_write() && self.transport.conditions().has_level(2)
+    /// The mode that a request carries.
+    fn sent_mode(&self) -> CallMode {
+        let mode = self.full_mode();
+        match mode.is_empty() || self.can_send_modes() {
+            true => mode,
+            false => CallMode::empty(),
+        }
+    }
+
+    /// Release 0.2.18 knows no modes.
+    pub(crate) fn can_send_modes(&self) -> bool {
+        self.transport.conditions().has_level(2)
     }
 
     pub(crate) fn check_may_write(&self) -> Result<(), CallError> {
-        match self.may_write() {
-            true => Ok(()),
-            false => Err(CallError::Failed(read_only::REFUSAL.to_owned())),
+        match self.full_mode().contains(CallMode::READ_ONLY) {
+            false => Ok(()),
+            true => Err(CallError::Failed(READ_ONLY_REFUSAL.to_owned())),
         }
     }
 
@@ -400,11 +413,33 @@ impl<G: GenServer> Server<G> {
     ) -> Result<Request, String> {
         let Some(attempt) = self.attempt.as_deref() else {
             let caller = self.caller.as_deref();
-            let request = call::request(id, waiting, caller, self.marks_read_only(), call)?;
-            return call::checked(request, call);
+            let append = |to: &mut Vec<u8>| encoding::append(call, to);
+            let request = call::request(id, waiting, caller, self.sent_mode(), &append)?;
+            round_trip::check_call(call, request.call())?;
+            return Ok(request);
         };
-        let fenced = JobRequest::Call(attempt.clone(), encoding::write_checked(call)?);
+        let fenced = JobRequest::Call(attempt.clone(), round_trip::write_checked(call)?);
         Ok(call::asked_by(&call::of_job(&fenced), id, waiting))
+    }
+
+    /// Like [`encode`](Self::encode), for a call that is serialized already. A job has none.
+    #[cfg(any(feature = "erlang", feature = "http-parts"))]
+    pub(super) fn request_of(
+        &self,
+        id: Option<RequestId>,
+        waiting: &[u64],
+        call: &[u8],
+    ) -> Result<Request, String> {
+        call::request(
+            id,
+            waiting,
+            self.caller.as_deref(),
+            self.sent_mode(),
+            &|to| {
+                to.extend(call);
+                Ok(())
+            },
+        )
     }
 
     /// Builds a request. `request` gets the id and the call chain.
@@ -424,7 +459,7 @@ impl<G: GenServer> Server<G> {
             .or_else(|| self.retries.map(|_| RequestId(self.transport.random())));
         // A write that a read has tried must not use up the id of an authorized one.
         let is_nested = self.handler.is_some() || running.is_some();
-        let id = id.filter(|_| !is_nested || !self.marks_read_only());
+        let id = id.filter(|_| !is_nested || !self.sent_mode().contains(CallMode::READ_ONLY));
         let request = request(id, waiting).map_err(CallError::Codec)?;
         Ok((key, request))
     }
@@ -584,14 +619,14 @@ pub(crate) fn decode_reply<T: DeserializeOwned>(outcome: &[u8]) -> Result<T, Cal
 /// The functions that `untyped` uses to retry a call, and to notice a reused id.
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
 impl<G: GenServer> Server<G> {
-    /// Like [`call`](Self::call), and returns the reply as it is serialized. A call whose reply
-    /// is lost with a node is sent up to `resends` more times.
+    /// Like [`call`](Self::call), with the call and the reply serialized. A call whose reply is
+    /// lost with a node is sent up to `resends` more times.
     pub(crate) async fn call_encoded(
         &self,
-        call: G::Call,
+        call: Vec<u8>,
         mut resends: usize,
     ) -> Result<Blob, CallError> {
-        let request = self.prepare(move |id, waiting| self.encode(id, waiting, &call));
+        let request = self.prepare(move |id, waiting| self.request_of(id, waiting, &call));
         loop {
             match self.encoded_reply(request.clone()).await {
                 Err(CallError::Lost) if resends > 0 => resends -= 1,
@@ -600,11 +635,9 @@ impl<G: GenServer> Server<G> {
         }
     }
 
-    /// A handle whose calls may change no actor.
-    pub(crate) fn read_only(mut self) -> Self {
-        self.is_read_only = true;
-        self.kind = RequestKind::Read;
-        self
+    /// Like [`cast`](Self::cast), for a serialized call.
+    pub(crate) fn cast_encoded(&self, call: &[u8]) -> Result<(), CallError> {
+        self.cast_request(self.request_of(self.id(), &[], call))
     }
 
     /// Whether the members have different releases of this actor type.
@@ -644,7 +677,7 @@ impl<G> Clone for Server<G> {
             call_timeout: self.call_timeout,
             is_durable: self.is_durable,
             caller: self.caller.clone(),
-            is_read_only: self.is_read_only,
+            mode: self.mode,
             kind: self.kind,
             handler: self.handler.clone(),
             attempt: self.attempt.clone(),

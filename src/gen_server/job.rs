@@ -18,6 +18,7 @@ use crate::protocol::jobs::{
     AttemptId, FAILURES_OF_DISCARDED_JOB, JobChange, JobId, JobTable, LOST_NODES_MAX, StoredJob,
 };
 use crate::protocol::types::Key;
+use crate::round_trip;
 use crate::util::clock;
 use crate::util::sync::lock;
 
@@ -207,7 +208,7 @@ impl<G: GenServer> NamedJob<'_, G> {
             );
             return Err(reason.into());
         }
-        let input = encoding::write_checked(&job);
+        let input = round_trip::write_checked(&job);
         let input = input.map_err(|reason| format!("the job '{name}': {reason}"))?;
         let job = StoredJob {
             name,
@@ -369,7 +370,7 @@ fn run<J: Job>(actor: &J::Actor, start: AttemptStart) -> AttemptFuture<'_> {
                 true => "too many nodes were lost while they ran the job".to_owned(),
                 false => stored.error,
             };
-            return encoding::write_checked(&job.failed(JobFailure {
+            return round_trip::write_checked(&job.failed(JobFailure {
                 name: stored.name.into(),
                 id: id.to_string(),
                 reason,
@@ -382,7 +383,7 @@ fn run<J: Job>(actor: &J::Actor, start: AttemptStart) -> AttemptFuture<'_> {
             .run(actor, &cx)
             .await
             .map_err(|error| described(&*error))?;
-        encoding::write_checked(&call)
+        round_trip::write_checked(&call)
     })
 }
 

@@ -45,6 +45,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use smol_str::SmolStr;
 
+use crate::call::mode::CallMode;
 use crate::call::{CallChain, CallTransport, Handler, Version};
 use crate::encoding;
 use crate::error::CallError;
@@ -197,6 +198,10 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// continue a job from a backup. So keep a type in it while such jobs exist.
     const JOBS: &'static [JobType<Self>] = &[];
 
+    /// Reads a state that was serialized as null. With None, serde decides. If the state is an
+    /// `Option` that is never stored as `None`, this can restore a `Some` whose content is null.
+    const NULL_STATE: fn(StoredValue<'_>) -> Option<Self::State> = |_| None;
+
     /// The replicated state of an actor. Serialized, it may have at most
     /// [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX) bytes.
     ///
@@ -294,8 +299,11 @@ impl<G: GenServer> Accepts<G::Call> for G {
 
 /// The decoder of an actor type's states.
 pub(crate) fn states<G: GenServer>() -> Decoder<G::State> {
-    let (version, migrate) = (G::VERSION, G::migrate);
-    Decoder { version, migrate }
+    Decoder {
+        version: G::VERSION,
+        migrate: G::migrate,
+        of_null: G::NULL_STATE,
+    }
 }
 
 /// Deserializes a call, or else migrates it. The error is that of the deserialization.
@@ -304,6 +312,15 @@ pub(crate) fn read_call<G: GenServer>(call: &[u8]) -> Result<G::Call, String> {
         let migrated = caught(|| G::migrate_call(StoredValue::of(call)).ok());
         migrated.flatten().ok_or(reason)
     })
+}
+
+/// Deserializes a call with [`CallMode::OF_CLIENT`].
+pub(crate) fn read_client_call<G: GenServer>(call: &[u8]) -> Result<G::Call, String> {
+    let call = read_call::<G>(call).or_else(|reason| encoding::convert(call).or(Err(reason)))?;
+    match G::PUBLIC_CALLS.is_public {
+        Some(is_public) if !is_public(&call) => Err("it is not public in this release".to_owned()),
+        _ => Ok(call),
+    }
 }
 
 /// An imported call that [`read_call`] accepts: these bytes, or else their conversion.
@@ -337,8 +354,8 @@ pub struct Context<G> {
     version: Version,
     time: HandlerTime,
     pub(crate) caller: Option<Box<str>>,
-    /// Whether the handler may change no actor.
-    pub(crate) is_read_only: bool,
+    /// The mode of the handler's own calls.
+    pub(crate) mode: CallMode,
     /// None once the handler has ended.
     transport: Option<Arc<dyn CallTransport>>,
     /// The chain of actors that wait for this handler.
@@ -371,7 +388,7 @@ impl<G: GenServer> Context<G> {
             version,
             time,
             caller: None,
-            is_read_only: false,
+            mode: CallMode::empty(),
             transport: Some(transport),
             waiting,
             handler: OnceLock::new(),

@@ -4,11 +4,12 @@ use std::error::Error;
 use std::fmt;
 use std::marker::PhantomData;
 
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::call;
+use crate::call::{self, mode::CallMode};
 use crate::protocol::blob::Blob;
+use crate::round_trip;
 
 /// Any error of a handler. The `?` operator converts every error type to this.
 pub type BoxError = Box<dyn Error + Send + Sync>;
@@ -27,10 +28,7 @@ impl<T: Serialize> ReplyTo<T> {
     /// # Errors
     /// The answer cannot be serialized, or is too large.
     pub fn reply(self, answer: &T) -> Result<Answer, BoxError> {
-        Ok(Answer {
-            outcome: call::answered(answer)?,
-            is_unchanged: false,
-        })
+        Ok(Answer::new(call::answered(answer)?, json_of(answer)))
     }
 }
 
@@ -48,10 +46,8 @@ impl<T: Serialize, E: Serialize> ReplyTo<Result<T, E>> {
     /// The answer cannot be serialized, or is too large.
     #[doc(alias = "rollback")]
     pub fn refuse(self, error: E) -> Result<Answer, BoxError> {
-        Ok(Answer {
-            outcome: call::refused(&Err::<T, E>(error))?,
-            is_unchanged: false,
-        })
+        let refusal = Err::<T, E>(error);
+        Ok(Answer::new(call::refused(&refusal)?, json_of(&refusal)))
     }
 
     /// [Replies](Self::reply) with an `Ok`, and [refuses](Self::refuse) with an `Err`. So the
@@ -63,6 +59,16 @@ impl<T: Serialize, E: Serialize> ReplyTo<Result<T, E>> {
         match result {
             Ok(_) => self.reply(&result),
             Err(error) => self.refuse(error),
+        }
+    }
+}
+
+impl<T: Serialize + DeserializeOwned> ReplyTo<T> {
+    /// In a debug build, logs a warning if the caller would read this answer as another value.
+    /// `answer` is a `T`, or a borrowed form of it. The attribute `actor` checks each reply so.
+    pub fn check_round_trip(self, answer: &impl Serialize) {
+        if cfg!(debug_assertions) && !CallMode::current().contains(CallMode::JSON_REPLY) {
+            round_trip::warn_of_change::<T>(answer);
         }
     }
 }
@@ -98,15 +104,14 @@ impl<'de, T> Deserialize<'de> for ReplyTo<T> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Answer {
     pub(crate) outcome: Blob,
+    /// The answer for a client of the typed API.
+    json: Option<String>,
     pub(crate) is_unchanged: bool,
 }
 
 impl Answer {
     /// No answer: for calls that are [cast](crate::Server::cast).
-    pub const NONE: Self = Self {
-        outcome: Blob::EMPTY,
-        is_unchanged: false,
-    };
+    pub const NONE: Self = Self::new(Blob::EMPTY, None);
 
     /// Declares that the handler has not changed the state. This makes reads of large states fast:
     /// otherwise the whole state is serialized after each call, to detect a change.
@@ -119,4 +124,35 @@ impl Answer {
         self.is_unchanged = true;
         self
     }
+
+    const fn new(outcome: Blob, json: Option<String>) -> Self {
+        Self {
+            outcome,
+            json,
+            is_unchanged: false,
+        }
+    }
+
+    /// The outcome for a call in this mode. A handler may return a copy of an earlier answer, which
+    /// was made in another mode.
+    #[inline]
+    pub(crate) fn into_outcome(self, mode: CallMode) -> Blob {
+        let json = self.json.filter(|_| mode.contains(CallMode::JSON_REPLY));
+        let with_json = json.and_then(|json| call::with_json(&self.outcome, &json));
+        with_json.unwrap_or(self.outcome)
+    }
+}
+
+/// The JSON of an answer, if its client wants that. Only the handler's own value gives the exact
+/// JSON, since MessagePack has no form of its own for a unit struct or a 128-bit integer.
+#[cfg(feature = "http")]
+fn json_of(answer: &impl Serialize) -> Option<String> {
+    let is_wanted = CallMode::current().contains(CallMode::JSON_REPLY);
+    is_wanted.then(|| serde_json::to_string(answer).ok())?
+}
+
+/// Without this feature, the client's node converts the MessagePack.
+#[cfg(not(feature = "http"))]
+fn json_of(_: &impl Serialize) -> Option<String> {
+    None
 }

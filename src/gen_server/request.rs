@@ -8,8 +8,8 @@ use futures_util::stream::{self, BoxStream};
 use serde::de::DeserializeOwned;
 
 use crate::call::CallId;
-use crate::encoding;
 use crate::error::CallError;
+use crate::round_trip;
 
 use super::handle::Server;
 use super::send::Sent;
@@ -144,7 +144,7 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
         F: Future<Output = Result<T, CallError>>,
         Self: ReadRequest,
     {
-        match encoding::copier(&self.call) {
+        match round_trip::copier(&self.call) {
             Ok(copy) => self.actor.follow(move |_| copy()),
             Err(reason) => stream::iter([Err(CallError::Codec(reason))]).boxed(),
         }

@@ -6,11 +6,11 @@ use std::sync::PoisonError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::sends::{QueuedSend, RECEIVER_BYTES_MAX, RESULT_BYTES_MAX};
 use crate::protocol::types::{ActorKind, Epoch, Key};
+use crate::round_trip;
 use crate::util::sync::lock;
 
 use super::send_result::{SendResult, placeholder_in};
@@ -154,7 +154,7 @@ impl<G> fmt::Debug for Sent<'_, G> {
 
 /// Serializes a call of a send that has `taken` bytes already.
 fn serialized<C: Serialize + DeserializeOwned>(call: &C, taken: usize) -> Result<Blob, CallError> {
-    let bytes = encoding::write_checked(call).map_err(CallError::Codec)?;
+    let bytes = round_trip::write_checked(call).map_err(CallError::Codec)?;
     match taken + bytes.len() {
         len if len > RECEIVER_BYTES_MAX => Err(CallError::Codec(format!(
             "a send has {len} bytes, and the limit is {RECEIVER_BYTES_MAX}; send a key in place of the data"

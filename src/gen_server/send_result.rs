@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn the_constants_are_the_serialized_variants() {
-        let written = |it: SendResult<u8>| encoding::write_checked(&it).expect("it is serialized");
+        let written =
+            |it: SendResult<u8>| crate::round_trip::write_checked(&it).expect("it is serialized");
         assert_eq!(&*written(SendResult::PLACEHOLDER), PLACEHOLDER);
         assert_eq!(&*written(7.into()), [OK, &[7]].concat());
         assert!(of_failure(&"\u{10000}".repeat(RESULT_BYTES_MAX)).len() <= RESULT_BYTES_MAX);

@@ -45,6 +45,8 @@ impl fmt::Debug for StoredValue<'_> {
 pub(crate) struct Decoder<T> {
     pub(crate) version: u32,
     pub(crate) migrate: fn(u32, StoredValue<'_>) -> Result<T, BoxError>,
+    /// See [`GenServer::NULL_STATE`](crate::GenServer::NULL_STATE).
+    pub(crate) of_null: fn(StoredValue<'_>) -> Option<T>,
 }
 
 impl<T: DeserializeOwned> Decoder<T> {
@@ -64,6 +66,9 @@ impl<T: DeserializeOwned> Decoder<T> {
                 let migrated = caught(|| (self.migrate)(from, StoredValue { bytes, converts }));
                 let migrated = migrated.unwrap_or_else(|| Err("it panics".into()));
                 migrated.map_err(|why| format!("its migration from version {from} fails: {why}"))
+            }
+            (from, bytes @ [encoding::NULL]) if from == self.version => {
+                (self.of_null)(StoredValue::of(bytes)).map_or_else(|| encoding::read(bytes), Ok)
             }
             (from, bytes) if from == self.version && converts => encoding::convert(bytes),
             _ => encoding::read_state(self.version, stored),

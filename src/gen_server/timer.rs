@@ -6,10 +6,10 @@ use std::time::{Duration, SystemTime};
 
 use smol_str::SmolStr;
 
-use crate::encoding;
 use crate::protocol::shard::TimerChange;
 use crate::protocol::snapshot;
 use crate::protocol::types::Key;
+use crate::round_trip;
 use crate::util::clock;
 use crate::util::sync::lock;
 
@@ -72,7 +72,7 @@ impl<G: GenServer> Context<G> {
     {
         let after = clock::ms_of(after);
         let due = self.transport().now_ms().saturating_add(after);
-        let call = encoding::write_checked(&G::own_call(call, self.key())?)?;
+        let call = round_trip::write_checked(&G::own_call(call, self.key())?)?;
         lock(&self.timers).push(TimerChange::Set(snapshot::StoredTimer::new(
             due, after, call,
         )));
@@ -157,7 +157,7 @@ impl<G: GenServer> Timer<'_, G> {
                 format!("the period of the timer '{name}' is zero; give a longer one").into(),
             );
         }
-        let call = encoding::write_checked(&G::own_call(call, cx.key())?)?;
+        let call = round_trip::write_checked(&G::own_call(call, cx.key())?)?;
         let (due, after) = match first {
             FirstFiring::After(delay) => {
                 let after = clock::ms_of(delay);

@@ -17,7 +17,7 @@ use futures_util::{StreamExt, stream};
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use statekeeper::untyped::{self, Privilege};
+use statekeeper::untyped::{self, CallMode, Privilege, UntypedCall};
 use statekeeper::{CallError, CallId, Node, NodeName, Version};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
@@ -195,7 +195,11 @@ impl ActorsApi {
         let id = id_of(headers)?;
         let exposed = self.exposed(kind, id)?;
         let (call, mut memory) = self.bodies.read(headers, body).await?;
-        let reply = exposed.call(self.at(key, id), call, Privilege::Client)?;
+        let reply = exposed.call(
+            self.at(key, id),
+            UntypedCall::Value(call),
+            Privilege::Client,
+        )?;
         memory.release_values();
         let (reply, is_reused) = reply.await;
         let response = reply.and_then(|reply| {
@@ -299,7 +303,7 @@ impl ActorsApi {
             key,
             id,
             caller: None,
-            is_read_only: false,
+            mode: CallMode::empty(),
         }
     }
 

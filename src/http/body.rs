@@ -177,7 +177,7 @@ fn parse(headers: &HeaderMap, bytes: &[u8]) -> Result<Value, Problem> {
             "the body is not UTF-8 after {at} bytes; {advice}"
         ))
     })?;
-    let value = serde_json::from_str(text);
+    let value = json::parse(text);
     value.map_err(|why| Problem::bad(format_args!("the body is not JSON: {why}")))
 }
 

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use rmpv::Value;
-use statekeeper::untyped::{self, EncodedReply, Privilege};
+use statekeeper::untyped::{self, CallMode, EncodedReply, Privilege, UntypedCall};
 use statekeeper::{CallError, CallId, Events, GenServer, Names, Node, Server, Version, Whereis};
 
 use super::json;
@@ -27,8 +27,7 @@ pub(super) struct Address<'a> {
     pub(super) key: &'a str,
     pub(super) id: Option<CallId>,
     pub(super) caller: Option<&'a str>,
-    /// Whether the request may change no actor.
-    pub(super) is_read_only: bool,
+    pub(super) mode: CallMode,
 }
 
 /// What clients may do with an exposed type, besides reading.
@@ -63,9 +62,14 @@ pub(super) trait Exposed: Send + Sync {
         read: StateRead,
     ) -> BoxFuture<'a, Result<Option<String>, CallError>>;
     /// Drops `call` at once.
-    fn call(&self, at: Address<'_>, call: Value, by: Privilege) -> Result<ReplyFuture, Problem>;
+    fn call(
+        &self,
+        at: Address<'_>,
+        call: UntypedCall,
+        by: Privilege,
+    ) -> Result<ReplyFuture, Problem>;
     fn cast(&self, at: Address<'_>, call: Value) -> Result<(), Problem>;
-    fn follow(&self, at: Address<'_>, call: Value) -> Result<ReplyStream, Problem>;
+    fn follow(&self, at: Address<'_>, call: UntypedCall) -> Result<ReplyStream, Problem>;
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool>;
     fn whereis<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, Option<Whereis>>;
     /// Waits for a later version than `since`, and returns it.
@@ -112,15 +116,12 @@ struct ExposedType<G> {
 
 impl<G: GenServer> ExposedType<G> {
     fn actor(&self, at: Address<'_>) -> Server<G> {
-        let mut actor = at.node.actor::<G>(at.key);
+        let mut actor = untyped::with_mode(at.node.actor::<G>(at.key), at.mode);
         if let Some(id) = at.id {
             actor = actor.with_id(id);
         }
         if let Some(name) = at.caller {
             actor = actor.with_caller(name);
-        }
-        if at.is_read_only {
-            actor = untyped::read_only(actor);
         }
         match self.exposure {
             Exposure::DurableCalls | Exposure::Typed { is_durable: true } => actor.durable(),
@@ -162,21 +163,24 @@ impl<G: GenServer> Exposed for ExposedType<G> {
         })
     }
 
-    fn call(&self, at: Address<'_>, call: Value, by: Privilege) -> Result<ReplyFuture, Problem> {
+    fn call(
+        &self,
+        at: Address<'_>,
+        call: UntypedCall,
+        by: Privilege,
+    ) -> Result<ReplyFuture, Problem> {
         let reply = untyped::call_detecting_reuse(self.writable_actor(at)?, call, by);
         Ok(reply
             .map(|(reply, is_reused)| (reply.map_err(Problem::from), is_reused))
             .boxed())
     }
 
-    fn cast(&self, at: Address<'_>, mut call: Value) -> Result<(), Problem> {
-        let mut actor = self.writable_actor(at)?;
-        let call = untyped::fingerprinted_call(&mut actor, &mut call, Privilege::Client)?;
-        Ok(actor.cast(call)?)
+    fn cast(&self, at: Address<'_>, call: Value) -> Result<(), Problem> {
+        Ok(untyped::cast(self.writable_actor(at)?, call)?)
     }
 
-    fn follow(&self, at: Address<'_>, call: Value) -> Result<ReplyStream, Problem> {
-        Ok(untyped::follow(&self.actor(at), call)?)
+    fn follow(&self, at: Address<'_>, call: UntypedCall) -> Result<ReplyStream, Problem> {
+        Ok(untyped::follow(self.actor(at), call)?)
     }
 
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool> {

@@ -45,13 +45,65 @@ pub fn of_packed(bytes: &[u8]) -> Result<Value, String> {
 /// Serializes a value as one line of JSON. JSON allows three of Unicode's line breaks in a string,
 /// but Python and other readers end a line there. So these are escaped.
 pub fn line(value: &impl Serialize) -> serde_json::Result<String> {
-    let mut line = serde_json::to_string(value)?;
+    serde_json::to_string(value).map(escape_line_breaks)
+}
+
+/// Escapes the line breaks in the strings of this JSON, as [`line()`] does.
+pub fn escape_line_breaks(mut line: String) -> String {
     if !line.is_ascii() {
         for line_break in ['\u{85}', '\u{2028}', '\u{2029}'] {
             line = line.replace(line_break, &format!("\\u{:04x}", u32::from(line_break)));
         }
     }
-    Ok(line)
+    line
+}
+
+/// Parses JSON. An integer of more than 64 bits keeps its digits, for a type that can hold it.
+pub fn parse(text: &str) -> serde_json::Result<Value> {
+    let mut value = serde_json::from_str(text)?;
+    let mut large_floats = number_literals(text).filter(|literal| {
+        let is_integer = literal.parse::<u64>().is_ok() || literal.parse::<i64>().is_ok();
+        !is_integer && literal.parse().is_ok_and(is_large)
+    });
+    restore_wide_integers(&mut value, &mut large_floats);
+    Ok(value)
+}
+
+/// Whether `serde_json` may have made this float of an integer.
+fn is_large(float: f64) -> bool {
+    float.abs() >= i64::MAX as f64
+}
+
+/// `literals` has the text of each large float of the value, in order.
+fn restore_wide_integers<'a>(value: &mut Value, literals: &mut impl Iterator<Item = &'a str>) {
+    match value {
+        Value::F64(float) if is_large(*float) => {
+            if let Some(digits) = literals
+                .next()
+                .filter(|text| !text.contains(['.', 'e', 'E']))
+            {
+                *value = untyped::wide_integer(digits);
+            }
+        }
+        Value::Array(items) => items
+            .iter_mut()
+            .for_each(|item| restore_wide_integers(item, literals)),
+        Value::Map(pairs) => pairs
+            .iter_mut()
+            .for_each(|(_, item)| restore_wide_integers(item, literals)),
+        _ => {}
+    }
+}
+
+/// The numbers of valid JSON, between pieces of text that are no numbers.
+fn number_literals(json: &str) -> impl Iterator<Item = &str> {
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+    json.split(move |c: char| {
+        is_in_string ^= c == '"' && !is_escaped;
+        is_escaped = c == '\\' && !is_escaped;
+        is_in_string || !matches!(c, '0'..='9' | '+' | '-' | '.' | 'e' | 'E')
+    })
 }
 
 /// Serializes a value that was parsed from JSON to MessagePack.
@@ -255,6 +307,14 @@ mod tests {
         let expected = r#"{"\u2028":"ä\n\r\u000b\f\u001c\u0085\u2028\u2029"}"#;
         assert_eq!(text_of(&value), expected);
         assert_eq!(bytes_of(expected), Ok(pack(&value)));
+    }
+
+    #[test]
+    fn only_a_wide_integer_keeps_its_digits() {
+        let text = r#"{"\"1e30\\":[true,1e30,18446744073709551615,-9223372036854775809]}"#;
+        let wide = untyped::wide_integer("-9223372036854775809");
+        let items = Value::Array(vec![true.into(), 1e30.into(), u64::MAX.into(), wide]);
+        assert_eq!(parse(text).expect("it is JSON")[r#""1e30\"#], items);
     }
 
     #[test]

@@ -32,6 +32,8 @@ pub(super) struct Problem {
     outcome: Outcome,
     /// The position after which a history has events again.
     resume: Option<Box<Position>>,
+    /// The path of a bad argument.
+    field: Option<Box<str>>,
     /// The `Err` of a method.
     refusal: Option<Box<RawValue>>,
     /// The HTTP methods of the path, unless a router adds them.
@@ -51,6 +53,7 @@ impl Problem {
             detail: detail.to_string().chars().take(DETAIL_MAX).collect(),
             outcome: Outcome::NotDone,
             resume: None,
+            field: None,
             refusal: None,
             allowed: None,
             limit: None,
@@ -225,9 +228,10 @@ impl From<CallError> for Problem {
 impl From<Unanswered> for Problem {
     fn from(unanswered: Unanswered) -> Self {
         match unanswered {
-            Unanswered::BadCall(detail) => {
-                Self::new(StatusCode::UNPROCESSABLE_ENTITY, "bad_call", detail)
-            }
+            Unanswered::BadCall { reason, field } => Self {
+                field: field.map(Into::into),
+                ..Self::new(StatusCode::UNPROCESSABLE_ENTITY, "bad_call", reason)
+            },
             Unanswered::Call(error) => error.into(),
         }
     }
@@ -250,6 +254,9 @@ pub(super) struct Details<'a> {
     detail: &'a str,
     /// Whether this try has changed the actor: `not_done`, `unknown` or `done`.
     outcome: &'static str,
+    /// With the code `bad_call`: the path of the bad argument, such as `cards[1].due`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    field: Option<&'a str>,
     /// With the code `dropped`: the id after which events are stored again.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "Option<String>"))]
@@ -274,6 +281,7 @@ impl Problem {
             detail: &self.detail,
             outcome: untyped::word(self.outcome),
             resume: self.resume.as_deref().copied(),
+            field: self.field.as_deref(),
             refusal: self.refusal.as_deref(),
         };
         json::line(&details).expect("JSON has texts and numbers")

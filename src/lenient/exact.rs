@@ -20,6 +20,14 @@ const DIGITS_MAX: usize = 39;
 /// fraction arrives as a map with this key and the number's text.
 const ARBITRARY_PRECISION: &str = "$serde_json::private::Number";
 
+/// The type of the MessagePack extension that holds the digits of a [`wide_integer`].
+const WIDE_INTEGER: i8 = 1;
+
+/// The value of a JSON integer that has more than 64 bits.
+pub fn wide_integer(digits: &str) -> Value {
+    Value::Ext(WIDE_INTEGER, digits.into())
+}
+
 /// The decimal digits, with their sign, of the integer that a float or a string stands for.
 pub(super) fn integer(value: &Value) -> Option<String> {
     match *value {
@@ -40,6 +48,24 @@ pub(super) fn float(value: &Value) -> Option<f64> {
     float.is_finite().then_some(float)
 }
 
+/// The 32-bit float that is nearest to a float or a string. The error is a number beyond its range.
+pub(super) fn single(value: &Value) -> Option<Result<f32, f64>> {
+    let double = match *value {
+        Value::F64(double) => double,
+        _ => float(value)?,
+    };
+    // If the number was rounded to the middle between two floats, only its digits can decide.
+    let extra_bits = f64::MANTISSA_DIGITS - f32::MANTISSA_DIGITS;
+    let single = match double.to_bits().trailing_zeros() == extra_bits - 1 {
+        true => double.to_string().parse().ok()?,
+        false => double as f32,
+    };
+    Some(match single.is_finite() == double.is_finite() {
+        true => Ok(single),
+        false => Err(double),
+    })
+}
+
 /// The text of an integer. A float has none: `5.0` may have been `5` or `5.00`.
 pub(super) fn string(value: &Value) -> Option<String> {
     match value {
@@ -54,6 +80,9 @@ pub(super) fn boolean(value: &Value) -> Option<bool> {
 }
 
 fn number_text(value: &Value) -> Option<&str> {
+    if let Value::Ext(WIDE_INTEGER, digits) = value {
+        return str::from_utf8(digits).ok();
+    }
     let text = match value.as_map().map(Vec::as_slice) {
         Some([(key, text)]) if key.as_str() == Some(ARBITRARY_PRECISION) => text,
         _ => value,

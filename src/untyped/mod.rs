@@ -1,24 +1,40 @@
-//! Makes a typed call from an untyped value, and maps its errors to stable codes. The HTTP API, the
-//! Erlang listener and the shell call actors through this module. `hash.rs` hashes a call for its
-//! fingerprint.
+//! Makes calls from untyped values, and maps their errors to stable codes. The HTTP APIs, the Erlang
+//! listener and the shell call actors through this module.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `decode.rs` | checks a call against its type, and makes the bytes that the actor reads |
+//! | `method.rs` | the arguments of a request to the typed API |
+//! | `query.rs` | the arguments in a query |
+//! | `names.rs` | finds the names that a type ignores |
+//! | `hash.rs` | hashes a call for its fingerprint |
 
+mod decode;
 mod hash;
+mod method;
+mod names;
+mod query;
 
 use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt};
 use rmpv::Value;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
+use self::decode::{CallDecoder, DecodedCall};
 use crate::call::{self, Maintenance, NO_ANSWER};
 use crate::encoding;
 use crate::error::{CallError, Outcome};
 use crate::gen_server::GenServer;
 use crate::gen_server::handle::{Server, decode_reply};
+use crate::lenient::mismatch::Mismatch;
 use crate::protocol::blob::Blob;
 use crate::protocol::dedup::Fingerprint;
+use crate::protocol::engine::RequestKind;
 
-pub use crate::lenient::convert;
-pub(crate) use crate::lenient::read;
+pub use self::method::MethodRequest;
+pub use crate::call::mode::CallMode;
+pub use crate::lenient::{convert, wide_integer};
 
 /// The retry limit for a call with an id whose reply is lost with a node.
 const RESENDS_MAX: usize = 2;
@@ -26,8 +42,13 @@ const RESENDS_MAX: usize = 2;
 /// Why a call from another language failed.
 #[derive(Debug)]
 pub enum Unanswered {
-    /// The value is not a valid call of that actor type, for this reason. Nothing was sent.
-    BadCall(String),
+    /// The value is not a valid call of that actor type. Nothing was sent.
+    BadCall {
+        /// Why it is not valid.
+        reason: String,
+        /// The path of the bad argument of a method, if that is known.
+        field: Option<String>,
+    },
     /// The call was sent, and failed.
     Call(CallError),
 }
@@ -39,13 +60,35 @@ pub struct EncodedReply(Blob);
 impl EncodedReply {
     /// Deserializes it.
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, CallError> {
-        decode_reply(&self.0)
+        match self.json_and_packed() {
+            Some((_, packed)) => encoding::read(packed).map_err(CallError::Answer),
+            None => decode_reply(&self.0),
+        }
+    }
+
+    /// The JSON that the actor has written for [`CallMode::JSON_REPLY`]. Of such replies, only an
+    /// `Err` can also be [read](Self::read).
+    pub fn json(&self) -> Option<&str> {
+        Some(self.json_and_packed()?.0)
+    }
+
+    fn json_and_packed(&self) -> Option<(&str, &[u8])> {
+        call::json_in(call::read_outcome(&self.0).ok()?)
     }
 
     /// Whether the handler has refused, so that its changes were rolled back.
     pub fn is_refusal(&self) -> bool {
         call::is_refusal(&self.0)
     }
+}
+
+/// A call from outside the cluster.
+#[derive(Debug)]
+pub enum UntypedCall {
+    /// A value of the call type.
+    Value(Value),
+    /// A request to the typed API.
+    Method(MethodRequest),
 }
 
 /// Who makes a call.
@@ -66,9 +109,13 @@ pub const fn is_restricted<G: GenServer>() -> bool {
     G::PUBLIC_CALLS.is_public.is_some()
 }
 
-/// A handle whose calls may change no actor, not even through the calls of their handlers.
-pub fn read_only<G: GenServer>(actor: Server<G>) -> Server<G> {
-    actor.read_only()
+/// A handle whose calls have this mode.
+pub fn with_mode<G: GenServer>(mut actor: Server<G>, mode: CallMode) -> Server<G> {
+    actor.mode = mode;
+    if mode.contains(CallMode::READ_ONLY) {
+        actor.kind = RequestKind::Read;
+    }
+    actor
 }
 
 /// Whether a call was carried out, and its handler has no answer for it.
@@ -76,32 +123,112 @@ pub fn has_no_answer(error: &CallError) -> bool {
     matches!(error, CallError::Answer(reason) if reason == NO_ANSWER)
 }
 
-/// Deserializes a call of that actor type. If its calls are restricted, a reason could reveal the
-/// names and the arguments of those that are not public, so such refusals have one text. While the
-/// members run different releases, another of them may know the call.
-fn call_of<G: GenServer>(
-    actor: &Server<G>,
-    call: &mut Value,
+/// Checks and serializes a call for this handle. If `detects_reuse` and the handle has an id, the
+/// actor will notice whether another call had it.
+fn encode<G: GenServer>(
+    actor: &mut Server<G>,
+    call: UntypedCall,
     by: Privilege,
-) -> Result<G::Call, Unanswered> {
-    let filter = G::PUBLIC_CALLS
-        .is_public
-        .filter(|_| by != Privilege::Operator);
-    let is_secret =
-        filter.is_some() && !name_of(call).is_some_and(|it| G::PUBLIC_CALLS.variants.contains(&it));
-    let reason = match read(call) {
-        Ok(call) if filter.is_none_or(|is_public| is_public(&call)) => return Ok(call),
-        Err(reason) if !is_secret => reason,
-        _ => "the call is unknown, or its values do not fit".to_owned(),
+    detects_reuse: bool,
+) -> Result<Vec<u8>, Unanswered> {
+    let is_client = by != Privilege::Operator;
+    actor.mode.set(CallMode::OF_CLIENT, is_client);
+    let check = CallCheck {
+        actor_type: G::NAME,
+        decoder: CallDecoder::of::<G>(),
+        explained: (is_client && is_restricted::<G>()).then_some(G::PUBLIC_CALLS.variants),
+        is_mixed: &|| actor.is_mixed(),
     };
-    let may_be_new = filter.is_some() || encoding::is_unknown_variant(&reason);
-    if may_be_new && actor.is_mixed() {
-        return Err(Unanswered::Call(CallError::NotHosted));
+    let decoder = check.decoder;
+    let (call, mut fingerprint) = check.decode(call, detects_reuse && actor.has_id())?;
+    if by == Privilege::Anonymous {
+        fingerprint = Some(Fingerprint::new(rand::random(), rand::random()));
     }
-    Err(Unanswered::BadCall(format!(
-        "this is not a valid call of '{}': {reason}",
-        G::NAME
-    )))
+    if let Some(fingerprint) = fingerprint {
+        actor.set_fingerprint(fingerprint);
+    }
+    // An actor of release 0.2.18 would not check the arguments that this node does not know.
+    let bytes = match actor.can_send_modes() {
+        true => decoder.exact_bytes(call),
+        false => call.serialized,
+    };
+    bytes.map_err(|reason| Unanswered::Call(CallError::Codec(reason)))
+}
+
+/// Decides whether a caller may make a call, and what it learns otherwise.
+struct CallCheck<'a> {
+    actor_type: &'static str,
+    decoder: CallDecoder,
+    /// If the caller may make only public calls: the variants whose arguments are no secret.
+    explained: Option<&'static [&'static str]>,
+    is_mixed: &'a dyn Fn() -> bool,
+}
+
+impl CallCheck<'_> {
+    fn decode(
+        &self,
+        call: UntypedCall,
+        needs_fingerprint: bool,
+    ) -> Result<(DecodedCall, Option<Fingerprint>), Unanswered> {
+        let (value, request) = match call {
+            UntypedCall::Value(value) => (Some(value), None),
+            UntypedCall::Method(mut request) => (request.take_call(), Some(request)),
+        };
+        let method = request.as_ref().map(|request| request.method);
+        let name = method
+            .or_else(|| name_of(value.as_ref()?))
+            .unwrap_or_default();
+        let is_explained = self
+            .explained
+            .is_none_or(|variants| variants.contains(&name));
+        let hash_as_sent = value.as_ref().filter(|_| needs_fingerprint).map(hash::of);
+        let decoded = match &request {
+            Some(request) => request.decode(self.decoder, value),
+            None => (self.decoder.decode)(&mut value.unwrap_or(Value::Nil)),
+        };
+        let call = match decoded {
+            Ok(call) if call.is_public || self.explained.is_none() => call,
+            Err(mismatch) if is_explained => {
+                return Err(self.refusal(Some(mismatch), method.is_some()));
+            }
+            _ => return Err(self.refusal(None, false)),
+        };
+        let fingerprint = hash_as_sent.map(|as_sent| {
+            // A type can serialize different calls alike, such as an absent field and null.
+            let decoded = match request.is_some_and(|request| request.is_strict) {
+                true => encoding::read(&call.as_sent).ok(),
+                false => call.serialized_value(),
+            };
+            Fingerprint::new(
+                as_sent as u32,
+                decoded.as_ref().map_or(as_sent, hash::of) as u32,
+            )
+        });
+        Ok((call, fingerprint))
+    }
+
+    /// If the calls are restricted, a reason could reveal the names and the arguments of those that
+    /// are not public, so such refusals have one text. While the members run different releases,
+    /// another of them may know the call.
+    fn refusal(&self, mismatch: Option<Mismatch>, is_of_method: bool) -> Unanswered {
+        let reason = match &mismatch {
+            Some(mismatch) => mismatch.to_string(),
+            None => "the call is unknown, or its values do not fit".to_owned(),
+        };
+        let may_be_new = self.explained.is_some() || encoding::is_unknown_variant(&reason);
+        if may_be_new && (self.is_mixed)() {
+            return Unanswered::Call(CallError::NotHosted);
+        }
+        Unanswered::BadCall {
+            reason: format!(
+                "this is not a valid call of '{}': {reason}",
+                self.actor_type
+            ),
+            field: mismatch
+                .filter(|_| is_of_method)
+                .and_then(|mismatch| mismatch.argument()),
+        }
+    }
 }
 
 /// The name of the variant, in each form that a call can have.
@@ -116,27 +243,33 @@ fn name_of(call: &Value) -> Option<&str> {
 /// Calls an actor, and returns its reply as an untyped value.
 pub async fn call<G: GenServer>(
     actor: &Server<G>,
-    mut call: Value,
+    call: Value,
     by: Privilege,
 ) -> Result<Value, Unanswered> {
-    match call_of(actor, &mut call, by) {
-        Ok(typed) => {
-            let reply = send(actor, typed).await?;
-            reply.read().map_err(Unanswered::Call)
-        }
-        Err(refusal) => Err(unless_executed(actor, refusal).await),
-    }
+    let mut actor = actor.clone();
+    let call = encode(&mut actor, UntypedCall::Value(call), by, false);
+    send(&actor, call).await?.read().map_err(Unanswered::Call)
+}
+
+/// [Casts](Server::cast) a public call.
+pub fn cast<G: GenServer>(mut actor: Server<G>, call: Value) -> Result<(), Unanswered> {
+    let call = encode(
+        &mut actor,
+        UntypedCall::Value(call),
+        Privilege::Client,
+        true,
+    )?;
+    actor.cast_encoded(&call).map_err(Unanswered::Call)
 }
 
 /// [Follows](Server::follow) a public read.
 pub fn follow<G: GenServer>(
-    actor: &Server<G>,
-    mut call: Value,
+    mut actor: Server<G>,
+    call: UntypedCall,
 ) -> Result<BoxStream<'static, Result<EncodedReply, CallError>>, Unanswered> {
     actor.key().map_err(Unanswered::Call)?;
-    let typed = call_of(actor, &mut call, Privilege::Client)?;
-    let copy = encoding::copier(&typed).map_err(Unanswered::BadCall)?;
-    Ok(actor.follow_with(copy, |reply| Ok(EncodedReply(reply))))
+    let call = encode(&mut actor, call, Privilege::Client, false)?;
+    Ok(actor.follow_encoded(call).map_ok(EncodedReply).boxed())
 }
 
 /// Reads the state together with the node's other followers. It includes the `needed` version, or
@@ -164,39 +297,21 @@ async fn unless_executed<G: GenServer>(actor: &Server<G>, refusal: Unanswered) -
 /// `call` is dropped at once, since it may be many times as large as the typed call.
 pub fn call_detecting_reuse<G: GenServer>(
     mut actor: Server<G>,
-    mut call: Value,
+    call: UntypedCall,
     by: Privilege,
 ) -> impl Future<Output = (Result<EncodedReply, Unanswered>, bool)> {
-    let typed = fingerprinted_call(&mut actor, &mut call, by);
-    async move {
-        match typed {
-            Ok(typed) => (send(&actor, typed).await, actor.is_id_reused()),
-            Err(refusal) => (Err(unless_executed(&actor, refusal).await), false),
-        }
-    }
+    let call = encode(&mut actor, call, by, true);
+    async move { (send(&actor, call).await, actor.is_id_reused()) }
 }
 
-/// Deserializes a call for this handle. If the handle has an id, the actor will notice whether
-/// another call had it.
-pub fn fingerprinted_call<G: GenServer>(
-    actor: &mut Server<G>,
-    call: &mut Value,
-    by: Privilege,
-) -> Result<G::Call, Unanswered> {
-    let typed = call_of(actor, call, by)?;
-    if by == Privilege::Anonymous {
-        actor.set_fingerprint(Fingerprint::new(rand::random(), rand::random()));
-    } else if actor.has_id()
-        // A call that cannot be serialized fails when it is sent.
-        && let Ok(decoded) = packed(&typed).and_then(|bytes| encoding::read(&bytes))
-    {
-        let [as_sent, decoded] = [&*call, &decoded].map(|it| hash::of(it) as u32);
-        actor.set_fingerprint(Fingerprint::new(as_sent, decoded));
-    }
-    Ok(typed)
-}
-
-async fn send<G: GenServer>(actor: &Server<G>, call: G::Call) -> Result<EncodedReply, Unanswered> {
+async fn send<G: GenServer>(
+    actor: &Server<G>,
+    call: Result<Vec<u8>, Unanswered>,
+) -> Result<EncodedReply, Unanswered> {
+    let call = match call {
+        Ok(call) => call,
+        Err(refusal) => return Err(unless_executed(actor, refusal).await),
+    };
     let resends = if actor.has_id() { RESENDS_MAX } else { 0 };
     let outcome = actor.call_encoded(call, resends).await;
     outcome.map(EncodedReply).map_err(Unanswered::Call)
@@ -206,6 +321,11 @@ async fn send<G: GenServer>(actor: &Server<G>, call: G::Call) -> Result<EncodedR
 pub fn packed(value: &impl Serialize) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     encoding::append(value, &mut bytes).map(|()| bytes)
+}
+
+/// Deserializes what [`packed`] has serialized.
+pub fn unpacked<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    encoding::read(bytes)
 }
 
 /// The machine-readable code of an error. Codes never change.

@@ -27,6 +27,7 @@ const LAYERS: [&str; 31] = [
     "http_stats",
     "lenient",
     "encoding",
+    "round_trip",
     "call",
     "trace",
     "transfer",

@@ -186,8 +186,11 @@ fn arm(block: &Block, function: &Function) -> TokenStream {
     if let FnRole::Create(_) = function.role {
         run = quote_spanned!(span=> #run.map(|#value| *#state = ::core::option::Option::Some(#value)));
     }
-    let plain = quote_spanned!(span=> ::statekeeper::ReplyTo::reply(::statekeeper::ReplyTo::NOBODY, &#value));
-    let refusing = quote_spanned!(span=> ::statekeeper::ReplyTo::reply_or_refuse(::statekeeper::ReplyTo::NOBODY, #value));
+    let reply_to = quote_spanned!(span=> ::statekeeper::ReplyTo);
+    let check = quote_spanned!(span=> #reply_to::<#reply>::NOBODY.check_round_trip(&#value););
+    let plain = quote_spanned!(span=> #check #reply_to::reply(#reply_to::NOBODY, &#value));
+    let refusing =
+        quote_spanned!(span=> #check #reply_to::reply_or_refuse(#reply_to::NOBODY, #value));
     let answer = match ambiguous {
         _ if block.missing.is_some() => refusing,
         Some(AmbiguousError { refuses, .. }) => quote! {
@@ -247,7 +250,13 @@ fn trait_items(block: &Block) -> TokenStream {
     let result = |kind| quote!(::core::result::Result<#kind, ::statekeeper::BoxError>);
     let (state_result, call_result) = (result(quote!(Self::State)), result(quote!(Self::Call)));
     let stored_value = quote!(#stored: ::statekeeper::StoredValue<'_>);
+    // A missing actor is never stored, so null is the serialization of a state.
+    let null_state = block.missing.as_ref().map(|_| quote! {
+        const NULL_STATE: fn(::statekeeper::StoredValue<'_>) -> ::core::option::Option<Self::State> =
+            |#stored| #stored.read().ok() #wrap;
+    });
     TokenStream::from_iter([
+        null_state.unwrap_or_default(),
         constant(block, "VERSION", quote!(u32)),
         constant(block, "ON_DISK", quote!(bool)),
         constant(block, "DURABLE", quote!(bool)),

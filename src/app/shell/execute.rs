@@ -217,7 +217,7 @@ async fn call(actors: &TypeOperations, at: ActorAddress<'_>, text: &str) -> Resu
     match ((actors.call)(at, call).await, id) {
         (Ok(reply), _) => Ok(render::json(&reply)),
         (Err(Unanswered::Call(failure)), _) if untyped::has_no_answer(&failure) => Ok("ok".into()),
-        (Err(Unanswered::BadCall(why)), _) => Err(render::error(&why)),
+        (Err(Unanswered::BadCall { reason, .. }), _) => Err(render::error(&reason)),
         (Err(Unanswered::Call(failure)), Some(id)) if failure.outcome() == Outcome::Unknown => {
             Err(render::error(&format!(
                 "{failure}; with {ID} {id}, a retry counts only once"

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::history::{EVENT_BYTES_MAX, HistoryEdit, NewEvent, Retention};
+use crate::round_trip;
 use crate::util::sync::lock;
 
 use super::super::stored::StoredValue;
@@ -105,11 +106,10 @@ impl<G> Context<G> {
             )));
         }
         // An event that cannot be read would stop every reader, and is never rewritten.
-        match cfg!(debug_assertions) {
-            true => encoding::check_state(G::EVENT_VERSION, event, &data, drop),
-            false => encoding::read_state::<G::Event>(G::EVENT_VERSION, &data).map(drop),
+        let again = encoding::read_state(G::EVENT_VERSION, &data).map_err(unfit)?;
+        if cfg!(debug_assertions) {
+            round_trip::check_state(event, again, drop).map_err(unfit)?;
         }
-        .map_err(unfit)?;
         let nonce = self.transport().random() as u64;
         let mut emitted = lock(&self.emitted);
         let (edit, bytes) = &mut **emitted

@@ -55,7 +55,11 @@ impl<G: History> Server<G> {
     pub fn events(&self) -> Events<G::Event> {
         let (version, migrate) = (G::EVENT_VERSION, G::migrate_event);
         Events {
-            decoder: Decoder { version, migrate },
+            decoder: Decoder {
+                version,
+                migrate,
+                of_null: |_| None,
+            },
             ..self.events_as(version)
         }
     }
@@ -81,6 +85,7 @@ impl<E: DeserializeOwned> Events<E> {
         let decoder = Decoder {
             version,
             migrate: |_, stored| stored.read(),
+            of_null: |_| None,
         };
         Self { source, decoder }
     }

@@ -2,18 +2,14 @@
 
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::Arc;
 
 #[cfg(feature = "openapi")]
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::value::to_raw_value;
-use statekeeper::untyped::EncodedReply;
-use statekeeper::{CallError, GenServer};
+use statekeeper::GenServer;
 
-use super::super::json;
-use super::super::problem::Problem;
+use super::reply::ReplyFormat;
 #[cfg(feature = "openapi")]
 use super::schemas::{MethodSchemas, TypeSchemas};
 
@@ -86,16 +82,12 @@ impl fmt::Debug for Interface {
 #[must_use]
 pub struct PublicMethod<T, E = ()>(ErasedMethod, PhantomData<fn(T, E)>);
 
-/// Turns a reply into its JSON, or a refusal. The outer error says that it is of another type.
-type ReplyFormat =
-    Arc<dyn Fn(&EncodedReply) -> Result<Result<String, Problem>, CallError> + Send + Sync>;
-
 pub(super) struct ErasedMethod {
     pub(super) name: &'static str,
     pub(super) is_read: bool,
     pub(super) about: &'static str,
     pub(super) can_refuse: bool,
-    pub(super) respond: ReplyFormat,
+    pub(super) format: ReplyFormat,
     #[cfg(feature = "openapi")]
     pub(super) schemas: MethodSchemas,
 }
@@ -108,7 +100,7 @@ impl<T: Serialize + DeserializeOwned> PublicMethod<T> {
             is_read: false,
             about: "",
             can_refuse: false,
-            respond: Arc::new(|reply| Ok(Ok(success(&reply.read::<T>()?)?))),
+            format: ReplyFormat::plain::<T>(),
             #[cfg(feature = "openapi")]
             schemas: MethodSchemas::default(),
         };
@@ -129,17 +121,7 @@ impl<T: Serialize + DeserializeOwned> PublicMethod<T> {
         E: Serialize + DeserializeOwned + 'static,
     {
         self.0.can_refuse = true;
-        self.0.respond = Arc::new(move |reply| match reply.read::<Result<T, E>>()? {
-            Ok(value) => Ok(Ok(success(&value)?)),
-            Err(refusal) => {
-                let value = to_raw_value(&refusal).map_err(not_json)?;
-                Ok(Err(Problem::refused(
-                    status(&refusal),
-                    value,
-                    reply.is_refusal(),
-                )))
-            }
-        });
+        self.0.format = ReplyFormat::with_refusal::<T, E>(status);
         PublicMethod(self.0, PhantomData)
     }
 }
@@ -168,12 +150,4 @@ impl<T, E> fmt::Debug for PublicMethod<T, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("PublicMethod").field(&self.0.name).finish()
     }
-}
-
-fn success(value: &impl Serialize) -> Result<String, CallError> {
-    json::line(value).map_err(not_json)
-}
-
-fn not_json(error: serde_json::Error) -> CallError {
-    CallError::Answer(format!("JSON cannot represent it: {error}"))
 }

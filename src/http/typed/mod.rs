@@ -7,6 +7,7 @@
 //! | `types.rs` | what the application has exposed of a type |
 //! | `path.rs` | finds the actor and the operation of a request |
 //! | `respond.rs` | authorizes a request, and executes it |
+//! | `reply.rs` | the JSON of a reply or a refusal |
 //! | `stream.rs` | the expiry of a stream, and the application's task beside it |
 //! | `openapi.rs` | the OpenAPI document |
 
@@ -15,6 +16,7 @@ pub(super) mod interface;
 #[cfg(feature = "openapi")]
 mod openapi;
 mod path;
+mod reply;
 mod respond;
 #[cfg(feature = "openapi")]
 mod schemas;
@@ -62,7 +64,7 @@ use super::shares::ApiLimits;
 /// }
 ///
 /// fn routes(node: &statekeeper::Node) -> axum::Router {
-///     let api = TypedApi::new("/actors").expose::<Wallet>().authorize(authorize);
+///     let api = TypedApi::new("/actors").strict().expose::<Wallet>().authorize(authorize);
 ///     axum::Router::new().nest_service("/actors", api.service(node))
 /// }
 /// # fn main() {}
@@ -76,6 +78,7 @@ pub struct TypedApi {
     challenge: Option<HeaderValue>,
     limits: ApiLimits,
     refuses_reused_keys: bool,
+    is_strict: bool,
     #[cfg(feature = "openapi")]
     amendments: Vec<openapi::Amendment>,
 }
@@ -91,6 +94,7 @@ impl TypedApi {
             challenge: None,
             limits: ApiLimits::default(),
             refuses_reused_keys: false,
+            is_strict: false,
             #[cfg(feature = "openapi")]
             amendments: Vec::new(),
         }
@@ -182,6 +186,14 @@ impl TypedApi {
         self
     }
 
+    /// Enables [strict mode](statekeeper::guide::typed_api#strict-mode), which new APIs should use.
+    /// An unknown argument gets the status 422, and so does an `Idempotency-Key` that comes again
+    /// with another request. A read of an absent actor does not store it.
+    pub fn strict(mut self) -> Self {
+        self.is_strict = true;
+        self.refuse_reused_keys()
+    }
+
     /// Applies the flags of `app::main`. A limit that the application has set stays.
     #[doc(hidden)]
     pub fn with_flags(mut self, is_durable: bool, limits: ApiLimits, refuses_reuse: bool) -> Self {
@@ -227,6 +239,7 @@ impl TypedApi {
             types: self.types,
             policy: self.policy,
             challenge: self.challenge,
+            is_strict: self.is_strict,
             authorizations: self.limits.requests(node),
             limits: RequestLimits::new(node, &self.limits),
         })

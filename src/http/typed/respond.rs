@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use rmpv::Value;
-use statekeeper::untyped::Privilege;
+use statekeeper::untyped::{CallMode, MethodRequest, Privilege, UntypedCall};
 use statekeeper::{CallError, CallId, Node, http_stats};
 use tokio::time::timeout;
 
@@ -51,6 +51,7 @@ pub(super) struct TypedResponder {
     pub(super) policy: AccessPolicy,
     /// Replaces the default value of `WWW-Authenticate`.
     pub(super) challenge: Option<HeaderValue>,
+    pub(super) is_strict: bool,
     pub(super) limits: RequestLimits,
     /// The limit on the authorization functions that run at once.
     pub(super) authorizations: SharedLimit,
@@ -213,20 +214,16 @@ impl TypedResponder {
         request: &Parts,
         body: Body,
     ) -> Result<Response, Problem> {
-        let (id, (arguments, mut memory)) = match request.method != Method::POST {
-            true => (
-                None,
-                (arguments_in_query(endpoint, request)?, Default::default()),
-            ),
-            false => (
-                scoped_id(grant, request)?,
-                self.actors
-                    .bodies
-                    .read_plain(&request.headers, body, b"{}")
-                    .await?,
-            ),
+        let (id, body, mut memory) = match request.method == Method::POST {
+            true => {
+                let id = scoped_id(grant, request)?;
+                let bodies = &self.actors.bodies;
+                let (body, memory) = bodies.read_plain(&request.headers, body, b"{}").await?;
+                (id, Some(body), memory)
+            }
+            false => Default::default(),
         };
-        if !arguments.is_map() {
+        if body.as_ref().is_some_and(|body| !body.is_map()) {
             let detail = "the body must be an object with the arguments by name; send {} for none";
             return Err(Problem::new(
                 StatusCode::UNPROCESSABLE_ENTITY,
@@ -234,8 +231,8 @@ impl TypedResponder {
                 detail,
             ));
         }
-        let at = self.address(endpoint, grant, id);
-        let call = Value::Map(vec![(method.name.into(), arguments)]);
+        let at = self.address(endpoint, method, grant, id);
+        let call = self.call_of(endpoint, method, request, body)?;
         let by = self.privilege(grant);
         let reply = self.actors.types.get(endpoint.kind)?.call(at, call, by)?;
         memory.release_values();
@@ -244,11 +241,12 @@ impl TypedResponder {
         if by == Privilege::Anonymous && (is_reused || is_evicted()) {
             return Err(anonymous_key_reused());
         }
-        let response = reply.and_then(|reply| match (method.respond)(&reply) {
-            Ok(json) => json.map(json_response),
-            // The first call with this id was one of another method.
-            Err(_) if is_reused => Err(key_reused()),
-            Err(error) => Err(error.into()),
+        let response = reply.and_then(|reply| {
+            if is_reused && !method.format.fits(&reply) {
+                // The first call with this id was one of another method.
+                return Err(key_reused());
+            }
+            method.format.respond(&reply)?.map(json_response)
         });
         // The problem becomes a response here, so it is concealed first.
         let path = request.uri.path();
@@ -269,22 +267,22 @@ impl TypedResponder {
             return Err(CallError::Suspended(Vec::new()).into());
         }
         let permit = self.actors.stream_permit(grant.share_holder())?;
-        let call = Value::Map(vec![(
-            method.name.into(),
-            arguments_in_query(endpoint, request)?,
-        )]);
+        let call = self.call_of(endpoint, method, request, None)?;
         let exposed = self.actors.types.get(endpoint.kind)?;
-        let replies = exposed.follow(self.address(endpoint, grant, None), call)?;
-        let respond = Arc::clone(&method.respond);
+        let replies = exposed.follow(self.address(endpoint, method, grant, None), call)?;
+        let format = method.format.clone();
         let path = request.uri.path().to_owned();
-        let values = replies.map(move |reply| match reply.and_then(|reply| respond(&reply)) {
-            Ok(Ok(json)) => ("reply", json),
-            Ok(Err(refusal)) => ("refused", refusal.to_json()),
-            Err(error) => (
-                "problem",
-                Problem::from(error).concealed_at(&path).to_json(),
-            ),
-        });
+        let values =
+            replies.map(
+                move |reply| match reply.and_then(|reply| format.respond(&reply)) {
+                    Ok(Ok(json)) => ("reply", json),
+                    Ok(Err(refusal)) => ("refused", refusal.to_json()),
+                    Err(error) => (
+                        "problem",
+                        Problem::from(error).concealed_at(&path).to_json(),
+                    ),
+                },
+            );
         let opening = Event::default().retry(RECONNECT_DELAY);
         Ok(live::respond(
             self.node(),
@@ -294,15 +292,37 @@ impl TypedResponder {
         ))
     }
 
+    fn call_of(
+        &self,
+        endpoint: &Endpoint<'_>,
+        method: &ErasedMethod,
+        request: &Parts,
+        body: Option<Value>,
+    ) -> Result<UntypedCall, Problem> {
+        let Query::<Vec<(String, String)>>(mut query) =
+            Query::try_from_uri(&request.uri).map_err(Problem::bad)?;
+        query.retain(|(name, _)| !endpoint.is_key_in_query || name != "key");
+        Ok(UntypedCall::Method(MethodRequest {
+            method: method.name,
+            body,
+            query,
+            is_strict: self.is_strict,
+        }))
+    }
+
     fn address<'a>(
         &'a self,
         endpoint: &'a Endpoint<'_>,
+        method: &ErasedMethod,
         grant: &'a Grant,
         id: Option<CallId>,
     ) -> Address<'a> {
+        let mut mode = CallMode::JSON_REPLY;
+        mode.set(CallMode::READ_ONLY, grant.is_read_only);
+        mode.set(CallMode::NO_CREATE, self.is_strict && method.is_read);
         Address {
             caller: grant.caller.as_deref(),
-            is_read_only: grant.is_read_only,
+            mode,
             ..self.actors.at(&endpoint.key, id)
         }
     }
@@ -323,14 +343,4 @@ fn scoped_id(grant: &Grant, request: &Parts) -> Result<Option<CallId>, Problem> 
         Some(caller) => ("statekeeper: caller", caller, id).into(),
         None => ("statekeeper: no caller", id).into(),
     }))
-}
-
-/// The arguments of a `GET`. They are strings, which the call converts to their types.
-fn arguments_in_query(endpoint: &Endpoint<'_>, request: &Parts) -> Result<Value, Problem> {
-    let Query::<Vec<(String, String)>>(pairs) =
-        Query::try_from_uri(&request.uri).map_err(Problem::bad)?;
-    let is_argument = |(name, _): &(String, String)| !endpoint.is_key_in_query || name != "key";
-    let arguments = pairs.into_iter().filter(is_argument);
-    let arguments = arguments.map(|(name, value)| (name.into(), value.into()));
-    Ok(Value::Map(arguments.collect()))
 }

@@ -183,14 +183,14 @@ impl<G: GenServer> ActiveActor<G> {
             Some(Operation::Call {
                 waiting,
                 caller,
-                is_read_only,
+                mode,
                 call,
             }) => {
                 instance.record_call(Some(Caller::of(request.id)));
                 let call = HandlerInput {
                     waiting,
                     caller,
-                    is_read_only,
+                    mode,
                     ..HandlerInput::new(call, made_ms(request).unwrap_or_else(now_ms))
                 };
                 if request.is_on_probation || !live.backup.attempts().0.is_empty() {

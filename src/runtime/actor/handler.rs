@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::call::{self, CallChain, CallFailure, read_only};
+use crate::call::mode::{CallMode, READ_ONLY_REFUSAL};
+use crate::call::{self, CallChain, CallFailure};
 use crate::encoding;
-use crate::gen_server::{Answer, BoxError, Context, GenServer, HandlerTime, read_call};
+use crate::gen_server::{BoxError, Context, GenServer, HandlerTime, read_call, read_client_call};
 use crate::protocol::blob::Blob;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::{Delivery, SendChange};
@@ -30,8 +31,7 @@ pub(super) struct HandlerInput<'a> {
     /// The chain of actors that wait for the answer.
     pub(super) waiting: CallChain,
     pub(super) caller: Option<&'a str>,
-    /// Whether the call may change no actor.
-    pub(super) is_read_only: bool,
+    pub(super) mode: CallMode,
     pub(super) now_ms: u64,
     /// The send that brings the call, if one does.
     pub(super) delivery: Option<&'a Delivery>,
@@ -46,7 +46,7 @@ impl<'a> HandlerInput<'a> {
             encoded,
             waiting: CallChain::new(),
             caller: None,
-            is_read_only: false,
+            mode: CallMode::empty(),
             now_ms,
             delivery: None,
             job_end: None,
@@ -65,7 +65,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             encoded,
             waiting,
             caller,
-            is_read_only,
+            mode,
             now_ms,
             delivery,
             job_end,
@@ -79,7 +79,11 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let name = instance.key.name();
         let unread = |reason: String| unreadable::of_call::<G>(instance, &reason);
         let bad_state = |reason: String| CallFailure::Codec(state_error(name, &reason));
-        let call = read_call::<G>(encoded).map_err(unread)?;
+        let call = match mode.contains(CallMode::OF_CLIENT) {
+            true => read_client_call::<G>(encoded),
+            false => read_call::<G>(encoded),
+        };
+        let call = call.map_err(unread)?;
         let next = instance.version(backup.ver() + 1);
         let call_transport = transport.take();
         let call_transport = call_transport.unwrap_or_else(|| Arc::clone(&this_node.transport));
@@ -117,7 +121,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
         // timer stays for one that can.
         backup.end_timer();
         // The changes of `init` are allowed, so a read-only handler is compared with their result.
-        cx.is_read_only = is_read_only;
+        cx.mode = mode.inherited();
+        let is_read_only = mode.contains(CallMode::READ_ONLY);
         let counts_before = is_read_only.then(|| cx.change_counts());
         let initial = (is_read_only && backup.state().is_none())
             .then(|| encoding::rewrite_state(G::VERSION, value, None).map_err(bad_state))
@@ -125,20 +130,16 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let handled = {
             let handler = pin!(hosting.handlers.handle_call(&cx, call, value));
             let (suspensions, key) = (&this_node.suspensions, &instance.key);
-            read_only::scope(
-                is_read_only,
-                suspensions.track::<G, _>(key, encoded, handler),
-            )
-            .await
+            mode.scope(suspensions.track::<G, _>(key, encoded, handler))
+                .await
         };
-        let Answer {
-            outcome: reply,
-            is_unchanged,
-        } = handled.map_err(failed(&cx))?;
+        let answer = handled.map_err(failed(&cx))?;
+        let is_unchanged = answer.is_unchanged;
+        let reply = answer.into_outcome(mode);
         if counts_before.is_some_and(|before| before != cx.change_counts())
             && !call::is_refusal(&reply)
         {
-            return Err(CallFailure::Failed(read_only::REFUSAL.to_owned()));
+            return Err(CallFailure::Failed(READ_ONLY_REFUSAL.to_owned()));
         }
         let casts = cx.end();
         let timers = cx.take_timers();
@@ -207,7 +208,13 @@ impl<S: Serialize + Send + 'static> Live<S> {
             return Err(bad_state(reason.to_owned()));
         }
         if is_read_only && initial.map_or(is_changed, |initial| initial != now) {
-            return Err(CallFailure::Failed(read_only::REFUSAL.to_owned()));
+            return Err(CallFailure::Failed(READ_ONLY_REFUSAL.to_owned()));
+        }
+        let is_absent_read = (is_read_only || is_unchanged) && backup.state().is_none();
+        if is_absent_read && mode.contains(CallMode::NO_CREATE) {
+            // The timers, sends and events of `init` are dropped with its state.
+            discard(state.take());
+            return Ok(Done::plain(done.reply, StateChange::None));
         }
         let checked = hosting.check(value, &now, is_changed);
         checked.map_err(bad_state)?;

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use crate::encoding;
 use crate::gen_server::{GenServer, read_call, states};
 use crate::protocol::blob::Blob;
+use crate::round_trip;
 
 use super::contain::discard;
 use super::costs::MethodCosts;
@@ -46,7 +47,7 @@ impl<G: GenServer> Hosting<G> {
         is_changed: bool,
     ) -> Result<(), String> {
         if cfg!(debug_assertions) || is_changed && is_sampled(&self.states) {
-            encoding::check_state(G::VERSION, state, written, discard)?;
+            round_trip::check_state(state, states::<G>().read(written)?, discard)?;
         }
         Ok(())
     }

@@ -80,7 +80,7 @@ async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_count
     let mut actor = ActiveActor::new(Arc::clone(&hosting), Blob::EMPTY, 0);
     let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
     let this_node = this_node(lossy());
-    let once = call::request(Some(RequestId(7)), &[], None, false, &()).expect("it is written");
+    let once = call::sample_request(Some(RequestId(7)), &[], None, &());
     let of_node = |id| Request {
         id: Some(RequestId(id)),
         ..once.clone()
@@ -110,7 +110,7 @@ async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
     let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(5), 0);
     let transport = lossy();
     let this_node = this_node(Arc::clone(&transport));
-    let call = call::request(None, &[], None, false, &()).expect("it is written");
+    let call = call::sample_request(None, &[], None, &());
     for number in 1..4 {
         actor.serve(&instance, &this_node, &call, &drop).await;
         assert_eq!(*lock(&transport.awaited), None, "it asked nobody");

@@ -156,7 +156,7 @@ mod tests {
             };
             let this_node = ThisNode::new(NodeName::new("a@h"), Arc::new(transport));
             let wake_up = requests::send_request(&SendRequest::Wake);
-            let cast = call::request(None, &[], None, false, &()).expect("it is written");
+            let cast = call::sample_request(None, &[], None, &());
             for (request, logged) in [(wake_up, 0), (call::arrival(), 0), (cast, 1)] {
                 let key = Key::new(ActorKind(1), "a");
                 send(&this_node, vec![Cast { key, request }]).await;

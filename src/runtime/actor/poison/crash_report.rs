@@ -81,9 +81,7 @@ mod tests {
             let reason = reason.and_then(|text| text.strip_suffix("; no other node gets it"));
             reason.expect("it begins and ends so").to_owned()
         };
-        let call = |call: Call| {
-            reason(call::request(None, &[3], None, false, &call).expect("it is written"))
-        };
+        let call = |call: Call| reason(call::sample_request(None, &[3], None, &call));
         assert_eq!(call(Call::Stop), "the call 'Stop'");
         assert_eq!(call(Call::Pay(5)), "the call 'Pay'");
         assert_eq!(
@@ -94,7 +92,7 @@ mod tests {
         );
         let long = call(Call::AVariantWhoseNameIsLongerThanOthers(5));
         assert_eq!(long, "the call 'AVariantWhoseNameIsLongerThanOthers'");
-        let add = call::request(None, &[], None, false, &Add(5)).expect("it is written");
+        let add = call::sample_request(None, &[], None, &Add(5));
         assert_eq!(reason(add), "this call");
         assert_eq!(reason(requests::timer(5, 0)), "the call of its timer");
         assert_eq!(reason(call::delete()), "this request");

@@ -288,7 +288,7 @@ fn give(actor: &Arc<dyn Resident>, request: Request) {
 }
 
 fn request(number: i64) -> Request {
-    call::request(None, &[], None, false, &number).unwrap()
+    call::sample_request(None, &[], None, &number)
 }
 
 fn said(item: &ToShard) -> String {

@@ -1,0 +1,121 @@
+//! Makes the JSON of a method's reply or refusal, as `axum::Json` would make it of the same value.
+//!
+//! The actor usually writes that JSON itself. A reply has only MessagePack if release 0.2.18 is a
+//! member or has stored it, if its node lacks the feature `http`, or if the JSON is too large.
+
+use std::sync::Arc;
+
+use rmpv::Value;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use statekeeper::CallError;
+use statekeeper::untyped::{self, EncodedReply};
+
+use super::super::json;
+use super::super::problem::Problem;
+
+/// The reply type of a method, type-erased.
+#[derive(Clone)]
+pub(super) struct ReplyFormat {
+    reserialize: fn(&[u8]) -> Option<Reserialized>,
+    /// None if the method cannot refuse.
+    status: Option<Arc<RefusalStatus>>,
+}
+
+/// The status of a refusal. None if it cannot be deserialized.
+type RefusalStatus = dyn Fn(&EncodedReply) -> Option<u16> + Send + Sync;
+
+/// A reply that has passed through its type.
+struct Reserialized {
+    packed: Vec<u8>,
+    json: String,
+}
+
+impl ReplyFormat {
+    pub(super) fn plain<T: Serialize + DeserializeOwned>() -> Self {
+        Self {
+            reserialize: reserialize::<T>,
+            status: None,
+        }
+    }
+
+    pub(super) fn with_refusal<T, E>(status: fn(&E) -> u16) -> Self
+    where
+        T: Serialize + DeserializeOwned,
+        E: Serialize + DeserializeOwned + 'static,
+    {
+        let status =
+            move |reply: &EncodedReply| Some(status(&reply.read::<Result<T, E>>().ok()?.err()?));
+        Self {
+            reserialize: reserialize::<Result<T, E>>,
+            status: Some(Arc::new(status)),
+        }
+    }
+
+    /// Whether this method could have given the reply.
+    pub(super) fn fits(&self, reply: &EncodedReply) -> bool {
+        let value = reply
+            .read()
+            .ok()
+            .or_else(|| json::parse(reply.json()?).ok());
+        value.is_some_and(|value| self.through_type(&value).is_some())
+    }
+
+    /// The JSON of a reply, or the problem of a refusal.
+    pub(super) fn respond(
+        &self,
+        reply: &EncodedReply,
+    ) -> Result<Result<String, Problem>, CallError> {
+        let json = json::escape_line_breaks(match reply.json() {
+            Some(json) => json.to_owned(),
+            None => self.json_of(&reply.read()?)?,
+        });
+        let content = |prefix| Some(json.strip_prefix(prefix)?.strip_suffix('}')?.to_owned());
+        // A later release of the method may refuse, even if this one cannot.
+        if self.status.is_none() && !reply.is_refusal() {
+            return Ok(Ok(json));
+        }
+        if let Some(value) = content(r#"{"Ok":"#) {
+            return Ok(Ok(value));
+        }
+        let refusal = content(r#"{"Err":"#).and_then(|json| RawValue::from_string(json).ok());
+        let refusal = refusal.ok_or_else(|| CallError::Answer("it is no `Result`".to_owned()))?;
+        let status = self.status.as_ref().and_then(|status| status(reply));
+        Ok(Err(Problem::refused(
+            status.unwrap_or(409),
+            refusal,
+            reply.is_refusal(),
+        )))
+    }
+
+    /// Converts MessagePack. The type could change the value, so it is used only if it has a unit
+    /// struct or a 128-bit integer, which MessagePack writes like other values.
+    fn json_of(&self, reply: &Value) -> Result<String, CallError> {
+        let converted =
+            |value: &Value| serde_json::to_string(value).map_err(|error| error.to_string());
+        let needs_type = |typed: &Reserialized| {
+            untyped::unpacked(&typed.packed)
+                .and_then(|value| converted(&value))
+                .as_ref()
+                != Ok(&typed.json)
+        };
+        match self.through_type(reply).filter(needs_type) {
+            Some(typed) => Ok(typed.json),
+            None => converted(reply)
+                .map_err(|reason| CallError::Answer(format!("JSON cannot represent it: {reason}"))),
+        }
+    }
+
+    fn through_type(&self, reply: &Value) -> Option<Reserialized> {
+        (self.reserialize)(&untyped::packed(reply).ok()?)
+    }
+}
+
+fn reserialize<T: Serialize + DeserializeOwned>(packed: &[u8]) -> Option<Reserialized> {
+    let reply: T = untyped::unpacked(packed).ok()?;
+    Some(Reserialized {
+        packed: untyped::packed(&reply).ok()?,
+        json: serde_json::to_string(&reply).ok()?,
+    })
+}

@@ -1,0 +1,117 @@
+//! One pass of the deserializer over a value, and its record: the MessagePack of all that the type
+//! was given, after the conversions. An actor deserializes a call from that record, so the call
+//! does not depend on how its type serializes.
+
+use std::cell::{Cell, RefCell};
+use std::ptr;
+
+use rmp::encode;
+use rmpv::Value;
+use serde::Serialize;
+
+/// How values are presented to a type that does not say what it wants. Inside `flatten`, `tag` and
+/// `untagged`, serde buffers values before it knows their types, and then converts none.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Buffered {
+    Unchanged,
+    /// A float that stands for an integer is presented as that integer.
+    WholeFloats,
+    /// So is the key of a map.
+    IntegerKeys,
+}
+
+pub(super) struct Pass {
+    buffered: Buffered,
+    /// The address of the latest key of a map.
+    key: Cell<*const Value>,
+    record: RefCell<Option<Vec<u8>>>,
+}
+
+impl Pass {
+    /// A pass that records nothing.
+    pub(super) fn new(buffered: Buffered) -> Self {
+        Self {
+            buffered,
+            key: Cell::new(ptr::null()),
+            record: RefCell::new(None),
+        }
+    }
+
+    pub(super) fn recording(buffered: Buffered) -> Self {
+        Self {
+            record: RefCell::new(Some(Vec::with_capacity(128))),
+            ..Self::new(buffered)
+        }
+    }
+
+    /// The record is no valid MessagePack if the type has not read all of its input.
+    pub(super) fn into_record(self) -> Vec<u8> {
+        self.record.into_inner().unwrap_or_default()
+    }
+
+    pub(super) fn abandon_record(&self) {
+        self.record.take();
+    }
+
+    pub(super) fn presents_as_integer(&self, value: &Value) -> bool {
+        match value {
+            Value::F64(_) => self.buffered != Buffered::Unchanged,
+            _ => self.buffered == Buffered::IntegerKeys && ptr::eq(value, self.key.get()),
+        }
+    }
+
+    pub(super) fn begin_key(&self, key: &Value) {
+        self.key.set(key);
+    }
+
+    /// Records a scalar, and returns it.
+    pub(super) fn record<T: Serialize>(&self, scalar: T) -> T {
+        self.write(|to| rmp_serde::encode::write(to, &scalar));
+        scalar
+    }
+
+    pub(super) fn record_bytes<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
+        self.write(|to| encode::write_bin(to, bytes));
+        bytes
+    }
+
+    /// Records a value that the type does not know. The actor's release may know it.
+    pub(super) fn record_ignored(&self, value: &Value) {
+        self.write(|to| rmpv::encode::write_value(to, value));
+    }
+
+    /// Replaces the value at `start`, which is not the scalar that the type wants, by an empty map.
+    /// The type may go on after the error, and rmp-serde then skips only one byte.
+    pub(super) fn record_mismatch(&self, start: usize) {
+        self.write(|to| to.truncate(start));
+        self.begin_map(0);
+    }
+
+    pub(super) fn begin_map(&self, len: usize) {
+        self.write(|to| encode::write_map_len(to, len as u32));
+    }
+
+    /// Begins a variant that has content.
+    pub(super) fn begin_variant(&self, name: &str) {
+        self.begin_map(1);
+        self.record(name);
+    }
+
+    /// Makes an array of the `len` values from `start` on. Only now is their number known.
+    pub(super) fn end_array(&self, start: usize, len: usize) {
+        self.write(|to| {
+            let items_bytes = to.len() - start;
+            encode::write_array_len(to, len as u32).map(|_| to[start..].rotate_left(items_bytes))
+        });
+    }
+
+    /// The position of the next value in the record.
+    pub(super) fn position(&self) -> usize {
+        self.record.borrow().as_ref().map_or(0, Vec::len)
+    }
+
+    /// A write to a vector cannot fail, so its result is ignored.
+    fn write<R>(&self, write: impl FnOnce(&mut Vec<u8>) -> R) {
+        self.record.borrow_mut().as_mut().map(write);
+    }
+}

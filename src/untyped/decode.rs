@@ -1,0 +1,75 @@
+//! Checks a call from outside against its actor's type, and makes the bytes that the actor reads.
+//!
+//! These bytes have the client's values, and not the serialization of the typed call. Otherwise a
+//! `deserialize_with` would run twice, and an absent field would arrive as null.
+
+use erased_serde::Serialize as ErasedValue;
+use rmpv::Value;
+
+use crate::gen_server::GenServer;
+use crate::lenient::{self, mismatch::Mismatch};
+use crate::{encoding, round_trip};
+
+/// The call type of an actor type, type-erased.
+#[derive(Clone, Copy)]
+pub(super) struct CallDecoder {
+    pub(super) decode: fn(&mut Value) -> Result<DecodedCall, Mismatch>,
+    is_readable: fn(&[u8]) -> bool,
+    reads_as: fn(&[u8], &dyn ErasedValue) -> Option<bool>,
+}
+
+/// A call that its type accepts.
+pub(super) struct DecodedCall {
+    pub(super) is_public: bool,
+    /// The client's values after the exact conversions, as MessagePack.
+    pub(super) as_sent: Vec<u8>,
+    /// The serialization of the typed call.
+    pub(super) serialized: Result<Vec<u8>, String>,
+    typed: Box<dyn ErasedValue>,
+}
+
+impl CallDecoder {
+    pub(super) fn of<G: GenServer>() -> Self {
+        Self {
+            decode: decode::<G>,
+            is_readable: |bytes| encoding::read::<G::Call>(bytes).is_ok(),
+            reads_as: round_trip::reads_as::<G::Call>,
+        }
+    }
+
+    /// Bytes that the actor reads as this call. A few forms exist only outside of MessagePack, such
+    /// as a list that leaves out a value before its `ReplyTo`. The typed call is then serialized.
+    pub(super) fn exact_bytes(self, call: DecodedCall) -> Result<Vec<u8>, String> {
+        if call.is_canonical() || (self.is_readable)(&call.as_sent) {
+            return Ok(call.as_sent);
+        }
+        let serialized = call.serialized?;
+        match (self.reads_as)(&serialized, &*call.typed) {
+            Some(true) => Ok(serialized),
+            _ => Err("its actor would read it as another value; give each value by its name and in its own type".to_owned()),
+        }
+    }
+}
+
+impl DecodedCall {
+    /// Whether the client has written the call just as its type does.
+    pub(super) fn is_canonical(&self) -> bool {
+        self.serialized.as_ref() == Ok(&self.as_sent)
+    }
+
+    /// The serialization of the typed call, as an untyped value.
+    pub(super) fn serialized_value(&self) -> Option<Value> {
+        encoding::read(self.serialized.as_ref().ok()?).ok()
+    }
+}
+
+fn decode<G: GenServer>(call: &mut Value) -> Result<DecodedCall, Mismatch> {
+    let (typed, as_sent) = lenient::read::<G::Call>(call)?;
+    let mut serialized = Vec::with_capacity(as_sent.len());
+    Ok(DecodedCall {
+        is_public: (G::PUBLIC_CALLS.is_public).is_none_or(|is_public| is_public(&typed)),
+        as_sent,
+        serialized: encoding::append(&typed, &mut serialized).map(|()| serialized),
+        typed: Box::new(typed),
+    })
+}

@@ -1,0 +1,166 @@
+//! Finds the names in a call that its type ignores.
+//!
+//! serde does not reveal them inside `flatten` and tagged enums. But a name is known if the typed
+//! call serializes it. For each other name, such as an alias, a [`NameProbe`] decides.
+
+use std::collections::{HashMap, HashSet};
+
+use rmpv::Value;
+use serde::de::Error as _;
+
+use super::decode::CallDecoder;
+use crate::lenient::invalid_value;
+use crate::lenient::mismatch::{self, Mismatch};
+
+/// Each probe deserializes the whole call, so those of one call may read this many bytes.
+const PROBED_BYTES_MAX: usize = 8 << 20;
+/// The most probes of one call, and the most names that are collected for them.
+const PROBES_MAX: usize = 128;
+
+/// Tests whether a type knows a name, by giving it invalid values under that name.
+pub(super) struct NameProbe {
+    decoder: CallDecoder,
+    call: Value,
+    /// The digest of the mismatches that the call has by itself.
+    baseline: Option<u64>,
+    probes_left: usize,
+}
+
+/// A name that a client has sent, and that the typed call does not serialize.
+pub(super) struct UnmatchedName {
+    /// The place of its map: an index into each enclosing array or map.
+    pub(super) place: Vec<usize>,
+    pub(super) name: String,
+    /// The serialized name of which it is another spelling.
+    pub(super) meant: Option<String>,
+}
+
+impl NameProbe {
+    /// `bytes` is about the size of the call.
+    pub(super) fn new(decoder: CallDecoder, call: Value, bytes: usize) -> Self {
+        Self {
+            decoder,
+            call,
+            baseline: None,
+            probes_left: (PROBED_BYTES_MAX / bytes.max(1)).min(PROBES_MAX),
+        }
+    }
+
+    /// Whether the type reads this name in the map at `place`. None if no probe is left.
+    pub(super) fn knows(&mut self, place: &[usize], name: &str) -> Option<bool> {
+        self.probes_left = self.probes_left.checked_sub(1)?;
+        self.baseline = self.baseline.or_else(|| Some(self.digest()));
+        // No type but an untyped value accepts both, and a struct rejects any duplicate.
+        let invalid = [invalid_value(), true.into()].map(|value| (name.into(), value));
+        map_at(&mut self.call, place)?.splice(..0, invalid);
+        let digest = self.digest();
+        map_at(&mut self.call, place)?.drain(..2);
+        Some(Some(digest) != self.baseline)
+    }
+
+    /// The mismatch with this reason, at the place of a name.
+    pub(super) fn mismatch(&self, at: &UnmatchedName, reason: &str) -> Mismatch {
+        let mismatch = Mismatch::custom(reason).under(&at.name.as_str().into());
+        seen_from(&self.call, &at.place, mismatch)
+    }
+
+    fn digest(&mut self) -> u64 {
+        mismatch::digest(|| (self.decoder.decode)(&mut self.call)).1
+    }
+}
+
+/// The names of `sent` that `serialized` lacks. The items of an array have each name only once.
+pub(super) fn unmatched(sent: &Value, serialized: &Value) -> Vec<UnmatchedName> {
+    let mut search = NameSearch::default();
+    search.visit(sent, serialized);
+    search.found
+}
+
+/// The name of an argument before any `[` or `.`, with which clients address its contents.
+pub(super) fn stem(name: &str) -> &str {
+    name.split(['[', '.']).next().unwrap_or(name)
+}
+
+#[derive(Default)]
+struct NameSearch<'a> {
+    place: Vec<usize>,
+    /// The names on the way to `place`.
+    names: Vec<&'a str>,
+    seen: HashSet<Vec<&'a str>>,
+    found: Vec<UnmatchedName>,
+}
+
+impl<'a> NameSearch<'a> {
+    fn visit(&mut self, sent: &'a Value, serialized: &Value) {
+        match sent {
+            Value::Array(items) => {
+                for (index, item) in items.iter().enumerate() {
+                    self.descend(index, item, &serialized[index]);
+                }
+            }
+            Value::Map(pairs) => {
+                self.visit_map(pairs, serialized.as_map().map_or(&[], Vec::as_slice))
+            }
+            _ => {}
+        }
+    }
+
+    fn visit_map(&mut self, sent: &'a [(Value, Value)], serialized: &[(Value, Value)]) {
+        let known = serialized
+            .iter()
+            .filter_map(|(key, value)| Some((key.as_str()?, value)));
+        let known: HashMap<_, _> = known.collect();
+        for (index, (key, value)) in sent.iter().enumerate() {
+            let name = key.as_str().unwrap_or_default();
+            self.names.push(name);
+            if key.is_str()
+                && !known.contains_key(name)
+                && self.found.len() < PROBES_MAX
+                && self.seen.insert(self.names.clone())
+            {
+                let wanted = String::from_iter(letters(stem(name)));
+                let meant = known.keys().find(|known| letters(known).eq(wanted.chars()));
+                self.found.push(UnmatchedName {
+                    place: self.place.clone(),
+                    name: name.to_owned(),
+                    meant: meant.map(ToString::to_string),
+                });
+            }
+            self.descend(index, value, known.get(name).unwrap_or(&&Value::Nil));
+            self.names.pop();
+        }
+    }
+
+    fn descend(&mut self, index: usize, sent: &'a Value, serialized: &Value) {
+        self.place.push(index);
+        self.visit(sent, serialized);
+        self.place.pop();
+    }
+}
+
+/// A name without its case and its separators.
+fn letters(name: &str) -> impl Iterator<Item = char> {
+    name.chars()
+        .filter(|c| c.is_alphanumeric())
+        .flat_map(char::to_lowercase)
+}
+
+fn map_at<'a>(value: &'a mut Value, place: &[usize]) -> Option<&'a mut Vec<(Value, Value)>> {
+    match (value, place) {
+        (Value::Map(pairs), []) => Some(pairs),
+        (Value::Map(pairs), [index, inner @ ..]) => map_at(&mut pairs[*index].1, inner),
+        (Value::Array(items), [index, inner @ ..]) => map_at(&mut items[*index], inner),
+        _ => None,
+    }
+}
+
+fn seen_from(value: &Value, place: &[usize], mismatch: Mismatch) -> Mismatch {
+    match (value, place) {
+        (_, []) => mismatch,
+        (Value::Map(pairs), [index, inner @ ..]) => {
+            let (key, value) = &pairs[*index];
+            seen_from(value, inner, mismatch).under(key)
+        }
+        (_, [index, inner @ ..]) => seen_from(&value[*index], inner, mismatch).at(*index),
+    }
+}
