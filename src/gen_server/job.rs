@@ -24,7 +24,7 @@ use crate::util::sync::lock;
 
 use super::actor_type::{ActorType, HasClient};
 use super::handle::Server;
-use super::job_type::{AttemptFuture, AttemptStart, JobType};
+use super::job_type::{AttemptFuture, AttemptStart, JobSpec, JobType};
 use super::retry::RETRIES_MAX;
 use super::timeout::{TimedOut, within};
 use super::{BoxError, Context, GenServer, ReplyTo};
@@ -201,7 +201,7 @@ impl<G: GenServer> NamedJob<'_, G> {
     fn put<J: Job<Actor = G>>(self, job: J, retry_of: Option<JobId>) -> Result<String, BoxError> {
         let Self { cx, name } = self;
         Key::check(&name).map_err(|reason| format!("bad name of a job: {reason}"))?;
-        if G::JOBS.iter().filter(|it| it.name == J::NAME).count() != 1 {
+        if G::JOBS.iter().filter(|it| it.spec.name == J::NAME).count() != 1 {
             let (kind, actor) = (J::NAME, G::NAME);
             let reason = format!(
                 "'{actor}' must list the job type '{kind}' once in its JOBS, or in the option `jobs(..)`"
@@ -343,13 +343,15 @@ impl<G: GenServer> JobType<G> {
             "a job tolerates at most 100 lost nodes"
         );
         Self {
-            name: J::NAME,
-            attempts: J::ATTEMPTS,
-            backoff: J::BACKOFF,
-            lost_nodes: J::LOST_NODES,
-            concurrency: J::CONCURRENCY,
-            check: |input| encoding::read::<J>(input).map(drop),
-            fit: encoding::read_or_convert::<J>,
+            spec: JobSpec {
+                name: J::NAME,
+                attempts: J::ATTEMPTS,
+                backoff: J::BACKOFF,
+                lost_nodes: J::LOST_NODES,
+                concurrency: J::CONCURRENCY,
+                check: |input| encoding::read::<J>(input).map(drop),
+                fit: encoding::read_or_convert::<J>,
+            },
             run: run::<J>,
         }
     }

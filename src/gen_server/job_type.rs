@@ -14,6 +14,12 @@ use crate::util::clock;
 
 /// An entry of [`GenServer::JOBS`](crate::GenServer::JOBS).
 pub struct JobType<G> {
+    pub(crate) spec: JobSpec,
+    pub(crate) run: fn(&G, AttemptStart) -> AttemptFuture<'_>,
+}
+
+/// The part of a [`JobType`] that does not depend on the actor type.
+pub(crate) struct JobSpec {
     pub(crate) name: &'static str,
     pub(super) attempts: u32,
     pub(super) backoff: Duration,
@@ -23,7 +29,6 @@ pub struct JobType<G> {
     pub(crate) check: fn(&[u8]) -> Result<(), String>,
     /// Converts an imported input if it does not deserialize as it is.
     pub(crate) fit: fn(&Blob) -> Result<Blob, String>,
-    pub(crate) run: fn(&G, AttemptStart) -> AttemptFuture<'_>,
 }
 
 /// A running attempt. It ends with the job's last call, serialized, or with its error.
@@ -38,7 +43,7 @@ pub(crate) struct AttemptStart {
     pub(crate) is_report: bool,
 }
 
-impl<G> JobType<G> {
+impl JobSpec {
     pub(crate) fn policy(&self) -> RetryPolicy {
         RetryPolicy {
             failures_max: self.attempts,
@@ -50,6 +55,6 @@ impl<G> JobType<G> {
 
 impl<G> fmt::Debug for JobType<G> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("JobType").field(&self.name).finish()
+        f.debug_tuple("JobType").field(&self.spec.name).finish()
     }
 }

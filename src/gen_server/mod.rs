@@ -38,7 +38,7 @@ use std::fmt;
 use std::future::Future;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::SystemTime;
 
 use serde::Serialize;
@@ -477,8 +477,12 @@ impl<G: GenServer> Context<G> {
     }
 
     /// Takes the changes that the handler has made to the timers.
-    pub(crate) fn take_timers(&self) -> Vec<TimerChange> {
-        std::mem::take(&mut *lock(&self.timers))
+    pub(crate) fn take_timers(&mut self) -> Vec<TimerChange> {
+        std::mem::take(
+            self.timers
+                .get_mut()
+                .unwrap_or_else(PoisonError::into_inner),
+        )
     }
 
     pub(crate) fn deletes(&self) -> bool {

@@ -93,7 +93,7 @@ pub(crate) fn feed_watchdog() {
 pub(crate) fn timed<T>(
     node: &str,
     actor_type: &str,
-    mut handler: Pin<&mut impl Future<Output = T>>,
+    mut handler: Pin<&mut (dyn Future<Output = T> + Send)>,
 ) -> impl Future<Output = T> {
     poll_fn(move |cx| {
         let begun = BEATS.load(Relaxed);

@@ -75,7 +75,7 @@ fn shapes_of<G: GenServer>() -> Shapes {
     let jobs = G::JOBS.iter().map(|job| {
         let (kind, is_required) = ("job".to_owned(), Some(false));
         (
-            format!("{} job {}", G::NAME, job.name),
+            format!("{} job {}", G::NAME, job.spec.name),
             Shape { kind, is_required },
         )
     });

@@ -188,7 +188,7 @@ fn check<G: GenServer>(
             made_ms: call.begun,
             ..call::without_id(&call.call)
         };
-        match finish(&mut actor, &instance, &node, &request).ran {
+        match finish::<G>(&mut actor, &instance, &node, &request).ran {
             Ran::Done { reply, data } => {
                 (data.unwrap_or_else(|| state.clone()), comparable(&reply))
             }
@@ -210,12 +210,12 @@ fn check<G: GenServer>(
 
 /// Runs a handler to completion.
 fn finish<G: GenServer>(
-    actor: &mut ActiveActor<G>,
+    actor: &mut ActiveActor,
     instance: &Instance,
     this_node: &ThisNode,
     request: &Request,
 ) -> Served {
-    let mut serving = std::pin::pin!(actor.serve(instance, this_node, request, &drop));
+    let mut serving = std::pin::pin!(actor.serve::<G>(instance, this_node, request, &drop));
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
     for _ in 0..YIELDS_MAX {
         if let std::task::Poll::Ready(served) = serving.as_mut().poll(&mut cx) {

@@ -26,7 +26,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Dispatch, Span, Subscriber, dispatcher, field};
@@ -208,14 +207,14 @@ pub(crate) struct CallSpan(Option<Box<Span>>);
 
 impl CallSpan {
     /// Opens the span for a call, a deletion or a timer's call, if the subscriber has the layer.
-    /// `C` is the type of the calls.
     #[inline]
-    pub(crate) fn open<C: DeserializeOwned>(
+    pub(crate) fn open(
+        variant: variants::VariantOf,
         actor_type: &str,
         key: &str,
         request: &Request,
     ) -> Self {
-        let span = || caught(|| Self::span(actor_type, key, request, variants::of::<C>))?;
+        let span = || caught(|| Self::span(actor_type, key, request, variant))?;
         Self(IS_IN_USE.load(Relaxed).then(span).flatten())
     }
 
@@ -223,7 +222,7 @@ impl CallSpan {
         actor_type: &str,
         key: &str,
         request: &Request,
-        variant: fn(&[u8]) -> Option<&'static str>,
+        variant: variants::VariantOf,
     ) -> Option<Box<Span>> {
         let name = match Operation::read(request.call())? {
             Operation::Call { call, .. } => variant(call),

@@ -7,6 +7,9 @@ use serde::forward_to_deserialize_any;
 
 use crate::encoding;
 
+/// The function [`of`] for one type of calls.
+pub(crate) type VariantOf = fn(&[u8]) -> Option<&'static str>;
+
 /// The variant of a serialized call of type `C`. None if `C` is not an enum.
 pub(crate) fn of<C: DeserializeOwned>(call: &[u8]) -> Option<&'static str> {
     let name = encoding::variant_name(call)?;

@@ -3,6 +3,8 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
+
 use crate::call::{self, CallFailure, Operation, Transient};
 use crate::gen_server::GenServer;
 use crate::log::{blocked, one_line, warn};
@@ -13,9 +15,8 @@ use crate::protocol::shard::{Backup, Cast, FailureKind, FinalSnapshot, MailboxSh
 use crate::trace::CallSpan;
 
 use super::activation::Instance;
-use super::contain::{contained, discard};
-use super::handler::HandlerInput;
-use super::hosting::Hosting;
+use super::contain::{contained, discard_boxed};
+use super::hosting::{HandlerInput, Hosting};
 use super::live::{Live, made_ms};
 use super::poison::attempt_context::{Announce, AttemptContext};
 use super::poison::crash_report;
@@ -24,19 +25,27 @@ use crate::runtime::jobs::list;
 use crate::runtime::this_node::ThisNode;
 
 /// One active actor.
-pub(crate) struct ActiveActor<G: GenServer> {
-    pub(super) hosting: Arc<Hosting<G>>,
-    pub(super) content: ActorContent<G::State>,
+pub(crate) struct ActiveActor {
+    pub(super) hosting: Arc<Hosting>,
+    pub(super) content: ActorContent,
     pub(super) shares: MailboxShares,
     /// Whether to refuse the current call as overloaded, unless it is a duplicate.
     pub(super) refuses: bool,
 }
 
-pub(super) enum ActorContent<S> {
+pub(super) enum ActorContent {
     /// Not called yet: the serialized backup, and its version. The first call deserializes the
     /// backup, and gets the crash report if that panics.
     Encoded(Blob, u64),
-    Live(Live<S>),
+    Live(Live),
+}
+
+/// What remains to do for a request.
+enum Dispatched<'a> {
+    /// The request is a plain call, whose handler must run.
+    Call(&'a mut Live, &'a Hosting, HandlerInput<'a>),
+    Ready((Ran, Vec<Cast>)),
+    Pending(BoxFuture<'a, (Ran, Vec<Cast>)>),
 }
 
 /// The result of handling a request.
@@ -62,20 +71,23 @@ pub(crate) enum ActorHealth {
     FailedToStart,
 }
 
-impl<G: GenServer> Drop for ActiveActor<G> {
+impl Drop for ActiveActor {
     fn drop(&mut self) {
         // An actor may be dropped under any lock, but the user's state may not, because its
         // destructor may block.
         let content = std::mem::replace(&mut self.content, ActorContent::Encoded(Blob::EMPTY, 0));
-        if let ActorContent::Live(live) = content {
-            discard(live.state.map(|state| state.value));
+        if let ActorContent::Live(live) = content
+            && let Some(state) = live.state
+            && state.value.has_destructor()
+        {
+            discard_boxed(state.value);
         }
     }
 }
 
-impl<G: GenServer> ActiveActor<G> {
+impl ActiveActor {
     /// Creates an actor from `data`, its serialized backup at version `ver`.
-    pub(crate) fn new(hosting: Arc<Hosting<G>>, data: Blob, ver: u64) -> Self {
+    pub(crate) fn new<G: GenServer>(hosting: Arc<Hosting<G>>, data: Blob, ver: u64) -> Self {
         let content = ActorContent::Encoded(data, ver);
         Self {
             hosting,
@@ -85,8 +97,8 @@ impl<G: GenServer> ActiveActor<G> {
         }
     }
 
-    /// Handles one request.
-    pub(crate) async fn serve(
+    /// Handles one request. `G` must be the hosted type.
+    pub(crate) async fn serve<G: GenServer>(
         &mut self,
         instance: &Instance,
         this_node: &ThisNode,
@@ -94,13 +106,25 @@ impl<G: GenServer> ActiveActor<G> {
         announce: Announce<'_>,
     ) -> Served {
         let (name, mut attempt) = (instance.key.name(), AttemptContext::new(announce));
-        let span = CallSpan::open::<G::Call>(G::NAME, name, request);
+        let span = CallSpan::open(self.hosting.variant_of, G::NAME, name, request);
         let ran = {
-            let run = pin!(self.run(instance, this_node, request, &mut attempt));
+            let run = pin!(self.run::<G>(instance, this_node, request, &mut attempt));
             let timed = pin!(blocked::timed(this_node.name.as_str(), G::NAME, run));
             span.around(pin!(contained(Some(instance.key.hash()), timed)))
                 .await
         };
+        self.conclude((instance, this_node), (request, attempt), &span, ran)
+    }
+
+    /// Reports the panic of a request, if it had one, and updates the tasks of the jobs.
+    #[inline]
+    fn conclude(
+        &mut self,
+        (instance, this_node): (&Instance, &ThisNode),
+        (request, attempt): (&Request, AttemptContext<'_>),
+        span: &CallSpan,
+        ran: Result<(Ran, Vec<Cast>), String>,
+    ) -> Served {
         let ((ran, casts), health) = match ran {
             Ok(done) => (done, ActorHealth::Healthy),
             Err(reason) => {
@@ -133,14 +157,33 @@ impl<G: GenServer> ActiveActor<G> {
 
     /// Handles one request. The outcome is not replicated yet. A request that panics changes
     /// nothing.
-    async fn run(
+    async fn run<G: GenServer>(
         &mut self,
         instance: &Instance,
         this_node: &ThisNode,
         request: &Request,
         attempt: &mut AttemptContext<'_>,
     ) -> (Ran, Vec<Cast>) {
-        let (name, at) = (instance.key.name(), (instance, this_node));
+        let at = (instance, this_node);
+        match self.dispatch(at, request, attempt) {
+            Dispatched::Call(live, hosting, input) => {
+                let done = live.handle::<G>(hosting, instance, this_node, input).await;
+                live.commit(at, request, done)
+            }
+            Dispatched::Ready(outcome) => outcome,
+            Dispatched::Pending(outcome) => outcome.await,
+        }
+    }
+
+    /// Begins a request. This is neither generic nor async, so applications do not compile it.
+    fn dispatch<'a>(
+        &'a mut self,
+        at @ (instance, this_node): (&'a Instance, &'a ThisNode),
+        request: &'a Request,
+        attempt: &'a mut AttemptContext<'_>,
+    ) -> Dispatched<'a> {
+        let name = instance.key.name();
+        let hosting = &*self.hosting;
         if let ActorContent::Encoded(data, ver) = &self.content {
             let backup = Backup::read(data, *ver);
             let mut backup = backup
@@ -164,11 +207,11 @@ impl<G: GenServer> ActiveActor<G> {
         if let Some(retry) = live.backup.deduplicate(request) {
             let ran = match retry {
                 Retry::Replied(first) if live.backup.is_reused(request) => {
-                    of_reused_id(this_node, G::NAME, name, &first)
+                    of_reused_id(this_node, hosting.name, name, &first)
                 }
                 retry => of_retry(retry),
             };
-            return (ran, Vec::new());
+            return Dispatched::Ready((ran, Vec::new()));
         }
         let now_ms = || this_node.transport.now_ms();
         let done = match Operation::read(request.call()) {
@@ -178,7 +221,7 @@ impl<G: GenServer> ActiveActor<G> {
                 let data = live
                     .backup
                     .fail(request, &reply, FailureKind::Transient, now_ms);
-                return (Ran::Done { reply, data }, Vec::new());
+                return Dispatched::Ready((Ran::Done { reply, data }, Vec::new()));
             }
             Some(Operation::Call {
                 waiting,
@@ -194,38 +237,62 @@ impl<G: GenServer> ActiveActor<G> {
                     ..HandlerInput::new(call, made_ms(request).unwrap_or_else(now_ms))
                 };
                 if request.is_on_probation || !live.backup.attempts().0.is_empty() {
-                    Box::pin(live.try_request(&self.hosting, at, (request, attempt), call)).await
-                } else {
-                    live.handle(&self.hosting, instance, this_node, call).await
+                    return Dispatched::Pending(Box::pin(async move {
+                        let done = live
+                            .try_request(hosting, at, (request, attempt), call)
+                            .await;
+                        live.commit(at, request, done)
+                    }));
                 }
+                return Dispatched::Call(live, hosting, call);
             }
             Some(Operation::Sends) => {
-                return Box::pin(live.send_request(&self.hosting, at, request, attempt)).await;
+                return Dispatched::Pending(Box::pin(
+                    live.send_request(hosting, at, request, attempt),
+                ));
             }
             Some(Operation::Job(asked)) => {
-                return Box::pin(live.job(&self.hosting, at, (request, attempt), asked)).await;
+                return Dispatched::Pending(Box::pin(live.job(
+                    hosting,
+                    at,
+                    (request, attempt),
+                    asked,
+                )));
             }
             Some(Operation::History(query)) => history::answer(&live.backup, query),
-            Some(Operation::Delete) => live.delete::<G>(instance, this_node),
+            Some(Operation::Delete) => live.delete(hosting, instance, this_node),
             Some(Operation::Timers) => live.timers(),
             Some(Operation::State) => live.serialized_state(),
             Some(Operation::Import { replaces, content }) => {
-                let import = |it: &mut Live<_>| it.import::<G>(at, replaces, content);
-                Box::pin(live.try_without_handler::<G>(at, (request, attempt), import)).await
+                let import = move |live: &mut Live| live.import(hosting, at, replaces, content);
+                return Dispatched::Pending(Box::pin(async move {
+                    let done = live
+                        .try_without_handler(hosting, at, (request, attempt), import)
+                        .await;
+                    live.commit(at, request, done)
+                }));
             }
             Some(Operation::Maintenance(asked)) => {
-                let maintain = |it: &mut Live<_>| it.maintain(&self.hosting, at, asked);
-                Box::pin(live.try_without_handler::<G>(at, (request, attempt), maintain)).await
+                let maintain = move |live: &mut Live| live.maintain(hosting, at, asked);
+                return Dispatched::Pending(Box::pin(async move {
+                    let done = live
+                        .try_without_handler(hosting, at, (request, attempt), maintain)
+                        .await;
+                    live.commit(at, request, done)
+                }));
             }
             Some(Operation::DeadlockProbe) => live.answer_deadlock_probe(),
             Some(Operation::Version) => live.version(instance),
             Some(Operation::Timer) => {
-                Box::pin(live.fire_timer(&self.hosting, at, request, attempt)).await
+                return Dispatched::Pending(Box::pin(async move {
+                    let done = live.fire_timer(hosting, at, request, attempt).await;
+                    live.commit(at, request, done)
+                }));
             }
             None => Err(match request.quarantined() {
                 Some((nodes, asked)) => {
                     let crash =
-                        crash_report::report(&this_node.name, G::NAME, name, (nodes, asked));
+                        crash_report::report(&this_node.name, hosting.name, name, (nodes, asked));
                     if let Some(timer) = live.backup.skip_timer(request) {
                         attempt.drop_call(&timer.call, timer.time(), &crash);
                     }
@@ -233,14 +300,14 @@ impl<G: GenServer> ActiveActor<G> {
                         && let Some(ran) =
                             live.quarantine_send(at, (request, attempt), &send, &crash)
                     {
-                        return (ran, Vec::new());
+                        return Dispatched::Ready((ran, Vec::new()));
                     }
                     CallFailure::Crashed(crash)
                 }
                 None => call::of_another_release(),
             }),
         };
-        live.commit(at, request, done)
+        Dispatched::Ready(live.commit(at, request, done))
     }
 
     /// See [`Backup::final_snapshot`].

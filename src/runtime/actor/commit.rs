@@ -1,7 +1,5 @@
 //! Commits the result of a request to its actor's backup, which the shard then replicates.
 
-use serde::Serialize;
-
 use crate::call::{self, CallFailure};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
@@ -14,7 +12,7 @@ use super::done::Done;
 use super::live::{Live, state_error};
 use crate::runtime::this_node::ThisNode;
 
-impl<S: Serialize + Send + 'static> Live<S> {
+impl Live {
     /// Commits the result of a request. If the backup refuses the change, the request has failed.
     #[inline]
     pub(super) fn commit(

@@ -78,12 +78,16 @@ pub(crate) fn is_inside() -> bool {
 /// Drops a value whose destructor is user code, on a dedicated thread. The destructor may block,
 /// while the caller may hold a lock or be the task that reads from a peer.
 pub(crate) fn discard<T: Send + 'static>(value: T) {
-    static DISCARDED: OnceLock<Sender<Discarded>> = OnceLock::new();
-    if !needs_drop::<T>() {
-        return;
+    if needs_drop::<T>() {
+        discard_boxed(Box::new(value));
     }
+}
+
+/// Like [`discard`], for a value that has a destructor.
+pub(super) fn discard_boxed(value: Box<dyn Send>) {
+    static DISCARDED: OnceLock<Sender<Discarded>> = OnceLock::new();
     let discarded = Discarded {
-        value: Box::new(value),
+        value,
         runtime: Handle::try_current().ok(),
     };
     let waiting = COUNT.fetch_add(1, Ordering::Relaxed);

@@ -14,11 +14,10 @@ use std::time::{Duration, Instant};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::call::Operation;
-use crate::gen_server::GenServer;
 use crate::protocol::engine::{Request, SLOW_HANDLER};
 use crate::protocol::sends::SendRequest;
 use crate::protocol::shard::requests;
-use crate::trace::variants;
+use crate::trace::variants::VariantOf;
 use crate::util::sync::lock;
 
 /// A method that has held a thread for so long counts as computing before it is measured. A second
@@ -74,18 +73,18 @@ pub(super) struct Stopwatch {
 impl MethodCosts {
     /// The cost of a request, if its method is measured.
     #[inline]
-    pub(super) fn of<G: GenServer>(&self, request: &Request) -> Option<MethodCost> {
+    pub(super) fn of(&self, variant_of: VariantOf, request: &Request) -> Option<MethodCost> {
         if !self.has_any.load(Relaxed) {
             return None;
         }
-        let method = HandlerKind::of::<G>(request)?;
+        let method = HandlerKind::of(variant_of, request)?;
         lock(&self.by_method).get(&method).copied()
     }
 
     #[inline]
-    pub(super) fn record<G: GenServer>(&self, request: &Request, times: &Stopwatch) {
+    pub(super) fn record(&self, variant_of: VariantOf, request: &Request, times: &Stopwatch) {
         if (times.cpu.is_some() || times.on_thread >= SLOW_HANDLER)
-            && let Some(method) = HandlerKind::of::<G>(request)
+            && let Some(method) = HandlerKind::of(variant_of, request)
         {
             self.add(method, times.on_thread, times.cpu);
         }
@@ -120,9 +119,9 @@ impl MethodCosts {
 
 impl HandlerKind {
     /// None for a request that runs no handler.
-    fn of<G: GenServer>(request: &Request) -> Option<Self> {
+    fn of(variant_of: VariantOf, request: &Request) -> Option<Self> {
         match Operation::read(request.call())? {
-            Operation::Call { call, .. } => Some(Self::Call(variants::of::<G::Call>(call))),
+            Operation::Call { call, .. } => Some(Self::Call(variant_of(call))),
             Operation::Timer => Some(Self::Timer),
             Operation::Sends => match requests::send_request_of(request.call())? {
                 SendRequest::Deliver(_) => Some(Self::Send),

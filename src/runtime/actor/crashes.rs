@@ -12,7 +12,6 @@ use tokio::task::spawn_blocking;
 use crate::call::{self, CallFailure, Operation, REASON_MAX};
 use crate::crash_file::CrashFile;
 use crate::error::Crash;
-use crate::gen_server::GenServer;
 use crate::log::{one_line, warn};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
@@ -29,7 +28,7 @@ use super::poison::attempt_context::DroppedCall;
 use super::sends;
 use crate::runtime::this_node::ThisNode;
 
-impl<G: GenServer> ActiveActor<G> {
+impl ActiveActor {
     /// Builds the outcome of a request that panicked. The report enters the dedup window like a
     /// reply, so that no duplicate of the request runs later. The reason is truncated, since
     /// clients can cause long ones.
@@ -41,7 +40,7 @@ impl<G: GenServer> ActiveActor<G> {
         reason: String,
     ) -> (Ran, ActorHealth) {
         let crash = Crash {
-            kind: G::NAME.to_owned(),
+            kind: self.hosting.name.to_owned(),
             key: instance.key.name().to_owned(),
             node: this_node.name.to_string(),
             reason: reason.chars().take(REASON_MAX).collect(),
@@ -151,7 +150,7 @@ impl<G: GenServer> ActiveActor<G> {
         };
         Some(CrashFile {
             release: this_node.release.clone(),
-            actor_type: G::NAME.to_owned(),
+            actor_type: self.hosting.name.to_owned(),
             key: instance.key.name().to_owned(),
             version: instance.version(live.backup.ver() + 1),
             reason: reason.to_owned(),
@@ -175,8 +174,8 @@ fn report(this_node: &ThisNode, crash: &Crash) {
 }
 
 /// Lets user code remove what the file must not contain.
-fn redacted<G: GenServer>(hosting: &Hosting<G>, file: CrashFile) -> Result<CrashFile, String> {
-    let redact = async { hosting.redacted(file.state.as_ref(), &file.call) };
+fn redacted(hosting: &Hosting, file: CrashFile) -> Result<CrashFile, String> {
+    let redact = async { hosting.handlers.redacted(file.state.as_ref(), &file.call) };
     let redacted = contained(None, pin!(redact)).now_or_never();
     let (state, call) = redacted.expect("it awaits nothing")??;
     Ok(CrashFile {

@@ -1,64 +1,48 @@
 //! Runs the handler of a call, and collects what it has changed. Nothing is committed here.
 
+use std::any::Any;
 use std::pin::pin;
 use std::sync::Arc;
 
-use serde::Serialize;
-
 use crate::call::mode::{CallMode, READ_ONLY_REFUSAL};
-use crate::call::{self, CallChain, CallFailure};
-use crate::encoding;
+use crate::call::{self, CallFailure};
 use crate::gen_server::{BoxError, Context, GenServer, HandlerTime, read_call, read_client_call};
 use crate::protocol::blob::Blob;
+use crate::protocol::history::HistoryEdit;
 use crate::protocol::jobs::JobChange;
-use crate::protocol::sends::{Delivery, SendChange};
-use crate::protocol::shard::{BackupChange, StateChange};
+use crate::protocol::sends::{Delivery, QueuedSend, SendChange};
+use crate::protocol::shard::{BackupChange, Cast, StateChange, TimerChange};
 
 use super::activation::Instance;
 use super::contain::discard;
 use super::done::Done;
 use super::history::HistoryEditor;
-use super::hosting::{DecodedState, Hosting};
-use super::live::{Live, state_error};
+use super::hosting::{HandlerFuture, HandlerInput, Hosting, OF_ITS_TYPE};
+use super::live::{DecodedState, Live, state_error};
 use super::unreadable;
 use crate::runtime::jobs::list;
 use crate::runtime::sends::outbox;
 use crate::runtime::this_node::ThisNode;
 
-/// A call, as its handler receives it.
-pub(super) struct HandlerInput<'a> {
-    pub(super) encoded: &'a [u8],
-    /// The chain of actors that wait for the answer.
-    pub(super) waiting: CallChain,
-    pub(super) caller: Option<&'a str>,
-    pub(super) mode: CallMode,
-    pub(super) now_ms: u64,
-    /// The send that brings the call, if one does.
-    pub(super) delivery: Option<&'a Delivery>,
-    /// The removal of the job whose last call this is. It precedes the changes of the handler.
-    pub(super) job_end: Option<JobChange>,
+/// What a handler has returned, and what it has left in its context.
+struct HandlerOutput {
+    reply: Blob,
+    is_unchanged: bool,
+    /// The state after `init`, if the first call is read-only.
+    initial: Option<Blob>,
+    casts: Vec<Cast>,
+    timers: Vec<TimerChange>,
+    sends: Vec<QueuedSend>,
+    jobs: Vec<JobChange>,
+    history: Option<HistoryEdit>,
+    deletes: bool,
 }
 
-impl<'a> HandlerInput<'a> {
-    /// A call that no other actor waits for.
-    pub(super) fn new(encoded: &'a [u8], now_ms: u64) -> Self {
-        Self {
-            encoded,
-            waiting: CallChain::new(),
-            caller: None,
-            mode: CallMode::empty(),
-            now_ms,
-            delivery: None,
-            job_end: None,
-        }
-    }
-}
-
-impl<S: Serialize + Send + 'static> Live<S> {
-    /// Runs the handler of the actor type.
-    pub(super) async fn handle<G: GenServer<State = S>>(
+impl Live {
+    /// Runs the handler of `G`, which must be the hosted type.
+    pub(super) async fn handle<G: GenServer>(
         &mut self,
-        hosting: &Hosting<G>,
+        hosting: &Hosting,
         instance: &Instance,
         this_node: &ThisNode,
         HandlerInput {
@@ -76,9 +60,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
             transport,
             state,
         } = self;
-        let name = instance.key.name();
-        let unread = |reason: String| unreadable::of_call::<G>(instance, &reason);
-        let bad_state = |reason: String| CallFailure::Codec(state_error(name, &reason));
+        let handlers: &G = <dyn Any>::downcast_ref(&hosting.handlers).expect(OF_ITS_TYPE);
+        let names = (hosting.name, hosting.variant_of);
+        let unread = |reason: String| unreadable::of_call(hosting, instance, &reason);
         let call = match mode.contains(CallMode::OF_CLIENT) {
             true => read_client_call::<G>(encoded),
             false => read_call::<G>(encoded),
@@ -102,20 +86,24 @@ impl<S: Serialize + Send + 'static> Live<S> {
         if let Some(history) = backup.history() {
             cx.set_last_event(history.end.number());
         }
-        let DecodedState { value, written } = match (&mut *state, backup.state()) {
+        let DecodedState { value, .. } = match (&mut *state, backup.state()) {
             (Some(state), _) => state,
             (None, None) => {
-                let init = pin!(hosting.handlers.init(&cx));
+                let init = pin!(handlers.init(&cx));
                 let init = this_node
                     .suspensions
-                    .track::<G, _>(&instance.key, encoded, init);
-                let value = init.await.map_err(failed(&cx))?;
+                    .track(names, &instance.key, encoded, init);
+                let value = Box::new(init.await.map_err(failed(&cx))?);
                 let written = None;
                 state.insert(DecodedState { value, written })
             }
-            (None, Some(backup)) => state.insert(Hosting::<G>::read(backup).map_err(|reason| {
-                unreadable::of_state::<G>((instance, this_node), backup, &reason)
-            })?),
+            (None, Some(backup)) => match hosting.handlers.read_state(backup) {
+                Ok(decoded) => state.insert(decoded),
+                Err(reason) => {
+                    let at = (instance, this_node);
+                    return Err(unreadable::of_state(hosting, at, backup, &reason));
+                }
+            },
         };
         // Only now end the timer: if this release cannot deserialize the call or the state, the
         // timer stays for one that can.
@@ -124,13 +112,19 @@ impl<S: Serialize + Send + 'static> Live<S> {
         cx.mode = mode.inherited();
         let is_read_only = mode.contains(CallMode::READ_ONLY);
         let counts_before = is_read_only.then(|| cx.change_counts());
-        let initial = (is_read_only && backup.state().is_none())
-            .then(|| encoding::rewrite_state(G::VERSION, value, None).map_err(bad_state))
-            .transpose()?;
+        let initial = match is_read_only && backup.state().is_none() {
+            true => Some(
+                value
+                    .rewrite(G::VERSION, None)
+                    .map_err(bad_state(instance))?,
+            ),
+            false => None,
+        };
         let handled = {
-            let handler = pin!(hosting.handlers.handle_call(&cx, call, value));
+            let value = <dyn Any>::downcast_mut(&mut **value).expect(OF_ITS_TYPE);
+            let handler = pin!(handlers.handle_call(&cx, call, value));
             let (suspensions, key) = (&this_node.suspensions, &instance.key);
-            mode.scope(suspensions.track::<G, _>(key, encoded, handler))
+            mode.scope(suspensions.track(names, key, encoded, handler))
                 .await
         };
         let answer = handled.map_err(failed(&cx))?;
@@ -141,27 +135,81 @@ impl<S: Serialize + Send + 'static> Live<S> {
         {
             return Err(CallFailure::Failed(READ_ONLY_REFUSAL.to_owned()));
         }
-        let casts = cx.end();
-        let timers = cx.take_timers();
         *transport = cx.take_transport();
+        let output = HandlerOutput {
+            reply,
+            is_unchanged,
+            initial,
+            casts: cx.end(),
+            timers: cx.take_timers(),
+            sends: cx.take_sends(),
+            jobs: cx.take_jobs(),
+            history: cx.take_history_edit(),
+            deletes: cx.deletes(),
+        };
+        self.changes_of(
+            hosting,
+            (instance, this_node),
+            mode,
+            delivery,
+            job_end,
+            output,
+        )
+    }
+
+    /// Like [`handle`](Self::handle), for code that does not know the type. It takes an allocation.
+    pub(super) fn handle_boxed<'a>(
+        &'a mut self,
+        hosting: &'a Hosting,
+        instance: &'a Instance,
+        this_node: &'a ThisNode,
+        input: HandlerInput<'a>,
+    ) -> HandlerFuture<'a> {
+        (hosting.handle)(self, hosting, instance, this_node, input)
+    }
+
+    /// Checks what a handler has done, and serializes the state if it may have changed.
+    #[inline]
+    fn changes_of(
+        &mut self,
+        hosting: &Hosting,
+        (instance, this_node): (&Instance, &ThisNode),
+        mode: CallMode,
+        delivery: Option<&Delivery>,
+        job_end: Option<JobChange>,
+        output: HandlerOutput,
+    ) -> Result<Done, CallFailure> {
+        let HandlerOutput {
+            reply,
+            is_unchanged,
+            initial,
+            casts,
+            timers,
+            sends,
+            mut jobs,
+            history,
+            deletes,
+        } = output;
+        let Self { backup, state, .. } = self;
+        let DecodedState { value, written } = state.as_mut().expect("a handler has run");
+        let is_read_only = mode.contains(CallMode::READ_ONLY);
+        let bad_state = bad_state(instance);
         if call::is_refusal(&reply) {
             // If the handler has changed the state, the next call reloads it from the backup. That
             // is slow, and reorders a `HashMap`, so that the next patch has the whole state.
             let before = written.as_deref().or(backup.state());
-            let is_same = |before: &Blob| {
-                encoding::rewrite_state(G::VERSION, value, Some(before)).as_ref() == Ok(before)
-            };
+            let is_same =
+                |before: &Blob| value.rewrite(hosting.version, Some(before)).as_ref() == Ok(before);
             // A refused first call must leave no actor.
             if backup.state().is_none() || !before.is_some_and(is_same) {
                 discard(state.take());
             }
             return Ok(Done::plain(reply, StateChange::None));
         }
-        let send_change = match (cx.take_sends(), delivery) {
+        let send_change = match (sends, delivery) {
             (sends, None) if sends.is_empty() => SendChange::None,
             (sends, delivery) => outbox::of_handler(backup, instance, this_node, sends, delivery)?,
         };
-        let mut jobs = cx.take_jobs();
         if let Some(job_end) = job_end {
             jobs.insert(0, job_end);
         }
@@ -174,6 +222,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             history: None,
         };
         let editor = HistoryEditor {
+            hosting,
             backup,
             instance,
             this_node,
@@ -184,23 +233,23 @@ impl<S: Serialize + Send + 'static> Live<S> {
             casts,
             entry_bytes: delivery.map_or(0, |it| it.entry_bytes(&instance.key)),
         };
-        if cx.deletes() {
+        if deletes {
             discard(state.take());
             (done.change.timers, done.change.jobs) = (Vec::new(), Vec::new());
             if backup.state().is_some() {
                 done.change.state = StateChange::Deleted;
             }
-            return editor.delete_with_actor::<G>(&mut done).map(|()| done);
+            return editor.delete_with_actor(&mut done).map(|()| done);
         }
-        if let Some(edit) = cx.take_history_edit() {
-            editor.edit::<G>(&mut done, edit)?;
+        if let Some(edit) = history {
+            editor.edit(&mut done, edit)?;
         }
         let is_read = is_unchanged && backup.state().is_some();
         if is_read && !cfg!(debug_assertions) && !hosting.checks_read() {
             return Ok(done);
         }
         let before = written.as_deref().or(backup.state());
-        let now = encoding::rewrite_state(G::VERSION, value, before).map_err(bad_state)?;
+        let now = value.rewrite(hosting.version, before).map_err(bad_state)?;
         // The first call always writes the state.
         let is_changed = before != Some(&now);
         if is_read && is_changed {
@@ -216,7 +265,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             discard(state.take());
             return Ok(Done::plain(done.reply, StateChange::None));
         }
-        let checked = hosting.check(value, &now, is_changed);
+        let checked = hosting.check(&**value, &now, is_changed);
         checked.map_err(bad_state)?;
         if is_changed {
             *written = None;
@@ -228,8 +277,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
     /// The result of the handler of a send or of a job's last call, which no client waits for. A
     /// refusal fails it for good, and so does a state that cannot be stored. If the state or the
     /// call is unreadable, and only then, the failure is [`CallFailure::Codec`].
-    pub(super) fn classify_unawaited<G: GenServer>(
+    pub(super) fn classify_unawaited(
         &self,
+        hosting: &Hosting,
         at: (&Instance, &ThisNode),
         call: &[u8],
         handled: Result<Done, CallFailure>,
@@ -240,7 +290,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             }
             Ok(done) => Ok(done),
             Err(failure) => Err(
-                match (self.why_unhandled::<G>(at, call, &failure), failure) {
+                match (self.why_unhandled(hosting, at, call, &failure), failure) {
                     (Some(reason), _) => CallFailure::Codec(reason),
                     (None, CallFailure::Codec(reason)) => CallFailure::Failed(reason),
                     (None, failure) => failure,
@@ -248,6 +298,10 @@ impl<S: Serialize + Send + 'static> Live<S> {
             ),
         }
     }
+}
+
+fn bad_state(instance: &Instance) -> impl Fn(String) -> CallFailure + Copy {
+    move |reason| CallFailure::Codec(state_error(instance.key.name(), &reason))
 }
 
 /// Converts a handler's error to a failure.

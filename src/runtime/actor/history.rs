@@ -7,7 +7,6 @@ use futures_util::future::join_all;
 use smol_str::SmolStr;
 
 use crate::call::{self, CallFailure, Transient};
-use crate::gen_server::GenServer;
 use crate::log::{one_line, warn};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
@@ -23,6 +22,8 @@ use crate::protocol::types::Key;
 
 use super::activation::Instance;
 use super::done::Done;
+use super::hosting::Hosting;
+use super::live::Live;
 use crate::runtime::sends::outbox::{self, send_state_of};
 use crate::runtime::this_node::ThisNode;
 
@@ -35,27 +36,32 @@ const SPLIT_RETRY_MS: u64 = 10_000;
 /// An actor whose history is edited.
 #[derive(Clone, Copy)]
 pub(super) struct HistoryEditor<'a> {
+    pub(super) hosting: &'a Hosting,
     pub(super) backup: &'a Backup,
     pub(super) instance: &'a Instance,
     pub(super) this_node: &'a ThisNode,
 }
 
-impl HistoryEditor<'_> {
-    /// Adds an edit of the history to the result of a request.
-    ///
-    /// # Errors
-    /// New events cannot be stored now.
-    pub(super) fn edit<G: GenServer>(
-        self,
-        done: &mut Done,
-        edit: HistoryEdit,
-    ) -> Result<(), CallFailure> {
-        self.edit_of((G::NAME, G::ON_DISK), done, edit)
+impl Live {
+    pub(super) fn editor<'a>(
+        &'a self,
+        hosting: &'a Hosting,
+        instance: &'a Instance,
+        this_node: &'a ThisNode,
+    ) -> HistoryEditor<'a> {
+        HistoryEditor {
+            hosting,
+            backup: &self.backup,
+            instance,
+            this_node,
+        }
     }
+}
 
+impl HistoryEditor<'_> {
     /// Adds the edit of the expiry timer. If the oldest segment must be split, this reads its last
     /// pages.
-    pub(super) async fn trim<G: GenServer>(self, done: &mut Done) -> Result<(), CallFailure> {
+    pub(super) async fn trim(self, done: &mut Done) -> Result<(), CallFailure> {
         let history = self.backup.history();
         let keys = history.map_or(Vec::new(), StoredHistory::pages_to_split);
         let read = async |key: &Key| {
@@ -71,29 +77,25 @@ impl HistoryEditor<'_> {
         let slices = join_all(keys.iter().map(read)).await;
         let slices: Result<Vec<_>, _> = slices.into_iter().collect();
         let pages = slices.into_iter().flatten().flat_map(|it| it.pages);
-        self.edit::<G>(done, HistoryEdit::Trim(pages.collect()))
+        self.edit(done, HistoryEdit::Trim(pages.collect()))
     }
 
     /// Adds the deletion of the history, if the request deletes the actor.
     #[inline]
-    pub(super) fn delete_with_actor<G: GenServer>(
-        self,
-        done: &mut Done,
-    ) -> Result<(), CallFailure> {
+    pub(super) fn delete_with_actor(self, done: &mut Done) -> Result<(), CallFailure> {
         match (&done.change.state, self.backup.history()) {
             (StateChange::Deleted, Some(_)) => {
-                self.edit::<G>(done, HistoryEdit::Replace(StoredHistory::default()))
+                self.edit(done, HistoryEdit::Replace(StoredHistory::default()))
             }
             _ => Ok(()),
         }
     }
 
-    fn edit_of(
-        self,
-        (actor_type, is_on_disk): (&str, bool),
-        done: &mut Done,
-        edit: HistoryEdit,
-    ) -> Result<(), CallFailure> {
+    /// Adds an edit of the history to the result of a request.
+    ///
+    /// # Errors
+    /// New events cannot be stored now.
+    pub(super) fn edit(self, done: &mut Done, edit: HistoryEdit) -> Result<(), CallFailure> {
         let (send_state, now_ms) = (
             send_state_of(self.backup),
             self.this_node.transport.now_ms(),
@@ -106,8 +108,8 @@ impl HistoryEditor<'_> {
         let before = self.backup.history().unwrap_or(&none);
         let mut next = before.clone();
         let cx = EditContext {
-            actor: (actor_type, self.instance.key.name()),
-            is_on_disk,
+            actor: (self.hosting.name, self.instance.key.name()),
+            is_on_disk: self.hosting.is_on_disk,
             outbox: &send_state.outbox,
             now_ms,
             page_bytes: PAGE_BYTES,

@@ -114,6 +114,12 @@ impl<G: GenServer> HostedType for Hosted<G> {
     fn start(&self, start: Start) -> Arc<dyn Resident> {
         let actor = ActiveActor::new(Arc::clone(&self.hosting), start.data, start.ver);
         let supervisor = (!self.is_shared).then_some(start.supervisor);
-        ActorSlot::start(start.instance, start.shard, actor, supervisor)
+        ActorSlot::start(
+            start.instance,
+            start.shard,
+            actor,
+            ActorSlot::serve::<G>,
+            supervisor,
+        )
     }
 }

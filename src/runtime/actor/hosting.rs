@@ -1,72 +1,199 @@
 //! What all actors of a type share on one node: the handlers, and the checks of their states.
+//!
+//! The actor type is erased here, because an application compiles generic code again for each of
+//! its types. Only the future of a plain call stays generic, so that it takes one allocation.
 
+use std::any::Any;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use crate::encoding;
-use crate::gen_server::{GenServer, read_call, states};
-use crate::protocol::blob::Blob;
-use crate::round_trip;
+use futures_util::future::BoxFuture;
 
+use crate::call::mode::CallMode;
+use crate::call::{CallChain, CallFailure};
+use crate::encoding;
+use crate::gen_server::job_type::{AttemptFuture, AttemptStart, JobSpec, JobType};
+use crate::gen_server::{GenServer, convert_call, read_call, states};
+use crate::protocol::blob::Blob;
+use crate::protocol::jobs::JobChange;
+use crate::protocol::sends::Delivery;
+use crate::round_trip;
+use crate::trace::variants::{self, VariantOf};
+
+use super::activation::Instance;
 use super::contain::discard;
 use super::costs::MethodCosts;
+use super::done::Done;
+use super::live::{DecodedState, Live};
+use crate::runtime::this_node::ThisNode;
 
-/// The handlers and counters that all actors of a type share.
-pub(crate) struct Hosting<G> {
-    pub(crate) handlers: G,
+/// Why the downcast of a state or of the handlers succeeds.
+pub(super) const OF_ITS_TYPE: &str = "an actor is served as the type that hosts it";
+
+/// The constants, handlers and counters that all actors of a type share.
+pub(crate) struct Hosting<G: ?Sized = dyn AnyHandlers> {
+    pub(crate) name: &'static str,
+    pub(super) version: u32,
+    pub(super) is_on_disk: bool,
+    pub(super) is_durable: bool,
+    pub(super) variant_of: VariantOf,
+    pub(super) handle: BoxedHandler,
     pub(super) costs: MethodCosts,
     /// Counts the changed states, to sample the round-trip check.
     states: AtomicU64,
     /// Counts the answers marked as unchanged, to sample the check of that claim.
     reads: AtomicU64,
+    pub(crate) handlers: G,
 }
 
-/// A deserialized state.
-pub(super) struct DecodedState<S> {
-    pub(super) value: S,
-    /// The serialized state, if it differs from the backup: another release wrote the backup, or a
-    /// `HashMap` has another order.
-    pub(super) written: Option<Box<Blob>>,
+/// The functions of a [`GenServer`] that need its state, call or job types.
+pub(crate) trait AnyHandlers: Any + Send + Sync {
+    /// The names of the variants of its calls.
+    fn variants(&self) -> &'static [&'static str];
+    /// Checks that a call can be deserialized.
+    fn check_call(&self, call: &[u8]) -> Result<(), String>;
+    /// Converts an imported call if it does not deserialize as it is.
+    fn convert_call(&self, call: &Blob) -> Result<Blob, String>;
+    /// Checks that a state can be deserialized.
+    fn check_state(&self, state: &[u8]) -> Result<(), String>;
+    /// Converts an imported state. The bytes stay as they are if they can be deserialized, since
+    /// they may have fields that only another release knows.
+    fn convert_state(&self, state: &Blob) -> Result<Blob, String>;
+    /// Deserializes the state of a backup.
+    fn read_state(&self, backup: &Blob) -> Result<DecodedState, String>;
+    fn check_round_trip(&self, state: &dyn Any, written: &[u8]) -> Result<(), String>;
+    /// The state and the call for a crash file, redacted by the actor type.
+    fn redacted(&self, state: Option<&Blob>, call: &[u8]) -> Result<(Option<Blob>, Blob), String>;
+    fn job_spec(&self, kind: &str) -> Option<&'static JobSpec>;
+    /// Starts an attempt of a job that has a [`job_spec`](Self::job_spec).
+    fn run_job(&self, start: AttemptStart) -> AttemptFuture<'_>;
+}
+
+type BoxedHandler = for<'a> fn(
+    &'a mut Live,
+    &'a Hosting,
+    &'a Instance,
+    &'a ThisNode,
+    HandlerInput<'a>,
+) -> HandlerFuture<'a>;
+
+pub(super) type HandlerFuture<'a> = BoxFuture<'a, Result<Done, CallFailure>>;
+
+/// A call, as its handler receives it.
+pub(super) struct HandlerInput<'a> {
+    pub(super) encoded: &'a [u8],
+    /// The chain of actors that wait for the answer.
+    pub(super) waiting: CallChain,
+    pub(super) caller: Option<&'a str>,
+    pub(super) mode: CallMode,
+    pub(super) now_ms: u64,
+    /// The send that brings the call, if one does.
+    pub(super) delivery: Option<&'a Delivery>,
+    /// The removal of the job whose last call this is. It precedes the changes of the handler.
+    pub(super) job_end: Option<JobChange>,
+}
+
+impl<'a> HandlerInput<'a> {
+    /// A call that no other actor waits for.
+    #[inline]
+    pub(super) fn new(encoded: &'a [u8], now_ms: u64) -> Self {
+        Self {
+            encoded,
+            waiting: CallChain::new(),
+            caller: None,
+            mode: CallMode::empty(),
+            now_ms,
+            delivery: None,
+            job_end: None,
+        }
+    }
 }
 
 impl<G: GenServer> Hosting<G> {
     pub(crate) fn new(handlers: G) -> Self {
         Self {
-            handlers,
+            name: G::NAME,
+            version: G::VERSION,
+            is_on_disk: G::ON_DISK,
+            is_durable: G::DURABLE,
+            variant_of: variants::of::<G::Call>,
+            handle: |live, hosting, instance, this_node, input| {
+                Box::pin(live.handle::<G>(hosting, instance, this_node, input))
+            },
             costs: MethodCosts::default(),
             states: AtomicU64::new(0),
             reads: AtomicU64::new(0),
+            handlers,
         }
     }
+}
 
+impl Hosting {
     /// Checks that a serialized state survives a round trip. Release builds check a sample of the
     /// changed states; debug builds check all states.
+    #[inline]
     pub(super) fn check(
         &self,
-        state: &G::State,
+        state: &dyn Any,
         written: &[u8],
         is_changed: bool,
     ) -> Result<(), String> {
         if cfg!(debug_assertions) || is_changed && is_sampled(&self.states) {
-            round_trip::check_state(state, states::<G>().read(written)?, discard)?;
+            self.handlers.check_round_trip(state, written)?;
         }
         Ok(())
     }
 
     /// Whether to verify that the next answer marked as unchanged has left the state unchanged.
+    #[inline]
     pub(super) fn checks_read(&self) -> bool {
         is_sampled(&self.reads)
     }
+}
 
-    /// The state and the call for a crash file, redacted by the actor type.
-    pub(super) fn redacted(
-        &self,
-        state: Option<&Blob>,
-        call: &[u8],
-    ) -> Result<(Option<Blob>, Blob), String> {
+impl<G: GenServer> AnyHandlers for G {
+    fn variants(&self) -> &'static [&'static str] {
+        variants::all::<G::Call>()
+    }
+
+    fn check_call(&self, call: &[u8]) -> Result<(), String> {
+        read_call::<G>(call).map(drop)
+    }
+
+    fn convert_call(&self, call: &Blob) -> Result<Blob, String> {
+        convert_call::<G>(call)
+    }
+
+    fn check_state(&self, state: &[u8]) -> Result<(), String> {
+        states::<G>().read(state).map(discard)
+    }
+
+    fn convert_state(&self, state: &Blob) -> Result<Blob, String> {
+        if self.check_state(state).is_ok() {
+            return Ok(state.clone());
+        }
+        let value = states::<G>().convert(state)?;
+        let written = encoding::write_state(G::VERSION, &value);
+        discard(value);
+        written
+    }
+
+    fn read_state(&self, backup: &Blob) -> Result<DecodedState, String> {
+        let value = Box::new(states::<G>().read(backup)?);
+        let written = encoding::write_state(G::VERSION, &*value)?;
+        let written = (written != *backup).then(|| Box::new(written));
+        Ok(DecodedState { value, written })
+    }
+
+    fn check_round_trip(&self, state: &dyn Any, written: &[u8]) -> Result<(), String> {
+        let state: &G::State = state.downcast_ref().expect(OF_ITS_TYPE);
+        round_trip::check_state(state, states::<G>().read(written)?, discard)
+    }
+
+    fn redacted(&self, state: Option<&Blob>, call: &[u8]) -> Result<(Option<Blob>, Blob), String> {
         let mut call = read_call::<G>(call)?;
         let state = state.map(|state| states::<G>().read(state));
         let mut state = state.transpose()?;
-        self.handlers.redact(state.as_mut(), &mut call);
+        self.redact(state.as_mut(), &mut call);
         let redacted = state
             .as_ref()
             .map(|state| encoding::write_state(G::VERSION, state));
@@ -77,15 +204,18 @@ impl<G: GenServer> Hosting<G> {
         ))
     }
 
-    /// Deserializes the state of a backup.
-    pub(super) fn read(backup: &Blob) -> Result<DecodedState<G::State>, String> {
-        let value = states::<G>().read(backup)?;
-        // The advice at the end keeps this from counting as a call that is too large.
-        let written = encoding::write_state(G::VERSION, &value)
-            .map_err(|reason| reason + "; fix its type or its migration")?;
-        let written = (written != *backup).then(|| Box::new(written));
-        Ok(DecodedState { value, written })
+    fn job_spec(&self, kind: &str) -> Option<&'static JobSpec> {
+        Some(&job_type::<G>(kind)?.spec)
     }
+
+    fn run_job(&self, start: AttemptStart) -> AttemptFuture<'_> {
+        let job = job_type::<G>(&start.job.kind).expect("the caller has found its type");
+        (job.run)(self, start)
+    }
+}
+
+fn job_type<G: GenServer>(kind: &str) -> Option<&'static JobType<G>> {
+    G::JOBS.iter().find(|job| job.spec.name == kind)
 }
 
 /// Increments the counter, and returns whether it has reached a power of two (exponential

@@ -4,7 +4,7 @@
 
 use crate::call::{self, CallFailure, Transient};
 use crate::encoding;
-use crate::gen_server::{GenServer, convert_call, send_result, states};
+use crate::gen_server::send_result;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::history::HistoryEdit;
@@ -18,6 +18,7 @@ use crate::transfer::{SavedContent, SavedJob, SavedTimer};
 use super::activation::Instance;
 use super::contain::discard;
 use super::done::Done;
+use super::hosting::Hosting;
 use super::live::Live;
 use super::unhosted::{NO_HOST, is_unhosted};
 use super::unreadable;
@@ -26,6 +27,7 @@ use crate::runtime::this_node::ThisNode;
 
 /// The values of one actor that do not fit its type.
 struct UnreadableValues {
+    actor_type: &'static str,
     are_kept: bool,
     /// Why the first of them does not fit.
     first: Option<String>,
@@ -33,13 +35,15 @@ struct UnreadableValues {
 
 impl UnreadableValues {
     /// Replaces a value by the one that fits, if there is one. `what` names it.
-    fn fit<G: GenServer>(
+    fn fit(
         &mut self,
         what: impl FnOnce() -> String,
         value: &mut Blob,
         fit: impl FnOnce(&Blob) -> Result<Blob, String>,
     ) -> Result<(), CallFailure> {
-        match fit(value).map_err(|why| format!("{} does not fit '{}': {why}", what(), G::NAME)) {
+        match fit(value)
+            .map_err(|why| format!("{} does not fit '{}': {why}", what(), self.actor_type))
+        {
             Ok(fitting) => *value = fitting,
             Err(reason) if self.are_kept => _ = self.first.get_or_insert(reason),
             Err(reason) => return Err(CallFailure::Codec(reason)),
@@ -48,11 +52,12 @@ impl UnreadableValues {
     }
 }
 
-impl<S: Send + 'static> Live<S> {
+impl Live {
     /// Applies the content of an import, and answers whether the actor existed. If the content may
     /// keep unreadable values, the answer also has the reason for the first.
-    pub(super) fn import<G: GenServer>(
+    pub(super) fn import(
         &mut self,
+        hosting: &Hosting,
         at @ (instance, this_node): (&Instance, &ThisNode),
         replaces: bool,
         content: &[u8],
@@ -65,32 +70,36 @@ impl<S: Send + 'static> Live<S> {
             true => Done::answering(&(exists, unreadable)),
             false => Done::answering(&exists),
         };
-        if is_unhosted::<G>() && !are_kept {
+        if is_unhosted(hosting) && !are_kept {
             return Err(CallFailure::Transient(Transient::NotHosted));
         } else if exists && !replaces {
             return answer(None);
         }
-        let first = is_unhosted::<G>().then(|| NO_HOST.to_owned());
-        let mut values = UnreadableValues { are_kept, first };
+        let first = is_unhosted(hosting).then(|| NO_HOST.to_owned());
+        let mut values = UnreadableValues {
+            actor_type: hosting.name,
+            are_kept,
+            first,
+        };
         let epoch = this_node.transport.conditions().epoch_of(instance.gen_);
         let history = content
             .history
             .take()
             .map(|it| it.into_stored(&instance.key));
         let history = history.transpose().map_err(CallFailure::Codec)?;
-        let mut done = changes::<G>(&self.backup, content, epoch, &mut values)?;
+        let mut done = changes(hosting, &self.backup, content, epoch, &mut values)?;
         if history.is_some() || self.backup.history().is_some() {
             let edit = HistoryEdit::Replace(history.unwrap_or_default());
-            self.editor(instance, this_node)
-                .edit::<G>(&mut done, edit)?;
+            self.editor(hosting, instance, this_node)
+                .edit(&mut done, edit)?;
         }
         // The next call reloads the state from the backup.
         discard(self.state.take());
         this_node.unreadable.forget(&instance.key);
         if let (Some(_), StateChange::State(state)) = (&values.first, &done.change.state)
-            && let Err(reason) = states::<G>().read(state).map(discard)
+            && let Err(reason) = hosting.handlers.check_state(state)
         {
-            unreadable::of_state::<G>(at, state, &reason);
+            unreadable::of_state(hosting, at, state, &reason);
         }
         let reply = answer(values.first)?.reply;
         Ok(Done { reply, ..done })
@@ -107,7 +116,8 @@ fn exists(backup: &Backup, content: &SavedContent) -> bool {
 }
 
 /// The changes that an import makes in this epoch. The reply is empty.
-fn changes<G: GenServer>(
+fn changes(
+    hosting: &Hosting,
     backup: &Backup,
     mut content: SavedContent,
     epoch: Epoch,
@@ -117,7 +127,11 @@ fn changes<G: GenServer>(
     let mut saved = content.send_state.take().unwrap_or_default();
     // The calls of the sends belong to the types of their receivers: see `node/transfer.rs`.
     for call in saved.sends.iter_mut().flat_map(|it| &mut it.or_else) {
-        values.fit::<G>(|| "an 'or_else' call".to_owned(), call, convert_call::<G>)?;
+        values.fit(
+            || "an 'or_else' call".to_owned(),
+            call,
+            |call| hosting.handlers.convert_call(call),
+        )?;
     }
     let imported = saved.into_stored(epoch, send_result::placeholder_in);
     let mut imported = imported.map_err(CallFailure::Codec)?;
@@ -134,33 +148,29 @@ fn changes<G: GenServer>(
     }
     let state = encoding::join_state(content.state_version, &content.state);
     let mut state = state.map_err(|reason| CallFailure::Codec(format!("the state: {reason}")))?;
-    values.fit::<G>(|| "the state".to_owned(), &mut state, converted_state::<G>)?;
+    values.fit(
+        || "the state".to_owned(),
+        &mut state,
+        |state| hosting.handlers.convert_state(state),
+    )?;
     let cancels = backup
         .timers()
         .iter()
         .map(|it| Ok(TimerChange::Cancel(it.name.clone())));
-    let timers = content.timers.into_iter().map(|it| set::<G>(it, values));
+    let timers = content
+        .timers
+        .into_iter()
+        .map(|it| set(hosting, it, values));
     let mut done =
         Done::plain(Blob::EMPTY, StateChange::State(state)).with_send_change(send_change);
     done.change.timers = cancels.chain(timers).collect::<Result<_, _>>()?;
-    done.change.jobs = jobs::<G>(backup.jobs(), content.jobs, values)?;
+    done.change.jobs = jobs(hosting, backup.jobs(), content.jobs, values)?;
     Ok(done)
 }
 
-/// A state that the actor type can deserialize: this one, or its conversion. The bytes stay as they
-/// are if possible, since they may have fields that only another release knows.
-fn converted_state<G: GenServer>(state: &Blob) -> Result<Blob, String> {
-    if states::<G>().read(state).map(discard).is_ok() {
-        return Ok(state.clone());
-    }
-    let value = states::<G>().convert(state)?;
-    let written = encoding::write_state(G::VERSION, &value);
-    discard(value);
-    written
-}
-
 /// The changes that replace the jobs of an actor.
-fn jobs<G: GenServer>(
+fn jobs(
+    hosting: &Hosting,
     before: &JobTable,
     saved: Vec<SavedJob>,
     values: &mut UnreadableValues,
@@ -168,8 +178,8 @@ fn jobs<G: GenServer>(
     let mut changes = Vec::from_iter(before.0.iter().map(|it| JobChange::Remove(it.name.clone())));
     for job in saved {
         let mut job = job.into_stored().map_err(CallFailure::Codec)?;
-        let (found, what) = (type_of::<G>(&job), || format!("the job '{}'", job.name));
-        values.fit::<G>(what, &mut job.input, |input| (found?.fit)(input))?;
+        let (found, what) = (type_of(hosting, &job), || format!("the job '{}'", job.name));
+        values.fit(what, &mut job.input, |input| (found?.fit)(input))?;
         // The number of an attempt that still runs must not be used again.
         job.attempt = job
             .attempt
@@ -180,7 +190,8 @@ fn jobs<G: GenServer>(
     checked.map(|()| changes).map_err(CallFailure::Codec)
 }
 
-fn set<G: GenServer>(
+fn set(
+    hosting: &Hosting,
     timer: SavedTimer,
     values: &mut UnreadableValues,
 ) -> Result<TimerChange, CallFailure> {
@@ -195,7 +206,7 @@ fn set<G: GenServer>(
             .map_err(|reason| CallFailure::Codec(format!("bad name of a timer: {reason}")))?;
     }
     let what = || format!("the call of the timer '{name}'");
-    values.fit::<G>(what, &mut call, convert_call::<G>)?;
+    values.fit(what, &mut call, |call| hosting.handlers.convert_call(call))?;
     Ok(TimerChange::Set(StoredTimer {
         name: name.into(),
         every: every_ms,

@@ -2,10 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use serde::Serialize;
-
 use crate::call::{self, CallFailure};
-use crate::gen_server::{GenServer, JobType};
+use crate::gen_server::job_type::JobSpec;
 use crate::log::{error, one_line, warn};
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
@@ -16,8 +14,7 @@ use crate::protocol::shard::Cast;
 
 use super::activation::Instance;
 use super::done::Done;
-use super::handler::HandlerInput;
-use super::hosting::Hosting;
+use super::hosting::{HandlerInput, Hosting};
 use super::live::{Live, made_ms};
 use super::poison::attempt_context::AttemptContext;
 use crate::runtime::jobs::list::type_of;
@@ -26,11 +23,11 @@ use crate::runtime::this_node::ThisNode;
 /// The answer to the call of an attempt that is not the latest.
 const SUPERSEDED: &str = "the job was cancelled or replaced, or a later attempt has begun";
 
-impl<S: Serialize + Send + 'static> Live<S> {
+impl Live {
     /// Handles a serialized request of a job.
-    pub(super) async fn job<G: GenServer<State = S>>(
+    pub(super) async fn job(
         &mut self,
-        hosting: &Hosting<G>,
+        hosting: &Hosting,
         at @ (_, this_node): (&Instance, &ThisNode),
         (request, cx): (&Request, &mut AttemptContext<'_>),
         asked: &[u8],
@@ -48,17 +45,18 @@ impl<S: Serialize + Send + 'static> Live<S> {
             },
             Some(JobRequest::End(attempt, call)) => match table.current(attempt, Planted::NONE) {
                 Some(job) => {
-                    counter = match type_of::<G>(job).is_ok_and(|it| job.has_failed(it.policy())) {
-                        true => Some(&counts.failed),
-                        false => Some(&counts.completed),
-                    };
+                    counter =
+                        match type_of(hosting, job).is_ok_and(|it| job.has_failed(it.policy())) {
+                            true => Some(&counts.failed),
+                            false => Some(&counts.completed),
+                        };
                     let input = HandlerInput {
                         job_end: job.end(Planted::NONE),
                         ..HandlerInput::new(call, now_ms)
                     };
                     let handled = self.try_request(hosting, at, (request, cx), input).await;
                     // The handler's own reply is discarded.
-                    self.classify_unawaited::<G>(at, call, handled)
+                    self.classify_unawaited(hosting, at, call, handled)
                         .and_then(|done| {
                             let reply = Done::answering(&JobReply::Gone)?.reply;
                             Ok(Done { reply, ..done })
@@ -75,9 +73,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
             }
             Some(asked) => match job_of(table, asked) {
                 Some(job) => self
-                    .decide::<G>(job, at, asked, now_ms)
+                    .decide(hosting, job, at, asked, now_ms)
                     .and_then(|decision| {
-                        counter = report(at, (G::NAME, job), asked, &decision.0);
+                        counter = report(at, (hosting.name, job), asked, &decision.0);
                         replying(decision)
                     }),
                 None if matches!(asked, JobRequest::Fail(..)) => replying(superseded()),
@@ -101,8 +99,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
     }
 
     /// Decides a request that needs no handler.
-    fn decide<G: GenServer>(
+    fn decide(
         &self,
+        hosting: &Hosting,
         job: &StoredJob,
         at @ (instance, this_node): (&Instance, &ThisNode),
         asked: &JobRequest,
@@ -110,14 +109,14 @@ impl<S: Serialize + Send + 'static> Live<S> {
     ) -> Result<JobDecision, CallFailure> {
         let conditions = this_node.transport.conditions();
         let policy = || {
-            type_of::<G>(job)
-                .map(JobType::policy)
+            type_of(hosting, job)
+                .map(JobSpec::policy)
                 .map_err(CallFailure::Codec)
         };
         Ok(match asked {
             JobRequest::Release(_) => (JobReply::Gone, job.release(&conditions)),
             JobRequest::Fail(_, reason) => job.fail(policy()?, reason, now_ms),
-            _ => match self.why_job_waits::<G>(at, job) {
+            _ => match self.why_job_waits(hosting, at, job) {
                 Some(reason) => (JobReply::Wait(BLOCKED_POLL_MS, reason), None),
                 None => {
                     let owner = (instance.gen_, &*conditions);

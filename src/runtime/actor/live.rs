@@ -1,33 +1,56 @@
 //! An actor whose backup is deserialized, and the requests that it answers without a handler. The
 //! other files of this folder add its further operations.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use serde::Serialize;
 
 use crate::call::{CallFailure, CallTransport, ListedTimer};
-use crate::gen_server::GenServer;
+use crate::encoding;
+use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::history::EXPIRY_TIMER;
-use crate::protocol::shard::{Backup, StateChange};
+use crate::protocol::shard::Backup;
 
 use super::activation::Instance;
-use super::contain::discard;
 use super::done::Done;
-use super::history::HistoryEditor;
-use super::hosting::DecodedState;
-use crate::runtime::this_node::ThisNode;
 
 /// The backup and the state of an actor that has had a request.
-pub(super) struct Live<S> {
+pub(super) struct Live {
     pub(super) backup: Backup,
     /// The transport for calls to other actors. A running handler takes it.
     pub(super) transport: Option<Arc<dyn CallTransport>>,
     /// None until the state is initialized or deserialized, and after a handler error.
-    pub(super) state: Option<DecodedState<S>>,
+    pub(super) state: Option<DecodedState>,
 }
 
-impl<S: Serialize + Send + 'static> Live<S> {
+/// A deserialized state.
+pub(crate) struct DecodedState {
+    pub(super) value: Box<dyn AnyState>,
+    /// The serialized state, if it differs from the backup: another release wrote the backup, or a
+    /// `HashMap` has another order.
+    pub(super) written: Option<Box<Blob>>,
+}
+
+/// The state of any actor type.
+pub(super) trait AnyState: Any + Send {
+    /// See [`encoding::rewrite_state`].
+    fn rewrite(&self, version: u32, before: Option<&Blob>) -> Result<Blob, String>;
+    fn has_destructor(&self) -> bool;
+}
+
+impl<S: Serialize + Send + 'static> AnyState for S {
+    fn rewrite(&self, version: u32, before: Option<&Blob>) -> Result<Blob, String> {
+        encoding::rewrite_state(version, self, before)
+    }
+
+    fn has_destructor(&self) -> bool {
+        std::mem::needs_drop::<S>()
+    }
+}
+
+impl Live {
     /// Answers a deadlock probe. No handler is running, so the actor waits for nobody.
     pub(super) fn answer_deadlock_probe(&self) -> Result<Done, CallFailure> {
         Done::answering(&(false, [(); 0]))
@@ -52,38 +75,6 @@ impl<S: Serialize + Send + 'static> Live<S> {
     /// Answers with the version.
     pub(super) fn version(&self, instance: &Instance) -> Result<Done, CallFailure> {
         Done::answering(&instance.version(self.backup.ver()))
-    }
-
-    /// Deletes the state without deserializing it, so that a corrupt state can be deleted too.
-    pub(super) fn delete<G: GenServer>(
-        &mut self,
-        instance: &Instance,
-        this_node: &ThisNode,
-    ) -> Result<Done, CallFailure> {
-        discard(self.state.take());
-        this_node.unreadable.forget(&instance.key);
-        let existed = self.backup.state().is_some();
-        let mut done = Done::answering(&existed)?;
-        if existed {
-            done.change.state = StateChange::Deleted;
-        }
-        self.editor(instance, this_node)
-            .delete_with_actor::<G>(&mut done)?;
-        Ok(done)
-    }
-}
-
-impl<S> Live<S> {
-    pub(super) fn editor<'a>(
-        &'a self,
-        instance: &'a Instance,
-        this_node: &'a ThisNode,
-    ) -> HistoryEditor<'a> {
-        HistoryEditor {
-            backup: &self.backup,
-            instance,
-            this_node,
-        }
     }
 }
 

@@ -1,12 +1,10 @@
 //! Carries out an operator's requests after an upgrade: discards what this release cannot read, and
 //! stores a migrated state. Each is one version of the actor, like the change of a handler.
-
-use serde::Serialize;
+//! A client's deletion is here too, since it discards a state without reading it.
 
 use crate::call::unreadable::{UnreadableItem, UnreadableKind};
 use crate::call::{self, CallFailure, Maintenance, Transient};
 use crate::encoding;
-use crate::gen_server::GenServer;
 use crate::protocol::codec;
 use crate::protocol::history::EXPIRY_TIMER;
 use crate::protocol::jobs::JobChange;
@@ -25,16 +23,16 @@ use crate::runtime::this_node::ThisNode;
 /// Why a discarded send or job has failed.
 pub(super) const DISCARDED: &str = "an operator has discarded it";
 
-impl<S: Serialize + Send + 'static> Live<S> {
+impl Live {
     /// Carries out a serialized [`Maintenance`].
-    pub(super) fn maintain<G: GenServer<State = S>>(
+    pub(super) fn maintain(
         &mut self,
-        hosting: &Hosting<G>,
+        hosting: &Hosting,
         at: (&Instance, &ThisNode),
         asked: &[u8],
     ) -> Result<Done, CallFailure> {
         match codec::read(asked).map_err(|_| call::of_another_release())? {
-            Maintenance::Discard(kind, name) => self.discard_item::<G>(at, kind, &name),
+            Maintenance::Discard(kind, name) => self.discard_item(hosting, at, kind, &name),
             Maintenance::Migrate(version) => self.migrate(hosting, at, version),
             Maintenance::DiscardSends(name, until_ms) => {
                 let discard = SendChange::Discard(Box::new((name.into(), until_ms)));
@@ -44,10 +42,30 @@ impl<S: Serialize + Send + 'static> Live<S> {
         }
     }
 
+    /// Deletes the state without deserializing it, so that a corrupt state can be deleted too.
+    pub(super) fn delete(
+        &mut self,
+        hosting: &Hosting,
+        instance: &Instance,
+        this_node: &ThisNode,
+    ) -> Result<Done, CallFailure> {
+        contain::discard(self.state.take());
+        this_node.unreadable.forget(&instance.key);
+        let existed = self.backup.state().is_some();
+        let mut done = Done::answering(&existed)?;
+        if existed {
+            done.change.state = StateChange::Deleted;
+        }
+        self.editor(hosting, instance, this_node)
+            .delete_with_actor(&mut done)?;
+        Ok(done)
+    }
+
     /// A state or a timer is discarded only if it is unreadable. A job that can be read fails, so
     /// that its actor gets the `failed` call.
-    fn discard_item<G: GenServer>(
+    fn discard_item(
         &mut self,
+        hosting: &Hosting,
         at @ (instance, this_node): (&Instance, &ThisNode),
         kind: UnreadableKind,
         name: &str,
@@ -58,18 +76,18 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let mut done = Done::answering(&true)?;
         match (kind, timer, job) {
             (UnreadableKind::Type | UnreadableKind::State, ..)
-                if self.why_state_unreadable::<G>(at).is_some() =>
+                if self.why_state_unreadable(hosting, at).is_some() =>
             {
-                return self.delete::<G>(instance, this_node);
+                return self.delete(hosting, instance, this_node);
             }
             (UnreadableKind::Timer, Some(timer), _)
-                if self.why_unreadable::<G>(at, &timer.call).is_some() =>
+                if self.why_unreadable(hosting, at, &timer.call).is_some() =>
             {
                 done.change.timers.push(TimerChange::Cancel(name.into()));
             }
             (UnreadableKind::Job, _, Some(job)) => {
                 this_node.jobs.stop_job(&instance.key, job.id);
-                done.change.jobs.push(match runnable::<G>(job) {
+                done.change.jobs.push(match runnable(hosting, job) {
                     Ok(_) => job.fail_permanently(DISCARDED),
                     Err(_) => JobChange::Remove(name.into()),
                 });
@@ -83,24 +101,25 @@ impl<S: Serialize + Send + 'static> Live<S> {
     }
 
     /// Stores the state in the schema version of this release, if that is at least `version`.
-    fn migrate<G: GenServer<State = S>>(
+    fn migrate(
         &mut self,
-        hosting: &Hosting<G>,
+        hosting: &Hosting,
         at: (&Instance, &ThisNode),
         version: u32,
     ) -> Result<Done, CallFailure> {
         let is_earlier = |state: &_| encoding::split_state(state).is_ok_and(|it| it.0 < version);
         let state = self.backup.state().filter(|it| is_earlier(it));
-        let Some(state) = state.filter(|_| G::VERSION >= version) else {
+        let Some(state) = state.filter(|_| hosting.version >= version) else {
             return Done::answering(&state.is_none());
         };
-        let decoded = Hosting::<G>::read(state);
-        let Ok(decoded) = decoded.map_err(|reason| unreadable::of_state::<G>(at, state, &reason))
+        let decoded = hosting.handlers.read_state(state);
+        let Ok(decoded) =
+            decoded.map_err(|reason| unreadable::of_state(hosting, at, state, &reason))
         else {
             return Done::answering(&false);
         };
         let migrated = decoded.written.map_or_else(|| state.clone(), |it| *it);
-        let checked = hosting.check(&decoded.value, &migrated, true);
+        let checked = hosting.check(&*decoded.value, &migrated, true);
         // The next call reloads the state from the backup.
         contain::discard((decoded.value, self.state.take()));
         checked.map_err(|reason| CallFailure::Codec(state_error(at.0.key.name(), &reason)))?;

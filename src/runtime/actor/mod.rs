@@ -14,7 +14,7 @@
 //! | `commit.rs` | commits the result of a request |
 //! | `activation.rs` | what the actor shares with its shard and its clients |
 //! | `hosted.rs` | a registered actor type, type-erased |
-//! | `hosting.rs` | what the actors of a type share: its handlers, and the checks of its states |
+//! | `hosting.rs` | what the actors of a type share: its type-erased handlers, and the checks of its states |
 //! | `contain.rs` | isolates user code that panics or blocks |
 //! | `costs.rs` | times the handlers, and finds the methods that compute |
 //! | `compute.rs` | runs those methods off the runtime's workers |
@@ -24,7 +24,7 @@
 //! | `import.rs` | applies an imported state |
 //! | `unreadable.rs` | finds and records what this release cannot read |
 //! | `unhosted.rs` | stands in for an actor type that no member hosts |
-//! | `maintenance.rs` | discards what is unreadable, and stores a migrated state |
+//! | `maintenance.rs` | deletes an actor, discards what is unreadable, and stores a migrated state |
 //! | `sends.rs` | handles the sends that arrive, and answers the courier |
 //! | `timers.rs` | fires a due timer |
 //! | `jobs.rs` | answers the tasks of the actor's jobs |

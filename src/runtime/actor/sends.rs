@@ -2,11 +2,9 @@
 //! `protocol/src/sends/`. A wake-up also concerns the actor's jobs, and a resumption its timers
 //! too.
 
-use serde::Serialize;
-
 use crate::call::{self, CallFailure, Transient};
 use crate::error::Crash;
-use crate::gen_server::{GenServer, send_result};
+use crate::gen_server::send_result;
 use crate::protocol::attempts::Candidate;
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
@@ -22,8 +20,7 @@ use crate::protocol::types::is_page;
 use super::activation::Instance;
 use super::contain::discard;
 use super::done::Done;
-use super::handler::HandlerInput;
-use super::hosting::Hosting;
+use super::hosting::{HandlerInput, Hosting};
 use super::live::Live;
 use super::maintenance::DISCARDED;
 use super::poison::attempt_context::AttemptContext;
@@ -32,11 +29,11 @@ use super::unreadable::record_if_waiting;
 use crate::runtime::sends::outbox::{number_at, recent_numbers, send_state_of};
 use crate::runtime::this_node::ThisNode;
 
-impl<S: Serialize + Send + 'static> Live<S> {
+impl Live {
     /// Handles a request about sends.
-    pub(super) async fn send_request<G: GenServer<State = S>>(
+    pub(super) async fn send_request(
         &mut self,
-        hosting: &Hosting<G>,
+        hosting: &Hosting,
         at @ (instance, this_node): (&Instance, &ThisNode),
         request: &Request,
         attempt: &mut AttemptContext<'_>,
@@ -146,9 +143,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
         Some(ran)
     }
 
-    async fn receive<G: GenServer<State = S>>(
+    async fn receive(
         &mut self,
-        hosting: &Hosting<G>,
+        hosting: &Hosting,
         at @ (instance, this_node): (&Instance, &ThisNode),
         (request, attempt): (&Request, &mut AttemptContext<'_>),
         delivery: &Delivery,
@@ -179,7 +176,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 let id = log.id_of_send(delivery, &conditions, Planted::NONE);
                 let message = Candidate::send(id, delivery, request, (instance.gen_, &conditions));
                 let handled = match is_page(instance.key.kind()) {
-                    true => Ok(self.handle(hosting, instance, this_node, input).await),
+                    true => Ok(self.handle_boxed(hosting, instance, this_node, input).await),
                     false => {
                         self.try_handle(hosting, at, (request, attempt), &message, input)
                             .await
@@ -194,11 +191,12 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 let (handled, result) = with_result(delivery, handled);
                 let is_refusal = handled.as_ref().is_ok_and(|it| call::is_refusal(&it.reply));
                 refusal = result.clone().filter(|_| is_refusal);
-                let handled = match self.classify_unawaited::<G>(at, &delivery.call, handled) {
+                let handled = match self.classify_unawaited(hosting, at, &delivery.call, handled) {
                     // The refusal is committed like that of a handler, so no later release can
                     // handle a send whose sender has got the `or_else` call.
                     Err(CallFailure::Codec(reason))
-                        if !record_if_waiting::<G>(
+                        if !record_if_waiting(
+                            hosting,
                             at,
                             (send_state_of(&self.backup), delivery),
                             &reason,

@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use slab::Slab;
 
-use crate::gen_server::GenServer;
 use crate::protocol::types::Key;
-use crate::trace::variants;
+use crate::trace::variants::VariantOf;
 use crate::util::clock;
 use crate::util::sync::lock;
 
@@ -43,17 +42,18 @@ impl Drop for SuspensionGuard<'_> {
 impl Suspensions {
     /// Runs the handler of a serialized call, and lists it from its first suspension on. The caller
     /// pins the handler, so that it is not stored twice.
-    pub(crate) fn track<G: GenServer, F: Future>(
+    pub(crate) fn track<T>(
         &self,
+        (kind, variant_of): (&'static str, VariantOf),
         key: &Key,
         call: &[u8],
-        mut handler: Pin<&mut F>,
-    ) -> impl Future<Output = F::Output> {
+        mut handler: Pin<&mut (dyn Future<Output = T> + Send)>,
+    ) -> impl Future<Output = T> {
         let mut guard = None;
         poll_fn(move |cx| {
             let polled = handler.as_mut().poll(cx);
             if polled.is_pending() && guard.is_none() {
-                guard = Some(self.enter(G::NAME, key, variants::of::<G::Call>(call)));
+                guard = Some(self.enter(kind, key, variant_of(call)));
             }
             polled
         })

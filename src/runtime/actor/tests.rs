@@ -92,7 +92,9 @@ async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_count
     // The node sends the first try twice. Then the client retries, through another node.
     let mut heard = Vec::new();
     for request in [of_node(1), copy, of_node(2 << 80), of_node(3 << 80)] {
-        let served = actor.serve(&instance, &this_node, &request, &drop).await;
+        let served = actor
+            .serve::<Asking>(&instance, &this_node, &request, &drop)
+            .await;
         let Ran::Done { reply, .. } = served.ran else {
             panic!("the actor knows the outcome");
         };
@@ -112,10 +114,14 @@ async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
     let this_node = this_node(Arc::clone(&transport));
     let call = call::sample_request(None, &[], None, &());
     for number in 1..4 {
-        actor.serve(&instance, &this_node, &call, &drop).await;
+        actor
+            .serve::<Asking>(&instance, &this_node, &call, &drop)
+            .await;
         assert_eq!(*lock(&transport.awaited), None, "it asked nobody");
         hosting.handlers.0.store(0, Relaxed);
-        actor.serve(&instance, &this_node, &call, &drop).await;
+        actor
+            .serve::<Asking>(&instance, &this_node, &call, &drop)
+            .await;
         let generation = 5;
         let seen = Some(Version { generation, number });
         assert_eq!(lock(&transport.awaited).take(), seen);
@@ -135,7 +141,7 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
         let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
         let this_node = this_node(lossy());
         let served = actor
-            .serve(&instance, &this_node, &requests::timer(now, now), &drop)
+            .serve::<Asking>(&instance, &this_node, &requests::timer(now, now), &drop)
             .await;
         let Ran::Done { data, .. } = served.ran else {
             panic!("it is no retry");
@@ -179,8 +185,12 @@ async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
     let this_node = this_node(lossy());
     let (mut next, mut versions) = (Some(requests::timer(5, 7)), Vec::new());
     while let Some(request) = next {
-        let mut served = actor.serve(&instance, &this_node, &request, &drop).await;
-        let again = actor.serve(&instance, &this_node, &request, &drop).await;
+        let mut served = actor
+            .serve::<Asking>(&instance, &this_node, &request, &drop)
+            .await;
+        let again = actor
+            .serve::<Asking>(&instance, &this_node, &request, &drop)
+            .await;
         assert!(again.casts.is_empty(), "the home has fired it, too");
         versions.push(again.ver);
         next = served.casts.pop().map(|cast| cast.request);

@@ -1,10 +1,8 @@
 //! Fires the due timer of an actor. The rules are in `protocol/src/shard/schedule.rs`.
 
-use serde::Serialize;
-
 use crate::call::CallFailure;
 use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
-use crate::gen_server::{Answer, GenServer};
+use crate::gen_server::Answer;
 use crate::protocol::attempts::Candidate;
 use crate::protocol::engine::Request;
 use crate::protocol::history::EXPIRY_TIMER;
@@ -12,18 +10,17 @@ use crate::protocol::shard::StateChange;
 
 use super::activation::Instance;
 use super::done::Done;
-use super::handler::HandlerInput;
-use super::hosting::Hosting;
+use super::hosting::{HandlerInput, Hosting};
 use super::live::Live;
 use super::poison::attempt_context::AttemptContext;
 use super::poison::probation::NotRun;
 use crate::runtime::this_node::ThisNode;
 
-impl<S: Serialize + Send + 'static> Live<S> {
+impl Live {
     /// Handles the call of the timer that a request fires, unless that has fired already.
-    pub(super) async fn fire_timer<G: GenServer<State = S>>(
+    pub(super) async fn fire_timer(
         &mut self,
-        hosting: &Hosting<G>,
+        hosting: &Hosting,
         at @ (instance, this_node): (&Instance, &ThisNode),
         request: &Request,
         attempt: &mut AttemptContext<'_>,
@@ -35,13 +32,13 @@ impl<S: Serialize + Send + 'static> Live<S> {
         // This timer drops the events that retention no longer keeps. No handler runs.
         if timer.name == EXPIRY_TIMER {
             self.backup.end_timer();
-            let editor = self.editor(instance, this_node);
-            return Box::pin(editor.trim::<G>(&mut done)).await.map(|()| done);
+            let editor = self.editor(hosting, instance, this_node);
+            return Box::pin(editor.trim(&mut done)).await.map(|()| done);
         }
         instance.record_call(None);
         let (transport, conditions) = (&this_node.transport, this_node.transport.conditions());
         // The change that has set the timer must be durable. After a failure the timer stays due.
-        if G::DURABLE && conditions.has_stores {
+        if hosting.is_durable && conditions.has_stores {
             let version = instance.version(self.backup.ver());
             let waits = |error| CallFailure::Codec(format!("a timer waits for the disks: {error}"));
             let durable = transport.durable(instance.key.borrowed(), version, None);
@@ -54,7 +51,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             .await
         {
             Ok(Err(failure)) => {
-                let reason = self.why_unhandled::<G>(at, &timer.call, &failure);
+                let reason = self.why_unhandled(hosting, at, &timer.call, &failure);
                 let seen = ReadFailure::retried(transport.now_ms(), &reason.ok_or(failure)?);
                 let item = UnreadableItem::new(UnreadableKind::Timer, &instance.key, &timer.name);
                 this_node.unreadable.record(item, seen.since(timer.time()));

@@ -6,6 +6,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::gen_server::{Answer, BoxError, Context, GenServer};
 
+use super::hosting::Hosting;
+
 /// Why its actors are unreadable.
 pub(crate) const NO_HOST: &str = "no member hosts its type";
 
@@ -41,7 +43,7 @@ impl GenServer for Unhosted {
     }
 }
 
-/// Whether `G` is the stand-in.
-pub(super) fn is_unhosted<G: GenServer>() -> bool {
-    G::NAME == Unhosted::NAME
+/// Whether this is the stand-in.
+pub(super) fn is_unhosted(hosting: &Hosting) -> bool {
+    hosting.name == Unhosted::NAME
 }

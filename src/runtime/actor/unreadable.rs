@@ -5,10 +5,8 @@
 use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
 use crate::call::{CallFailure, Transient};
 use crate::encoding;
-use crate::gen_server::{GenServer, read_call};
 use crate::protocol::jobs::StoredJob;
 use crate::protocol::sends::{Delivery, SendState};
-use crate::trace::variants;
 
 use super::activation::Instance;
 use super::contain::discard;
@@ -23,8 +21,8 @@ const NOT_HOSTED: CallFailure = CallFailure::Transient(Transient::NotHosted);
 /// The failure for a call that cannot be deserialized. It is transient if the call comes from
 /// another release.
 #[cold]
-pub(super) fn of_call<G: GenServer>(instance: &Instance, reason: &str) -> CallFailure {
-    match is_unhosted::<G>() || encoding::is_unknown_variant(reason) {
+pub(super) fn of_call(hosting: &Hosting, instance: &Instance, reason: &str) -> CallFailure {
+    match is_unhosted(hosting) || encoding::is_unknown_variant(reason) {
         true => NOT_HOSTED,
         false => CallFailure::Codec(call_error(instance, reason)),
     }
@@ -33,18 +31,19 @@ pub(super) fn of_call<G: GenServer>(instance: &Instance, reason: &str) -> CallFa
 /// Records that a state cannot be deserialized, and returns the failure. It is transient if a later
 /// release has written the state.
 #[cold]
-pub(super) fn of_state<G: GenServer>(
+pub(super) fn of_state(
+    hosting: &Hosting,
     (instance, this_node): (&Instance, &ThisNode),
     state: &[u8],
     reason: &str,
 ) -> CallFailure {
     let (now_ms, key) = (this_node.transport.now_ms(), &instance.key);
-    if is_unhosted::<G>() {
+    if is_unhosted(hosting) {
         return NOT_HOSTED;
     }
     let (seen, failure) = match encoding::split_state(state) {
         // The scan of the shards finds this one again.
-        Ok((version, _)) if version > G::VERSION => {
+        Ok((version, _)) if version > hosting.version => {
             let (version, seen) = (Some(version), ReadFailure::retried(now_ms, reason));
             (ReadFailure { version, ..seen }, NOT_HOSTED)
         }
@@ -60,13 +59,14 @@ pub(super) fn of_state<G: GenServer>(
 
 /// Records that a send waits at its receiver, unless an operator has discarded it. Returns whether
 /// it waits.
-pub(super) fn record_if_waiting<G: GenServer>(
+pub(super) fn record_if_waiting(
+    hosting: &Hosting,
     (instance, this_node): (&Instance, &ThisNode),
     (send_state, delivery): (&SendState, &Delivery),
     reason: &str,
 ) -> bool {
     // A call that is not an enum may be a text, which no log must show.
-    let is_enum = !variants::all::<G::Call>().is_empty();
+    let is_enum = !hosting.handlers.variants().is_empty();
     let name = encoding::variant_name(&delivery.call).filter(|_| is_enum);
     let item = UnreadableItem::new(UnreadableKind::Send, &instance.key, name.unwrap_or(""));
     let waits = !send_state.is_discarded(&item.name, delivery.made_ms);
@@ -78,61 +78,65 @@ pub(super) fn record_if_waiting<G: GenServer>(
     waits
 }
 
-impl<S> Live<S> {
+impl Live {
     /// Why a handler has not run: this release cannot read its call or the state. None if the
     /// failure has another cause.
-    pub(super) fn why_unhandled<G: GenServer>(
+    pub(super) fn why_unhandled(
         &self,
+        hosting: &Hosting,
         at: (&Instance, &ThisNode),
         call: &[u8],
         failure: &CallFailure,
     ) -> Option<String> {
         let may_be = matches!(failure, CallFailure::Codec(_)) || *failure == NOT_HOSTED;
-        may_be.then(|| self.why_unreadable::<G>(at, call))?
+        may_be.then(|| self.why_unreadable(hosting, at, call))?
     }
 
     /// Why this release cannot read a call or the state. None if it can.
-    pub(super) fn why_unreadable<G: GenServer>(
+    pub(super) fn why_unreadable(
         &self,
+        hosting: &Hosting,
         at: (&Instance, &ThisNode),
         call: &[u8],
     ) -> Option<String> {
-        match read_call::<G>(call) {
-            _ if is_unhosted::<G>() => Some(NO_HOST.to_owned()),
+        match hosting.handlers.check_call(call) {
+            _ if is_unhosted(hosting) => Some(NO_HOST.to_owned()),
             Err(reason) => Some(call_error(at.0, &reason)),
-            Ok(_) => self.why_state_unreadable::<G>(at),
+            Ok(()) => self.why_state_unreadable(hosting, at),
         }
     }
 
     /// Why this release cannot read the state. None if it can, or there is none.
-    pub(super) fn why_state_unreadable<G: GenServer>(
+    pub(super) fn why_state_unreadable(
         &self,
+        hosting: &Hosting,
         at: (&Instance, &ThisNode),
     ) -> Option<String> {
         let state = self.backup.state().filter(|_| self.state.is_none())?;
-        let reason = Hosting::<G>::read(state).map(discard).err()?;
-        of_state::<G>(at, state, &reason);
+        let reason = hosting.handlers.read_state(state).map(discard).err()?;
+        of_state(hosting, at, state, &reason);
         Some(state_error(at.0.key.name(), &reason))
     }
 
     /// Records and returns why a job must wait for another release. None if it can run. The state
     /// is deserialized only if that has failed before or its version is later, because the
     /// detection of poison messages does not cover a crash here.
-    pub(super) fn why_job_waits<G: GenServer>(
+    pub(super) fn why_job_waits(
         &self,
+        hosting: &Hosting,
         at @ (instance, this_node): (&Instance, &ThisNode),
         job: &StoredJob,
     ) -> Option<String> {
         let item = |kind, name| UnreadableItem::new(kind, &instance.key, name);
-        let is_later = |state: &_| encoding::is_later(state, G::VERSION);
+        let is_later = |state: &_| encoding::is_later(state, hosting.version);
         let may_be_unreadable = self.backup.state().is_some_and(|it| is_later(it))
             || this_node
                 .unreadable
                 .may_have(item(UnreadableKind::State, ""));
-        let reason = match runnable::<G>(job) {
-            _ if is_unhosted::<G>() => NO_HOST.to_owned(),
+        let reason = match runnable(hosting, job) {
+            _ if is_unhosted(hosting) => NO_HOST.to_owned(),
             Err(reason) => reason,
-            Ok(_) => may_be_unreadable.then(|| self.why_state_unreadable::<G>(at))??,
+            Ok(_) => may_be_unreadable.then(|| self.why_state_unreadable(hosting, at))??,
         };
         let seen = ReadFailure::retried(this_node.transport.now_ms(), &reason);
         let item = item(UnreadableKind::Job, &job.name);

@@ -41,7 +41,7 @@ pub(crate) fn update(
     this_node: &ThisNode,
     (key, record_bytes): (&Key, usize),
     table: &JobTable,
-    limit_of: TypeLimit,
+    limit_of: TypeLimit<'_>,
     run: &RunAttempt,
 ) {
     // A small record would be in memory without its jobs too.
@@ -261,7 +261,7 @@ mod tests {
             JobTable(vec![StoredJob::default()]),
         );
         let (guard, _) = Arc::new(NodeJobs::default())
-            .update(&key, &table, |_| ("", 1))
+            .update(&key, &table, &|_| ("", 1))
             .pop()?;
         let (attempts, seen) = (Arc::<NodeAttempts>::default(), Arc::new(Mutex::new(None)));
         let of_actor = is_busy.then(|| Arc::clone(&attempts));

@@ -4,8 +4,7 @@
 use std::sync::Arc;
 
 use crate::call::CallFailure;
-use crate::gen_server::GenServer;
-use crate::gen_server::job_type::{AttemptStart, JobType};
+use crate::gen_server::job_type::{AttemptStart, JobSpec};
 use crate::log::one_line;
 use crate::protocol::jobs::{JobChange, JobTable, StoredJob};
 
@@ -16,24 +15,28 @@ use crate::runtime::this_node::ThisNode;
 
 /// Starts and stops the tasks of an actor's jobs.
 #[cold]
-pub(crate) fn update_tasks<G: GenServer>(
-    hosting: &Arc<Hosting<G>>,
+pub(crate) fn update_tasks(
+    hosting: &Arc<Hosting>,
     (instance, record_bytes): (&Instance, usize),
     this_node: &ThisNode,
     table: &JobTable,
 ) {
-    let hosting = Arc::clone(hosting);
+    let shared = Arc::clone(hosting);
     let run: RunAttempt = Arc::new(move |start: AttemptStart| {
-        let hosting = Arc::clone(&hosting);
-        Box::pin(async move { (type_of::<G>(&start.job)?.run)(&hosting.handlers, start).await })
+        let hosting = Arc::clone(&shared);
+        Box::pin(async move {
+            type_of(&hosting, &start.job)?;
+            hosting.handlers.run_job(start).await
+        })
     });
-    let limit_of =
-        |job: &StoredJob| type_of::<G>(job).map_or(("", u32::MAX), |it| (it.name, it.concurrency));
+    let limit_of = |job: &StoredJob| {
+        type_of(hosting, job).map_or(("", u32::MAX), |it| (it.name, it.concurrency))
+    };
     driver::update(
         this_node,
         (&instance.key, record_bytes),
         table,
-        limit_of,
+        &limit_of,
         &run,
     );
 }
@@ -53,17 +56,17 @@ pub(crate) fn check_changes(table: &JobTable, changes: &[JobChange]) -> Result<(
 }
 
 /// The type of a job, if this release has it.
-pub(crate) fn type_of<G: GenServer>(job: &StoredJob) -> Result<&'static JobType<G>, String> {
-    let found = G::JOBS.iter().find(|it| it.name == job.kind);
+pub(crate) fn type_of(hosting: &Hosting, job: &StoredJob) -> Result<&'static JobSpec, String> {
+    let found = hosting.handlers.job_spec(&job.kind);
     found.ok_or_else(|| {
-        let (kind, actor) = (one_line(&job.kind), G::NAME);
+        let (kind, actor) = (one_line(&job.kind), hosting.name);
         format!("'{actor}' has no job type '{kind}'")
     })
 }
 
 /// The type of a job, if this release can also deserialize the job's input.
-pub(crate) fn runnable<G: GenServer>(job: &StoredJob) -> Result<&'static JobType<G>, String> {
-    let found = type_of::<G>(job)?;
+pub(crate) fn runnable(hosting: &Hosting, job: &StoredJob) -> Result<&'static JobSpec, String> {
+    let found = type_of(hosting, job)?;
     let unread = |reason| format!("the input of '{}': {reason}", one_line(&job.kind));
     (found.check)(&job.input).map(|()| found).map_err(unread)
 }

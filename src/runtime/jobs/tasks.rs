@@ -26,7 +26,7 @@ const WAITING_MAX: usize = 10_000;
 const RESTART_INTERVAL_MS: u64 = 1;
 
 /// The name and the limit of a job's type. All unknown types share the empty name.
-pub(crate) type TypeLimit = fn(&StoredJob) -> (&'static str, u32);
+pub(crate) type TypeLimit<'a> = &'a dyn Fn(&StoredJob) -> (&'static str, u32);
 
 /// The jobs of one node.
 #[derive(Default)]
@@ -159,7 +159,7 @@ impl NodeJobs {
         self: &Arc<Self>,
         key: &Key,
         table: &JobTable,
-        limit_of: TypeLimit,
+        limit_of: TypeLimit<'_>,
     ) -> Vec<(JobGuard, AbortRegistration)> {
         // A job that an import has paused or resumed needs a new task.
         let is_current = |task: &JobTask, job: &StoredJob| job.is_paused == task.is_paused;
@@ -297,7 +297,7 @@ mod tests {
         jobs.permits.set_max(5);
         let table = JobTable(vec![StoredJob::default()]);
         let key = |key: usize| Key::new(ActorKind(1), key.to_string());
-        let add = |it| jobs.update(&key(it), &table, |_| ("slow", u32::MAX));
+        let add = |it| jobs.update(&key(it), &table, &|_| ("slow", u32::MAX));
         let mut tasks = Vec::from_iter((0..2 * WAITING_MAX).flat_map(add));
         assert_eq!(
             (tasks.len(), jobs.len()),
@@ -306,7 +306,7 @@ mod tests {
         tasks.pop();
         assert_eq!((add(0).len(), add(2 * WAITING_MAX).len()), (0, 1));
         let _full = add(2 * WAITING_MAX);
-        let other = jobs.update(&key(3 * WAITING_MAX), &table, |_| ("other", 1));
+        let other = jobs.update(&key(3 * WAITING_MAX), &table, &|_| ("other", 1));
         assert_eq!(other.len(), 1, "each type has its own bound");
 
         let delays = [7_000, 7_000, 7_000, 7_001, 8_000].map(|now| jobs.restart_delay(now));

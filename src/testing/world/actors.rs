@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
+use std::marker::PhantomData;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -44,7 +45,10 @@ impl SimTypes {
     ) -> bool {
         let new_host = move || -> Host {
             let hosting = hosting();
-            Box::new(move |data, ver| Box::new(ActiveActor::new(Arc::clone(&hosting), data, ver)))
+            Box::new(move |data, ver| {
+                let actor = ActiveActor::new(Arc::clone(&hosting), data, ver);
+                Box::new((actor, PhantomData::<G>))
+            })
         };
         self.0
             .insert(ActorKind::of(G::NAME), (G::NAME, Rc::new(new_host)))
@@ -56,7 +60,7 @@ impl SimTypes {
     }
 }
 
-/// An [`ActiveActor`] of any type.
+/// An [`ActiveActor`] with the type that serves it.
 trait AnyActor {
     fn handle<'a>(
         &'a mut self,
@@ -69,7 +73,7 @@ trait AnyActor {
     fn snapshot(&self, node: &ThisNode) -> Option<FinalSnapshot>;
 }
 
-impl<G: GenServer> AnyActor for ActiveActor<G> {
+impl<G: GenServer> AnyActor for (ActiveActor, PhantomData<G>) {
     fn handle<'a>(
         &'a mut self,
         instance: &'a Instance,
@@ -77,11 +81,11 @@ impl<G: GenServer> AnyActor for ActiveActor<G> {
         request: &'a Request,
         announce: Announce<'a>,
     ) -> LocalBoxFuture<'a, Served> {
-        Box::pin(self.serve(instance, node, request, announce))
+        Box::pin(self.0.serve::<G>(instance, node, request, announce))
     }
 
     fn snapshot(&self, node: &ThisNode) -> Option<FinalSnapshot> {
-        self.final_snapshot(node)
+        self.0.final_snapshot(node)
     }
 }
 

@@ -5,12 +5,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use serde::Serialize;
 
 use crate::call::{CallFailure, Transient};
 use crate::error::CallError;
 use crate::error::Crash;
-use crate::gen_server::GenServer;
 use crate::protocol::attempts::{Candidate, Evidence, MessageId, Ruling};
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::Request;
@@ -22,8 +20,7 @@ use super::crash_report;
 use crate::runtime::actor::activation::Instance;
 use crate::runtime::actor::contain::discard;
 use crate::runtime::actor::done::Done;
-use crate::runtime::actor::handler::HandlerInput;
-use crate::runtime::actor::hosting::Hosting;
+use crate::runtime::actor::hosting::{HandlerInput, Hosting};
 use crate::runtime::actor::live::Live;
 use crate::runtime::this_node::ThisNode;
 
@@ -51,18 +48,18 @@ impl From<NotRun> for CallFailure {
     }
 }
 
-impl<S: Serialize + Send + 'static> Live<S> {
+impl Live {
     /// Runs the handler of a request that may be on probation.
-    pub(crate) async fn try_request<G: GenServer<State = S>>(
+    pub(crate) async fn try_request(
         &mut self,
-        hosting: &Hosting<G>,
+        hosting: &Hosting,
         at: (&Instance, &ThisNode),
         (request, cx): (&Request, &mut AttemptContext<'_>),
         input: HandlerInput<'_>,
     ) -> Result<Done, CallFailure> {
         let Some(message) = Candidate::request(request) else {
             // This may be the call of a job, whose attempt is under way.
-            let handler = pin!(self.handle(hosting, at.0, at.1, input));
+            let handler = pin!(self.handle_boxed(hosting, at.0, at.1, input));
             return at.1.attempts.watch(handler).await;
         };
         self.try_handle(hosting, at, (request, cx), &message, input)
@@ -70,20 +67,23 @@ impl<S: Serialize + Send + 'static> Live<S> {
     }
 
     /// Runs the handler of the message in a request: as an attempt, if it is on probation.
-    pub(crate) async fn try_handle<G: GenServer<State = S>>(
+    pub(crate) async fn try_handle(
         &mut self,
-        hosting: &Hosting<G>,
+        hosting: &Hosting,
         (instance, this_node): (&Instance, &ThisNode),
         (request, cx): (&Request, &mut AttemptContext<'_>),
         message: &Candidate,
         input: HandlerInput<'_>,
     ) -> Result<Result<Done, CallFailure>, NotRun> {
         let at = (instance, this_node);
-        if !self.begin_attempt::<G>(at, (request, cx), message).await? {
-            return Ok(self.handle(hosting, instance, this_node, input).await);
+        if !self
+            .begin_attempt(hosting, at, (request, cx), message)
+            .await?
+        {
+            return Ok(self.handle_boxed(hosting, instance, this_node, input).await);
         }
         {
-            let handler = pin!(self.handle(hosting, instance, this_node, input));
+            let handler = pin!(self.handle_boxed(hosting, instance, this_node, input));
             let handler = this_node.attempts.watch(handler);
             // A request does not outlive a full shutdown, and its client waits for it.
             if let MessageId::Request(_) = message.id {
@@ -105,28 +105,31 @@ impl<S: Serialize + Send + 'static> Live<S> {
 
     /// Runs `work` for a request that may be on probation. It deserializes stored values, which
     /// runs user code.
-    pub(crate) async fn try_without_handler<G: GenServer<State = S>>(
+    pub(crate) async fn try_without_handler(
         &mut self,
+        hosting: &Hosting,
         at: (&Instance, &ThisNode),
         (request, cx): (&Request, &mut AttemptContext<'_>),
         work: impl FnOnce(&mut Self) -> Result<Done, CallFailure>,
     ) -> Result<Done, CallFailure> {
         if let Some(message) = Candidate::request(request) {
-            self.begin_attempt::<G>(at, (request, cx), &message).await?;
+            self.begin_attempt(hosting, at, (request, cx), &message)
+                .await?;
         }
         at.1.attempts.watch(pin!(async { work(self) })).await
     }
 
     /// Backs up an attempt of a message. Returns false if the message is not on probation.
-    async fn begin_attempt<G: GenServer>(
+    async fn begin_attempt(
         &mut self,
+        hosting: &Hosting,
         (instance, this_node): (&Instance, &ThisNode),
         (request, cx): (&Request, &mut AttemptContext<'_>),
         message: &Candidate,
     ) -> Result<bool, NotRun> {
         let report = |nodes: &str| {
             let (key, asked) = (instance.key.name(), (nodes, request.call()));
-            crash_report::report(&this_node.name, G::NAME, key, asked)
+            crash_report::report(&this_node.name, hosting.name, key, asked)
         };
         let Some((turn, evidence)) = self.await_turn(this_node, message, report).await? else {
             return Ok(false);

@@ -21,7 +21,7 @@ use crate::runtime::inbox::messages::ToShard;
 /// A caller may wait for so long beyond its timeout, which is counted in ticks.
 const TIMEOUT_SLACK: Duration = TICK.saturating_mul(3);
 
-impl<G: GenServer> ActorSlot<G> {
+impl ActorSlot {
     /// Puts a request into the mailbox. Returns whether the caller must have the queue run.
     pub(super) fn enqueue(&self, request: Request) -> bool {
         let since = Instant::now();
@@ -34,7 +34,7 @@ impl<G: GenServer> ActorSlot<G> {
     }
 
     /// Takes the actor and its next request.
-    pub(super) fn dequeue(&self) -> Option<(ActiveActor<G>, MailboxEntry)> {
+    pub(super) fn dequeue(&self) -> Option<(ActiveActor, MailboxEntry)> {
         let mut at = 0;
         let (actor, entry) = self.turns.next(|actor, mailbox| {
             let queues = mailbox.iter().map(|entry| entry.request.queue());
@@ -61,12 +61,12 @@ impl<G: GenServer> ActorSlot<G> {
     /// `queued_at` is None for a direct call.
     pub(super) fn begin(
         self: &Arc<Self>,
-        mut actor: ActiveActor<G>,
+        mut actor: ActiveActor,
         request: Request,
         queued_at: Option<Instant>,
-    ) -> Result<(ActiveActor<G>, Served), Running<G>> {
+    ) -> Result<(ActiveActor, Served), Running> {
         let pool = &self.shard.this_node.compute;
-        let cost = actor.hosting.costs.of::<G>(&request);
+        let cost = actor.hosting.costs.of(actor.hosting.variant_of, &request);
         let computing = cost.filter(MethodCost::computes).map(|cost| cost.on_thread);
         actor.refuses = computing.is_some_and(|cost| {
             let waited = queued_at.map(|at| at.elapsed()).unwrap_or_default();
@@ -75,46 +75,66 @@ impl<G: GenServer> ActorSlot<G> {
         });
         let pooled = computing.filter(|_| !actor.refuses);
         let queue = request.queue();
-        let mut stopwatch = Stopwatch::new(cost.is_some());
-        let slot = Arc::clone(self);
-        // The future is large. Allocating first lets the compiler build it in place.
-        let running = Box::write(Box::new_uninit(), async move {
-            // The shard may have filled up during the wait for a thread.
-            if pooled.is_some() {
-                slot.shard.load.wait_for_capacity().await;
-            }
-            let announce = |data| {
-                let actor = Arc::clone(&slot.instance);
-                slot.shard.inbox.push(ToShard::Announce { actor, data });
-            };
-            let served = {
-                let this_node = &slot.shard.this_node;
-                let serve = pin!(actor.serve(&slot.instance, this_node, &request, &announce));
-                stopwatch.time(serve).await
-            };
-            // Neither a refusal nor a crash says how long the next handler takes.
-            if !actor.refuses && served.health == ActorHealth::Healthy {
-                actor.hosting.costs.record::<G>(&request, &stopwatch);
-                if let Some(report) = actor.shares.charge(queue, stopwatch.elapsed) {
-                    slot.report_mailbox(report);
-                }
-            }
-            (actor, served)
-        });
-        let mut running: Running<G> = Box::into_pin(running);
+        let kind = actor.hosting.name;
+        let stopwatch = Stopwatch::new(cost.is_some());
+        let mut running = (self.serve)(
+            Arc::clone(self),
+            actor,
+            request,
+            stopwatch,
+            pooled.is_some(),
+        );
         match pooled {
             Some(cost) => {
                 let slot = Arc::clone(self);
-                Err(pool.run(queue, cost, running, move |time| slot.log_stuck(time)))
+                Err(pool.run(queue, cost, running, move |time| slot.log_stuck(kind, time)))
             }
             None => running.as_mut().now_or_never().ok_or(running),
         }
     }
 
-    fn log_stuck(&self, time: Duration) {
+    /// Creates the future of a request. `G` must be the hosted type.
+    pub(crate) fn serve<G: GenServer>(
+        self: Arc<Self>,
+        mut actor: ActiveActor,
+        request: Request,
+        mut stopwatch: Stopwatch,
+        is_pooled: bool,
+    ) -> Running {
+        // The future is large. Allocating first lets the compiler build it in place.
+        let running = Box::write(Box::new_uninit(), async move {
+            // The shard may have filled up during the wait for a thread.
+            if is_pooled {
+                self.shard.load.wait_for_capacity().await;
+            }
+            let announce = |data| {
+                let actor = Arc::clone(&self.instance);
+                self.shard.inbox.push(ToShard::Announce { actor, data });
+            };
+            let served = {
+                let this_node = &self.shard.this_node;
+                let serve = pin!(actor.serve::<G>(&self.instance, this_node, &request, &announce));
+                stopwatch.time(serve).await
+            };
+            // Neither a refusal nor a crash says how long the next handler takes.
+            if !actor.refuses && served.health == ActorHealth::Healthy {
+                actor
+                    .hosting
+                    .costs
+                    .record(actor.hosting.variant_of, &request, &stopwatch);
+                if let Some(report) = actor.shares.charge(request.queue(), stopwatch.elapsed) {
+                    self.report_mailbox(report);
+                }
+            }
+            (actor, served)
+        });
+        Box::into_pin(running)
+    }
+
+    fn log_stuck(&self, kind: &str, time: Duration) {
         let node = &self.shard.this_node.name;
         let key = one_line(self.instance.key.name());
-        warn!(%node, "a handler of {} '{key}' has held its thread for {time:.0?}, far longer than usual, and calls to its actor time out; look for an endless loop", G::NAME);
+        warn!(%node, "a handler of {kind} '{key}' has held its thread for {time:.0?}, far longer than usual, and calls to its actor time out; look for an endless loop");
     }
 
     /// The shard reads the report with the next outcome, call or tick.

@@ -29,7 +29,6 @@ use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
 use crate::call::{self, DeadlockProbe, HandlersCall};
-use crate::gen_server::GenServer;
 use crate::protocol::engine::{CallAnswer, REQUEST_BYTES, Ran, Request};
 use crate::protocol::shard::{Cast, FinalSnapshot};
 use crate::util::panics::caught;
@@ -38,6 +37,7 @@ use self::turns::{Left, Turns};
 use super::activation::Instance;
 use super::active::{ActiveActor, ActorHealth, Served};
 use super::contain::discard;
+use super::costs::Stopwatch;
 use crate::runtime::client::pending_replies::{CallReply, ClientInfo, ReplyReceiver, ReplySender};
 use crate::runtime::inbox::local_message;
 use crate::runtime::inbox::messages::ToShard;
@@ -51,13 +51,15 @@ use crate::runtime::shard::residents::{NotIdle, Resident};
 const AT_ONCE_MAX: usize = 16;
 
 /// The slot of one actor.
-pub(super) struct ActorSlot<G: GenServer> {
+pub(super) struct ActorSlot {
     instance: Arc<Instance>,
     shard: Arc<ShardHandle>,
+    serve: ServeFn,
+    is_durable: bool,
     ractor_actor: Option<ActorRef<Crashed>>,
     /// The queue holds the calls from the shard. The shard matches outcomes to these calls by their
     /// order.
-    turns: Turns<ActiveActor<G>, MailboxEntry, SuspendedHandler>,
+    turns: Turns<ActiveActor, MailboxEntry, SuspendedHandler>,
     /// The low bits of the client id of the latest direct call, until a request queues up behind
     /// it. The shard then needs them, so that it does not refuse a retry.
     direct_id: AtomicU64,
@@ -89,14 +91,18 @@ struct DirectCaller {
 }
 
 /// A running handler. It owns the actor, and returns it at the end.
-type Running<G> = Pin<Box<dyn Future<Output = (ActiveActor<G>, Served)> + Send>>;
+type Running = Pin<Box<dyn Future<Output = (ActiveActor, Served)> + Send>>;
 
-impl<G: GenServer> ActorSlot<G> {
+/// The function [`ActorSlot::serve`] for one actor type.
+type ServeFn = fn(Arc<ActorSlot>, ActiveActor, Request, Stopwatch, bool) -> Running;
+
+impl ActorSlot {
     /// Starts an actor. If a supervisor is given, the actor gets a ractor actor of its own.
     pub(super) fn start(
         instance: Arc<Instance>,
         shard: Arc<ShardHandle>,
-        actor: ActiveActor<G>,
+        actor: ActiveActor,
+        serve: ServeFn,
         supervisor: Option<ActorCell>,
     ) -> Arc<dyn Resident> {
         let ractor_actor = supervisor.map(|supervisor| {
@@ -109,6 +115,8 @@ impl<G: GenServer> ActorSlot<G> {
         Arc::new(Self {
             instance,
             shard,
+            serve,
+            is_durable: actor.hosting.is_durable,
             ractor_actor,
             turns: Turns::new(actor),
             direct_id: AtomicU64::new(0),
@@ -118,7 +126,7 @@ impl<G: GenServer> ActorSlot<G> {
     /// Continues a suspended handler in a task of its own.
     fn continue_in_task(
         self: Arc<Self>,
-        running: Running<G>,
+        running: Running,
         call: Option<HandlersCall>,
         caller: Option<DirectCaller>,
     ) {
@@ -136,7 +144,7 @@ impl<G: GenServer> ActorSlot<G> {
     }
 
     /// Waits for a handler to complete, and then runs the queue.
-    async fn end_of(self: Arc<Self>, running: Running<G>) {
+    async fn end_of(self: Arc<Self>, running: Running) {
         let (actor, served) = running.await;
         // None if the actor was ended meanwhile.
         if let Some(SuspendedHandler { caller, .. }) = self.turns.end_wait() {
@@ -170,7 +178,7 @@ impl<G: GenServer> ActorSlot<G> {
     #[inline]
     fn with_casts<T>(&self, ver: u64, casts: Vec<Cast>, report: impl FnOnce() -> T) -> T {
         let transport = &self.shard.this_node.transport;
-        if G::DURABLE && !casts.is_empty() && transport.conditions().has_stores {
+        if self.is_durable && !casts.is_empty() && transport.conditions().has_stores {
             let (_queued, reported) = (self.shard.load.queue(REQUEST_BYTES), report());
             let (key, version) = (self.instance.key.clone(), self.instance.version(ver));
             casts::spawn_durable(Arc::clone(&self.shard), key, version, casts);
@@ -243,7 +251,7 @@ impl<G: GenServer> ActorSlot<G> {
     /// Makes the actor idle, or ends it if it has crashed. Returns whether its queue must be run.
     /// The outcome of its call must already be in the shard's inbox: the shard counts versions in
     /// inbox order, and another task may take the actor at once.
-    fn release(&self, actor: ActiveActor<G>, health: ActorHealth) -> bool {
+    fn release(&self, actor: ActiveActor, health: ActorHealth) -> bool {
         if health == ActorHealth::FailedToStart {
             self.instance.set_failed_to_start();
         }
@@ -320,7 +328,7 @@ impl<G: GenServer> ActorSlot<G> {
     }
 }
 
-impl<G: GenServer> Resident for ActorSlot<G> {
+impl Resident for ActorSlot {
     fn instance(&self) -> &Arc<Instance> {
         &self.instance
     }

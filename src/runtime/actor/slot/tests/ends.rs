@@ -191,7 +191,7 @@ async fn a_timer_that_cannot_be_read_here_stays() {
         let mut actor = ActiveActor::new(hosting, snapshot(written), 1);
         let mut fire = async |now| {
             let request = requests::timer(now, now);
-            let served = actor.serve(&instance, &bench.shard.this_node, &request, &drop);
+            let served = actor.serve::<Sums>(&instance, &bench.shard.this_node, &request, &drop);
             match served.await.ran {
                 Ran::Done { data, .. } => data,
                 Ran::Unchanged { .. } | Ran::Unknown => unreachable!("it is no retry"),

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 
 use crate::call::{self, Operation, StubTransport};
 use crate::encoding;
-use crate::gen_server::{self, BoxError, Context, ReplyTo};
+use crate::gen_server::{self, BoxError, Context, GenServer, ReplyTo};
 use crate::net::until;
 use crate::protocol::blob::{Blob, Raw};
 use crate::protocol::shard::requests;
