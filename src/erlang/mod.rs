@@ -167,7 +167,7 @@ impl Erlang {
         let named = Named::Type(Arc::new(
             move |node: &Node, key: &str, id: Option<CallId>, kind, call| {
                 let mut actor = node.actor::<G>(key);
-                actor.kind = kind;
+                actor.raw.kind = kind;
                 let actor = match id {
                     Some(id) => actor.with_id(id),
                     None => actor,

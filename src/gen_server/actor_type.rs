@@ -64,8 +64,8 @@ impl<G: GenServer> Context<G> {
             Handler::new((self.key.clone(), before), G::DURABLE, waiting)
         });
         let mut actor = Server::new(self.transport(), key);
-        actor.handler = Some(Arc::clone(handler));
-        actor.mode = self.mode;
+        actor.raw.handler = Some(Arc::clone(handler));
+        actor.raw.mode = self.mode;
         actor.into()
     }
 

@@ -2,7 +2,6 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use futures_util::stream::{self, BoxStream};
@@ -18,12 +17,16 @@ use crate::protocol::engine::{Request, RequestKind};
 use crate::protocol::types::KeyRef;
 use crate::trace::Trace;
 
-use super::handle::{Server, decode_reply};
+use super::handle::Server;
+use super::raw_handle::{RawHandle, decode_reply};
 use super::{GenServer, ReplyTo, retry};
 
 /// After this many `Loop` errors for one answer, the deadlock counts as real, not as a chance
 /// collision.
 const LOOPS_MAX: u32 = 10;
+
+/// Builds the request of a follower for a call chain.
+type RequestBuilder = Box<dyn FnMut(&RawHandle, &[u64]) -> Result<Request, String> + Send>;
 
 impl<G: GenServer> Server<G> {
     /// A stream of answers to a call: one now, and a new one after each change of the actor,
@@ -62,58 +65,10 @@ impl<G: GenServer> Server<G> {
         &self,
         mut ask: impl FnMut(ReplyTo<T>) -> G::Call + Send + 'static,
     ) -> BoxStream<'static, Result<T, CallError>> {
-        self.follow_with(
-            move |actor, waiting| actor.encode(None, waiting, &ask(ReplyTo::NOBODY)),
+        self.raw.follow_with(
+            Box::new(move |actor, waiting| actor.encode(None, waiting, &ask(ReplyTo::NOBODY))),
             |reply| decode_reply(&reply),
         )
-    }
-
-    /// Like [`follow`](Self::follow), with the call and the replies serialized.
-    #[cfg(any(feature = "erlang", feature = "http-parts"))]
-    pub(crate) fn follow_encoded(
-        &self,
-        call: Vec<u8>,
-    ) -> BoxStream<'static, Result<Blob, CallError>> {
-        self.follow_with(
-            move |actor, waiting| actor.request_of(None, waiting, &call),
-            Ok,
-        )
-    }
-
-    /// `ask` builds the request for a call chain, and `decode` gets each serialized reply.
-    fn follow_with<T: Send + 'static>(
-        &self,
-        ask: impl FnMut(&Self, &[u64]) -> Result<Request, String> + Send + 'static,
-        decode: fn(Blob) -> Result<T, CallError>,
-    ) -> BoxStream<'static, Result<T, CallError>> {
-        let versions = match self.key().and_then(|key| self.transport.versions(key)) {
-            Ok(versions) => versions,
-            Err(CallError::Leaving) => return stream::empty().boxed(),
-            Err(error) => return stream::iter([Err(error)]).boxed(),
-        };
-        // The stream does its own retries.
-        let actor = self.for_reads().retry_for(Duration::ZERO);
-        let begin = (actor, ask, versions, Version::default());
-        let answers = stream::try_unfold(
-            begin,
-            move |(actor, mut ask, mut versions, before)| async move {
-                let Ok(seen) = later(&mut versions, before).await else {
-                    return Ok(None);
-                };
-                let needed = (before != Version::default()).then_some(seen);
-                let answer = match select(
-                    pin!(closed(&mut versions)),
-                    pin!(actor.read(&mut ask, needed)),
-                )
-                .await
-                {
-                    Either::Left(_) => return Ok(None),
-                    Either::Right((answer, _)) => decode(answer?)?,
-                };
-                Ok(Some((answer, (actor, ask, versions, seen))))
-            },
-        );
-        answers.boxed()
     }
 
     /// Waits until the actor has a later version than `since`, and stores that version in `since`.
@@ -143,21 +98,72 @@ impl<G: GenServer> Server<G> {
     /// # Errors
     /// The key is invalid, or this node is leaving. While the node cannot answer, this waits.
     pub async fn changed(&self, since: &mut Version) -> Result<(), CallError> {
-        let mut versions = self.transport.versions(self.key()?)?;
+        let mut versions = self.raw.transport.versions(self.raw.key()?)?;
         *since = later(&mut versions, *since).await?;
         Ok(())
     }
 
-    /// Reads the state for a follower: see [`shared_read`](Self::shared_read).
+    /// Reads the state for a follower: see [`shared_read`](RawHandle::shared_read).
     #[cfg(feature = "http-parts")]
     pub(crate) async fn shared_state(
         &self,
         needed: Option<Version>,
     ) -> Result<Option<G::State>, CallError> {
-        let request = (self.key()?, call::state());
+        let request = (self.raw.key()?, call::state());
         Self::decode_state(decode_reply(
-            &self.for_reads().shared_read(request, needed).await?,
+            &self.raw.for_reads().shared_read(request, needed).await?,
         )?)
+    }
+}
+
+impl RawHandle {
+    /// Like [`follow`](Server::follow), with the call and the replies serialized.
+    #[cfg(any(feature = "erlang", feature = "http-parts"))]
+    pub(crate) fn follow_encoded(
+        &self,
+        call: Vec<u8>,
+    ) -> BoxStream<'static, Result<Blob, CallError>> {
+        self.follow_with(
+            Box::new(move |actor, waiting| actor.request_of(None, waiting, &call)),
+            Ok,
+        )
+    }
+
+    /// Builds the stream of a follower. `decode` gets each serialized reply.
+    fn follow_with<T: Send + 'static>(
+        &self,
+        ask: RequestBuilder,
+        decode: fn(Blob) -> Result<T, CallError>,
+    ) -> BoxStream<'static, Result<T, CallError>> {
+        let versions = match self.key().and_then(|key| self.transport.versions(key)) {
+            Ok(versions) => versions,
+            Err(CallError::Leaving) => return stream::empty().boxed(),
+            Err(error) => return stream::iter([Err(error)]).boxed(),
+        };
+        // The stream does its own retries.
+        let mut actor = self.for_reads();
+        actor.retries = None;
+        let begin = (actor, ask, versions, Version::default());
+        let answers = stream::try_unfold(
+            begin,
+            move |(actor, mut ask, mut versions, before)| async move {
+                let Ok(seen) = later(&mut versions, before).await else {
+                    return Ok(None);
+                };
+                let needed = (before != Version::default()).then_some(seen);
+                let answer = match select(
+                    pin!(closed(&mut versions)),
+                    pin!(actor.read(&mut ask, needed)),
+                )
+                .await
+                {
+                    Either::Left(_) => return Ok(None),
+                    Either::Right((answer, _)) => decode(answer?)?,
+                };
+                Ok(Some((answer, (actor, ask, versions, seen))))
+            },
+        );
+        answers.boxed()
     }
 
     /// Makes one try of a read, together with the node's other followers. The reply includes the
@@ -196,7 +202,7 @@ impl<G: GenServer> Server<G> {
     /// Makes the read of a follower, and retries it with backoff after each temporary error.
     async fn read(
         &self,
-        mut ask: impl FnMut(&Self, &[u64]) -> Result<Request, String>,
+        ask: &mut RequestBuilder,
         needed: Option<Version>,
     ) -> Result<Blob, CallError> {
         let (mut pauses, mut loops) = (0_u32, 0);

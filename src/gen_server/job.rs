@@ -241,7 +241,7 @@ impl<G: GenServer> NamedJob<'_, G> {
 impl<G: GenServer> JobContext<G> {
     fn new(transport: &Arc<dyn CallTransport>, key: Key, job: &StoredJob) -> Self {
         let mut actor = Server::new(transport, key.name()).retry_for(RETRIES_MAX);
-        actor.attempt = Some(Arc::new(job.attempt_id()));
+        actor.raw.attempt = Some(Arc::new(job.attempt_id()));
         Self {
             actor,
             key,
@@ -290,7 +290,7 @@ impl<G: GenServer> JobContext<G> {
     /// A handle to another actor. Its calls are those of any client: they are not refused after a
     /// cancellation, and each attempt repeats them unless they have an [id](Server::with_id).
     pub fn actor<A: ActorType>(&self, key: &str) -> A::Client {
-        Server::new(&self.actor.transport, key).into()
+        Server::new(&self.actor.raw.transport, key).into()
     }
 
     /// The former name of [`actor`](Self::actor).
@@ -301,7 +301,7 @@ impl<G: GenServer> JobContext<G> {
 
     /// Sleeps, in virtual time in a [simulation](crate::testing::Simulation).
     pub async fn sleep(&self, time: Duration) {
-        self.actor.transport.sleep(time).await;
+        self.actor.raw.transport.sleep(time).await;
     }
 
     /// Awaits `future` for at most `limit`, which is virtual time in a simulation.
@@ -313,12 +313,12 @@ impl<G: GenServer> JobContext<G> {
         limit: Duration,
         future: F,
     ) -> Result<F::Output, TimedOut> {
-        within(&*self.actor.transport, limit, future).await
+        within(&*self.actor.raw.transport, limit, future).await
     }
 
     /// The current time, which is virtual in a simulation.
     pub fn now(&self) -> SystemTime {
-        clock::from_ms(self.actor.transport.now_ms())
+        clock::from_ms(self.actor.raw.transport.now_ms())
     }
 }
 

@@ -4,6 +4,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `handle.rs` | [`Server`](crate::Server), through which an actor is called |
+//! | `raw_handle.rs` | the type-erased part of a handle, which builds and sends requests |
 //! | `actor_type.rs` | the registration of an actor type, and the handle that it has |
 //! | `request.rs` | the request that a client's method returns, and the ways to deliver it |
 //! | `retry.rs` | the retries of a call, with backoff |
@@ -25,6 +26,7 @@ pub(crate) mod history;
 pub(crate) mod job;
 pub(crate) mod job_type;
 pub(crate) mod method_error;
+pub(crate) mod raw_handle;
 mod reply;
 pub(crate) mod request;
 mod retry;

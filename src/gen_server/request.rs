@@ -57,7 +57,7 @@ impl<G: GenServer> Server<G> {
             call,
             start: |actor, call| async move {
                 if !IS_READ {
-                    actor.check_may_write()?;
+                    actor.raw.check_may_write()?;
                 }
                 actor.call(|_| call).await
             },
@@ -113,7 +113,7 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
     /// # Errors
     /// As for [`Context::send`].
     pub fn send<S: GenServer>(self, cx: &Context<S>) -> Result<Sent<'_, S>, CallError> {
-        cx.send::<G>(&self.actor.name, self.call)
+        cx.send::<G>(&self.actor.raw.name, self.call)
     }
 
     /// Like [`send`](Self::send), and gives the sender the outcome. `on_result` builds the request
@@ -131,7 +131,7 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
         F: Future<Output = Result<T, CallError>>,
     {
         let on_result = S::own_call(on_result(SendResult::PLACEHOLDER), cx.key())?;
-        cx.send_with_result::<G, T>(&self.actor.name, |_| self.call, |_| on_result)
+        cx.send_with_result::<G, T>(&self.actor.raw.name, |_| self.call, |_| on_result)
     }
 
     /// A stream of replies: one now, and a new one after each change of the actor. See
@@ -160,7 +160,7 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
     /// # Errors
     /// The request is not for the actor with this key.
     pub fn into_call_for(self, key: &str) -> Result<G::Call, CallError> {
-        match self.actor.name == key {
+        match self.actor.raw.name == key {
             true => Ok(self.call),
             false => Err(CallError::Key(
                 "a timer, `or_else` or a result can only call its own actor; use `cx.me()`",

@@ -315,7 +315,7 @@ impl Node {
         if G::Actor::DURABLE {
             return actor.delete().await;
         }
-        actor.check_may_write()?;
+        actor.raw.check_may_write()?;
         self.ask(key_of::<G::Actor>(key)?, call::delete()).await
     }
 

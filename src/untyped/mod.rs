@@ -26,7 +26,8 @@ use crate::call::{self, Maintenance, NO_ANSWER};
 use crate::encoding;
 use crate::error::{CallError, Outcome};
 use crate::gen_server::GenServer;
-use crate::gen_server::handle::{Server, decode_reply};
+use crate::gen_server::handle::Server;
+use crate::gen_server::raw_handle::{RawHandle, decode_reply};
 use crate::lenient::mismatch::Mismatch;
 use crate::protocol::blob::Blob;
 use crate::protocol::dedup::Fingerprint;
@@ -111,9 +112,9 @@ pub const fn is_restricted<G: GenServer>() -> bool {
 
 /// A handle whose calls have this mode.
 pub fn with_mode<G: GenServer>(mut actor: Server<G>, mode: CallMode) -> Server<G> {
-    actor.mode = mode;
+    actor.raw.mode = mode;
     if mode.contains(CallMode::READ_ONLY) {
-        actor.kind = RequestKind::Read;
+        actor.raw.kind = RequestKind::Read;
     }
     actor
 }
@@ -132,23 +133,23 @@ fn encode<G: GenServer>(
     detects_reuse: bool,
 ) -> Result<Vec<u8>, Unanswered> {
     let is_client = by != Privilege::Operator;
-    actor.mode.set(CallMode::OF_CLIENT, is_client);
+    actor.raw.mode.set(CallMode::OF_CLIENT, is_client);
     let check = CallCheck {
         actor_type: G::NAME,
         decoder: CallDecoder::of::<G>(),
         explained: (is_client && is_restricted::<G>()).then_some(G::PUBLIC_CALLS.variants),
-        is_mixed: &|| actor.is_mixed(),
+        is_mixed: &|| actor.raw.is_mixed(),
     };
     let decoder = check.decoder;
-    let (call, mut fingerprint) = check.decode(call, detects_reuse && actor.has_id())?;
+    let (call, mut fingerprint) = check.decode(call, detects_reuse && actor.raw.has_id())?;
     if by == Privilege::Anonymous {
         fingerprint = Some(Fingerprint::new(rand::random(), rand::random()));
     }
     if let Some(fingerprint) = fingerprint {
-        actor.set_fingerprint(fingerprint);
+        actor.raw.set_fingerprint(fingerprint);
     }
     // An actor of release 0.2.18 would not check the arguments that this node does not know.
-    let bytes = match actor.can_send_modes() {
+    let bytes = match actor.raw.can_send_modes() {
         true => decoder.exact_bytes(call),
         false => call.serialized,
     };
@@ -248,7 +249,10 @@ pub async fn call<G: GenServer>(
 ) -> Result<Value, Unanswered> {
     let mut actor = actor.clone();
     let call = encode(&mut actor, UntypedCall::Value(call), by, false);
-    send(&actor, call).await?.read().map_err(Unanswered::Call)
+    send(&actor.raw, call)
+        .await?
+        .read()
+        .map_err(Unanswered::Call)
 }
 
 /// [Casts](Server::cast) a public call.
@@ -259,7 +263,7 @@ pub fn cast<G: GenServer>(mut actor: Server<G>, call: Value) -> Result<(), Unans
         Privilege::Client,
         true,
     )?;
-    actor.cast_encoded(&call).map_err(Unanswered::Call)
+    actor.raw.cast_encoded(&call).map_err(Unanswered::Call)
 }
 
 /// [Follows](Server::follow) a public read.
@@ -267,9 +271,9 @@ pub fn follow<G: GenServer>(
     mut actor: Server<G>,
     call: UntypedCall,
 ) -> Result<BoxStream<'static, Result<EncodedReply, CallError>>, Unanswered> {
-    actor.key().map_err(Unanswered::Call)?;
+    actor.raw.key().map_err(Unanswered::Call)?;
     let call = encode(&mut actor, call, Privilege::Client, false)?;
-    Ok(actor.follow_encoded(call).map_ok(EncodedReply).boxed())
+    Ok(actor.raw.follow_encoded(call).map_ok(EncodedReply).boxed())
 }
 
 /// Reads the state together with the node's other followers. It includes the `needed` version, or
@@ -284,7 +288,7 @@ pub async fn shared_state<G: GenServer>(
 
 /// A call that this node does not know may be the retry of one that has run through an upgraded
 /// node. Its outcome is then unknown here.
-async fn unless_executed<G: GenServer>(actor: &Server<G>, refusal: Unanswered) -> Unanswered {
+async fn unless_executed(actor: &RawHandle, refusal: Unanswered) -> Unanswered {
     if !actor.has_id() || !matches!(refusal, Unanswered::Call(CallError::NotHosted)) {
         return refusal;
     }
@@ -301,11 +305,11 @@ pub fn call_detecting_reuse<G: GenServer>(
     by: Privilege,
 ) -> impl Future<Output = (Result<EncodedReply, Unanswered>, bool)> {
     let call = encode(&mut actor, call, by, true);
-    async move { (send(&actor, call).await, actor.is_id_reused()) }
+    async move { (send(&actor.raw, call).await, actor.raw.is_id_reused()) }
 }
 
-async fn send<G: GenServer>(
-    actor: &Server<G>,
+async fn send(
+    actor: &RawHandle,
     call: Result<Vec<u8>, Unanswered>,
 ) -> Result<EncodedReply, Unanswered> {
     let call = match call {

@@ -70,11 +70,11 @@ impl<G: GenServer> Server<G> {
     #[doc(hidden)]
     pub fn events_as<E: DeserializeOwned>(&self, version: u32) -> Events<E> {
         let source = HistorySource {
-            transport: Arc::clone(&self.transport),
-            actor: Key::new(ActorKind::of(G::NAME), self.name.clone()),
-            is_durable: self.is_durable && G::ON_DISK,
-            timeout: self.call_timeout,
-            retries: self.retries.unwrap_or_default(),
+            transport: Arc::clone(&self.raw.transport),
+            actor: Key::new(ActorKind::of(G::NAME), self.raw.name.clone()),
+            is_durable: self.raw.is_durable && G::ON_DISK,
+            timeout: self.raw.call_timeout,
+            retries: self.raw.retries.unwrap_or_default(),
         };
         Events::unmigrated(source, version)
     }
