@@ -39,6 +39,7 @@ pub(crate) mod unreadable;
 mod upgrades;
 mod vitals;
 
+use std::any::Any;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::future::Future;
@@ -251,11 +252,30 @@ impl Node {
     pub async fn local<G: ActorType>(
         &self,
     ) -> Result<Vec<LocalServer<<G::Actor as GenServer>::State>>, CallError> {
+        let kind = ActorKind::of(G::Actor::NAME);
+        let found = self.read_listed(kind, |local| Box::new(read_local::<G::Actor>(local)));
+        *found
+            .await?
+            .downcast()
+            .expect("it is the result of `read_local`")
+    }
+
+    /// Gives `read` the local actors of a type, sorted by key. Its result is type-erased, since
+    /// a task and a sort are much code to compile for each actor type.
+    async fn read_listed(
+        &self,
+        kind: ActorKind,
+        read: fn(Vec<ListedActor>) -> Box<dyn Any + Send>,
+    ) -> Result<Box<dyn Any + Send>, CallError> {
         let _turn = self.shared.queries.listing_turn().await;
-        let local = self.list(ActorKind::of(G::Actor::NAME)).await?;
+        let mut local = self.list(kind).await?;
+        let sort_and_read = move || {
+            local.sort_unstable_by(|one, other| one.0.name().cmp(other.0.name()));
+            read(local)
+        };
         // There may be millions of actors: deserializing them would block a thread of the runtime.
-        match tokio::task::spawn_blocking(|| read_local::<G::Actor>(local)).await {
-            Ok(found) => found,
+        match tokio::task::spawn_blocking(sort_and_read).await {
+            Ok(found) => Ok(found),
             Err(error) => match error.try_into_panic() {
                 Ok(panic) => std::panic::resume_unwind(panic),
                 Err(_) => Err(CallError::Leaving),
@@ -500,7 +520,7 @@ fn key_of<G: GenServer>(name: &str) -> Result<KeyRef<'_>, CallError> {
     Ok(KeyRef::new(ActorKind::of(G::NAME), name))
 }
 
-/// Deserializes the actors that the shards have listed, and sorts them by key.
+/// Deserializes the actors that the shards have listed.
 fn read_local<G: GenServer>(
     local: Vec<ListedActor>,
 ) -> Result<Vec<LocalServer<G::State>>, CallError> {
@@ -523,6 +543,5 @@ fn read_local<G: GenServer>(
             version,
         });
     }
-    found.sort_by(|a, b| a.key.cmp(&b.key));
     Ok(found)
 }
