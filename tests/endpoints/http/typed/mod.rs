@@ -8,6 +8,7 @@ mod read_only;
 mod shares;
 mod statuses;
 mod streams;
+mod table;
 
 use std::collections::BTreeMap;
 use std::future::IntoFuture;
