@@ -4,21 +4,28 @@ mod access;
 mod document;
 mod methods;
 mod presence;
+mod queries;
 mod read_only;
+mod round_trips;
 mod shares;
 mod statuses;
 mod streams;
+mod strict;
 mod table;
+mod values;
 
 use std::collections::BTreeMap;
 use std::future::IntoFuture;
 use std::net::SocketAddr;
+use std::sync::Mutex;
 
 use axum::Router;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use statekeeper::config::Config;
 use statekeeper::http::{Access, Denial, Grant, HasInterface, Interface, PublicMethod, TypedApi};
+use statekeeper::testing::Cluster;
 use statekeeper::{BoxError, Context, Node, NodeBuilder, Refusal, Reply};
 use statekeeper_harness::http::{Request, Response};
 use statekeeper_harness::wait_for;
@@ -26,6 +33,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
 use super::{Account, problem, start_solo};
+use crate::actors::own_process::{Log, alone};
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 struct Wallet {
@@ -258,6 +266,62 @@ impl Site {
     }
 }
 
+/// Three nodes, each with a typed API that allows everything.
+struct ThreeSites {
+    addrs: [SocketAddr; 3],
+    cluster: Cluster,
+    runtime: Runtime,
+}
+
+impl ThreeSites {
+    /// `api` gets the number of its node.
+    fn start(builder: fn(Config) -> NodeBuilder, api: fn(usize) -> TypedApi) -> Self {
+        let runtime = Runtime::new().expect("a runtime");
+        let cluster = runtime.block_on(Cluster::start(3, builder));
+        let cluster = cluster.expect("a cluster");
+        let addrs = [0, 1, 2].map(|node| {
+            let service = api(node).allow_all().service(&cluster.node(node));
+            serve(&runtime, Router::new().nest_service("/actors", service))
+        });
+        Self {
+            addrs,
+            cluster,
+            runtime,
+        }
+    }
+
+    fn ask(&self, node: usize, line: &str) -> (u16, Value) {
+        let mut response = request(None, line)
+            .send(self.addrs[node])
+            .expect("a response");
+        (response.status, response.json().expect("a body"))
+    }
+
+    /// Kills a node, and waits until the others have taken over.
+    fn lose(&self, node: usize) {
+        self.runtime.block_on(self.cluster.kill(node));
+        self.runtime
+            .block_on(self.cluster.ready())
+            .expect("a failover");
+    }
+}
+
+/// Runs a test in a process of its own, and gives it the warnings and errors of that process.
+fn with_warnings(test: fn(&Log)) {
+    alone(async {
+        let log = Log::default();
+        let subscriber = tracing_subscriber::fmt().with_writer(Mutex::new(log.clone()));
+        subscriber
+            .with_max_level(tracing::Level::WARN)
+            .with_ansi(false)
+            .init();
+        // A site has a runtime of its own.
+        std::thread::spawn(move || test(&log))
+            .join()
+            .expect("it passes");
+    });
+}
+
 fn serve(runtime: &Runtime, router: Router) -> SocketAddr {
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"));
     let listener = listener.expect("a port");
@@ -285,11 +349,17 @@ fn open(site: &Site, request: Request) -> Response {
 
 /// The name and the data of the next named event of a stream.
 fn next_event(stream: &mut Response) -> (String, Value) {
+    let (name, data) = next_event_text(stream);
+    (name, serde_json::from_str(&data).expect("JSON"))
+}
+
+/// Like [`next_event`], with the data as it was sent.
+fn next_event_text(stream: &mut Response) -> (String, String) {
     wait_for("the stream has an event", || {
         let frame = stream.piece().expect("a frame");
         assert!(!frame.is_empty(), "the stream has ended");
         let field = |name| frame.lines().find_map(|line| line.strip_prefix(name));
-        let data = serde_json::from_str(field("data: ")?).expect("JSON");
+        let data = field("data: ")?.to_owned();
         Some((field("event: ")?.to_owned(), data))
     })
 }

@@ -1,0 +1,226 @@
+//! A query is read as forms and common clients write it, or refused with its cause.
+
+use serde_json::json;
+
+use super::*;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Shop;
+
+#[derive(Serialize, Deserialize)]
+struct Paging {
+    #[serde(alias = "size")]
+    limit: u32,
+    name: Option<String>,
+    reverse: Option<bool>,
+    #[serde(skip_serializing)]
+    cursor: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum IdOrName {
+    Id(u64),
+    Name(String),
+}
+
+/// Each method replies with the arguments that it has got, without the absent ones.
+#[statekeeper::actor(name = "shop")]
+impl Shop {
+    #[public]
+    fn search(
+        &self,
+        max_price: Option<u32>,
+        text: Option<String>,
+        used: Option<bool>,
+        tags: Option<Vec<String>>,
+        sizes: Option<Vec<u8>>,
+        filter: Option<BTreeMap<String, u8>>,
+    ) -> Value {
+        without_nulls(json!({
+            "max_price": max_price, "text": text, "used": used,
+            "tags": tags, "sizes": sizes, "filter": filter,
+        }))
+    }
+
+    #[public]
+    fn order(&self, text: String, count: u8, #[serde(default)] discount: u8) -> Value {
+        json!({ "text": text, "count": count, "discount": discount })
+    }
+
+    #[public]
+    fn page(&self, #[serde(flatten)] paging: Paging) -> Value {
+        let mut arguments = json!(paging);
+        arguments["cursor"] = json!(paging.cursor);
+        without_nulls(arguments)
+    }
+
+    #[public]
+    fn list(&self, #[serde(flatten)] paging: Option<Paging>) -> Value {
+        paging.map_or(json!({}), |paging| self.page(paging))
+    }
+
+    #[public]
+    fn find(&self, item: IdOrName) -> Value {
+        json!({ "item": item })
+    }
+}
+
+fn without_nulls(mut object: Value) -> Value {
+    let fields = object.as_object_mut().expect("an object");
+    fields.retain(|_, value| !value.is_null());
+    object
+}
+
+fn start() -> Site {
+    let api = TypedApi::new("/actors").expose::<Shop>().allow_all();
+    Site::with(
+        Node::builder("solo").register(Shop::actor()),
+        api,
+        |_, router| router,
+    )
+}
+
+/// Checks that each query gives its method these arguments, as a `POST` of them does.
+#[track_caller]
+fn assert_read_as(cases: &[(&str, &str)]) {
+    let site = start();
+    for (target, body) in cases {
+        let (method, _) = target.split_once('?').expect("a query");
+        let arguments: Value = body.parse().expect("JSON");
+        let get = format!("GET /shop/a/{target}");
+        for line in [&format!("POST /shop/a/{method} {body}"), &get] {
+            assert_eq!(site.ask(line), (200, arguments.clone()), "{line}");
+        }
+        let mut stream = open(&site, request(None, &get));
+        assert_eq!(
+            next_event(&mut stream),
+            ("reply".into(), arguments),
+            "{get}"
+        );
+    }
+}
+
+/// Checks that each request is refused, and that the reason names this argument.
+#[track_caller]
+fn assert_refused(cases: &[(&str, &str)]) {
+    let site = start();
+    for (line, argument) in cases {
+        let answer = site.ask(line);
+        assert_eq!(answer.0, 422, "{line}: {}", answer.1);
+        let detail = problem(answer, (422, "bad_call", "not_done"));
+        assert!(detail.contains(argument), "{line}: {detail}");
+        assert_eq!(open(&site, request(None, line)).status, 422, "{line}");
+    }
+}
+
+#[test]
+fn an_empty_parameter_is_absent_unless_it_is_a_string() {
+    assert_read_as(&[
+        ("search?max_price=&used=", "{}"),
+        ("search?max_price=&text=", r#"{"text":""}"#),
+        (
+            "order?text=&count=1&discount=",
+            r#"{"text":"","count":1,"discount":0}"#,
+        ),
+    ]);
+    assert_refused(&[("GET /shop/a/order?text=a&count=", "count")]);
+}
+
+#[test]
+fn a_boolean_has_the_spellings_of_forms_and_a_string_keeps_its_own() {
+    assert_read_as(&[
+        ("search?used=on&text=on", r#"{"used":true,"text":"on"}"#),
+        ("search?used=1&text=01", r#"{"used":true,"text":"01"}"#),
+        (
+            "search?used=true&text=null",
+            r#"{"used":true,"text":"null"}"#,
+        ),
+        (
+            "search?used=off&text=a+%22",
+            r#"{"used":false,"text":"a \""}"#,
+        ),
+        ("search?used=0", r#"{"used":false}"#),
+    ]);
+    assert_refused(&[
+        ("GET /shop/a/search?used=2", "used"),
+        (r#"POST /shop/a/search {"used":"on"}"#, "used"),
+    ]);
+}
+
+#[test]
+fn a_list_is_read_as_common_clients_write_it() {
+    let both = r#"{"tags":["b","a"]}"#;
+    assert_read_as(&[
+        ("search?tags=a", r#"{"tags":["a"]}"#),
+        ("search?tags[]=a", r#"{"tags":["a"]}"#),
+        ("search?tags[0]=a", r#"{"tags":["a"]}"#),
+        ("search?tags=b&tags=a", both),
+        ("search?tags[]=b&tags[]=a", both),
+        ("search?tags%5B%5D=b&tags%5B%5D=a", both),
+        ("search?tags[0]=b&tags[1]=a", both),
+        (
+            "search?sizes=2&tags=1&sizes=2",
+            r#"{"sizes":[2,2],"tags":["1"]}"#,
+        ),
+    ]);
+}
+
+#[test]
+fn flattened_and_untagged_arguments_are_those_of_a_post() {
+    assert_read_as(&[
+        ("page?limit=10", r#"{"limit":10}"#),
+        ("page?name=10&limit=10", r#"{"name":"10","limit":10}"#),
+        ("page?limit=1&reverse=true", r#"{"limit":1,"reverse":true}"#),
+        ("list?", "{}"),
+        ("list?limit=10", r#"{"limit":10}"#),
+        ("list?name=10&limit=10", r#"{"name":"10","limit":10}"#),
+        ("find?item=10", r#"{"item":10}"#),
+        ("find?item=tea", r#"{"item":"tea"}"#),
+    ]);
+}
+
+#[test]
+fn a_known_argument_in_another_form_or_spelling_is_refused() {
+    assert_refused(&[
+        ("GET /shop/a/search?max_price=1&max_price=2", "max_price"),
+        ("GET /shop/a/search?text=a&text=b", "text"),
+        ("GET /shop/a/search?filter[x]=1", "filter"),
+        ("GET /shop/a/search?filter.x=1", "filter"),
+        ("GET /shop/a/search?maxPrice=1", "max_price"),
+        ("GET /shop/a/search?max-price=1", "max_price"),
+        ("GET /shop/a/search?MAX_PRICE=1", "max_price"),
+    ]);
+}
+
+#[test]
+fn an_unknown_parameter_is_ignored() {
+    assert_read_as(&[
+        ("search?utm_source=a&max_price=1", r#"{"max_price":1}"#),
+        ("search?_=1&_=2&other[x]=1&more.x=", "{}"),
+        ("page?limit=1&_=2", r#"{"limit":1}"#),
+    ]);
+}
+
+#[test]
+fn a_post_is_refused_if_only_its_query_has_an_argument() {
+    assert_refused(&[("POST /shop/a/search?max_price=1 {}", "max_price")]);
+    let site = start();
+    for target in ["a/search?max_price=1", "a/search?_=2", "-/search?key=a"] {
+        let answer = site.ask(&format!(r#"POST /shop/{target} {{"max_price":1}}"#));
+        assert_eq!(answer, (200, json!({ "max_price": 1 })), "{target}");
+    }
+}
+
+#[test]
+fn another_spelling_in_a_body_is_ignored_with_a_warning() {
+    with_warnings(|log| {
+        let site = start();
+        for name in ["colour", "maxPrice"] {
+            let answer = site.ask(&format!(r#"POST /shop/a/search {{"{name}":1}}"#));
+            assert_eq!(answer, (200, json!({})));
+        }
+        assert_eq!(log.lines_with("colour"), [""; 0]);
+        assert_eq!(log.lines_with("max_price").len(), 1);
+    });
+}
