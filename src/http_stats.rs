@@ -219,6 +219,11 @@ pub fn log_reload(what: &str, result: Result<(), &str>) {
     }
 }
 
+/// Logs that two operations or two types of an OpenAPI document have the same name.
+pub fn log_name_clash(clash: &str) {
+    warn!(target: TARGET, "names clash in the OpenAPI document: {clash}");
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,9 +1,11 @@
 //! Generates the OpenAPI 3.1 document of a typed API.
 
+use std::collections::BTreeSet;
+
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use schemars::SchemaGenerator;
-use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
+use statekeeper::http_stats::log_name_clash;
 
 use super::super::actors::{KeyPage, PAGE_MAX};
 use super::super::events::EVENTS_MAX;
@@ -11,11 +13,8 @@ use super::super::idempotency::ID_MAX;
 use super::super::problem::Details;
 use super::interface::ErasedMethod;
 use super::path::TypeTable;
-use super::schemas::SchemaFn;
+use super::schemas::{Components, SchemaFn, has_same_fields, referenced_name};
 use super::types::{BUILT_IN, TypeRoutes};
-
-/// Where the named schemas are in the document.
-const SCHEMAS: &str = "/components/schemas";
 
 /// The characters that a path segment has as `%XX`.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
@@ -30,8 +29,8 @@ pub(super) type Amendment = Box<dyn Fn(&mut Value) + Send + Sync>;
 
 /// The document of these types, which are nested at `mount`.
 pub(super) fn document(mount: &str, types: &TypeTable) -> Value {
-    let settings = SchemaSettings::draft2020_12().with(|it| it.definitions_path = SCHEMAS.into());
-    let (mut schemas, mut paths) = (settings.into_generator(), json!({}));
+    let mut schemas = Components::new();
+    let mut paths = json!({});
     for (kind, routes) in types {
         let mut writer = PathWriter {
             schemas: &mut schemas,
@@ -42,6 +41,12 @@ pub(super) fn document(mount: &str, types: &TypeTable) -> Value {
         routes.methods().for_each(|method| writer.method(method));
         writer.built_in(routes);
     }
+    number_repeated_ids(&mut paths);
+    for (name, numbered) in schemas.clashes() {
+        log_name_clash(&format!(
+            "several types have the schema name `{name}`, so one is called `{numbered}`; give each its own with #[schemars(rename = \"..\")]"
+        ));
+    }
     let tags = types.iter().map(
         |(kind, routes)| json!({ "name": kind, "description": unindented(routes.interface.about) }),
     );
@@ -50,40 +55,38 @@ pub(super) fn document(mount: &str, types: &TypeTable) -> Value {
         "info": { "title": "Actors", "version": "1" },
         "tags": Value::from_iter(tags),
         "paths": paths,
-        "components": { "schemas": with_named_variants(schemas.take_definitions(true)) },
+        "components": { "schemas": schemas.into_named() },
     })
 }
 
-/// Gives each variant with fields a schema of its own, such as `ChangeAdded`. Otherwise generators
-/// number their classes, and some fail.
-fn with_named_variants(mut named: Map<String, Value>) -> Map<String, Value> {
-    for (name, mut schema) in named.clone() {
-        let variants = schema.get_mut("oneOf").and_then(Value::as_array_mut);
-        for variant in variants.into_iter().flatten() {
-            // The name is the value of the tag, or else the only field.
-            let mut fields = variant["properties"].as_object().into_iter().flatten();
-            let tag = fields.find_map(|(_, field)| field["const"].as_str());
-            let Some(tag) = tag.or(variant["required"][0].as_str()) else {
-                continue;
-            };
-            let mut own = name.clone();
-            for word in tag.split(|c: char| !c.is_ascii_alphanumeric()) {
-                let (first, others) = word.split_at(word.len().min(1));
-                own.extend([&first.to_uppercase(), others]);
-            }
-            if !named.contains_key(&own) {
-                let reference = json!({ "$ref": format!("#{SCHEMAS}/{own}") });
-                named.insert(own, std::mem::replace(variant, reference));
+/// Makes the operation ids unique: `order.item_count` and `order_item.count` would share one. A
+/// numbered id never takes the id of another operation.
+fn number_repeated_ids(paths: &mut Value) {
+    let mut ids = Vec::new();
+    for (path, item) in paths.as_object_mut().into_iter().flatten() {
+        for (_, operation) in item.as_object_mut().into_iter().flatten() {
+            if let Value::String(id) = &mut operation["operationId"] {
+                ids.push((path, id));
             }
         }
-        named.insert(name, schema);
     }
-    named
+    let mut taken = BTreeSet::new();
+    ids.retain(|(_, id)| !taken.insert(id.to_string()));
+    for (path, id) in ids {
+        let mut number = 2;
+        while !taken.insert(format!("{id}_{number}")) {
+            number += 1;
+        }
+        log_name_clash(&format!(
+            "several operations have the id `{id}`, so that of {path} is `{id}_{number}`; rename a method to avoid that"
+        ));
+        *id = format!("{id}_{number}");
+    }
 }
 
 /// Writes the operations of one actor type.
 struct PathWriter<'a> {
-    schemas: &'a mut SchemaGenerator,
+    schemas: &'a mut Components,
     paths: &'a mut Value,
     kind: &'a str,
     /// The path of the type.
@@ -111,7 +114,7 @@ impl PathWriter<'_> {
             "description": "Another call had this Idempotency-Key. This call was not executed, and the response is that of the other one.",
             "schema": { "type": "boolean" },
         });
-        let body = json!({ "application/json": { "schema": (schemas.body)(self.schemas) } });
+        let body = json!({ "application/json": { "schema": self.body(method) } });
         let post = self.add(
             ("post", &path),
             (&id, method.about),
@@ -234,14 +237,38 @@ impl PathWriter<'_> {
         operation
     }
 
+    /// The arguments as a body. `schemars` takes two types of one module for the same if they are
+    /// renamed alike, as the arguments of `Order::item_count` and `OrderItem::count` are.
+    fn body(&mut self, method: &ErasedMethod) -> Value {
+        let body = self.schemas.request(method.schemas.body);
+        let inline = self.schemas.request(method.schemas.arguments);
+        if let Some(name) = referenced_name(&body)
+            && let Some(named) = self.schemas.of_requests().get(&name)
+            && !has_same_fields(named, &inline)
+        {
+            log_name_clash(&format!(
+                "several types have the schema name `{name}`, so the arguments of `{}.{}` have none; rename a method to avoid that",
+                self.kind, method.name
+            ));
+            return inline;
+        }
+        body
+    }
+
     /// The arguments as the parameters of a query. None if a required one cannot be written there.
     fn query(&mut self, arguments: SchemaFn) -> Option<Vec<Value>> {
-        let arguments = arguments(self.schemas).to_value();
+        let arguments = self.schemas.request(arguments);
         let mut parameters = Vec::new();
         for (name, schema) in arguments["properties"].as_object().into_iter().flatten() {
             let mut required = arguments["required"].as_array().into_iter().flatten();
             let is_required = required.any(|it| it == name);
-            if is_scalar(schema, self.schemas.definitions(), NESTING_MAX) {
+            // A query cannot tell an empty list from an absent one, so a list must be optional.
+            let element = schema.get("items").filter(|_| !is_required);
+            if is_scalar(
+                element.unwrap_or(schema),
+                self.schemas.of_requests(),
+                NESTING_MAX,
+            ) {
                 let about = schema["description"].as_str().unwrap_or_default();
                 let mut parameter = parameter("query", name, about, schema.clone());
                 parameter["required"] = is_required.into();
@@ -254,12 +281,13 @@ impl PathWriter<'_> {
     }
 
     fn json(&mut self, about: &str, schema: SchemaFn) -> Value {
-        let content = json!({ "application/json": { "schema": schema(self.schemas) } });
+        let content = json!({ "application/json": { "schema": self.schemas.response(schema) } });
         json!({ "description": about, "content": content })
     }
 
     fn problem(&mut self, about: &str, schema: SchemaFn) -> Value {
-        let content = json!({ "application/problem+json": { "schema": schema(self.schemas) } });
+        let content =
+            json!({ "application/problem+json": { "schema": self.schemas.response(schema) } });
         json!({ "description": about, "content": content })
     }
 }
@@ -279,9 +307,8 @@ fn idempotency_key() -> Value {
 fn is_scalar(schema: &Value, named: &Map<String, Value>, depth: usize) -> bool {
     let is_inner = |inner: &Value| depth > 0 && is_scalar(inner, named, depth - 1);
     let is_plain = |kind: &Value| kind != "array" && kind != "object";
-    if let Some(reference) = schema["$ref"].as_str() {
-        let name = reference.rsplit('/').next().unwrap_or_default();
-        return named.get(name).is_some_and(is_inner);
+    if let Some(name) = referenced_name(schema) {
+        return named.get(&name).is_some_and(is_inner);
     }
     match (
         schema["oneOf"].as_array().or(schema["anyOf"].as_array()),
