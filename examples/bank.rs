@@ -59,7 +59,7 @@ impl Account {
         Ok(Self(terms.bonus))
     }
 
-    #[public]
+    #[public(backend)]
     fn deposit(&mut self, amount: u64) -> u64 {
         self.0 = self.0.checked_add(amount).expect("no account is that rich");
         self.0

@@ -21,6 +21,7 @@ use crate::notebook::Notebook;
 
 fn api() -> TypedApi {
     TypedApi::new("/actors")
+        .strict()
         .expose::<Notebook>()
         .expose_state::<Notebook>()
         .expose_events::<Notebook>()

@@ -24,7 +24,7 @@ impl statekeeper::Refusal for Gone {}
 /// Getting, counting and listing sessions needs no method: the HTTP API does that for every type.
 #[statekeeper::actor(name = "session")]
 impl Session {
-    #[public]
+    #[public(backend)]
     fn set(&mut self, cx: &Context<Self>, data: Value, ttl_ms: u32) -> Result<(), BoxError> {
         (self.data, self.ttl_ms) = (data, Some(ttl_ms));
         let ttl = Duration::from_millis(ttl_ms.into());
@@ -32,7 +32,7 @@ impl Session {
     }
 
     /// Resets the time to live, and replies with the data.
-    #[public]
+    #[public(backend)]
     fn touch(&mut self, cx: &Context<Self>) -> Reply<&Value, Gone> {
         // A timer may fire a moment late, and a touch must not revive the session in that moment.
         let ttl_ms = self.ttl_ms.filter(|_| !cx.timer("end").is_due());
@@ -42,7 +42,7 @@ impl Session {
     }
 
     /// Deletes the session, and replies whether it was set.
-    #[public]
+    #[public(backend)]
     fn end(&mut self, cx: &Context<Self>) -> bool {
         cx.delete();
         self.ttl_ms.is_some()
