@@ -38,6 +38,7 @@ pages! {
     testing,
     examples,
     typed_api,
+    typed_values,
     routes,
     http,
     erlang,

@@ -83,6 +83,9 @@ const LIMITS: &str = "
 | Keys in a page | http/actors.rs | PAGE_MAX |
 | Keys in a request | http/actors.rs | PLACES_MAX |
 | Length of an Idempotency-Key | http/idempotency.rs | ID_MAX |
+| Probes for | untyped/names.rs | PROBES_MAX |
+| Bytes that those probes | untyped/names.rs | PROBED_BYTES_MAX |
+| Tries to read a query | untyped/query.rs | TRIES_MAX |
 | Time for an authorization | http/typed/respond.rs | AUTHORIZATION_MAX |
 | Duration of a stream | http/typed/access.rs | STREAM_TIME |
 | Length of a token | http/token.rs | CHARS_MIN |
