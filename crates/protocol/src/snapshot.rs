@@ -69,7 +69,8 @@ pub struct StoredTimer {
     /// The due time, as Unix time in milliseconds. This must be the first field, for [`due`].
     pub due: u64,
     /// The requested delay in milliseconds, or `u64::MAX` if a point in time was requested. This
-    /// must be the second field, for [`timer`].
+    /// must be the second field, for [`timer`]. A periodic timer also tells by it which ticks were
+    /// handled: see `shard/ticks.rs`.
     pub after: u64,
     /// The call, as the layer above serializes it.
     pub call: Blob,

@@ -5,7 +5,8 @@
 //!   entries:  old replies, up to 6 KiB │ the latest 32 of each sort
 //! ```
 //! An old reply decides nothing about execution. Its ids are recorded as evicted, and only a
-//! request that must not be executed searches the old replies. So a new request scans none of them.
+//! request that must not be executed searches the old replies. So an actor scans none of them for a
+//! new request.
 //!
 //! The invariant: the id of each old reply is among the old ids, in the same order. The reply is
 //! dropped when its id expires, so it never answers a later use of that id.

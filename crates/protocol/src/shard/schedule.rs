@@ -213,7 +213,8 @@ impl Schedule {
                     .iter()
                     .chain(&self.0)
                     .find(|other| other.name == timer.name),
-                is_firing,
+                // Two timers of one phase that set each other would otherwise never leave one tick.
+                is_firing: is_firing || firing.is_some() && timer.due < made,
                 is_cancelled: cancelled.contains(&timer.name),
                 now,
                 planted,
@@ -375,6 +376,14 @@ mod tests {
         assert_eq!(next(set("a", 100, 100), None), 0);
         assert_eq!(next(set("a", 0, 0), Some(TimerOutcome::Handled)), 100);
         assert_eq!(next(set("b", 0, 0), Some(TimerOutcome::Handled)), 0);
+    }
+
+    #[test]
+    fn a_timer_that_takes_over_from_another_does_not_repeat_its_tick() {
+        let changes = vec![TimerChange::Cancel("b".into()), every_from(0, 100)];
+        let before = schedule([set("b", 100, 100)], 0);
+        let after = before.after(Some(TimerOutcome::Handled), changes, 105, Planted::NONE);
+        assert_eq!(dues(&after.expect("they are few")), [("a", 200)]);
     }
 
     #[test]

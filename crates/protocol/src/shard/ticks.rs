@@ -1,6 +1,8 @@
 //! Computes the due time of one timer, above all the next tick of a periodic one that is set again.
 //!
-//! Rule: **Ticks** (casts, timers, sends and jobs). Invariant: T1.
+//! Rule: **Ticks** (casts, timers, sends and jobs).
+//!
+//! Invariant: T1.
 //!
 //! A program sets its periodic timers at each start. Such a call can overtake a due tick, and a
 //! tick can overtake the call, whose time is then older than the tick.
@@ -11,7 +13,7 @@
 //! - *No tick repeats.* The wait of a timer began at its time minus its requested delay. A firing
 //!   leaves one period as that delay, so no handled tick is later than the start of the wait. The
 //!   replacing timer is later than that start, and its own wait starts no earlier. By induction,
-//!   the handled ticks of one name ascend.
+//!   the handled ticks of one name ascend, until `every` restarts the timer.
 //!
 //! Only the owner applies the rule, and the stored fields keep their meaning for every release.
 //! This file touches no other state. All times are Unix time in milliseconds.
@@ -27,7 +29,7 @@ const CLOCK_SKEW_MAX_MS: u64 = 60_000;
 pub(super) struct TimerReplacement<'a> {
     /// The timer of that name. If the handler runs for one of its ticks, it has the next one.
     pub(super) previous: Option<&'a StoredTimer>,
-    /// Whether the handler runs for the timer of that name.
+    /// Whether the time of the call counts as a handled tick.
     pub(super) is_firing: bool,
     /// Whether the handler has cancelled that name first.
     pub(super) is_cancelled: bool,
