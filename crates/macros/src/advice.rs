@@ -49,6 +49,8 @@ fn tried_setter(body: TokenStream, context: &Ident) -> Option<TokenTree> {
     for (at, token) in tokens.iter().enumerate() {
         match words[at..] {
             [";", ..] => is_skipping = false,
+            // The name may now be something else than the context.
+            ["let" | "mut" | "for" | ".", name, ..] if context == name => return None,
             ["|" | "async" | "fn" | "macro_rules" | "#", ..] | ["!", "()", ..] => {
                 is_skipping = true
             }
