@@ -49,7 +49,7 @@ impl Live {
             encoded,
             waiting,
             caller,
-            mode,
+            mut mode,
             now_ms,
             delivery,
             job_end,
@@ -111,7 +111,7 @@ impl Live {
         // The changes of `init` are allowed, so a read-only handler is compared with their result.
         cx.mode = mode.inherited();
         let is_read_only = mode.contains(CallMode::READ_ONLY);
-        let counts_before = is_read_only.then(|| cx.change_counts());
+        let counts_before = (!cx.mode.is_empty()).then(|| cx.change_counts());
         let initial = match is_read_only && backup.state().is_none() {
             true => Some(
                 value
@@ -133,7 +133,11 @@ impl Live {
         if counts_before.is_some_and(|before| before != cx.change_counts())
             && !call::is_refusal(&reply)
         {
-            return Err(CallFailure::Failed(READ_ONLY_REFUSAL.to_owned()));
+            if is_read_only {
+                return Err(CallFailure::Failed(READ_ONLY_REFUSAL.to_owned()));
+            }
+            // A handler with effects is no read, even if it has left the state unchanged.
+            mode.remove(CallMode::NO_CREATE);
         }
         *transport = cx.take_transport();
         let output = HandlerOutput {

@@ -179,7 +179,9 @@ impl<G: GenServer> AnyHandlers for G {
 
     fn read_state(&self, backup: &Blob) -> Result<DecodedState, String> {
         let value = Box::new(states::<G>().read(backup)?);
-        let written = encoding::write_state(G::VERSION, &*value)?;
+        // The advice at the end keeps this from counting as a call that is too large.
+        let written = encoding::write_state(G::VERSION, &*value)
+            .map_err(|reason| reason + "; fix its type or its migration")?;
         let written = (written != *backup).then(|| Box::new(written));
         Ok(DecodedState { value, written })
     }
