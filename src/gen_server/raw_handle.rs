@@ -393,8 +393,8 @@ pub(crate) fn decode_reply<T: DeserializeOwned>(outcome: &[u8]) -> Result<T, Cal
 /// The functions that `untyped` uses to retry a call, and to notice a reused id.
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
 impl RawHandle {
-    /// Like [`call`](crate::Server::call), with the call and the reply serialized. A call whose reply is
-    /// lost with a node is sent up to `resends` more times.
+    /// Like [`call`](crate::Server::call), with the call and the reply serialized. A call whose
+    /// reply is lost with a node is sent up to `resends` more times.
     pub(crate) async fn call_encoded(
         &self,
         call: Vec<u8>,

@@ -290,7 +290,7 @@ impl<'a> SeqReader<'a> {
         let value = value.map_err(|error| if self.lacks_field { too_few() } else { error })?;
         match self.left.len() {
             0 => Ok(value),
-            _ => Err(too_many()),
+            _ => Err(too_many(self.pass)),
         }
     }
 
@@ -306,7 +306,9 @@ fn too_few() -> Mismatch {
     Mismatch::custom("an array has too few values")
 }
 
-fn too_many() -> Mismatch {
+/// The record lacks the surplus, so the actor would not get this error.
+fn too_many(pass: &Pass) -> Mismatch {
+    pass.abandon_record();
     Mismatch::custom("an array has too many values")
 }
 
@@ -353,7 +355,7 @@ impl<'de> Deserializer<'de> for &mut SeqReader<'de> {
                 self.count += 1;
             }
             // Reject a surplus value, or the client would think that it had been used.
-            None if !self.take()?.0.is_nil() => return Err(too_many()),
+            None if !self.take()?.0.is_nil() => return Err(too_many(self.pass)),
             None => {}
         }
         self.pass.record(());
@@ -439,10 +441,12 @@ impl<'de> EnumAccess<'de> for LooseVariant<'de> {
     type Variant = Self;
 
     fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), Mismatch> {
-        Ok((
-            seed.deserialize(BorrowedStrDeserializer::new(self.0))?,
-            self,
-        ))
+        let variant = seed.deserialize(BorrowedStrDeserializer::new(self.0));
+        // The type may go on after the error.
+        if variant.is_err() {
+            self.2.record(self.0);
+        }
+        Ok((variant?, self))
     }
 }
 
@@ -454,7 +458,7 @@ impl<'de> VariantAccess<'de> for LooseVariant<'de> {
         match self.1 {
             VariantContent::SeqReader([]) | VariantContent::Value(Value::Nil) => Ok(()),
             VariantContent::Value(Value::Array(items)) if items.is_empty() => Ok(()),
-            _ => Err(too_many()),
+            _ => Err(too_many(self.2)),
         }
     }
 
@@ -465,7 +469,7 @@ impl<'de> VariantAccess<'de> for LooseVariant<'de> {
                 seed.deserialize(Loose(only, self.2))
             }
             VariantContent::SeqReader([]) => seed.deserialize(Loose(&Value::Nil, self.2)),
-            VariantContent::SeqReader(_) => Err(too_many()),
+            VariantContent::SeqReader(_) => Err(too_many(self.2)),
         }
     }
 

@@ -1,7 +1,8 @@
 //! Says where and why a value does not fit its Rust type, in the words of JSON.
 //!
-//! serde hides some mismatches: those of an `untagged` enum's variants, and of a flattened `Option`.
-//! It still builds them through this file, so [`digest`] and [`rejected_strings`] see them.
+//! serde hides some mismatches: those of an `untagged` enum's variants, and of a flattened
+//! `Option`. It still builds them through this file, so [`digest`] and [`rejected_strings`] see
+//! them.
 
 use std::cell::{Cell, RefCell};
 use std::fmt::{self, Display};

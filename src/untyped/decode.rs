@@ -10,6 +10,9 @@ use crate::gen_server::GenServer;
 use crate::lenient::{self, mismatch::Mismatch};
 use crate::{encoding, round_trip};
 
+/// See [`DecodedCall::serialized_value`].
+const DEFAULTS_BYTES_MAX: usize = 64 * 1024;
+
 /// The call type of an actor type, type-erased.
 #[derive(Clone, Copy)]
 pub(super) struct CallDecoder {
@@ -57,9 +60,12 @@ impl DecodedCall {
         self.serialized.as_ref() == Ok(&self.as_sent)
     }
 
-    /// The serialization of the typed call, as an untyped value.
+    /// The serialization of the typed call, as an untyped value. None if its defaults make it much
+    /// larger than the client's call, for which alone memory is reserved.
     pub(super) fn serialized_value(&self) -> Option<Value> {
-        encoding::read(self.serialized.as_ref().ok()?).ok()
+        let serialized = self.serialized.as_ref().ok()?;
+        let is_small = serialized.len() <= self.as_sent.len() + DEFAULTS_BYTES_MAX;
+        is_small.then(|| encoding::read(serialized).ok())?
     }
 }
 

@@ -49,14 +49,23 @@ impl MethodRequest {
             return Ok(call);
         }
         let sent = encoding::read(&call.as_sent).unwrap_or(Value::Nil);
-        let unmatched = names::unmatched(&sent, &call.serialized_value().unwrap_or(Value::Nil));
+        let mut unmatched = names::unmatched(&sent, &call.serialized_value().unwrap_or(Value::Nil));
         let only_in_query = has_unread_query.then(|| self.only_in_query(&sent));
         let mut probe = NameProbe::new(decoder, sent, call.as_sent.len());
+        // Probes are too costly for each request if they can only lead to a warning.
+        static FULL_CHECKS: LazyLock<Throttle> = LazyLock::new(Throttle::default);
+        if has_body && !self.is_strict && !unmatched.is_empty() && FULL_CHECKS.pass().is_none() {
+            unmatched.retain(|name| name.meant.is_some());
+        }
         for name in unmatched {
             self.check_name(&mut probe, &name, has_body)?;
         }
         for name in only_in_query.unwrap_or_default() {
-            if self.is_strict || known_spelling(&mut probe, &name).is_some() {
+            // A flattened map knows any name, even the empty one.
+            if self.is_strict
+                || known_spelling(&mut probe, &name).is_some()
+                    && probe.knows(ARGUMENTS, "") == Some(false)
+            {
                 let reason = "a POST has no arguments in its query; put them into the body";
                 return Err(probe.mismatch(&name, reason));
             }
@@ -72,12 +81,10 @@ impl MethodRequest {
         name: &UnmatchedName,
         is_in_body: bool,
     ) -> Result<(), Mismatch> {
-        let only_warns = is_in_body && !self.is_strict;
-        if only_warns && name.meant.is_none() || probe.knows(&name.place, &name.name) != Some(false)
-        {
+        if probe.knows(&name.place, &name.name) != Some(false) {
             return Ok(());
         }
-        let reason = match name.meant.clone().or_else(|| known_spelling(probe, name)) {
+        let reason = match known_spelling(probe, name) {
             Some(meant) if meant == names::stem(&name.name) => {
                 format!("this name is unknown; send `{meant}` as JSON in the body of a POST")
             }
@@ -88,7 +95,7 @@ impl MethodRequest {
             None => return Ok(()),
         };
         let mismatch = probe.mismatch(name, &reason);
-        if !only_warns {
+        if self.is_strict || !is_in_body {
             return Err(mismatch);
         }
         static THROTTLE: LazyLock<Throttle> = LazyLock::new(Throttle::default);
@@ -129,6 +136,7 @@ fn known_spelling(probe: &mut NameProbe, name: &UnmatchedName) -> Option<String>
         stem.to_owned(),
         stem.to_lower_camel_case(),
     ];
+    spellings.splice(..0, name.meant.clone());
     spellings.dedup();
     spellings
         .into_iter()

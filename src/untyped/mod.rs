@@ -1,5 +1,5 @@
-//! Makes calls from untyped values, and maps their errors to stable codes. The HTTP APIs, the Erlang
-//! listener and the shell call actors through this module.
+//! Makes calls from untyped values, and maps their errors to stable codes. The HTTP APIs, the
+//! Erlang listener and the shell call actors through this module.
 //!
 //! | file | job |
 //! | --- | --- |

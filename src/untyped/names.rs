@@ -1,12 +1,13 @@
 //! Finds the names in a call that its type ignores.
 //!
 //! serde does not reveal them inside `flatten` and tagged enums. But a name is known if the typed
-//! call serializes it. For each other name, such as an alias, a [`NameProbe`] decides.
+//! call serializes its value. For each other name, such as an alias, a [`NameProbe`] decides.
 
 use std::collections::{HashMap, HashSet};
 
 use rmpv::Value;
 use serde::de::Error as _;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::decode::CallDecoder;
 use crate::lenient::invalid_value;
@@ -26,7 +27,7 @@ pub(super) struct NameProbe {
     probes_left: usize,
 }
 
-/// A name that a client has sent, and that the typed call does not serialize.
+/// A name that a client has sent, and whose value the typed call does not serialize.
 pub(super) struct UnmatchedName {
     /// The place of its map: an index into each enclosing array or map.
     pub(super) place: Vec<usize>,
@@ -69,10 +70,10 @@ impl NameProbe {
     }
 }
 
-/// The names of `sent` that `serialized` lacks. The items of an array have each name only once.
+/// The names of `sent` whose values `serialized` lacks. The items of an array count as one.
 pub(super) fn unmatched(sent: &Value, serialized: &Value) -> Vec<UnmatchedName> {
     let mut search = NameSearch::default();
-    search.visit(sent, serialized);
+    search.visit(0, sent, serialized);
     search.found
 }
 
@@ -82,59 +83,84 @@ pub(super) fn stem(name: &str) -> &str {
 }
 
 #[derive(Default)]
-struct NameSearch<'a> {
+struct NameSearch {
     place: Vec<usize>,
-    /// The names on the way to `place`.
-    names: Vec<&'a str>,
-    seen: HashSet<Vec<&'a str>>,
+    /// The paths that were found. A path is the hash of the names on the way to a value.
+    seen: HashSet<u64>,
     found: Vec<UnmatchedName>,
 }
 
-impl<'a> NameSearch<'a> {
-    fn visit(&mut self, sent: &'a Value, serialized: &Value) {
+impl NameSearch {
+    fn visit(&mut self, path: u64, sent: &Value, serialized: &Value) {
         match sent {
             Value::Array(items) => {
                 for (index, item) in items.iter().enumerate() {
-                    self.descend(index, item, &serialized[index]);
+                    self.descend(index, path, item, &serialized[index]);
                 }
             }
             Value::Map(pairs) => {
-                self.visit_map(pairs, serialized.as_map().map_or(&[], Vec::as_slice))
+                self.visit_map(path, pairs, serialized.as_map().map_or(&[], Vec::as_slice))
             }
             _ => {}
         }
     }
 
-    fn visit_map(&mut self, sent: &'a [(Value, Value)], serialized: &[(Value, Value)]) {
-        let known = serialized
-            .iter()
-            .filter_map(|(key, value)| Some((key.as_str()?, value)));
-        let known: HashMap<_, _> = known.collect();
-        for (index, (key, value)) in sent.iter().enumerate() {
-            let name = key.as_str().unwrap_or_default();
-            self.names.push(name);
-            if key.is_str()
-                && !known.contains_key(name)
+    /// The names of a map come before those of its values, since the probes may run out.
+    fn visit_map(&mut self, path: u64, sent: &[(Value, Value)], serialized: &[(Value, Value)]) {
+        let known: HashMap<_, _> = named(serialized).collect();
+        let path_of = |name: &str| xxh3_64_with_seed(name.as_bytes(), path);
+        for (name, value) in named(sent) {
+            if known.get(name).is_none_or(|kept| is_changed(value, kept))
                 && self.found.len() < PROBES_MAX
-                && self.seen.insert(self.names.clone())
+                && self.seen.insert(path_of(name))
             {
                 let wanted = String::from_iter(letters(stem(name)));
-                let meant = known.keys().find(|known| letters(known).eq(wanted.chars()));
+                let mut others = known
+                    .keys()
+                    .take(PROBES_MAX)
+                    .filter(|other| **other != name);
+                let meant = others.find(|other| {
+                    other.len() <= 2 * name.len() && letters(other).eq(wanted.chars())
+                });
                 self.found.push(UnmatchedName {
                     place: self.place.clone(),
                     name: name.to_owned(),
                     meant: meant.map(ToString::to_string),
                 });
             }
-            self.descend(index, value, known.get(name).unwrap_or(&&Value::Nil));
-            self.names.pop();
+        }
+        for (index, (key, value)) in sent.iter().enumerate() {
+            let name = key.as_str().unwrap_or_default();
+            self.descend(
+                index,
+                path_of(name),
+                value,
+                known.get(name).unwrap_or(&&Value::Nil),
+            );
         }
     }
 
-    fn descend(&mut self, index: usize, sent: &'a Value, serialized: &Value) {
+    fn descend(&mut self, index: usize, path: u64, sent: &Value, serialized: &Value) {
         self.place.push(index);
-        self.visit(sent, serialized);
+        self.visit(path, sent, serialized);
         self.place.pop();
+    }
+}
+
+fn named(pairs: &[(Value, Value)]) -> impl Iterator<Item = (&str, &Value)> {
+    pairs
+        .iter()
+        .filter_map(|(key, value)| Some((key.as_str()?, value)))
+}
+
+/// Whether the type may have a default in the place of a client's value. It can serialize a name
+/// that it does not deserialize.
+fn is_changed(sent: &Value, serialized: &Value) -> bool {
+    match sent {
+        Value::Nil => false,
+        Value::Array(_) | Value::Map(_) => serialized.is_nil(),
+        Value::Integer(_) => sent.as_f64() != serialized.as_f64(),
+        _ => sent != serialized,
     }
 }
 

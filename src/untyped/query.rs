@@ -1,16 +1,18 @@
 //! Reads the arguments of a method from a query, as forms and common clients write them.
 //!
 //! A query has only strings. Each is first given to the type as it is. If the type rejects it, the
-//! next try has what it stands for: nothing, a list, a number or a boolean. So an argument that
-//! takes a string never gets a guess.
+//! next try has what it stands for: nothing, a list, a number or a boolean. So a `String` gets the
+//! text unchanged, and an `untagged` enum gets the first variant that fits.
 
 use std::collections::{BTreeMap, HashMap};
+use std::mem;
 
 use rmpv::Value;
 use serde::de::Error as _;
 
 use super::decode::{CallDecoder, DecodedCall};
 use super::names::NameProbe;
+use crate::lenient::invalid_value;
 use crate::lenient::mismatch::{self, Mismatch};
 
 /// A try ends at its first error, so this limits the empty fields and checkboxes of a form. Beyond
@@ -48,7 +50,7 @@ pub(super) fn decode(
         let is_changed = reinterpret(arguments, &wanted, &mut rejected_names)
             || decoded
                 .as_ref()
-                .is_err_and(|error| remove_empty(arguments, error));
+                .is_err_and(|error| remove_empty(decoder, &mut call, error));
         tries += 1;
         // An `untagged` enum may accept a string, and not the number that it stands for.
         let best = decoded.map(|decoded| (decoded, digest != 0));
@@ -163,12 +165,25 @@ fn reinterpret(
 
 /// Removes the empty argument that may have caused an error. A type such as a date has its own
 /// errors, which name no string. Returns whether there was one.
-fn remove_empty(arguments: &mut Vec<(Value, Value)>, error: &Mismatch) -> bool {
-    let at_fault = error.argument();
-    let index = arguments.iter().position(|(name, value)| {
-        value.as_str() == Some("") && (at_fault.is_none() || at_fault.as_deref() == name.as_str())
+fn remove_empty(decoder: CallDecoder, call: &mut Value, error: &Mismatch) -> bool {
+    let arguments = arguments_of(call).iter().enumerate().take(TRIES_MAX);
+    let empty = arguments.filter(|(_, (_, value))| value.as_str() == Some(""));
+    let indexes = Vec::from_iter(empty.map(|(index, _)| index));
+    let at_fault = indexes.into_iter().rfind(|&index| {
+        if let Some(name) = error.argument() {
+            return arguments_of(call)[index].0.as_str() == Some(&name);
+        }
+        // An error inside `flatten` has no path. Its cause is the last argument that was read.
+        let text = mem::replace(&mut arguments_of(call)[index].1, invalid_value());
+        let other = (decoder.decode)(call);
+        arguments_of(call)[index].1 = text;
+        other.is_err_and(|other| {
+            other.argument().is_none() && other.to_string() != error.to_string()
+        })
     });
-    index.map(|index| arguments.remove(index)).is_some()
+    at_fault
+        .map(|index| arguments_of(call).remove(index))
+        .is_some()
 }
 
 /// The number of a text in plain digits. Others, such as `007` and `1e3`, may be names.

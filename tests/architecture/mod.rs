@@ -14,7 +14,7 @@ use syn::visit::Visit;
 
 /// The modules from the bottom to the top. A file may import from its own module and from those
 /// listed before it.
-const LAYERS: [&str; 31] = [
+const LAYERS: [&str; 32] = [
     "allocator",
     "util",
     "log",
@@ -324,11 +324,15 @@ fn without_the_features_http_and_app_the_library_uses_neither_serde_json_nor_axu
         let uses = |(_, line): &(usize, String)| {
             line.replace("$serde_json", "").contains("serde_json") || line.contains("axum")
         };
-        assert!(
-            is_exempt || !code(&path).iter().any(uses),
-            "{}",
-            path.display()
-        );
+        // An item with this attribute ends at the next unindented `}` or `;`.
+        let mut needs_feature = false;
+        let mut lines = code(&path);
+        lines.retain(|(_, line)| {
+            let ends_item = !line.starts_with(' ') && line.ends_with(['}', ';']);
+            needs_feature = needs_feature && !ends_item || line == r#"#[cfg(feature = "http")]"#;
+            !needs_feature
+        });
+        assert!(is_exempt || !lines.iter().any(uses), "{}", path.display());
     }
 }
 

@@ -205,7 +205,7 @@ impl Interpreter {
 /// Makes a call that is given as JSON, and returns the reply as JSON. Any other word is the name of
 /// a call without values.
 async fn call(actors: &TypeOperations, at: ActorAddress<'_>, text: &str) -> Result<String, String> {
-    let call = match serde_json::from_str(text) {
+    let call = match json::parse(text) {
         Ok(value) => json::original(value).map_err(|why| render::error(&why))?,
         Err(_) if text.starts_with(char::is_alphabetic) => text.into(),
         Err(why) => {

@@ -19,6 +19,7 @@ use super::super::problem::Problem;
 #[derive(Clone)]
 pub(super) struct ReplyFormat {
     reserialize: fn(&[u8]) -> Option<Reserialized>,
+    accepts_json: fn(&str) -> bool,
     /// None if the method cannot refuse.
     status: Option<Arc<RefusalStatus>>,
 }
@@ -36,6 +37,7 @@ impl ReplyFormat {
     pub(super) fn plain<T: Serialize + DeserializeOwned>() -> Self {
         Self {
             reserialize: reserialize::<T>,
+            accepts_json: |json| serde_json::from_str::<T>(json).is_ok(),
             status: None,
         }
     }
@@ -48,18 +50,19 @@ impl ReplyFormat {
         let status =
             move |reply: &EncodedReply| Some(status(&reply.read::<Result<T, E>>().ok()?.err()?));
         Self {
-            reserialize: reserialize::<Result<T, E>>,
             status: Some(Arc::new(status)),
+            ..Self::plain::<Result<T, E>>()
         }
     }
 
     /// Whether this method could have given the reply.
     pub(super) fn fits(&self, reply: &EncodedReply) -> bool {
-        let value = reply
-            .read()
-            .ok()
-            .or_else(|| json::parse(reply.json()?).ok());
-        value.is_some_and(|value| self.through_type(&value).is_some())
+        match reply.json() {
+            Some(json) => (self.accepts_json)(json),
+            None => reply
+                .read()
+                .is_ok_and(|value| self.through_type(&value).is_some()),
+        }
     }
 
     /// The JSON of a reply, or the problem of a refusal.

@@ -103,12 +103,16 @@ fn a_debug_build_warns_once_of_a_reply_that_changes() {
 }
 
 #[test]
-fn a_debug_build_warns_once_of_an_event_that_changes() {
-    with_warnings(|log| {
-        warns_once(log, "LossyEvent", async |profile, survives| {
-            profile.announce(survives.then_some(1)).await.is_ok()
-        });
-    });
+fn a_debug_build_refuses_an_event_that_changes() {
+    let site = profiles(Node::builder("solo"));
+    let profile = site.node.actor::<Profile>("a");
+    let announce = |age| site.runtime.block_on(profile.announce(age).into_future());
+    assert!(announce(Some(1)).is_ok());
+    let error = announce(None).expect_err("the event would change");
+    assert!(
+        error.to_string().contains("is read back as another value"),
+        "{error}"
+    );
 }
 
 #[test]
