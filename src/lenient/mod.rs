@@ -164,6 +164,7 @@ mod tests {
             #[serde(default)]
             ratio: f32,
         },
+        Maybe(#[serde(deserialize_with = "if_valid")] Option<Box<Call>>),
         Admin(Tagged),
         Mixed(bool, f64, String),
         Scores(BTreeMap<u32, (u8, u8)>, u128, To),
@@ -177,8 +178,10 @@ mod tests {
         Mute { days: u8, to: To },
     }
 
-    fn if_valid<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<u8>, D::Error> {
-        Ok(u8::deserialize(from).ok())
+    fn if_valid<'de, T: Deserialize<'de>, D: serde::Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<T>, D::Error> {
+        Ok(T::deserialize(from).ok())
     }
 
     fn call(text: &str) -> String {
@@ -210,6 +213,7 @@ mod tests {
             (r#""Get""#, "Get { to: ReplyTo }"),
             (r#"["reward",5]"#, "Reward(5, ReplyTo)"),
             (r#"["ping"]"#, "Ping"),
+            (r#"{"Maybe":"Pong"}"#, "Maybe(None)"),
             (r#"["page",5]"#, "Page { size: Some(5), ratio: 0.0 }"),
             (
                 r#"["page","many",7.038531e-26]"#,

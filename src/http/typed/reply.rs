@@ -122,3 +122,37 @@ fn reserialize<T: Serialize + DeserializeOwned>(packed: &[u8]) -> Option<Reseria
         json: serde_json::to_string(&reply).ok()?,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use serde::Deserialize;
+
+    use super::*;
+
+    #[derive(Serialize, Deserialize)]
+    struct Unit;
+
+    #[derive(Serialize, Deserialize)]
+    struct Ticket {
+        #[serde(skip_deserializing)]
+        id: u8,
+        tags: Vec<String>,
+    }
+
+    #[test]
+    fn a_reply_in_messagepack_has_the_json_of_its_value() {
+        fn check<T: Serialize + DeserializeOwned>(reply: T) {
+            let stored = untyped::unpacked(&untyped::packed(&reply).unwrap()).unwrap();
+            let json = ReplyFormat::plain::<T>().json_of(&stored);
+            assert_eq!(json, Ok(serde_json::to_string(&reply).unwrap()));
+        }
+        check(Ticket {
+            id: 1,
+            tags: Vec::new(),
+        });
+        check((Unit, u128::MAX, -1_i128));
+        check(BTreeMap::from([(7, 0.1_f32)]));
+    }
+}

@@ -24,6 +24,14 @@ enum IdOrName {
     Name(String),
 }
 
+#[derive(Serialize, Deserialize)]
+struct Visitor {
+    agent: String,
+    /// This type has errors of its own.
+    ip: Option<std::net::IpAddr>,
+    zone: Option<String>,
+}
+
 /// Each method replies with the arguments that it has got, without the absent ones.
 #[statekeeper::actor(name = "shop")]
 impl Shop {
@@ -58,6 +66,11 @@ impl Shop {
     #[public]
     fn list(&self, #[serde(flatten)] paging: Option<Paging>) -> Value {
         paging.map_or(json!({}), |paging| self.page(paging))
+    }
+
+    #[public]
+    fn visits(&self, #[serde(flatten)] visitor: Visitor) -> Value {
+        without_nulls(json!(visitor))
     }
 
     #[public]
@@ -118,6 +131,7 @@ fn assert_refused(cases: &[(&str, &str)]) {
 fn an_empty_parameter_is_absent_unless_it_is_a_string() {
     assert_read_as(&[
         ("search?max_price=&used=", "{}"),
+        ("visits?agent=&ip=&zone=", r#"{"agent":"","zone":""}"#),
         ("search?max_price=&text=", r#"{"text":""}"#),
         (
             "order?text=&count=1&discount=",

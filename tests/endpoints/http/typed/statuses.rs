@@ -112,7 +112,6 @@ fn too_much_data_gets_413_on_both_apis_and_in_an_own_route() {
     let ask = serve_attics(&runtime, node);
     let fill = |place, kib, times| json!({ "place": place, "kib": kib, "times": times });
     for (method, arguments) in [
-        ("sum", json!({ "numbers": vec![0; 500_000] })),
         ("fill", fill("state", 4_096, 1)),
         ("fill", fill("reply", 4_096, 1)),
         ("fill", fill("event", 256, 1)),
@@ -130,6 +129,12 @@ fn too_much_data_gets_413_on_both_apis_and_in_an_own_route() {
         assert!(!detail.contains("secret"), "{detail}");
     }
     problem(ask(Request::new("POST /own")), TOO_LARGE);
+    // As floats, these would not fit into a call.
+    let zeros = json!({ "numbers": vec![0; 500_000] });
+    assert_eq!(
+        ask(post_to("/actors/attic/a/sum", &zeros)),
+        (200, json!(0.0))
+    );
     let own_error = fill("9 bytes, and the limit is 8", 0, 1);
     problem(
         ask(post_to("/actors/attic/a/fill", &own_error)),

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use serde_json::json;
+use statekeeper::{Answer, GenServer, ReplyTo};
 use statekeeper_harness::wait_until;
 
 use super::queries::Shop;
@@ -17,6 +18,8 @@ struct Deck(usize);
 #[derive(Serialize, Deserialize)]
 struct Card {
     due_ms: u64,
+    #[serde(skip_deserializing)]
+    id: u64,
 }
 
 #[statekeeper::actor(name = "deck")]
@@ -45,12 +48,42 @@ impl Deck {
     async fn size_of(&self, cx: &Context<Self>, other: String) -> Result<usize, BoxError> {
         Ok(cx.actor::<Self>(&other).size().await?)
     }
+
+    #[public]
+    async fn remind(&self, cx: &Context<Self>) -> Result<(), BoxError> {
+        Ok(cx.actor::<Reminder>(cx.key()).call(|to| to).await?)
+    }
+}
+
+/// Sets a timer, and leaves its state unchanged.
+struct Reminder;
+
+impl GenServer for Reminder {
+    const NAME: &'static str = "reminder";
+    type State = ();
+    type Call = ReplyTo<()>;
+
+    async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> {
+        Ok(())
+    }
+
+    async fn handle_call(
+        &self,
+        cx: &Context<Self>,
+        to: ReplyTo<()>,
+        _: &mut (),
+    ) -> Result<Answer, BoxError> {
+        cx.timer("later").after(Duration::from_secs(3_600), to)?;
+        Ok(to.reply(&())?.unchanged())
+    }
 }
 
 fn start(mode: fn(TypedApi) -> TypedApi) -> Site {
     let api = table::api().expose::<Shop>().expose::<Deck>();
     let api = api.expose_keys::<Deck>().expose_deletion::<Deck>();
-    let builder = Node::builder("solo").register(Mirror::actor());
+    let builder = Node::builder("solo")
+        .register(Mirror::actor())
+        .register(Reminder);
     let builder = builder.register(Shop::actor()).register(Deck::actor());
     Site::with(builder, mode(api.authorize(any_user)), |_, router| router)
 }
@@ -87,6 +120,23 @@ fn only_strict_mode_refuses_an_unknown_argument_wherever_it_stands() {
     let follow = request(Some("ann"), "GET /deck/a/size?typo=1");
     assert_eq!(open(&strict, follow).status, 422);
     assert_eq!(decks(&strict), json!([]));
+}
+
+#[test]
+fn a_field_that_is_only_serialized_is_unknown() {
+    let (_, problem) =
+        start(TypedApi::strict).ask(r#"POST /deck/a/add {"cards":[{"due_ms":1,"id":7}]}"#);
+    assert_eq!(problem["field"], "cards[0].id");
+}
+
+#[test]
+fn a_handler_that_a_read_calls_keeps_its_effects() {
+    let site = start(TypedApi::strict);
+    assert_eq!(site.ask("POST /deck/a/remind {}").0, 200);
+    let timers = site
+        .runtime
+        .block_on(site.node.actor::<Reminder>("a").timers());
+    assert_eq!(timers.map(|timers| timers.len()), Ok(1));
 }
 
 #[test]
