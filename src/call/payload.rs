@@ -299,10 +299,10 @@ pub(crate) fn request(
     Ok(request_of(payload, once.is_some()))
 }
 
-/// Whether the request is a plain call of a client, as most are.
+/// Whether the request is a call for which no handler waits, as most are.
 #[inline]
 pub(crate) fn is_plain(request: &Request) -> bool {
-    request.call().first() == Some(&CALL)
+    matches!(request.call(), [CALL | CALL_OF_CALLER | MODE, ..])
 }
 
 /// The class of a request. `is_internal`: whether it comes from an actor or a task of the node.
