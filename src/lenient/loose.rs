@@ -168,6 +168,14 @@ impl<'de> Deserializer<'de> for Loose<'de> {
         visitor.visit_borrowed_bytes(self.1.record_bytes(text.as_bytes()))
     }
 
+    /// serde would take an integer tag for the position of a variant.
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        match exact::string(self.0).filter(|_| !self.1.is_key(self.0)) {
+            Some(tag) => visitor.visit_str(self.1.record(tag.as_str())),
+            None => self.deserialize_any(visitor),
+        }
+    }
+
     fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
         self.deserialize_bytes(visitor)
     }
@@ -242,7 +250,7 @@ impl<'de> Deserializer<'de> for Loose<'de> {
         deserialize_str visit_string exact::string, deserialize_string visit_string exact::string,
     }
 
-    forward_to_deserialize_any! { unit unit_struct seq map struct identifier }
+    forward_to_deserialize_any! { unit unit_struct seq map struct }
 }
 
 /// The items of a list or a tuple.
@@ -365,7 +373,7 @@ impl<'de> Deserializer<'de> for &mut SeqReader<'de> {
     of_next_item! {
         deserialize_any() deserialize_option() deserialize_bool() deserialize_f32() deserialize_f64()
         deserialize_char() deserialize_str() deserialize_string()
-        deserialize_bytes() deserialize_byte_buf()
+        deserialize_bytes() deserialize_byte_buf() deserialize_identifier()
         deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
         deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
         deserialize_newtype_struct(name: &'static str)
@@ -374,7 +382,7 @@ impl<'de> Deserializer<'de> for &mut SeqReader<'de> {
         deserialize_enum(name: &'static str, names: &'static [&'static str])
     }
 
-    forward_to_deserialize_any! { unit unit_struct seq map struct identifier }
+    forward_to_deserialize_any! { unit unit_struct seq map struct }
 }
 
 /// The pairs of a map, and the one whose key was read last.

@@ -56,8 +56,12 @@ impl Pass {
     pub(super) fn presents_as_integer(&self, value: &Value) -> bool {
         match value {
             Value::F64(_) => self.buffered != Buffered::Unchanged,
-            _ => self.buffered == Buffered::IntegerKeys && ptr::eq(value, self.key.get()),
+            _ => self.buffered == Buffered::IntegerKeys && self.is_key(value),
         }
+    }
+
+    pub(super) fn is_key(&self, value: &Value) -> bool {
+        ptr::eq(value, self.key.get())
     }
 
     pub(super) fn begin_key(&self, key: &Value) {

@@ -47,7 +47,7 @@ pub(super) fn decode(
                 .push(string.wanted);
         }
         let arguments = arguments_of(&mut call);
-        let is_changed = reinterpret(arguments, &wanted, &mut rejected_names)
+        let is_changed = reinterpret(arguments, &wanted, decoded.is_err(), &mut rejected_names)
             || decoded
                 .as_ref()
                 .is_err_and(|error| remove_empty(decoder, &mut call, error));
@@ -126,6 +126,7 @@ fn arguments_of(call: &mut Value) -> &mut Vec<(Value, Value)> {
 fn reinterpret(
     arguments: &mut Vec<(Value, Value)>,
     wanted: &WantedTypes,
+    has_failed: bool,
     rejected_names: &mut Vec<Value>,
 ) -> bool {
     let mut is_changed = false;
@@ -135,11 +136,14 @@ fn reinterpret(
             Value::Array(items) => &mut items[..],
             only => std::slice::from_mut(only),
         };
+        let mut wanted_here = None;
         for item in items {
             let Some(text) = item.as_str() else { continue };
-            let Some(wanted) = wanted.get(&text.as_ptr()) else {
-                continue;
-            };
+            // A failed try has not reached the later items, which usually have the same type.
+            wanted_here = wanted
+                .get(&text.as_ptr())
+                .or(wanted_here.filter(|_| has_failed));
+            let Some(wanted) = wanted_here else { continue };
             if text.is_empty() && !is_list {
                 is_changed = true;
                 return false;
@@ -148,11 +152,10 @@ fn reinterpret(
                 rejected_names.push(name.clone());
             }
             let wants = |kind| wanted.iter().any(|wanted| wanted.starts_with(kind));
-            let meant = (number(text).filter(|_| wants("an integer") || wants("a number")))
-                .or_else(|| checkbox(text).filter(|_| wants("true or false")))
-                .or_else(|| {
-                    (wants("an array") && !is_list).then(|| Value::Array(vec![text.into()]))
-                });
+            let meant = (number(text, has_failed)
+                .filter(|_| wants("an integer") || wants("a number")))
+            .or_else(|| checkbox(text).filter(|_| wants("true or false")))
+            .or_else(|| (wants("an array") && !is_list).then(|| Value::Array(vec![text.into()])));
             if let Some(meant) = meant {
                 *item = meant;
                 is_changed = true;
@@ -186,11 +189,11 @@ fn remove_empty(decoder: CallDecoder, call: &mut Value, error: &Mismatch) -> boo
         .is_some()
 }
 
-/// The number of a text in plain digits. Others, such as `007` and `1e3`, may be names.
-fn number(text: &str) -> Option<Value> {
+/// The number of a text in plain digits. `007` may be a name, unless the try has failed with it.
+fn number(text: &str, has_failed: bool) -> Option<Value> {
     let integer = text.parse::<u64>().map(Value::from);
     match integer.or_else(|_| text.parse::<i64>().map(Value::from)) {
-        Ok(integer) => (integer.to_string() == text).then_some(integer),
+        Ok(integer) => (has_failed || integer.to_string() == text).then_some(integer),
         Err(_) => {
             // An integer would accept a whole float, but `1.000` may mean a thousand.
             let float = text.parse::<f64>().ok().filter(|float| float.is_finite())?;

@@ -30,6 +30,7 @@ struct Visitor {
     /// This type has errors of its own.
     ip: Option<std::net::IpAddr>,
     zone: Option<String>,
+    days: Option<Vec<u8>>,
 }
 
 /// Each method replies with the arguments that it has got, without the absent ones.
@@ -125,6 +126,13 @@ fn assert_refused(cases: &[(&str, &str)]) {
         assert!(detail.contains(argument), "{line}: {detail}");
         assert_eq!(open(&site, request(None, line)).status, 422, "{line}");
     }
+}
+
+#[test]
+fn a_flattened_struct_takes_a_long_list_of_numbers_with_leading_zeros() {
+    let query = format!("visits?agent=a{}", "&days=05".repeat(200));
+    let body = json!({ "agent": "a", "days": vec![5; 200] });
+    assert_read_as(&[(&query, &body.to_string())]);
 }
 
 #[test]
