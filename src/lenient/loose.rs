@@ -68,7 +68,7 @@ impl<'a> Loose<'a> {
             },
             Value::Array(items) => Presented::Array(items),
             Value::Map(pairs) => {
-                pass.begin_map(pairs.len());
+                pass.begin_map(value, pairs.len());
                 Presented::Map(pairs)
             }
         }
@@ -218,6 +218,16 @@ impl<'de> Deserializer<'de> for Loose<'de> {
         self.deserialize_tuple(len, visitor)
     }
 
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        _: &[&str],
+        visitor: V,
+    ) -> Result<V::Value, Mismatch> {
+        self.1.begin_struct(self.0);
+        self.deserialize_any(visitor)
+    }
+
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _: &str,
@@ -250,7 +260,7 @@ impl<'de> Deserializer<'de> for Loose<'de> {
         deserialize_str visit_string exact::string, deserialize_string visit_string exact::string,
     }
 
-    forward_to_deserialize_any! { unit unit_struct seq map struct }
+    forward_to_deserialize_any! { unit unit_struct seq map }
 }
 
 /// The items of a list or a tuple.
@@ -379,10 +389,11 @@ impl<'de> Deserializer<'de> for &mut SeqReader<'de> {
         deserialize_newtype_struct(name: &'static str)
         deserialize_tuple(len: usize)
         deserialize_tuple_struct(name: &'static str, len: usize)
+        deserialize_struct(name: &'static str, fields: &'static [&'static str])
         deserialize_enum(name: &'static str, names: &'static [&'static str])
     }
 
-    forward_to_deserialize_any! { unit unit_struct seq map struct }
+    forward_to_deserialize_any! { unit unit_struct seq map }
 }
 
 /// The pairs of a map, and the one whose key was read last.
@@ -500,7 +511,7 @@ impl<'de> VariantAccess<'de> for LooseVariant<'de> {
         match self.1 {
             VariantContent::Value(content)
             | VariantContent::SeqReader([content @ Value::Map(_)]) => {
-                Loose(content, self.2).deserialize_any(visitor)
+                Loose(content, self.2).deserialize_struct("", &[], visitor)
             }
             VariantContent::SeqReader(items) => {
                 let mut reader = SeqReader::new(items, fields.len(), self.2);

@@ -26,7 +26,7 @@ use serde::de::DeserializeOwned;
 
 use self::loose::Loose;
 use self::mismatch::Mismatch;
-use self::pass::{Buffered, Pass};
+use self::pass::{Buffered, Pass, PassRecord};
 
 pub use self::exact::wide_integer;
 
@@ -35,7 +35,7 @@ const MAPS_MAX: usize = 8;
 
 /// Deserializes a call. Also returns the MessagePack of the values that the type was given, from
 /// which it deserializes alike. `value` is modified temporarily, and restored before this returns.
-pub(crate) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<(T, Vec<u8>), Mismatch> {
+pub(crate) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<(T, PassRecord), Mismatch> {
     let mut call = None;
     let mut deserialize = |from: Loose<'_>| {
         call = Some(T::deserialize(from)?);
@@ -72,7 +72,7 @@ fn with_reply_to(
     value: &mut Value,
     buffered: Buffered,
     deserialize: &mut dyn FnMut(Loose<'_>) -> Result<(), Mismatch>,
-) -> Result<Vec<u8>, Mismatch> {
+) -> Result<PassRecord, Mismatch> {
     let mut run = |value: &Value| {
         let pass = Pass::recording(buffered);
         deserialize(Loose(value, &pass)).map(|()| pass.into_record())
@@ -193,7 +193,7 @@ mod tests {
             Ok(read) => read,
             Err(reason) => return reason.to_string(),
         };
-        let at_actor: Call = rmp_serde::from_slice(&given).expect("the record is readable");
+        let at_actor: Call = rmp_serde::from_slice(&given.bytes).expect("the record is readable");
         assert_eq!(format!("{at_actor:?}"), format!("{call:?}"));
         format!("{call:?}")
     }

@@ -20,10 +20,21 @@ pub(super) enum Buffered {
     IntegerKeys,
 }
 
+/// The values that a type was given.
+pub(crate) struct PassRecord {
+    /// Their MessagePack. It is not valid if the type has not read all of its input.
+    pub(crate) bytes: Vec<u8>,
+    /// Whether the type may have ignored a name. A struct says so, but a buffer of serde does not.
+    pub(crate) may_have_unknown_names: bool,
+}
+
 pub(super) struct Pass {
     buffered: Buffered,
     /// The address of the latest key of a map.
     key: Cell<*const Value>,
+    /// The address of the latest value that a struct reads.
+    fields: Cell<*const Value>,
+    may_have_unknown_names: Cell<bool>,
     record: RefCell<Option<Vec<u8>>>,
 }
 
@@ -33,6 +44,8 @@ impl Pass {
         Self {
             buffered,
             key: Cell::new(ptr::null()),
+            fields: Cell::new(ptr::null()),
+            may_have_unknown_names: Cell::new(false),
             record: RefCell::new(None),
         }
     }
@@ -44,9 +57,11 @@ impl Pass {
         }
     }
 
-    /// The record is no valid MessagePack if the type has not read all of its input.
-    pub(super) fn into_record(self) -> Vec<u8> {
-        self.record.into_inner().unwrap_or_default()
+    pub(super) fn into_record(self) -> PassRecord {
+        PassRecord {
+            bytes: self.record.into_inner().unwrap_or_default(),
+            may_have_unknown_names: self.may_have_unknown_names.get(),
+        }
     }
 
     pub(super) fn abandon_record(&self) {
@@ -81,6 +96,7 @@ impl Pass {
 
     /// Records a value that the type does not know. The actor's release may know it.
     pub(super) fn record_ignored(&self, value: &Value) {
+        self.may_have_unknown_names.set(true);
         self.write(|to| rmpv::encode::write_value(to, value));
     }
 
@@ -88,16 +104,23 @@ impl Pass {
     /// The type may go on after the error, and rmp-serde then skips only one byte.
     pub(super) fn record_mismatch(&self, start: usize) {
         self.write(|to| to.truncate(start));
-        self.begin_map(0);
+        self.write(|to| encode::write_map_len(to, 0));
     }
 
-    pub(super) fn begin_map(&self, len: usize) {
+    pub(super) fn begin_struct(&self, fields: &Value) {
+        self.fields.set(fields);
+    }
+
+    pub(super) fn begin_map(&self, map: &Value, len: usize) {
+        if !ptr::eq(map, self.fields.get()) {
+            self.may_have_unknown_names.set(true);
+        }
         self.write(|to| encode::write_map_len(to, len as u32));
     }
 
     /// Begins a variant that has content.
     pub(super) fn begin_variant(&self, name: &str) {
-        self.begin_map(1);
+        self.write(|to| encode::write_map_len(to, 1));
         self.record(name);
     }
 

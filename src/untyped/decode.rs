@@ -28,6 +28,7 @@ pub(super) struct DecodedCall {
     pub(super) as_sent: Vec<u8>,
     /// The serialization of the typed call.
     pub(super) serialized: Result<Vec<u8>, String>,
+    may_have_unknown_names: bool,
     typed: Box<dyn ErasedValue>,
 }
 
@@ -55,8 +56,13 @@ impl CallDecoder {
 }
 
 impl DecodedCall {
+    /// Whether the type may have ignored a name of the client.
+    pub(super) fn may_have_unknown_names(&self) -> bool {
+        self.may_have_unknown_names && !self.is_canonical()
+    }
+
     /// Whether the client has written the call just as its type does.
-    pub(super) fn is_canonical(&self) -> bool {
+    fn is_canonical(&self) -> bool {
         self.serialized.as_ref() == Ok(&self.as_sent)
     }
 
@@ -70,11 +76,12 @@ impl DecodedCall {
 }
 
 fn decode<G: GenServer>(call: &mut Value) -> Result<DecodedCall, Mismatch> {
-    let (typed, as_sent) = lenient::read::<G::Call>(call)?;
-    let mut serialized = Vec::with_capacity(as_sent.len());
+    let (typed, record) = lenient::read::<G::Call>(call)?;
+    let mut serialized = Vec::with_capacity(record.bytes.capacity());
     Ok(DecodedCall {
         is_public: (G::PUBLIC_CALLS.is_public).is_none_or(|is_public| is_public(&typed)),
-        as_sent,
+        as_sent: record.bytes,
+        may_have_unknown_names: record.may_have_unknown_names,
         serialized: encoding::append(&typed, &mut serialized).map(|()| serialized),
         typed: Box::new(typed),
     })

@@ -45,7 +45,7 @@ impl MethodRequest {
             None => query::decode(decoder, self.method, &self.query)?,
         };
         let has_unread_query = has_body && !self.query.is_empty();
-        if call.is_canonical() && !has_unread_query {
+        if !call.may_have_unknown_names() && !has_unread_query {
             return Ok(call);
         }
         let sent = encoding::read(&call.as_sent).unwrap_or(Value::Nil);

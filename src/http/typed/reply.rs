@@ -71,7 +71,8 @@ impl ReplyFormat {
         reply: &EncodedReply,
     ) -> Result<Result<String, Problem>, CallError> {
         let json = json::escape_line_breaks(match reply.json() {
-            Some(json) => json.to_owned(),
+            // A response adds a line break.
+            Some(json) => String::with_capacity(json.len() + 1) + json,
             None => self.json_of(&reply.read()?)?,
         });
         let content = |prefix| Some(json.strip_prefix(prefix)?.strip_suffix('}')?.to_owned());
