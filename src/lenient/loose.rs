@@ -168,11 +168,11 @@ impl<'de> Deserializer<'de> for Loose<'de> {
         visitor.visit_borrowed_bytes(self.1.record_bytes(text.as_bytes()))
     }
 
-    /// serde would take an integer tag for the position of a variant.
+    /// serde would take a numeric tag for the position of a variant.
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
-        match exact::string(self.0).filter(|_| !self.1.is_key(self.0)) {
-            Some(tag) => visitor.visit_str(self.1.record(tag.as_str())),
-            None => self.deserialize_any(visitor),
+        match self.0.is_number() && !self.1.is_key(self.0) {
+            true => visitor.visit_str(&self.1.record(self.0.to_string())),
+            false => self.deserialize_any(visitor),
         }
     }
 

@@ -291,6 +291,7 @@ mod tests {
             (r#"{"Set":{"text":5.0}}"#, "`Set.text`: expected a string"),
             (r#"{"Store":{}}"#, "missing field `value`"),
             (r#"{"Admin":{"op":1,"days":1}}"#, "unknown variant `1`"),
+            (r#"{"Admin":{"op":1.0,"days":1}}"#, "unknown variant `1`"),
             (r#"{"Page":{}}"#, "missing field `size`"),
             (r#"["page",1,1e39]"#, "found 1e39"),
             (r#""Set""#, "too few"),
