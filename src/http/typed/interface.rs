@@ -86,7 +86,6 @@ pub(super) struct ErasedMethod {
     pub(super) name: &'static str,
     pub(super) is_read: bool,
     pub(super) about: &'static str,
-    pub(super) can_refuse: bool,
     pub(super) format: ReplyFormat,
     #[cfg(feature = "openapi")]
     pub(super) schemas: MethodSchemas,
@@ -99,7 +98,6 @@ impl<T: Serialize + DeserializeOwned> PublicMethod<T> {
             name,
             is_read: false,
             about: "",
-            can_refuse: false,
             format: ReplyFormat::plain::<T>(),
             #[cfg(feature = "openapi")]
             schemas: MethodSchemas::default(),
@@ -120,7 +118,6 @@ impl<T: Serialize + DeserializeOwned> PublicMethod<T> {
     where
         E: Serialize + DeserializeOwned + 'static,
     {
-        self.0.can_refuse = true;
         self.0.format = ReplyFormat::with_refusal::<T, E>(status);
         PublicMethod(self.0, PhantomData)
     }

@@ -98,7 +98,7 @@ impl PathWriter<'_> {
         let (schemas, id) = (&method.schemas, format!("{}_{}", self.kind, method.name));
         let path = format!("/{{key}}/{}", utf8_percent_encode(method.name, ESCAPED));
         let mut responses = json!({ "200": self.json("The reply.", schemas.reply) });
-        if method.can_refuse {
+        if method.format.can_refuse() {
             let about = "The method has refused, or the request was rejected.";
             responses["4XX"] = self.problem(about, schemas.refusal);
         }

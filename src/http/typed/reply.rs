@@ -55,6 +55,10 @@ impl ReplyFormat {
         }
     }
 
+    pub(super) fn can_refuse(&self) -> bool {
+        self.status.is_some()
+    }
+
     /// Whether this method could have given the reply.
     pub(super) fn fits(&self, reply: &EncodedReply) -> bool {
         match reply.json() {
@@ -77,7 +81,7 @@ impl ReplyFormat {
         });
         let content = |prefix| Some(json.strip_prefix(prefix)?.strip_suffix('}')?.to_owned());
         // A later release of the method may refuse, even if this one cannot.
-        if self.status.is_none() && !reply.is_refusal() {
+        if !self.can_refuse() && !reply.is_refusal() {
             return Ok(Ok(json));
         }
         if let Some(value) = content(r#"{"Ok":"#) {
