@@ -16,7 +16,7 @@ pub(super) enum Buffered {
     Unchanged,
     /// A float that stands for an integer is presented as that integer.
     WholeFloats,
-    /// So is the key of a map.
+    /// A float or a map's key that stands for an integer is presented as that integer.
     IntegerKeys,
 }
 

@@ -58,8 +58,8 @@ impl Access {
     /// The method that the request calls or follows, as a value that the compiler checks. It is
     /// None for any other action, and for an actor of another type than `A`.
     ///
-    /// It is also None if the `POST` of a read asks for [`Write`](Action::Write). So a read that
-    /// you grant by this value can change no actor.
+    /// The result is also None if the `POST` of a read asks for [`Write`](Action::Write). So a read
+    /// that you grant by this value can change no actor.
     pub fn method_of<A: ActorType<Actor: HasMethods>>(&self) -> Option<MethodOf<A>> {
         if self.actor_type != A::Actor::NAME {
             return None;

@@ -281,7 +281,7 @@ fn widen(schema: &mut Value, response: &Value) {
     }
 }
 
-/// What two schemas must have in common, so that [`widen`] can make one of them.
+/// The keywords that two schemas must share, so that [`widen`] can merge them.
 fn shape(schema: &Value) -> Value {
     let mut shape = schema.clone();
     if let Some(keywords) = shape.as_object_mut() {

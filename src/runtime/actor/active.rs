@@ -40,7 +40,7 @@ pub(super) enum ActorContent {
     Live(Live),
 }
 
-/// What remains to do for a request.
+/// The work that remains for a request after its dispatch.
 enum Dispatched<'a> {
     /// The request is a plain call, whose handler must run.
     Call(&'a mut Live, &'a Hosting, HandlerInput<'a>),

@@ -24,7 +24,7 @@ use crate::runtime::jobs::list;
 use crate::runtime::sends::outbox;
 use crate::runtime::this_node::ThisNode;
 
-/// What a handler has returned, and what it has left in its context.
+/// A handler's reply, and the changes that it has recorded in its context.
 struct HandlerOutput {
     reply: Blob,
     is_unchanged: bool,

@@ -121,7 +121,7 @@ struct EvictedIds<B = Vec<u8>> {
     /// For each node, the latest id whose reply was evicted.
     of_nodes: Vec<RequestId>,
     of_clients: OldIds<B>,
-    /// Which entries belong to ids in `of_clients`. This is not serialized.
+    /// The leading entries, whose ids are in `of_clients`. This field is not serialized.
     replies: OldReplies,
     /// For the nodes in `of_nodes` with an eviction since the window was deserialized. This is not
     /// serialized.
