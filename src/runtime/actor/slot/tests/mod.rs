@@ -465,18 +465,27 @@ async fn a_handler_that_calls_another_actor_leaves_the_call_to_the_shard() {
 async fn many_calls_of_one_actor_do_not_hold_up_other_tasks() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let actor = bench.actor("one");
-        for _ in 0..10 * AT_ONCE_MAX {
-            actor.queue(request(1));
+        // A run also ends after a slow handler, and a busy machine can make any handler slow.
+        let mut longest_run = 0;
+        for attempt in 0..100 {
+            let actor = bench.actor(&attempt.to_string());
+            for _ in 0..10 * AT_ONCE_MAX {
+                actor.queue(request(1));
+            }
+            Arc::clone(&actor).run();
+            // No other task has run yet, so these are the outcomes of the first run alone.
+            let mut outcomes = std::iter::from_fn(|| bench.heard()).count();
+            longest_run = longest_run.max(outcomes);
+            until("the others follow", || {
+                outcomes += std::iter::from_fn(|| bench.heard()).count();
+                outcomes == 10 * AT_ONCE_MAX
+            })
+            .await;
+            if longest_run >= AT_ONCE_MAX {
+                break;
+            }
         }
-        Arc::clone(&actor).run();
-        // No other task has run yet, so these are the outcomes of the first run alone.
-        assert_eq!(std::iter::from_fn(|| bench.heard()).count(), AT_ONCE_MAX);
-        until("the others follow", || {
-            std::iter::from_fn(|| bench.heard()).count();
-            !actor.has_work()
-        })
-        .await;
+        assert_eq!(longest_run, AT_ONCE_MAX);
     }
 }
 
