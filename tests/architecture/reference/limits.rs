@@ -59,6 +59,7 @@ const LIMITS: &str = "
 | Memory of a node that has begun | protocol/src/memory.rs | OFFLOAD |
 | Size of a record that can be | protocol/src/stub.rs | OFFLOAD_BYTES_MIN |
 | Queued loads | protocol/src/engine/slots/loads.rs | QUEUED_MAX |
+| Reads under way for repair | protocol/src/engine/slots/loads.rs | BACKGROUND_READING_BYTES |
 | Memory that passivation | protocol/src/memory.rs | GROW |
 | Size of the store (--disk-max) | storage/limit.rs | DEFAULT |
 | Free space | storage/limit.rs | RESERVE_MAX |

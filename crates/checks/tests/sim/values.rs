@@ -1,5 +1,5 @@
 //! The value files of the simulated disks, and the offloading and the loads of their nodes. A read
-//! may be slow or fail once, and a file may be damaged for good.
+//! may be slow, have a transient error or fail once, and a file may be damaged for good.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +24,9 @@ const CREDIT_BYTES: i64 = 30_000;
 
 /// A slow read takes up to so many milliseconds, which is longer than a node waits for its disk.
 const SLOW_READ_MS: u64 = 1_500;
+
+/// The percentage of reads that end with a transient error.
+const TRANSIENT_PERCENT: u64 = 5;
 
 /// The files of one disk. The offset in a stub is an index.
 #[derive(Clone, Debug, Default)]
@@ -151,7 +154,8 @@ impl Cluster {
             .value_gc
             .to_clean(&closed, &BTreeSet::new(), room);
         let mut records = machine.choose_to_offload(BUFFER_BYTES);
-        records.extend(machine.choose_to_clean(&to_clean, BUFFER_BYTES));
+        let stubs = machine.choose_to_clean(&to_clean, BUFFER_BYTES);
+        records.extend(stubs.into_iter().map(|(key, stub)| (key, stub.to_blob())));
         if !records.is_empty() && !disk.is_full {
             let (delay, process) = (self.side_rng.between(0, 2 * disk.lag + 1), p);
             self.after(
@@ -231,6 +235,9 @@ impl Cluster {
                 "O3: {p} has {stub:?} of {key:?}, but not its bytes"
             ));
         }
+        if self.side_rng.percent(TRANSIENT_PERCENT) {
+            return self.defer_load(p, shard, (key, stub));
+        }
         let data = values
             .read(&stub)
             .filter(|_| !self.side_rng.percent(values.failures));
@@ -238,6 +245,21 @@ impl Cluster {
             self.count("failed loads");
         }
         self.shard(p, shard, Input::Loaded(Box::new((key, stub, data))));
+    }
+
+    /// Ends a read with a transient error, and checks that it marks nothing.
+    fn defer_load(&mut self, p: u64, shard: usize, load: (Key, Stub)) {
+        let damaged = |cluster: &Self| {
+            let engine = cluster.processes.get(&p)?.shards[shard].engine();
+            Some(engine.offload_counts().damaged)
+        };
+        let before = damaged(self);
+        self.count("deferred loads");
+        self.shard(p, shard, Input::LoadDeferred(Box::new(load)));
+        if damaged(self) > before {
+            self.checker
+                .violate(format!("O2: {p} takes a transient error for damage"));
+        }
     }
 
     /// Deletes the unused files at the end of a compaction, and checks that the log names none.

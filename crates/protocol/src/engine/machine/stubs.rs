@@ -6,6 +6,7 @@ use crate::engine::containers::offloaded::{FileUses, OffloadCounts};
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::messages::{KeyVersion, Msg};
 use crate::engine::slots::{LoadFor, NotLoaded, RecoveredRecords};
+use crate::stub::Stub;
 use crate::types::{Key, NodeId};
 
 impl Engine {
@@ -18,7 +19,7 @@ impl Engine {
         self.slots.choose_to_offload(&self.cx, bytes)
     }
 
-    pub(crate) fn choose_to_clean(&mut self, files: &[u32], bytes: usize) -> Vec<(Key, Blob)> {
+    pub(crate) fn choose_to_clean(&mut self, files: &[u32], bytes: usize) -> Vec<(Key, Stub)> {
         self.slots.choose_to_clean(files, bytes)
     }
 

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!   queued ──▶ reading ──▶ ready: in a buffer, until its users have it
-//!                 │ fails, or is slow
+//!                 │ fails, is slow, or is deferred to the next tick
 //!                 ▼
 //!              Fetch ──▶ every peer ──▶ Fetched: ready, too
 //!                                  └──▶ none has it: the key is lost
@@ -17,6 +17,10 @@
 //! - *Damaged is not absent.* A stub that cannot be read stays, with its version. So the home
 //!   grants no new state, and no older copy replaces it. The node acknowledges no offer of that
 //!   version.
+//! - *A transient error is not damage.* The read is deferred, and to all other rules it is only
+//!   slow. So the stub is not marked, the node denies nothing, and no key counts as lost.
+//! - *No client waits for the background.* Each read has a priority. If a client needs a record
+//!   that is read with a lower one, it is read again, and the first result serves both.
 //! - *A peer sends only that very version,* and no version is used twice.
 //! - *A key is lost only if all peers deny twice.* A copy may move from a peer that is asked late
 //!   to one that was asked early, but only once in a view.
@@ -37,7 +41,7 @@ use super::inventory::Inventory;
 use super::slot::Slot;
 use crate::blob::Blob;
 use crate::defect::Defect;
-use crate::engine::effect::{Effect, Effects};
+use crate::engine::effect::{Effect, Effects, ReadPriority};
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::{KeyVersion, Msg};
 use crate::stub::{self, Stub};
@@ -48,6 +52,13 @@ const QUEUED_MAX: usize = 4_096;
 
 /// The most messages that wait for one load. Further ones are dropped.
 const PARKED_PER_LOAD_MAX: usize = 32;
+
+/// The background reads under way have about so many bytes, whatever the budget. More would only
+/// wait in the driver's queue.
+const BACKGROUND_READING_BYTES: usize = 1 << 20;
+
+/// A load is dropped after so many retries. Its messages are retransmitted, and begin a new one.
+const RETRIES_MAX: u8 = 10;
 
 /// A disk is slow if it has completed none of its reads for so many ticks.
 const SLOW_TICKS: u64 = 5;
@@ -97,6 +108,8 @@ pub(super) struct Loads {
     ready_bytes: usize,
     /// The portion of both that no client waits for.
     background_bytes: usize,
+    /// The portion of that which is still being read.
+    background_reading_bytes: usize,
     /// For how many ticks reads have been under way, and none has completed.
     stalled_ticks: u64,
 }
@@ -105,7 +118,8 @@ pub(super) struct Loads {
 struct Load {
     version: (Epoch, u64),
     stage: LoadStage,
-    is_awaited: bool,
+    priority: ReadPriority,
+    retries: u8,
     /// This load's share of [`Loads::background_bytes`].
     background_bytes: usize,
     /// Whether the peers are asked if the disk fails or is slow.
@@ -127,6 +141,8 @@ struct Load {
 enum LoadStage {
     Queued,
     Reading,
+    /// The read has had a transient error, and the next tick repeats it.
+    Deferred,
     Ready(Blob),
     Failed,
 }
@@ -145,7 +161,9 @@ impl Loads {
             Some((LoadStage::Ready(data), _)) => Ok(data),
             Some((LoadStage::Failed, Some([]))) => Err(NotLoaded::Lost),
             Some((LoadStage::Failed, _)) => Err(NotLoaded::Damaged),
-            Some((LoadStage::Queued | LoadStage::Reading, _)) | None => Err(NotLoaded::Pending),
+            Some((LoadStage::Queued | LoadStage::Reading | LoadStage::Deferred, _)) | None => {
+                Err(NotLoaded::Pending)
+            }
         }
     }
 
@@ -165,7 +183,7 @@ impl Loads {
         load.map_or_else(Vec::new, |it| std::mem::take(&mut it.parked))
     }
 
-    /// Whether background loads wait for buffers, although the disk works.
+    /// Whether background loads wait for their turn, although the disk works.
     pub(super) fn is_congested(&self) -> bool {
         !self.queues[1].is_empty() && !self.is_slow()
     }
@@ -192,6 +210,14 @@ impl Loads {
     pub(super) fn clear(&mut self) {
         (self.by_key, self.queues) = Default::default();
         (self.ready_bytes, self.background_bytes) = (0, 0);
+        self.background_reading_bytes = 0;
+    }
+
+    /// Records that the disk has answered.
+    fn end_read(&mut self, stub: &Stub) {
+        // A read may have begun in an earlier incarnation.
+        self.reading_bytes = self.reading_bytes.saturating_sub(stub.len as usize);
+        self.stalled_ticks = 0;
     }
 
     fn remove(&mut self, key: &Key) {
@@ -204,6 +230,9 @@ impl Loads {
         let Some(load) = self.by_key.get_mut(key) else {
             return;
         };
+        if load.stage == LoadStage::Reading {
+            self.background_reading_bytes -= load.background_bytes;
+        }
         match &stage {
             LoadStage::Ready(data) => self.ready_bytes += data.len(),
             _ => self.background_bytes -= std::mem::take(&mut load.background_bytes),
@@ -236,26 +265,29 @@ impl Loader<'_> {
         {
             self.loads.remove(key);
         }
-        let is_awaited = !matches!(
-            purpose,
-            LoadFor::Copy(_) | LoadFor::Scrub | LoadFor::Refetch
-        );
-        let is_slow = self.loads.is_slow();
-        let Loads { by_key, queues, .. } = &mut *self.loads;
-        let queue = &mut queues[usize::from(!is_awaited)];
-        if by_key
-            .get(key)
-            .is_none_or(|it| is_awaited && !it.is_awaited)
-        {
+        let priority = match purpose {
+            LoadFor::Grant | LoadFor::Answer => ReadPriority::Client,
+            LoadFor::Page => ReadPriority::Scan,
+            LoadFor::Copy(_) | LoadFor::Scrub | LoadFor::Refetch => ReadPriority::Background,
+        };
+        let loads = &mut *self.loads;
+        let is_slow = loads.is_slow();
+        let before = loads.by_key.get(key);
+        if before.is_none_or(|load| load.priority < priority) {
+            let queue = &mut loads.queues[queue_of(priority)];
             if queue.len() >= QUEUED_MAX {
                 return;
             }
             queue.push_back(key.clone());
+            if before.is_some_and(|load| load.stage == LoadStage::Reading) {
+                loads.set_stage(key, LoadStage::Queued);
+            }
         }
-        let load = by_key
+        let load = loads
+            .by_key
             .entry(key.clone())
             .or_insert_with(|| Load::of(version));
-        load.is_awaited |= is_awaited;
+        load.priority = load.priority.max(priority);
         load.replaces_stub |= purpose == LoadFor::Refetch;
         load.may_fetch |= load.replaces_stub || matches!(purpose, LoadFor::Grant | LoadFor::Page);
         let user = match purpose {
@@ -277,16 +309,14 @@ impl Loader<'_> {
         data: Option<Blob>,
         out: &mut dyn Effects,
     ) {
-        // A read may have begun in an earlier incarnation.
-        self.loads.reading_bytes = self.loads.reading_bytes.saturating_sub(stub.len as usize);
-        self.loads.stalled_ticks = 0;
+        self.loads.end_read(stub);
         let slot = self.inventory.table().get(key);
         let current = slot.filter(|it| Stub::read(it.data()).as_ref() == Some(stub));
         let Some(version) = current.map(Slot::version) else {
             // The record has changed, or has moved to another file.
             let load = self.loads.by_key.get(key);
             if let Some(load) = load.filter(|it| it.stage == LoadStage::Reading) {
-                self.loads.queues[usize::from(!load.is_awaited)].push_front(key.clone());
+                self.loads.queues[queue_of(load.priority)].push_front(key.clone());
                 self.loads.set_stage(key, LoadStage::Queued);
             }
             return;
@@ -294,12 +324,24 @@ impl Loader<'_> {
         self.set_damaged(key, stub, data.is_none());
         // A slow read outlasts its load, and then serves the next one. Otherwise no load of a disk
         // that is always so slow would end.
-        let is_open = |load: &Load| {
-            load.version == version && matches!(load.stage, LoadStage::Queued | LoadStage::Reading)
-        };
+        let is_open = |load: &Load| load.version == version && !load.has_result();
         if self.loads.by_key.get(key).is_some_and(is_open) {
             self.finish(key, data, out);
         }
+    }
+
+    /// Handles a transient error of a read.
+    pub(super) fn defer(&mut self, key: &Key, stub: &Stub, out: &mut dyn Effects) {
+        if self.cx.planted.has(Defect::TransientIsDamage) {
+            return self.loaded(key, stub, None, out);
+        }
+        self.loads.end_read(stub);
+        let load = self.loads.by_key.get_mut(key);
+        if let Some(load) = load.filter(|load| load.stage == LoadStage::Reading) {
+            load.fetch_if_due(self.cx, key, true, out);
+            self.loads.set_stage(key, LoadStage::Deferred);
+        }
+        self.read_next(out);
     }
 
     /// Gives a load the result of its disk.
@@ -367,15 +409,25 @@ impl Loader<'_> {
         self.read_next(out);
     }
 
-    /// Counts a tick: drops old results, and asks the peers if the disk is slow.
+    /// Counts a tick: drops old results, repeats deferred reads, and asks the peers if the disk is
+    /// slow.
     pub(super) fn tick(&mut self, out: &mut dyn Effects) {
         let (cx, loads) = (self.cx, &mut *self.loads);
         loads.stalled_ticks += u64::from(loads.reading_bytes > 0 && !loads.is_slow());
         let (is_slow, mut expired) = (loads.is_slow(), Vec::new());
         for (key, load) in &mut loads.by_key {
             load.fetch_if_due(cx, key, is_slow, out);
-            let has_result = matches!(load.stage, LoadStage::Ready(_) | LoadStage::Failed);
-            load.ticks += u64::from(has_result || is_slow || load.asked.is_some());
+            if load.stage == LoadStage::Deferred {
+                let queue = &mut loads.queues[queue_of(load.priority)];
+                if load.retries == RETRIES_MAX || queue.len() >= QUEUED_MAX {
+                    expired.push(key.clone());
+                    continue;
+                }
+                load.retries += 1;
+                load.stage = LoadStage::Queued;
+                queue.push_back(key.clone());
+            }
+            load.ticks += u64::from(load.has_result() || is_slow || load.asked.is_some());
             let is_for_page = load.users.contains(cx.layout.me());
             let ticks_max = if is_for_page {
                 PAGE_KEPT_TICKS
@@ -401,8 +453,12 @@ impl Loader<'_> {
         let fits = |bytes: usize| self.cx.headroom.for_loads.is_none_or(|max| bytes < max);
         loop {
             let loads = &mut *self.loads;
-            let for_clients = loads.reading_bytes.saturating_sub(loads.background_bytes);
-            let for_background = fits(loads.background_bytes) && !loads.is_slow();
+            let for_clients = loads
+                .reading_bytes
+                .saturating_sub(loads.background_reading_bytes);
+            let for_background = fits(loads.background_bytes)
+                && loads.background_reading_bytes < BACKGROUND_READING_BYTES
+                && !loads.is_slow();
             let has_buffers = [fits(for_clients / 2), for_background];
             let mut queues = loads.queues.iter_mut().zip(has_buffers);
             let Some(key) = queues.find_map(|(queue, fits)| fits.then(|| queue.pop_front())?)
@@ -418,14 +474,13 @@ impl Loader<'_> {
             match slot.map(|it| Stub::read(it.data())) {
                 Some(Some(stub)) => {
                     load.stage = LoadStage::Reading;
-                    load.background_bytes = if load.is_awaited {
-                        0
-                    } else {
-                        stub.len as usize
-                    };
-                    loads.background_bytes += load.background_bytes;
+                    if load.priority == ReadPriority::Background {
+                        load.background_bytes = stub.len as usize;
+                        loads.background_bytes += load.background_bytes;
+                        loads.background_reading_bytes += load.background_bytes;
+                    }
                     loads.reading_bytes += stub.len as usize;
-                    out.push(Effect::Load(Box::new((key, stub))));
+                    out.push(Effect::Load(Box::new((key, stub)), load.priority));
                 }
                 Some(None) => self.finish(&key, None, out),
                 None => loads.remove(&key),
@@ -445,7 +500,8 @@ impl Load {
         Self {
             version,
             stage: LoadStage::Queued,
-            is_awaited: false,
+            priority: ReadPriority::Background,
+            retries: 0,
             background_bytes: 0,
             may_fetch: false,
             replaces_stub: false,
@@ -457,12 +513,16 @@ impl Load {
         }
     }
 
+    fn has_result(&self) -> bool {
+        matches!(self.stage, LoadStage::Ready(_) | LoadStage::Failed)
+    }
+
     /// Asks the peers for the bytes, once, if the disk has failed or `is_slow`.
     fn fetch_if_due(&mut self, cx: &StepContext, key: &Key, is_slow: bool, out: &mut dyn Effects) {
         let is_due = match self.stage {
             LoadStage::Queued | LoadStage::Reading => is_slow,
             LoadStage::Ready(_) => false,
-            LoadStage::Failed => true,
+            LoadStage::Deferred | LoadStage::Failed => true,
         };
         if !is_due || !self.may_fetch || self.asked.is_some() {
             return;
@@ -481,4 +541,9 @@ impl Load {
             out.push(Effect::Lost(key.clone()));
         }
     }
+}
+
+/// The index in [`Loads::queues`].
+fn queue_of(priority: ReadPriority) -> usize {
+    usize::from(priority == ReadPriority::Background)
 }

@@ -23,8 +23,11 @@
 //!   that was loaded. When that file is cleaned, the log gets the snapshot, in case of damage.
 //!
 //! [`Offloads`] owns the cursors of the choice, of the cleaning and of the *scrub*, which slowly
-//! reads all stubs to find damage before a failover needs the copy.
+//! reads all stubs to find damage before a failover needs the copy. Both go in file order.
 
+use std::collections::BTreeSet;
+
+use super::file_order::FileOrder;
 use super::inventory::Inventory;
 use super::loads::{LoadFor, Loader};
 use super::slot::{Rec, Slot};
@@ -35,14 +38,15 @@ use crate::engine::input::Offloaded;
 use crate::stub::{self, Stub};
 use crate::types::Key;
 
-/// How many buckets one step of the cleaning or of the scrub visits.
-const WALKED_AT_ONCE: usize = 2_048;
-
-/// How many stubs one step of the cleaning moves. A checkpoint waits for their reads.
-const CLEANED_AT_ONCE: usize = 64;
+/// How many buckets one step of the scrub visits, and one of the cleaning.
+const SCRUB_VISITS: usize = 4_096;
+const CLEANING_VISITS: usize = 16_384;
 
 /// The rate limit of the scrub, in bytes per tick. For a node, that is 4 MiB a second.
 const SCRUBBED_BYTES: usize = 105_000;
+
+/// The scrub asks for the bytes of several ticks at once, so that its reads are large.
+const SCRUBBED_AT_ONCE: usize = 4 * SCRUBBED_BYTES;
 
 /// After each pass, the scrub pauses for this multiple of the time that it took.
 const SCRUB_PAUSE_FACTOR: u64 = 9;
@@ -57,9 +61,8 @@ pub(super) struct Offloads {
     /// The hashes of the last offloaded record, and of the last damaged one that was tried.
     offloaded: u64,
     refetched: u64,
-    /// The next buckets of the cleaning and of the scrub.
-    cleaned: usize,
-    scrubbed: usize,
+    cleaning: FileOrder,
+    scrub: FileOrder,
     /// The scrubbed bytes that still count against the rate limit.
     scrub_debt: usize,
     /// The tick at which the current pass of the scrub begins.
@@ -106,28 +109,20 @@ impl Offloads {
         inventory: &mut Inventory,
         files: &[u32],
         bytes: usize,
-    ) -> Vec<(Key, Blob)> {
+    ) -> Vec<(Key, Stub)> {
         let uses = inventory.offloaded().files();
-        let (mut chosen, mut total) = (Vec::new(), 0);
-        if !files
-            .iter()
-            .filter_map(|it| uses.get(it))
-            .any(|it| it.bytes > 0)
-        {
-            return chosen;
+        let has_bytes = |file: &u32| uses.get(file).is_some_and(|used| used.bytes > 0);
+        let used = BTreeSet::from_iter(files.iter().copied().filter(has_bytes));
+        if used.is_empty() {
+            self.cleaning = FileOrder::default();
+            return Vec::new();
         }
-        let table = inventory.table();
-        let end = table.buckets().min(self.cleaned + WALKED_AT_ONCE);
-        while self.cleaned < end && total < bytes && chosen.len() < CLEANED_AT_ONCE {
-            let stub = table.at(self.cleaned).and_then(|it| Stub::read(it.data()));
-            if let Some(stub) = stub.filter(|it| !it.is_damaged && files.contains(&it.file)) {
-                total += stub.len as usize;
-                chosen.extend(table.key_at(self.cleaned).map(|key| (key, stub.to_blob())));
-            }
-            self.cleaned += 1;
-        }
-        if self.cleaned >= table.buckets() {
-            self.cleaned = 0;
+        let must_move = |_: &Slot, stub: &Stub| !stub.is_damaged && used.contains(&stub.file);
+        let chosen = self
+            .cleaning
+            .next_stubs(inventory, CLEANING_VISITS, bytes, must_move);
+        if self.cleaning.has_ended() {
+            self.cleaning = FileOrder::default();
             inventory.forget_backing_in(files);
         }
         chosen
@@ -141,29 +136,34 @@ impl Offloads {
             return;
         }
         self.refetch(loader, out);
-        let (index, table) = (loader.inventory.offloaded(), loader.inventory.table());
-        let mut keys = Vec::new();
         let tick = loader.cx.tick;
-        if index.counts().records == 0 {
+        if loader.inventory.offloaded().counts().records == 0 {
+            self.scrub = FileOrder::default();
             self.scrub_from = tick;
         } else if tick >= self.scrub_from && !loader.loads.is_slow() {
-            self.scrub_debt = self.scrub_debt.saturating_sub(SCRUBBED_BYTES);
-            let end = table.buckets().min(self.scrubbed + WALKED_AT_ONCE);
-            while self.scrubbed < end && self.scrub_debt < SCRUBBED_BYTES {
-                if let Some(stub) = table.at(self.scrubbed).and_then(|it| Stub::read(it.data())) {
-                    self.scrub_debt += stub.len as usize;
-                    keys.extend(table.key_at(self.scrubbed));
-                }
-                self.scrubbed += 1;
-            }
-            if self.scrubbed >= table.buckets() {
-                let pause =
-                    SCRUB_PAUSE_TICKS_MIN.max(SCRUB_PAUSE_FACTOR * (tick - self.scrub_from));
-                (self.scrubbed, self.scrub_from) = (0, tick + pause);
-            }
+            self.scrub_next(loader, out);
         }
-        for key in keys {
+    }
+
+    fn scrub_next(&mut self, loader: &mut Loader<'_>, out: &mut dyn Effects) {
+        self.scrub_debt = self.scrub_debt.saturating_sub(SCRUBBED_BYTES);
+        let bytes = if self.scrub_debt < SCRUBBED_BYTES {
+            SCRUBBED_AT_ONCE
+        } else {
+            0
+        };
+        let stubs = self
+            .scrub
+            .next_stubs(loader.inventory, SCRUB_VISITS, bytes, |_, _| true);
+        for (key, stub) in stubs {
+            self.scrub_debt += stub.len as usize;
             loader.request(&key, LoadFor::Scrub, out);
+        }
+        if self.scrub.has_ended() {
+            let tick = loader.cx.tick;
+            let pause = SCRUB_PAUSE_TICKS_MIN.max(SCRUB_PAUSE_FACTOR * (tick - self.scrub_from));
+            self.scrub = FileOrder::default();
+            self.scrub_from = tick + pause;
         }
     }
 

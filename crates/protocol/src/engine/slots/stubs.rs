@@ -63,6 +63,16 @@ impl Slots {
         self.loader(cx).loaded(key, stub, data, out);
     }
 
+    /// Handles a transient error of a read.
+    pub(crate) fn defer_load(
+        &mut self,
+        cx: &StepContext,
+        (key, stub): &(Key, Stub),
+        out: &mut dyn Effects,
+    ) {
+        self.loader(cx).defer(key, stub, out);
+    }
+
     /// Handles a peer's answer to a `Fetch`.
     pub(crate) fn fetched(
         &mut self,
@@ -121,7 +131,7 @@ impl Slots {
             .choose(&mut self.inventory, bytes, cx.layout.view().has_level(2))
     }
 
-    pub(crate) fn choose_to_clean(&mut self, files: &[u32], bytes: usize) -> Vec<(Key, Blob)> {
+    pub(crate) fn choose_to_clean(&mut self, files: &[u32], bytes: usize) -> Vec<(Key, Stub)> {
         self.offloads
             .choose_to_clean(&mut self.inventory, files, bytes)
     }

@@ -2,10 +2,11 @@
 //! shard and the simulation check its safety.
 
 use crate::blob::Blob;
+use crate::defect::{Defect, breaks};
 use crate::engine::tests::{Fixture, id, is_refusal, ranked, request, sent_to, view};
 use crate::engine::{
-    Effect, Headroom, Input, KeyVersion, Msg, Offloaded, RecordSink, RecoveredRecords, Selection,
-    WindowUpdate,
+    Effect, Headroom, Input, KeyVersion, Msg, Offloaded, ReadPriority, RecordSink,
+    RecoveredRecords, Selection, WindowUpdate,
 };
 use crate::stub::tests::large;
 use crate::stub::{DAMAGED, Stub};
@@ -48,7 +49,7 @@ fn with_stubs(count: usize, headroom: Headroom) -> Fixture {
 
 fn loads(effects: Vec<Effect>) -> Vec<(Key, Stub)> {
     let load = |effect| match effect {
-        Effect::Load(load) => Some(*load),
+        Effect::Load(load, _) => Some(*load),
         _ => None,
     };
     effects.into_iter().filter_map(load).collect()
@@ -276,4 +277,120 @@ fn a_page_keeps_its_snapshots_until_a_slow_disk_has_read_the_last_one() {
         panic!("{effects:?}");
     };
     assert_eq!(page.backups.as_ref().map(Vec::len), Some(30));
+}
+
+fn fetch(key: &Key) -> Msg {
+    Msg::Fetch(KeyVersion {
+        key: key.clone(),
+        gen_: Epoch(1),
+        ver: 1,
+    })
+}
+
+#[test]
+fn the_scrub_reads_each_stub_once_in_file_order_and_many_at_a_time() {
+    let mut shard = with_stubs(2_500, buffers(usize::MAX, 0));
+    let mut offsets = Vec::new();
+    let mut batches = 0;
+    for _ in 0..50 {
+        let batch = loads(shard.step(Input::Tick));
+        batches += usize::from(!batch.is_empty());
+        for load in batch {
+            offsets.push(load.1.offset);
+            shard.step(loaded(load, Some(large(b'a'))));
+        }
+    }
+    assert_eq!(offsets.len(), 2_500);
+    assert!(offsets.is_sorted_by(|earlier, later| earlier < later));
+    assert!(batches < 10, "{batches}");
+}
+
+#[test]
+fn cleaning_chooses_all_stubs_in_file_order_with_bounded_batches() {
+    let mut shard = with_stubs(2_500, Headroom::default());
+    assert_eq!(shard.engine.choose_to_clean(&[2], usize::MAX), []);
+    let batches = [(); 3].map(|()| shard.engine.choose_to_clean(&[1], usize::MAX));
+    assert_eq!(batches.each_ref().map(Vec::len), [1_024, 1_024, 452]);
+    assert!(
+        batches
+            .concat()
+            .is_sorted_by(|earlier, later| earlier.1.offset < later.1.offset)
+    );
+    // No stub has moved, so the next pass chooses them again.
+    assert_eq!(shard.engine.choose_to_clean(&[1], 1), batches[0][..1]);
+}
+
+#[test]
+fn a_large_budget_does_not_lengthen_the_queue_of_background_reads() {
+    let mut shard = with_stubs(2_500, buffers(usize::MAX, 0));
+    let mut reading = Vec::new();
+    for _ in 0..50 {
+        reading.extend(loads(shard.step(Input::Tick)));
+        let ended = loaded(reading.remove(0), Some(large(b'a')));
+        reading.extend(loads(shard.step(ended)));
+    }
+    assert!((900..=1_024).contains(&reading.len()), "{}", reading.len());
+}
+
+#[test]
+fn a_client_here_or_on_a_peer_does_not_wait_for_the_background_read_of_its_record() {
+    for is_here in [true, false] {
+        let mut shard = with_stubs(1, buffers(2_000, 0));
+        let [Effect::Load(load, ReadPriority::Background)] = &shard.step(Input::Tick)[..] else {
+            panic!("the scrub reads nothing");
+        };
+        let effects = match is_here {
+            true => shard.ask(1, request(1)),
+            false => shard.hear("b@h", fetch(&load.0)),
+        };
+        assert!(effects.contains(&Effect::Load(load.clone(), ReadPriority::Client)));
+        let result = loaded((**load).clone(), Some(large(b'a')));
+        assert_ne!(shard.step(result.clone()), []);
+        assert_eq!(shard.step(result), []);
+    }
+}
+
+#[test]
+fn a_transient_error_is_retried_ten_times_and_denies_a_peer_nothing() {
+    let mut shard = with_stubs(1, Headroom::default());
+    let fetch = fetch(&shard.key);
+    let mut effects = shard.hear("b@h", fetch.clone());
+    for _ in 0..=10 {
+        let load = Box::new(loads(effects).remove(0));
+        assert_eq!(shard.step(Input::LoadDeferred(load)), []);
+        assert_eq!(shard.hear("b@h", fetch.clone()), []);
+        effects = shard.step(Input::Tick);
+    }
+    assert_eq!(effects, []);
+    assert_eq!(shard.engine.offload_counts().damaged, 0);
+    assert_eq!(loads(shard.hear("b@h", fetch)).len(), 1);
+}
+
+#[test]
+fn a_transient_error_marks_no_stub_as_damaged() {
+    breaks(Defect::TransientIsDamage, |planted| {
+        let mut shard = with_stubs(1, Headroom::default());
+        shard.engine.plant(planted);
+        let load = loads(shard.ask(1, request(1))).remove(0);
+        shard.step(Input::LoadDeferred(Box::new(load)));
+        shard.engine.offload_counts().damaged == 0
+    });
+}
+
+#[test]
+fn a_call_asks_the_peers_after_a_transient_error_and_outlasts_the_retries() {
+    let mut shard = with_stubs(1, Headroom::default());
+    let mut reads = loads(shard.ask(1, request(1)));
+    let mut effects = Vec::new();
+    for tick in 0..60 {
+        for load in reads {
+            effects.extend(shard.step(match tick < 30 {
+                true => Input::LoadDeferred(Box::new(load)),
+                false => loaded(load, Some(large(b'a'))),
+            }));
+        }
+        reads = loads(shard.step(Input::Tick));
+    }
+    assert_eq!(sent_to("b@h", &effects)[0], &fetch(&shard.key));
+    assert!(shard.engine.owned_state(&shard.key).is_some());
 }
