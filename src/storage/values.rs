@@ -11,6 +11,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use rustix::io::Errno;
+
 use super::batch::StoreEntry;
 use super::dir::{delete, is_file_of, private_file, sync_dir};
 use super::error::{Error, at};
@@ -20,6 +22,24 @@ use crate::protocol::stub::Stub;
 
 const SUFFIX: &str = ".values";
 const TITLE: &[u8] = b"statekeeper values, format 2\n";
+
+/// The most bytes of an extent with several snapshots. A client's read may wait for one extent.
+const EXTENT_BYTES_MAX: u64 = 1 << 20;
+
+/// An extent includes gaps of up to so many bytes, such as the records of other shards. On a cloud
+/// volume, they cost about as much as another operation.
+const GAP_BYTES_MAX: u64 = 128 << 10;
+
+/// The errors of a bad block, and of a file system that has found corruption.
+const DAMAGE_ERRORS: &[Errno] = &[
+    Errno::IO,
+    Errno::BADMSG,
+    Errno::ILSEQ,
+    #[cfg(target_os = "linux")]
+    Errno::NODATA,
+    #[cfg(target_os = "linux")]
+    Errno::UCLEAN,
+];
 
 /// Makes snapshots durable, and returns their stubs.
 pub(crate) type ValueWriter<'a> = &'a mut dyn FnMut(&[&[u8]]) -> Vec<Option<Stub>>;
@@ -126,9 +146,7 @@ impl ValueFiles {
             }
             return Err(at("write", &path(dir, number))(error));
         }
-        // The page cache would count against a container's limit, and hide damage from the scrub.
-        #[cfg(target_os = "linux")]
-        let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+        drop_page_cache(&file);
         self.open = Some((file, number, len));
         self.close_if(|_| len >= len_max);
         Ok(stubs)
@@ -161,17 +179,70 @@ impl ValueFiles {
 
 /// Reads the snapshot of a stub from the store in `dir`.
 pub(crate) fn read_value(dir: &Path, stub: &Stub) -> Result<Blob, Error> {
-    let (path, mut bytes) = (path(dir, stub.file), vec![0; stub.len as usize]);
-    let read = File::open(&path).and_then(|file| file.read_exact_at(&mut bytes, stub.offset));
-    let changed = || io::Error::other(format!("its bytes from {} on have changed", stub.offset));
-    read.and_then(|()| stub.open(bytes).ok_or_else(changed))
+    let path = path(dir, stub.file);
+    File::open(&path)
+        .and_then(|file| read_range(&file, stub.offset, end_of(stub)))
+        .and_then(|bytes| verify(stub, bytes))
         .map_err(at("read", &path))
+}
+
+/// Sorts items by the places of their stubs, and splits them into *extents*: neighbours that one
+/// read covers. No extent is empty.
+pub(crate) fn extents<T>(mut items: Vec<T>, stub_of: impl Fn(&T) -> &Stub) -> Vec<Vec<T>> {
+    items.sort_by_key(|item| (stub_of(item).file, stub_of(item).offset));
+    let mut extents = Vec::<Vec<T>>::new();
+    for item in items {
+        let stub = stub_of(&item);
+        let is_near = |extent: &&mut Vec<T>| {
+            let first = stub_of(&extent[0]);
+            let last = stub_of(&extent[extent.len() - 1]);
+            stub.file == first.file
+                && stub.offset <= end_of(last) + GAP_BYTES_MAX
+                && end_of(stub) <= first.offset + EXTENT_BYTES_MAX
+        };
+        match extents.last_mut().filter(is_near) {
+            Some(extent) => extent.push(item),
+            None => extents.push(vec![item]),
+        }
+    }
+    extents
+}
+
+/// Reads the snapshots of an extent from the device, and leaves nothing in the page cache.
+pub(crate) fn read_extent(dir: &Path, stubs: &[&Stub]) -> Vec<Result<Blob, Error>> {
+    let path = path(dir, stubs[0].file);
+    let start = stubs[0].offset;
+    let end = stubs.iter().copied().map(end_of).fold(start, u64::max);
+    let read = File::open(&path).and_then(|file| {
+        drop_page_cache(&file);
+        read_range(&file, start, end).inspect(|_| drop_page_cache(&file))
+    });
+    let snapshot = |stub: &Stub| match &read {
+        Ok(bytes) => {
+            let own = &bytes[(stub.offset - start) as usize..][..stub.len as usize];
+            verify(stub, own.to_vec()).map_err(at("read", &path))
+        }
+        // A bad block or a truncation says nothing about the other snapshots.
+        Err(_) => read_value(dir, stub),
+    };
+    stubs.iter().copied().map(snapshot).collect()
+}
+
+/// Whether an error shows that the bytes are missing or bad. Any other error is *transient*, also
+/// an unknown one: waiting destroys nothing, but an operator may discard what is called damaged.
+pub(crate) fn proves_damage(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidData, IsADirectory, NotADirectory, NotFound, UnexpectedEof};
+    matches!(
+        error.kind(),
+        InvalidData | UnexpectedEof | NotFound | IsADirectory | NotADirectory
+    ) || Errno::from_io_error(error).is_some_and(|errno| DAMAGE_ERRORS.contains(&errno))
 }
 
 /// Returns the `files` that are missing in `dir`, or shorter than their given lengths.
 pub(super) fn truncated(dir: &Path, files: impl Iterator<Item = (u32, u64)>) -> BTreeSet<u32> {
-    let is_whole = |(number, len): &(u32, u64)| {
-        fs::metadata(path(dir, *number)).is_ok_and(|it| it.len() >= *len)
+    let is_whole = |(number, len): &(u32, u64)| match fs::metadata(path(dir, *number)) {
+        Ok(file) => file.len() >= *len,
+        Err(error) => !proves_damage(&error),
     };
     files.filter(|it| !is_whole(it)).map(|it| it.0).collect()
 }
@@ -201,14 +272,45 @@ pub(super) fn link_all(from: &Path, to: &Path) -> Result<(), Error> {
 
 /// The lengths of the value files in `dir`, by number.
 fn lens(dir: &Path) -> Result<BTreeMap<u32, u64>, Error> {
-    let with_len = |number: u64| {
-        let number = u32::try_from(number).ok()?;
-        Some((number, fs::metadata(path(dir, number)).ok()?.len()))
-    };
-    Ok(numbers_with(dir, SUFFIX)?
+    let mut lens = BTreeMap::new();
+    for number in numbers_with(dir, SUFFIX)?
         .into_iter()
-        .filter_map(with_len)
-        .collect())
+        .flat_map(u32::try_from)
+    {
+        let path = path(dir, number);
+        match fs::metadata(&path) {
+            Ok(file) => _ = lens.insert(number, file.len()),
+            Err(error) if proves_damage(&error) => {}
+            Err(error) => return Err(at("read", &path)(error)),
+        }
+    }
+    Ok(lens)
+}
+
+fn read_range(file: &File, start: u64, end: u64) -> io::Result<Vec<u8>> {
+    // Readahead would split a large read, and add operations for bytes that nobody needs.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Random);
+    let mut bytes = vec![0; (end - start) as usize];
+    file.read_exact_at(&mut bytes, start).map(|()| bytes)
+}
+
+fn verify(stub: &Stub, bytes: Vec<u8>) -> io::Result<Blob> {
+    stub.open(bytes).ok_or_else(|| {
+        let changed = format!("its bytes from {} on have changed", stub.offset);
+        io::Error::new(io::ErrorKind::InvalidData, changed)
+    })
+}
+
+/// The page cache would count against a container's limit, and hide damage from the scrub.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+fn drop_page_cache(file: &File) {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+}
+
+fn end_of(stub: &Stub) -> u64 {
+    stub.offset + u64::from(stub.len)
 }
 
 fn path(dir: &Path, number: u32) -> PathBuf {

@@ -1,12 +1,12 @@
 //! Fault injection for tests: the file `fault` in a store directory makes the disk `full` or
-//! `slow`. Only builds with debug assertions look for it.
+//! `slow`, or lets reads find `no descriptors`. Only builds with debug assertions look for it.
 
 use std::path::Path;
 
 use crate::storage::Error;
 
 /// Blocks while the disk of this store directory is slow.
-pub(super) fn wait_while_slow(dir: &Path) {
+fn wait_while_slow(dir: &Path) {
     while has_fault(dir, "slow") {
         std::thread::sleep(std::time::Duration::from_millis(20));
     }
@@ -17,6 +17,19 @@ pub(super) fn before_write(dir: &Path) -> Result<(), Error> {
     wait_while_slow(dir);
     match has_fault(dir, "full") {
         true => Err(Error::LowSpace(0)),
+        false => Ok(()),
+    }
+}
+
+/// Blocks a read while the disk is slow, and fails it without descriptors.
+pub(super) fn before_read(dir: &Path) -> Result<(), Error> {
+    wait_while_slow(dir);
+    match has_fault(dir, "no descriptors") {
+        true => Err(Error::Io {
+            doing: "read",
+            path: dir.to_owned(),
+            source: rustix::io::Errno::MFILE.into(),
+        }),
         false => Ok(()),
     }
 }

@@ -8,16 +8,14 @@ use std::sync::mpsc::Receiver;
 
 use crate::log::warn;
 use crate::protocol::SHARDS;
-use crate::protocol::blob::Blob;
 use crate::protocol::engine::{FileUses, Offloaded};
 use crate::protocol::memory::Usage;
 use crate::protocol::stub::Stub;
-use crate::protocol::types::Key;
 use crate::storage::{Error, ValueCapacity};
 use crate::util::sync::lock;
 
 use super::{WriterCommand, WriterThread, faults};
-use crate::runtime::inbox::messages::ToShard;
+use crate::runtime::inbox::messages::{ToShard, ValueWrite};
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shard::handle::{ShardHandle, shard_of};
 
@@ -28,13 +26,13 @@ const CHECKED_EVERY: u64 = 8;
 const COMPACTED_SHARE: u64 = 8;
 
 impl WriterThread {
-    /// Writes the snapshots and the stubs that a shard has chosen, and answers it. What does not
+    /// Writes the snapshots that a shard offloads or moves, and answers it. What does not
     /// fit, or cannot be written, stays as it is. The shards whose records are next among the
     /// `commands` share the fsync (group commit). Returns the command that follows those.
     pub(super) fn offload(
         &mut self,
         shard: usize,
-        mut records: Vec<(Key, Blob)>,
+        mut records: Vec<ValueWrite>,
         commands: &Receiver<WriterCommand>,
     ) -> Option<WriterCommand> {
         let mut shards = vec![shard];
@@ -62,31 +60,28 @@ impl WriterThread {
         next
     }
 
-    fn write_values(&mut self, mut records: Vec<(Key, Blob)>) -> Result<Vec<Offloaded>, Error> {
+    fn write_values(&mut self, mut records: Vec<ValueWrite>) -> Result<Vec<Offloaded>, Error> {
         faults::before_write(self.store.store_dir().dir())?;
         let capacity = self.capacity();
-        records.retain(|(_, data)| match Stub::read(data) {
+        records.retain(|record| match Stub::read(&record.data) {
             Some(_) => capacity.for_cleaning > 0,
             None => capacity.for_offloading > 0,
         });
-        let snapshot = |(_, data): &(Key, Blob)| match Stub::read(data) {
-            Some(stub) => self.reader.read(&stub),
-            None => Some(data.clone()),
-        };
-        let snapshots = Vec::from_iter(records.iter().map(snapshot));
-        let readable = Vec::from_iter(snapshots.iter().flatten().map(|it| &**it));
+        let readable = Vec::from_iter(
+            records
+                .iter()
+                .filter_map(|record| record.snapshot.as_deref()),
+        );
         let stubs = match readable.is_empty() {
             true => Vec::new(),
             false => self.store.write_values(&readable, self.budget())?,
         };
         let mut stubs = stubs.into_iter();
-        let offloaded = records
-            .into_iter()
-            .zip(&snapshots)
-            .map(|((key, data), snapshot)| {
-                let stub = snapshot.as_ref().and_then(|_| stubs.next().flatten());
-                Offloaded { key, data, stub }
-            });
+        let offloaded = records.into_iter().map(|record| Offloaded {
+            key: record.key,
+            data: record.data,
+            stub: record.snapshot.and_then(|_| stubs.next().flatten()),
+        });
         Ok(offloaded.collect())
     }
 

@@ -1,10 +1,12 @@
 //! The value files, and the format of a log that has stubs.
 
+use rustix::io::Errno;
+
 use super::*;
 use crate::protocol::codec;
 use crate::protocol::snapshot::{Snapshot, SnapshotContent};
 use crate::protocol::stub::Stub;
-use crate::storage::read_value;
+use crate::storage::{extents, proves_damage, read_extent, read_value};
 
 const BUDGET: u64 = 64 << 20;
 
@@ -157,5 +159,66 @@ fn a_long_log_does_not_use_up_the_reserve_for_its_compaction() -> Result<(), Err
     assert!(store.capacity_for_values(BUDGET, 0).for_offloading > 0);
     write(&mut store, &[("a", &"x".repeat(1 << 20))]);
     assert_eq!(store.capacity_for_values(BUDGET, 0).for_offloading, 0);
+    Ok(())
+}
+
+#[test]
+fn an_extent_spans_small_gaps_within_one_file_up_to_its_size_limit() {
+    let lens = |places: &[(u32, u64)]| {
+        let stub = |(file, kib): &(u32, u64)| Stub::new(&snapshot("a"), *file, kib << 10);
+        let stubs = Vec::from_iter(places.iter().filter_map(stub));
+        Vec::from_iter(extents(stubs, |stub| stub).iter().map(Vec::len))
+    };
+    assert_eq!(
+        lens(&[(2, 300), (1, 100), (1, 300), (1, 0), (1, 0)]),
+        [3, 1, 1]
+    );
+    let of_one_shard = Vec::from_iter((0..100).map(|number| (1, 16 * number)));
+    assert_eq!(lens(&of_one_shard), [64, 36]);
+}
+
+#[test]
+fn damage_in_an_extent_spares_the_other_snapshots() -> Result<(), Error> {
+    let data = Data::new();
+    let (mut store, ..) = data.open();
+    let [a, _, c, d] = ["a", "b", "c", "d"].map(|state| offload(&mut store, state));
+    let stubs = [&a?, &c?, &d?];
+    let is_damage = |read: &Result<_, Error>| matches!(read, Err(Error::Io { source, .. }) if proves_damage(source));
+    let file = value_file(&data, stubs[0]);
+    let mut bytes = bytes_of(&file);
+    bytes[stubs[0].offset as usize + 2] ^= 1;
+    for is_truncated in [false, true] {
+        replace(&file, &bytes[..bytes.len() - usize::from(is_truncated)]);
+        let mut reads = read_extent(&data.dir(), &stubs);
+        assert_eq!(
+            Vec::from_iter(reads.iter().map(is_damage)),
+            [true, false, is_truncated]
+        );
+        assert_eq!(*reads.remove(1)?, *snapshot("c"));
+    }
+    Ok(())
+}
+
+#[test]
+fn only_missing_or_bad_bytes_are_damage() -> Result<(), Error> {
+    let is_damage = |errno: Errno| proves_damage(&errno.into());
+    assert_eq!([Errno::NOENT, Errno::IO].map(is_damage), [true; 2]);
+    assert_eq!(
+        [Errno::MFILE, Errno::NFILE, Errno::NOMEM].map(is_damage),
+        [false; 3]
+    );
+    assert_eq!(
+        [Errno::INTR, Errno::AGAIN, Errno::ACCESS].map(is_damage),
+        [false; 3]
+    );
+
+    // A link to itself gives such an error even to root.
+    let data = Data::new();
+    let (mut store, ..) = data.open();
+    let stub = offload(&mut store, "a")?;
+    let file = value_file(&data, &stub);
+    std::fs::remove_file(&file).expect("it exists");
+    std::os::unix::fs::symlink(&file, &file).expect("the name is free");
+    assert!(store.truncated_values([stub.file].into_iter()).is_empty());
     Ok(())
 }

@@ -9,9 +9,11 @@ use crate::util::clock;
 
 use super::Driver;
 use crate::runtime::disk_writer::WriterCommand;
+use crate::runtime::inbox::messages::ValueWrite;
 
 impl Driver {
-    /// Passes the next records to the writer thread, unless it still has some.
+    /// Passes the next records to the writer thread, unless it still has some. Stubs that are
+    /// cleaned go to a reader thread first, so that no write waits for a read.
     pub(super) fn offload(&mut self) {
         let offloader = &mut self.offloader;
         let Some(writer) = self.shared.disk.writer().filter(|_| !offloader.is_writing) else {
@@ -19,18 +21,42 @@ impl Driver {
         };
         let bytes = offloader.excess.min(offloader.write_max);
         offloader.excess -= bytes;
-        let (status, mut records) = (writer.values(), self.shard.choose_to_offload(bytes));
-        records.extend(
-            self.shard
-                .choose_to_clean(&status.to_clean, offloader.write_max),
-        );
-        // Only a write shows that the disk works again.
-        if records.is_empty() && status.error.is_some() {
-            records = self.shard.choose_to_offload(1);
+        let status = writer.values();
+        let mut records = std::mem::take(&mut offloader.to_move);
+        // The bytes of an actor that was changed or deleted during the read must reach no new file.
+        records.retain(|read| {
+            let current = self.shard.engine().record(&read.key);
+            current.is_some_and(|record| *record.2 == *read.data)
+        });
+        if records.is_empty() && !offloader.is_reading {
+            let stubs = self
+                .shard
+                .choose_to_clean(&status.to_clean, offloader.write_max);
+            if !stubs.is_empty() {
+                offloader.is_reading = true;
+                writer.read_to_clean(&self.handle, stubs);
+            }
         }
+        // Only a write shows that the disk works again.
+        let bytes = bytes.max(usize::from(records.is_empty() && status.error.is_some()));
+        let chosen = self.shard.choose_to_offload(bytes);
+        records.extend(chosen.into_iter().map(|(key, data)| ValueWrite {
+            key,
+            snapshot: Some(data.clone()),
+            data,
+        }));
         if !records.is_empty() {
             offloader.is_writing = true;
             writer.send(WriterCommand::Offload(self.handle.index, records));
+        }
+    }
+
+    /// Handles the answer of the reader thread. After a failure, the next tick goes on.
+    pub(super) fn move_values(&mut self, records: Vec<ValueWrite>) {
+        self.offloader.is_reading = false;
+        if !records.is_empty() {
+            self.offloader.to_move = records;
+            self.offload();
         }
     }
 
