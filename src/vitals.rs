@@ -147,7 +147,7 @@ pub struct LoadCounts {
     pub timed: Vec<u64>,
     /// Their total latency.
     pub timed_us: u64,
-    /// How many have failed.
+    /// How many have found damage.
     pub failed: u64,
 }
 
@@ -300,6 +300,10 @@ pub enum AlarmKind {
     /// This node keeps refusing calls, since an actor or its processors are
     /// [overloaded](crate::guide::overload).
     Overloaded,
+    /// The disk of this node keeps taking more than half a second to load offloaded actors.
+    LoadsSlow,
+    /// This node fails to load offloaded actors, with an error that is no sign of damage.
+    LoadsFailing,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -330,6 +334,8 @@ impl AlarmKind {
         Self::Unreadable,
         Self::WorkBehind,
         Self::Overloaded,
+        Self::LoadsSlow,
+        Self::LoadsFailing,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -356,6 +362,8 @@ impl AlarmKind {
             Self::Unreadable => "unreadable",
             Self::WorkBehind => "work_behind",
             Self::Overloaded => "overloaded",
+            Self::LoadsSlow => "loads_slow",
+            Self::LoadsFailing => "loads_failing",
             Self::Other => "other",
         }
     }

@@ -6,6 +6,7 @@
 
 pub(super) mod lag;
 mod limits;
+mod loads;
 
 use std::convert::Infallible;
 use std::sync::atomic::Ordering::Relaxed;
@@ -101,6 +102,7 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::DiskBehind
         | AlarmKind::TooMuchWaits
         | AlarmKind::Overloaded
+        | AlarmKind::LoadsSlow
         | AlarmKind::DiskNearLimit
         | AlarmKind::ImportPaused
         | AlarmKind::Unreadable
@@ -118,6 +120,7 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::CertificateExpiry
         | AlarmKind::SlowHandler
         | AlarmKind::PoisonMessage
+        | AlarmKind::LoadsFailing
         | AlarmKind::Other => Duration::ZERO,
     }
 }
@@ -176,6 +179,8 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::Unreadable => unreadable::cause(shared),
         AlarmKind::WorkBehind => lag::work_behind(shared),
         AlarmKind::Overloaded => overloaded(shared),
+        AlarmKind::LoadsSlow => loads::slow(shared),
+        AlarmKind::LoadsFailing => loads::failing(shared),
         AlarmKind::Other => None,
     }
 }
