@@ -62,7 +62,9 @@ pub(crate) use restores::{store_of_old_name, unused_stores};
 pub(crate) use stopped::{find_stores, id_of_store, read_store};
 pub(crate) use store::Store;
 pub(crate) use store_dir::StoreDir;
-pub(crate) use values::{ValueCapacity, ValueWriter, read_value};
+pub(crate) use values::{
+    ValueCapacity, ValueWriter, extents, proves_damage, read_extent, read_value,
+};
 
 /// The advice for getting records that were set aside back into their cluster. Only the stores of
 /// all nodes together show which actors were deleted.

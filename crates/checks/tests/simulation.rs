@@ -62,9 +62,10 @@ const DISK_CASES: [&str; 12] = [
 const DISK_SEEDS: u64 = 200;
 
 /// The same for the runs with offloading.
-const OFFLOAD_CASES: [&str; 10] = [
+const OFFLOAD_CASES: [&str; 11] = [
     "records offloaded",
     "slow loads",
+    "deferred loads",
     "failed loads",
     "records fetched",
     "lost keys",

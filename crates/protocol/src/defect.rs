@@ -48,6 +48,8 @@ defects! {
     StubUnreported,
     /// A record that cannot be read is dropped.
     DamagedIsAbsent,
+    /// A transient error of a read marks its stub as damaged.
+    TransientIsDamage,
     /// A node acknowledges the offer of a version whose bytes it cannot read.
     DamagedCopyAcked,
     /// A damaged stub replaces an older record that has its value.

@@ -15,6 +15,7 @@ pub(crate) mod checkpoint_job;
 mod faults;
 mod load;
 mod offload;
+pub(crate) mod read_stats;
 mod reader;
 pub(crate) mod state;
 #[cfg(test)]
@@ -24,7 +25,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use smol_str::SmolStr;
@@ -32,12 +33,11 @@ use tokio::sync::oneshot;
 
 use crate::log::{info, warn};
 use crate::protocol::SHARDS;
-use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::durability::{
     Checkpoint, CheckpointResult, Compaction, Input, Manifest, ValueGc,
 };
-use crate::protocol::engine::CheckpointEnd;
+use crate::protocol::engine::{CheckpointEnd, ReadPriority};
 use crate::protocol::stub::Stub;
 use crate::protocol::types::{Key, NodeName};
 use crate::storage::{
@@ -48,9 +48,10 @@ use crate::util::sync::lock;
 use crate::vitals::LoadCounts;
 
 use self::checkpoint_job::{CheckpointJob, JobOutcome};
+use self::read_stats::ReadStats;
 use self::reader::{ReaderPool, ValueReader};
 use super::inbox::Inbox;
-use super::inbox::messages::{ToDisks, ToMembers, ToShard};
+use super::inbox::messages::{ToDisks, ToMembers, ToShard, ValueWrite};
 use super::report::cluster_log::TARGET;
 use super::shard::handle::ShardHandle;
 
@@ -72,7 +73,7 @@ pub(crate) enum WriterCommand {
     Checkpoint(Box<Checkpoint>),
     /// Writes these records of the shard with this index to a value file. A shard has at most one
     /// such command under way.
-    Offload(usize, Vec<(Key, Blob)>),
+    Offload(usize, Vec<ValueWrite>),
     /// The incarnation has ended, and its memory is gone. No final checkpoint is due until the next
     /// one is a member.
     Detach,
@@ -208,12 +209,22 @@ impl DiskWriter {
     }
 
     /// Reads the snapshot of a stub, and passes it to the shard. This never blocks.
-    pub(crate) fn load(&self, shard: &Arc<ShardHandle>, load: Box<(Key, Stub)>) {
-        self.readers.load(&self.reader, shard, load);
+    pub(crate) fn load(&self, shard: &Arc<ShardHandle>, load: (Key, Stub), priority: ReadPriority) {
+        self.readers.load(&self.reader, shard, load, priority);
+    }
+
+    /// Reads the snapshots that the shard moves, and passes them to it. This never blocks.
+    pub(crate) fn read_to_clean(&self, shard: &Arc<ShardHandle>, stubs: Vec<(Key, Stub)>) {
+        self.readers
+            .read_to_clean(&self.reader, (Arc::clone(shard), stubs));
+    }
+
+    pub(crate) fn read_stats(&self) -> MutexGuard<'_, ReadStats> {
+        lock(&self.reader.stats)
     }
 
     pub(crate) fn load_counts(&self) -> LoadCounts {
-        self.reader.counts()
+        self.read_stats().counts.clone()
     }
 
     pub(crate) fn values(&self) -> ValueStatus {

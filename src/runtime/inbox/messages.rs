@@ -121,6 +121,10 @@ pub(crate) enum ToShard {
     Cache(Box<RecoveredRecords>),
     /// The read of a stub has ended, with its snapshot unless it has failed.
     Loaded(Box<(Key, Stub, Option<Blob>)>),
+    /// The read of a stub has ended with a transient error, which says nothing about its bytes.
+    LoadDeferred(Box<(Key, Stub)>),
+    /// The stubs that the shard chose for cleaning have been read.
+    ReadToClean(Vec<ValueWrite>),
     /// The writer thread has finished with the records that the shard chose to offload.
     Offloaded(Vec<Offloaded>),
     /// No disk can bring back a copy from before this epoch.
@@ -258,4 +262,14 @@ impl Loaded {
             actors,
         }
     }
+}
+
+/// A record on its way to a value file.
+#[derive(Debug)]
+pub(crate) struct ValueWrite {
+    pub(crate) key: Key,
+    /// The record as it was chosen: a snapshot, or a stub in a file that is cleaned.
+    pub(crate) data: Blob,
+    /// The bytes to write. None if the stub is damaged.
+    pub(crate) snapshot: Option<Blob>,
 }

@@ -213,9 +213,43 @@ async fn beside_a_hung_disk_active_actors_go_on_and_peers_supply_the_others() ->
     check(&node, 10..100, Some('a')).await?;
     // The reads that had begun may still be counted.
     assert!(loads() <= before + 8);
+    let is_raised = || has_alarm(std::slice::from_ref(&node), AlarmKind::LoadsSlow);
+    until("the alarm rises", async || is_raised()).await;
     fs::remove_file(fault)?;
     until("the disk reads again", async || loads() > before + 8).await;
     check(&node, 0..10, Some('c')).await
+}
+
+#[cfg(debug_assertions)]
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_lack_of_file_descriptors_is_named_and_damages_nothing() -> Res {
+    const ALL: Range<usize> = 0..FILLING;
+    let _turn = TURN.lock().await;
+    let (cluster, data) = start_with_data(2, limited).await?;
+    let nodes = [cluster.node(0), cluster.node(1)];
+    write(&nodes[0], ALL, 'a').await?;
+    let faults = ["node0.disk/fault", "node1.disk/fault"].map(|name| data.join(name));
+    for fault in &faults {
+        fs::write(fault, "no descriptors")?;
+    }
+    let end_faults = async {
+        until("an alarm names the error", async || {
+            nodes.iter().flat_map(Node::alarms).any(|alarm| {
+                alarm.kind == AlarmKind::LoadsFailing && alarm.text.contains("os error 24")
+            })
+        })
+        .await;
+        faults.iter().try_for_each(fs::remove_file)
+    };
+    let (checked, ended) = tokio::join!(check(&nodes[0], ALL, Some('a')), end_faults);
+    ended?;
+    for node in &nodes {
+        let vitals = node.vitals();
+        assert_eq!((vitals.loads.failed, vitals.offloaded_damaged), (0, 0));
+        assert!(node.unreadable().is_empty());
+    }
+    checked
 }
 
 #[tokio::test]

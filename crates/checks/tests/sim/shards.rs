@@ -338,7 +338,7 @@ impl Cluster {
             Effect::NotBackedUp { token } => self.end_wait(p, token, false),
 
             Effect::WantCheckpoint => self.send_to_membership(p, ToMembers::Expedite),
-            Effect::Load(load) => self.begin_load(p, shard, load),
+            Effect::Load(load, _) => self.begin_load(p, shard, load),
             Effect::Lost(_) => self.count("lost keys"),
             Effect::FrameTimedOut(_) => self.count("frames timed out"),
             Effect::ShowView(peer) => {

@@ -47,6 +47,7 @@ pub fn input(input: &Input, has_workflows: bool) -> Option<String> {
             it.1.file,
             it.2.is_some()
         ),
+        Input::LoadDeferred(load) => format!("load of {:?} is deferred", load.0),
         Input::Offloaded(all) => format!(
             "offloaded {:?}",
             Vec::from_iter(all.iter().map(|it| &it.key))

@@ -17,6 +17,17 @@ pub enum BarrierProgress {
     Complete,
 }
 
+/// The urgency of a read. The driver lets no read wait in a queue behind a less urgent one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum ReadPriority {
+    /// The scrub or a repair needs the snapshot.
+    Background,
+    /// A key scan, such as an export, waits for it.
+    Scan,
+    /// An activation waits for it, here or on a peer.
+    Client,
+}
+
 /// An action that the driver of a shard must execute.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Effect {
@@ -55,8 +66,9 @@ pub enum Effect {
     },
     /// Begin the next checkpoint as soon as possible.
     WantCheckpoint,
-    /// Read the snapshot of this stub, and respond with [`Input::Loaded`](super::Input::Loaded).
-    Load(Box<(Key, Stub)>),
+    /// Read the snapshot of this stub, and respond with [`Input::Loaded`](super::Input::Loaded)
+    /// or [`Input::LoadDeferred`](super::Input::LoadDeferred).
+    Load(Box<(Key, Stub)>, ReadPriority),
     /// No member can read the version of this key that this node has.
     Lost(Key),
     /// Start an actor with this state. An empty state means a new actor.

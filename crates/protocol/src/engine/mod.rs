@@ -54,7 +54,7 @@ pub use calls::backpressure::key_max;
 pub(super) use containers::bases::Bases;
 pub use containers::offloaded::{FileUse, FileUses, OffloadCounts};
 pub use containers::queue::Queue;
-pub use effect::{BarrierProgress, Effect, Effects};
+pub use effect::{BarrierProgress, Effect, Effects, ReadPriority};
 pub use epoch::headroom::{ActivationCredit, Headroom};
 pub use epoch::proof::Proof;
 pub use epoch::readers::{DELETE, IMPORT, MAINTENANCE, SENDS};

@@ -1,7 +1,7 @@
 //! The effects of a shard: the actions that its driver must perform.
 
 use super::super::blob::Blob;
-use super::super::engine::{BarrierProgress, CallAnswer, Located, Page, Request};
+use super::super::engine::{BarrierProgress, CallAnswer, Located, Page, ReadPriority, Request};
 use super::super::stub::Stub;
 use super::super::types::{Epoch, Key, NodeId};
 
@@ -71,8 +71,9 @@ pub enum Effect {
 
     /// Have the next checkpoint begin as soon as possible, since durable calls wait for it.
     WantCheckpoint,
-    /// Read the snapshot of this stub, and respond with [`Input::Loaded`](super::Input::Loaded).
-    Load(Box<(Key, Stub)>),
+    /// Read the snapshot of this stub, and respond with [`Input::Loaded`](super::Input::Loaded)
+    /// or [`Input::LoadDeferred`](super::Input::LoadDeferred).
+    Load(Box<(Key, Stub)>, ReadPriority),
     /// Report that this node is the home of a key whose latest version no member can read.
     Lost(Key),
 

@@ -129,6 +129,8 @@ pub enum Input {
     DropSurplus,
     /// The read of this stub has ended, with its snapshot unless it has failed.
     Loaded(Box<(Key, Stub, Option<Blob>)>),
+    /// The read of a stub has ended with a transient error, which says nothing about its bytes.
+    LoadDeferred(Box<(Key, Stub)>),
     /// These records are durable in a value file.
     Offloaded(Vec<Offloaded>),
     /// The node is joining, and reads its previous store. `Cache` follows.

@@ -71,6 +71,7 @@ use super::engine::{
     self, CallAnswer, CheckpointEnd, CompactionShare, Engine, FileUses, Msg, Ran, RecordSink,
     RecoveredRecords, Request,
 };
+use super::stub::Stub;
 use super::types::{Epoch, Key, NodeId};
 use super::view::View;
 use casts::{Casts, Unbacked};
@@ -223,6 +224,7 @@ impl Shard {
             Input::Headroom(headroom) => self.step(leased, engine::Input::Headroom(headroom)),
             Input::DropSurplus => self.step(leased, engine::Input::DropSurplus),
             Input::Loaded(loaded) => self.step(leased, engine::Input::Loaded(loaded)),
+            Input::LoadDeferred(load) => self.step(leased, engine::Input::LoadDeferred(load)),
             Input::Offloaded(records) => self.step(leased, engine::Input::Offloaded(records)),
             Input::AwaitCache => self.engine.await_cache(),
             Input::Cache(records) => self.engine.set_cache(*records),
@@ -340,8 +342,9 @@ impl Shard {
         self.engine.choose_to_offload(bytes)
     }
 
-    /// Chooses stubs that must leave these value files. The driver responds as for offloading.
-    pub fn choose_to_clean(&mut self, files: &[u32], bytes: usize) -> Vec<(Key, Blob)> {
+    /// Chooses stubs that must leave these value files, in file order. The driver reads them, and
+    /// then responds as for offloading.
+    pub fn choose_to_clean(&mut self, files: &[u32], bytes: usize) -> Vec<(Key, Stub)> {
         self.engine.choose_to_clean(files, bytes)
     }
 
@@ -594,7 +597,7 @@ impl Shard {
             Of::Wanted { by, key } => return self.out.exchange.peer_queue(&by).want(&key),
             Of::Sync { to, key } => return self.out.exchange.peer_queue(&to).sync(&key),
             Of::WantCheckpoint => Effect::WantCheckpoint,
-            Of::Load(load) => Effect::Load(load),
+            Of::Load(load, priority) => Effect::Load(load, priority),
             Of::Lost(key) if self.engine.has_authority(&key) => Effect::Lost(key),
             Of::Lost(_) => return,
             Of::Answer { token, answer } => Effect::Answer { token, answer },

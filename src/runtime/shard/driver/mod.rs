@@ -53,7 +53,7 @@ use super::{casts, links};
 use crate::runtime::actor::activation::Instance;
 use crate::runtime::client::pending_replies::{PendingReplies, ReplySender};
 use crate::runtime::disk_writer::checkpoint_job::CheckpointJob;
-use crate::runtime::inbox::messages::{ToDisks, ToMembers, ToShard};
+use crate::runtime::inbox::messages::{ToDisks, ToMembers, ToShard, ValueWrite};
 use crate::runtime::shared::Shared;
 
 /// How many rounds of the event loop a shard runs before it yields to other tasks.
@@ -117,6 +117,10 @@ struct Offloader {
     /// The most bytes that one write offloads, and the most that it cleans.
     write_max: usize,
     is_writing: bool,
+    /// Whether a reader thread has stubs that are cleaned.
+    is_reading: bool,
+    /// Its result, until the writer thread is free.
+    to_move: Vec<ValueWrite>,
 }
 
 impl Driver {
@@ -376,6 +380,8 @@ impl Driver {
             ToShard::AwaitCache => self.step(Input::AwaitCache),
             ToShard::Cache(records) => self.step(Input::Cache(records)),
             ToShard::Loaded(loaded) => self.step(Input::Loaded(loaded)),
+            ToShard::LoadDeferred(load) => self.step(Input::LoadDeferred(load)),
+            ToShard::ReadToClean(records) => self.move_values(records),
             ToShard::Offloaded(records) => self.offloaded(records),
             ToShard::FailedDisks(nodes) => self.step(Input::FailedDisks(nodes)),
             ToShard::Written(number) => self.step(Input::Written(number)),
@@ -624,9 +630,9 @@ impl Driver {
                 let expedite = ToDisks::Input(durability::Input::Expedite);
                 shared.members.push(ToMembers::Disk(expedite));
             }
-            Effect::Load(load) => {
+            Effect::Load(load, priority) => {
                 if let Some(writer) = shared.disk.writer() {
-                    writer.load(&self.handle, load);
+                    writer.load(&self.handle, *load, priority);
                 }
             }
             Effect::Lost(key) => self.report_lost(&key),

@@ -511,7 +511,7 @@ impl SimDriver {
             // are not simulated.
             Effect::FrameTimedOut(_)
             | Effect::WantCheckpoint
-            | Effect::Load(_)
+            | Effect::Load(..)
             | Effect::Lost(_)
             | Effect::ShowView(_)
             | Effect::WantView(_)

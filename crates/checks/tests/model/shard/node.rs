@@ -314,7 +314,7 @@ impl Node {
             Effect::Stop { .. } => self.actor = None,
             Effect::Answer { token, answer } => outputs.extend(self.answer(token, &answer)),
             Effect::WantCheckpoint => self.disk.is_wanted = true,
-            Effect::Load(load) => self.values.reads.push_back(load.1),
+            Effect::Load(load, _) => self.values.reads.push_back(load.1),
             Effect::Changed(_) => self.wake_watcher(),
             Effect::Cast(cast) if cast.key == *KEY => {
                 return Some(self.call_of(Waiter::Timer, cast.request));

@@ -321,7 +321,7 @@ impl Node {
                         self.call(&key, class);
                     }
                 }
-                Effect::Load(load) => {
+                Effect::Load(load, _) => {
                     let (key, stub) = *load;
                     let data = stub.open(self.values[stub.offset as usize].to_vec());
                     self.after(STEP_MS, shard, Input::Loaded(Box::new((key, stub, data))));

@@ -73,6 +73,7 @@ impl Engine {
                 self.slots.loaded(&self.cx, (&key, &stub), data, out);
                 self.resume(leased, &key, out);
             }
+            Input::LoadDeferred(load) => self.slots.defer_load(&self.cx, &load, out),
             Input::Offloaded(records) => {
                 for record in records {
                     self.slots.offloaded(&self.cx, record);

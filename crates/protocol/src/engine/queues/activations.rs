@@ -492,7 +492,7 @@ mod tests {
     fn loads(effects: &[Effect]) -> usize {
         effects
             .iter()
-            .filter(|effect| matches!(effect, Effect::Load(_)))
+            .filter(|effect| matches!(effect, Effect::Load(..)))
             .count()
     }
 
@@ -547,7 +547,7 @@ mod tests {
         (1..3).for_each(|at| _ = ask(&mut shard, &keys, at, WorkClass::Client));
         (0..ABANDONED_TICKS).for_each(|_| _ = shard.step(Input::Tick));
         let effects = report(&mut shard, 2, 1, 0);
-        assert!(matches!(&effects[0], Effect::Load(load) if load.0 == keys[2]));
+        assert!(matches!(&effects[0], Effect::Load(load, _) if load.0 == keys[2]));
     }
 
     #[test]

@@ -11,12 +11,14 @@
 //!   offload (moves snapshots to value files) loads (brings them back)
 //!   store_cache (reuses a previous store)    stubs (the methods for these three)
 //!   slot (the entry of one key)              prefetch (warms the CPU cache for a batch)
+//!   file_order (lists stubs by their places)
 //! ```
 //!
 //! After an install, a slot may still reflect the old view. So a rule names a slot by a [`Swept`]
 //! key, and only [`Slots::touch`] creates one.
 
 mod dirty;
+mod file_order;
 mod inventory;
 mod loads;
 mod offload;

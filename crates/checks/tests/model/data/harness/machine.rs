@@ -466,7 +466,7 @@ impl Cfg {
             | Effect::Progress(_, BarrierProgress::Sent)
             | Effect::FrameTimedOut(_)
             | Effect::WantCheckpoint
-            | Effect::Load(_)
+            | Effect::Load(..)
             | Effect::Lost(_)
             | Effect::TurnOver(_) => {}
             // The model itself chooses when an actor answers a read, when it is passivated, and

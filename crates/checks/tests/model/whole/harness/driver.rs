@@ -425,7 +425,7 @@ impl World {
                 | Effect::Renew(_)
                 | Effect::TurnOver(_) => {}
                 Effect::Cast(_)
-                | Effect::Load(_)
+                | Effect::Load(..)
                 | Effect::Lost(_)
                 | Effect::CastsDropped(_)
                 | Effect::BackedUp { .. }
