@@ -5,7 +5,7 @@ use std::fmt;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 
@@ -60,14 +60,29 @@ impl RssReader {
 /// The default budget: the limit of the container, or the memory of the machine if that is less.
 /// None if it is unknown, also for the moment.
 pub(crate) fn budget() -> Option<u64> {
-    let machine = bytes_of("MemTotal:", &read(Path::new("/proc/meminfo")).ok()?);
+    let machine = read_machine().ok()?;
     let limit = read_limit().ok()?;
     limit.map(|it| it as u64).into_iter().chain(machine).min()
 }
 
+/// The directory of the cgroup of this process, if its limit is below the memory of the machine.
+pub(crate) fn limited_group() -> io::Result<Option<PathBuf>> {
+    let machine = read_machine()?.unwrap_or(u64::MAX);
+    if read_limit()?.is_none_or(|limit| limit as u64 >= machine) {
+        return Ok(None);
+    }
+    let groups = groups_of(&read(Path::new(GROUPS))?, Path::new(ROOT));
+    let mut dirs = groups.into_iter().map(|(dir, _)| dir);
+    Ok(dirs.find(|dir| dir.join("memory.stat").exists()))
+}
+
+fn read_machine() -> io::Result<Option<u64>> {
+    Ok(bytes_of("MemTotal:", &read(Path::new("/proc/meminfo"))?))
+}
+
 /// The text of a file, which is empty if the system does not offer it. An error means that a later
 /// read may succeed.
-fn read(file: &Path) -> io::Result<String> {
+pub(crate) fn read(file: &Path) -> io::Result<String> {
     fs::read_to_string(file).or_else(|error| match Errno::from_io_error(&error) {
         Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM) => Err(error),
         _ => Ok(String::new()),
@@ -75,7 +90,7 @@ fn read(file: &Path) -> io::Result<String> {
 }
 
 /// The size in the line of a file of `/proc` that has this label.
-fn bytes_of(label: &str, text: &str) -> Option<u64> {
+pub(crate) fn bytes_of(label: &str, text: &str) -> Option<u64> {
     let size = text.lines().find_map(|it| it.strip_prefix(label))?;
     Some(size.trim().strip_suffix(" kB")?.parse::<u64>().ok()? * 1024)
 }
@@ -93,6 +108,22 @@ fn read_limit() -> io::Result<Option<usize>> {
 /// as the root. Only cgroup v1 then shows the limit of the hidden ancestors.
 fn limit_of(groups: &str, root: &Path) -> io::Result<Option<usize>> {
     let mut limits = Vec::new();
+    for (group, files) in groups_of(groups, root) {
+        for file in files.map(|file| group.join(file)) {
+            let text = read(&file)?;
+            let mut lines = text.lines();
+            let inherited = lines.find_map(|it| it.strip_prefix("hierarchical_memory_limit "));
+            // A cgroup without a limit contains "max", or a number larger than any memory.
+            limits.extend(inherited.unwrap_or(&text).trim().parse::<usize>().ok());
+        }
+    }
+    Ok(limits.into_iter().min())
+}
+
+/// The directories of these cgroups and their ancestors, the innermost first, each with the names
+/// of the files that have its limits.
+fn groups_of(groups: &str, root: &Path) -> Vec<(PathBuf, [&'static str; 2])> {
+    let mut dirs = Vec::new();
     for line in groups.lines() {
         let Some((controllers, group)) = line.split_once(':').and_then(|it| it.1.split_once(':'))
         else {
@@ -112,15 +143,9 @@ fn limit_of(groups: &str, root: &Path) -> io::Result<Option<usize>> {
         };
         let own = top.join(group.trim_start_matches('/'));
         let groups = own.ancestors().take_while(|group| group.starts_with(&top));
-        for file in groups.flat_map(|group| files.map(|file| group.join(file))) {
-            let text = read(&file)?;
-            let mut lines = text.lines();
-            let inherited = lines.find_map(|it| it.strip_prefix("hierarchical_memory_limit "));
-            // A cgroup without a limit contains "max", or a number larger than any memory.
-            limits.extend(inherited.unwrap_or(&text).trim().parse::<usize>().ok());
-        }
+        dirs.extend(groups.map(|group| (group.to_owned(), files)));
     }
-    Ok(limits.into_iter().min())
+    dirs
 }
 
 #[cfg(test)]

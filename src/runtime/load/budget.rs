@@ -41,6 +41,8 @@ pub(super) struct CurrentBudget {
     pub(super) configured: Budget,
     /// The limit of the container or the machine. None if it is unknown.
     pub(super) limit: Option<u64>,
+    /// The latest result of `cgroup::charges`. It stays 0 with a configured budget.
+    pub(super) cgroup_charges: u64,
     samples: u64,
     has_warned_of_allocator: bool,
 }
@@ -54,7 +56,7 @@ impl CurrentBudget {
     /// The bytes outside the process that count against the budget. A configured budget is for the
     /// process alone.
     pub(super) fn beside_process(&self) -> u64 {
-        self.configured.bytes.map_or(BESIDE_PROCESS, |_| 0)
+        self.configured.bytes.map_or(BESIDE_PROCESS, |_| 0) + self.cgroup_charges
     }
 
     /// Counts a sample, and returns whether the limit should be read again.
@@ -83,7 +85,7 @@ impl CurrentBudget {
 
     /// Warns once if glibc's arenas may be filling the budget.
     pub(super) fn check_allocator(&mut self, node: &NodeName, usage: &Usage) {
-        let unexplained = unexplained_bytes(usage);
+        let unexplained = unexplained_bytes(usage).saturating_sub(self.cgroup_charges);
         if cfg!(target_env = "gnu")
             && !self.has_warned_of_allocator
             && usage.resident >= usage.watermark(GROW)

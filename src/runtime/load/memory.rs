@@ -22,6 +22,7 @@ use crate::protocol::view::View;
 use crate::util::sync::lock;
 
 use super::budget::{Budget, CurrentBudget, advise_allocator};
+use super::cgroup;
 
 /// The margin per record: for a table that doubles, the lists of a new view, and the entry
 /// that a read leaves in its dedup window.
@@ -277,7 +278,11 @@ impl NodeMemory {
         let is_due = lock(&self.state).budget.is_due();
         // Writes wait for the lock, so the files are read without it.
         let limit = is_due.then(config::memory::budget).flatten();
+        let follows_limit = is_due && lock(&self.state).budget.configured.bytes.is_none();
+        let charges = follows_limit.then(cgroup::charges).and_then(Result::ok);
         let state = &mut *lock(&self.state);
+        let charges = charges.unwrap_or(state.budget.cgroup_charges);
+        state.budget.cgroup_charges = charges;
         self.largest_state.store(counts.largest_state, Relaxed);
         self.mean_offloaded_bytes
             .store(counts.offloaded / counts.stubs.max(1), Relaxed);
@@ -291,7 +296,11 @@ impl NodeMemory {
         state.ledger.sample(Usage {
             budget,
             resident,
-            used: state.gauge.sample(resident, counted),
+            // The gauge would take the end of a child for memory that the allocator has returned.
+            used: state
+                .gauge
+                .sample(resident.saturating_sub(charges), counted)
+                + charges,
             active: counts.active,
             stored: counts.stored,
             margin: counts.records * MARGIN_PER_RECORD + of_states + for_growth,

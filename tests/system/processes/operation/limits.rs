@@ -71,6 +71,19 @@ fn the_budget_follows_the_limit_of_the_container() {
             sandbox.eval("a", "counters").stdout.contains(&expected)
         });
     }
+    let stat = sandbox.path("system/memory.stat");
+    fs::write(&stat, format!("shmem {}\n", 500 << 20)).expect("a large file in tmpfs");
+    let counts_tmpfs = |name| {
+        let counters = sandbox.eval(name, "counters").stdout;
+        let (_, tail) = counters.split_once("memory_used: ")?;
+        Some(tail.lines().next()?.parse::<u64>().ok()? >= 500 << 20)
+    };
+    wait_until("tmpfs counts", || counts_tmpfs("a") == Some(true));
+    wait_until("a configured budget ignores it", || {
+        counts_tmpfs("b") == Some(false)
+    });
+    fs::remove_file(stat).expect("it is removed");
+    wait_until("tmpfs is empty", || counts_tmpfs("a") == Some(false));
     set_limit(1);
     for name in ["a", "b"] {
         sandbox.wait_logged(name, "more than the 1 MiB of its container");
