@@ -7,8 +7,9 @@
 # Clients call http://127.0.0.1:8080 with the token, or http://balancer:8080 from other services of
 # this file. In your own project, name .env in .gitignore and in .dockerignore.
 #
-# .env may also set NODES, their number; MEMORY, the limit of each; and PUBLISH, the address of the
-# load balancer. docs/deploy.md has the commands to scale, upgrade, back up and restore.
+# .env may also set NODES, their number; MEMORY and DISK, the limits of each; and PUBLISH, the
+# address of the load balancer. docs/deploy.md has the commands to scale, upgrade, back up and
+# restore.
 #
 # 'docker compose down' and 'up' lose nothing: the actors are in the volume, which only
 # 'down --volumes' deletes. For a full shutdown, use 'docker compose stop'. After 'stop_all', Docker
@@ -58,6 +59,10 @@ services:
       STATEKEEPER_HTTP_TOKEN_FILE: /run/secrets/token
       # An Idempotency-Key that comes again with another call gets 422.
       STATEKEEPER_HTTP_REFUSE_REUSED_KEYS: "true"
+      # The limit of each store. The nodes share the volume, and each counts the same free space as
+      # its reserve. So the volume needs DISK for each node, and once more for an upgrade.
+      # Offloading needs five times MEMORY, plus 2.5 times the records.
+      STATEKEEPER_DISK_MAX: "${DISK:-32GiB}"
     # The secrets belong to root and its group. With a 'uid' here, many releases of Docker refuse to
     # create the container: "getent unable to find entry".
     secrets: [{source: cookie, mode: 0o440}, {source: token, mode: 0o440}]

@@ -137,11 +137,12 @@ spec:
         - {name: cookie, secret: {secretName: app-cookie, defaultMode: 0440}}
         - {name: token, secret: {secretName: app-token, defaultMode: 0440}}
         - {name: metrics-token, secret: {secretName: app-metrics-token, defaultMode: 0440}}
-  # The store of each node. Request eight times the size of its actors and backups: old versions
-  # stay until the next compaction. docs/sizing.md has the rule for more state than memory.
+  # The store of each node. 32 times the memory limit holds ten times that limit in offloaded
+  # records. docs/sizing.md has the rule, and the IOPS that the storage class must offer. A
+  # StatefulSet cannot change this size: docs/deploy.md says how to enlarge existing volumes.
   volumeClaimTemplates:
     - metadata: {name: data}
-      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}
+      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 64Gi}}}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -75,7 +75,8 @@ impl Container {
         let command = words(&service["command"]).into_iter();
         let mut container = Self::new(command.map(|it| it.replace("${NODES:-3}", "3")).collect());
         let variables = service["environment"].as_object().expect("a map").iter();
-        let variables = variables.map(|(name, value)| format!("{name}={}", word(value)));
+        let variables =
+            variables.map(|(name, value)| format!("{name}={}", default_of(word(value))));
         container.variables.extend(variables);
         container
     }
@@ -182,6 +183,45 @@ pub(super) fn stop_times() -> [(&'static str, Duration); 4] {
             after(KUBERNETES, " terminationGracePeriodSeconds: "),
         ),
     ]
+}
+
+/// The bytes of memory and of disk that each platform gives a node.
+pub(super) fn sizes() -> [(&'static str, [u64; 2]); 3] {
+    let in_unit = |start: &str| {
+        let (_, tail) = UNIT.split_once(start).expect(start);
+        tail.split_whitespace().next().expect("a size")
+    };
+    let bytes = |size: &str| {
+        let (gib, _) = size.split_once(['G', 'g']).expect("a size in GiB");
+        gib.parse::<u64>().expect("a number") << 30
+    };
+    let in_yaml = |size: &Value| bytes(default_of(word(size)));
+    let service = service();
+    let composed = [
+        &service["deploy"]["resources"]["limits"]["memory"],
+        &service["environment"]["STATEKEEPER_DISK_MAX"],
+    ];
+    let claim = &resource("StatefulSet", "app")["spec"]["volumeClaimTemplates"][0];
+    let of_pod = [
+        &pod()["resources"]["limits"]["memory"],
+        &claim["spec"]["resources"]["requests"]["storage"],
+    ];
+    [
+        (
+            "systemd",
+            ["\nMemoryMax=", " Keep "].map(in_unit).map(bytes),
+        ),
+        ("compose", composed.map(in_yaml)),
+        ("Kubernetes", of_pod.map(in_yaml)),
+    ]
+}
+
+/// The value of `${NAME:-DEFAULT}` without that variable. Any other text stays as it is.
+fn default_of(text: &str) -> &str {
+    let parts = text
+        .strip_suffix('}')
+        .and_then(|text| text.split_once(":-"));
+    parts.map_or(text, |(_, default)| default)
 }
 
 /// Whether Kubernetes runs a lifecycle hook in a pod before it sends SIGTERM.
