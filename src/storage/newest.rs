@@ -8,13 +8,14 @@
 //! `newest` is missing or damaged is read without these checks.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::Path;
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::dir::write_atomically;
-use super::error::Error;
+use super::error::{Error, at};
+use super::values::proves_damage;
 
 pub(super) const NAME: &str = "newest";
 
@@ -32,9 +33,19 @@ pub(super) struct Newest {
 
 impl Newest {
     /// None if the store in `dir` has no such file, or it is damaged.
-    pub(super) fn read(dir: &Path) -> Option<Self> {
-        let (file, mut text) = (File::open(dir.join(NAME)).ok()?, String::new());
-        file.take(4_096).read_to_string(&mut text).ok()?;
+    ///
+    /// # Errors
+    /// The read has had a transient error.
+    pub(super) fn read(dir: &Path) -> Result<Option<Self>, Error> {
+        let path = dir.join(NAME);
+        match File::open(&path).and_then(|file| io::read_to_string(file.take(4_096))) {
+            Ok(text) => Ok(Self::parse(&text)),
+            Err(error) if proves_damage(&error) => Ok(None),
+            Err(error) => Err(at("read", &path)(error)),
+        }
+    }
+
+    fn parse(text: &str) -> Option<Self> {
         let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
         let (checked, check) = text.rsplit_once("check ")?;
         let newest = Self {

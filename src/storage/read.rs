@@ -16,6 +16,7 @@ use super::file::{self, Extent, FileHeader, HEADER_LEN, HeaderError, Window};
 use super::files::{Files, numbers, path};
 use super::newest::Newest;
 use super::refusal::RefusedMarker;
+use super::values::proves_damage;
 use crate::protocol::codec;
 use crate::protocol::durability::StoreSummary;
 use crate::protocol::types::Epoch;
@@ -96,7 +97,7 @@ pub(super) fn all(
 ) -> Result<(Files, Contents), Error> {
     let mut listed = list(dir)?;
     let last_head = listed.iter().rev().find_map(|file| file.head);
-    let (mut files, newest) = (Files::none(), Newest::read(dir));
+    let (mut files, newest) = (Files::none(), Newest::read(dir)?);
     files.store = newest.as_ref().map_or(files.store, |newest| newest.store);
     // An earlier release has written the last file, and did not maintain `newest`.
     let newest = newest.filter(|_| last_head.is_none_or(|head| head.store != 0));
@@ -139,7 +140,7 @@ pub(super) fn all(
         contents.damage.push(missing(named));
         files.next = named + 1;
     }
-    contents.found.has_failed_checkpoint = RefusedMarker::is_in(dir);
+    contents.found.has_failed_checkpoint = RefusedMarker::is_in(dir)?;
     contents.found.is_damaged = !contents.damage.is_empty();
     contents.was_closed &= contents.damage.is_empty();
     Ok((files, contents))
@@ -244,7 +245,10 @@ fn one(
 /// unreadable.
 fn load(path: &Path, start: usize, len: usize) -> io::Result<(Vec<u8>, bool)> {
     let (start, mut bytes) = (start as u64, Vec::new());
-    let remaining = fs::metadata(path).map_or(0, |it| it.len().saturating_sub(start));
+    let remaining = match fs::metadata(path) {
+        Err(error) if is_bad_block(&error) => 0,
+        found => found?.len().saturating_sub(start),
+    };
     let expected = remaining.min(len as u64);
     bytes.reserve_exact(expected as usize);
     let read = File::open(path).and_then(|mut file| {
@@ -253,12 +257,8 @@ fn load(path: &Path, start: usize, len: usize) -> io::Result<(Vec<u8>, bool)> {
     });
     match read {
         Err(error) if is_bad_block(&error) => {
-            let open = File::open(path).ok();
-            let read_at = |block: &mut [u8], at| {
-                open.as_ref()
-                    .is_some_and(|it| it.read_exact_at(block, start + at).is_ok())
-            };
-            Ok((by_blocks(expected, read_at), true))
+            let read_at = |block: &mut [u8], at| File::open(path)?.read_exact_at(block, start + at);
+            Ok((by_blocks(expected, read_at)?, true))
         }
         read => read.map(|_| (bytes, false)),
     }
@@ -269,16 +269,17 @@ fn is_bad_block(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
 }
 
-/// Reads `len` bytes block by block. A block for which `read_at` returns false is filled with
-/// zeros.
-fn by_blocks(len: u64, read_at: impl Fn(&mut [u8], u64) -> bool) -> Vec<u8> {
+/// Reads `len` bytes block by block. A damaged block is filled with zeros, and a transient error
+/// ends the read.
+fn by_blocks(len: u64, read_at: impl Fn(&mut [u8], u64) -> io::Result<()>) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; len as usize];
     for (block, at) in bytes.chunks_mut(BLOCK_LEN).zip((0..).step_by(BLOCK_LEN)) {
-        if !read_at(block, at) {
-            block.fill(0);
+        match read_at(block, at) {
+            Err(error) if proves_damage(&error) => block.fill(0),
+            read => read?,
         }
     }
-    bytes
+    Ok(bytes)
 }
 
 #[cfg(test)]
@@ -290,8 +291,16 @@ mod tests {
         assert!(is_bad_block(&Errno::IO.into()) && !is_bad_block(&Errno::ACCESS.into()));
         let bytes = by_blocks(2 * 4_096 + 5, |block, at| {
             block.fill(7);
-            at != 4_096
-        });
+            (at != 4_096).then_some(()).ok_or(Errno::IO.into())
+        })
+        .unwrap();
         assert_eq!(bytes, [&[7; 4_096][..], &[0; 4_096], &[7; 5]].concat());
+    }
+
+    #[test]
+    fn a_transient_error_beside_a_bad_block_is_not_damage() {
+        for errno in [Errno::MFILE, Errno::NFILE, Errno::NOMEM] {
+            assert!(by_blocks(1, |_, _| Err(errno.into())).is_err());
+        }
     }
 }
