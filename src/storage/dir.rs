@@ -22,6 +22,14 @@ pub(super) fn write_atomically(dir: &Path, name: &str, text: &str) -> Result<(),
     write().map_err(at("write", &path))
 }
 
+/// Whether a file or a directory exists. Unlike `Path::exists`, this takes no error for absence.
+pub(super) fn exists(path: &Path) -> Result<bool, Error> {
+    match path.try_exists() {
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(false),
+        found => found.map_err(at("read", path)),
+    }
+}
+
 /// Deletes a file, if it is there.
 pub(super) fn delete(path: &Path) -> Result<(), Error> {
     match fs::remove_file(path) {

@@ -11,7 +11,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use super::dir::{remove, rename, write_atomically};
+use super::dir::{exists, remove, rename, write_atomically};
 use super::error::{Error, at};
 use super::file::format_after;
 use crate::protocol::types::StoreId;
@@ -49,7 +49,7 @@ impl Label {
     /// different one.
     pub(super) fn read(dir: &Path) -> Result<Option<Self>, Error> {
         let path = dir.join(LABEL);
-        if !path.is_file() {
+        if !exists(&path)? || !fs::metadata(&path).map_err(at("read", &path))?.is_file() {
             return Ok(None);
         }
         let mut bytes = Vec::new();

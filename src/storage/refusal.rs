@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
-use super::dir::{delete, private_file, sync_dir};
+use super::dir::{delete, exists, private_file, sync_dir};
+use super::error::Error;
 use crate::util::sync::lock;
 
 const NAME: &str = "refused";
@@ -40,8 +41,8 @@ enum MarkerState {
 impl RefusedMarker {
     pub(super) fn new(dir: PathBuf) -> Self {
         let marker = match Self::is_in(&dir) {
-            true => MarkerState::Unknown,
-            false => MarkerState::Absent,
+            Ok(true) | Err(_) => MarkerState::Unknown,
+            Ok(false) => MarkerState::Absent,
         };
         Self {
             dir,
@@ -52,8 +53,8 @@ impl RefusedMarker {
     }
 
     /// Whether the store in `dir` has the marker.
-    pub(super) fn is_in(dir: &Path) -> bool {
-        dir.join(NAME).exists()
+    pub(super) fn is_in(dir: &Path) -> Result<bool, Error> {
+        exists(&dir.join(NAME))
     }
 
     /// Records that a checkpoint was requested. This never blocks.
@@ -132,6 +133,6 @@ mod tests {
         assert!(refusal.mark_stalled().is_none());
         drop(hanging);
         thread.join().unwrap();
-        assert!(RefusedMarker::is_in(dir.path()));
+        assert!(RefusedMarker::is_in(dir.path()).unwrap());
     }
 }

@@ -53,7 +53,7 @@ pub(crate) fn unused_stores(own: &Path) -> Vec<PathBuf> {
 /// and the label, and leaves the later log files.
 pub(super) fn check_unmixed(disk: &Path, label: Option<&Label>) -> Result<(), Error> {
     let dir = disk.join(RECORDS);
-    let Some(newest) = Newest::read(&dir) else {
+    let Some(newest) = Newest::read(&dir)? else {
         return Ok(());
     };
     // The files of an earlier release have no log id, and may follow after a downgrade.

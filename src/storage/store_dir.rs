@@ -17,6 +17,7 @@ use super::error::{Error, at};
 use super::files;
 use super::layout::{LABEL, LOCK, Label, RECORDS, delete_store};
 use super::restores::{check_unmixed, is_unknown_to_others};
+use super::values::proves_damage;
 use crate::protocol::types::{NodeName, StoreId};
 use crate::util::file_lock::LockFile;
 
@@ -63,12 +64,15 @@ impl StoreDir {
         };
         let mut dirs: Vec<PathBuf> = (1..=count).map(dir).collect();
         dirs.sort_by_cached_key(|dir| (!dir.exists(), Reverse(last_written(dir))));
-        let is_ours = |dir: &&PathBuf| {
-            let label = Label::read(dir).ok().flatten();
-            label.is_some_and(|label| label.node == node.as_str())
-        };
-        if let Some(dir) = dirs.iter().take_while(|it| it.exists()).find(is_ours) {
-            return Self::lock(dir, node, LOCK_TRIES);
+        for dir in dirs.iter().take_while(|dir| dir.exists()) {
+            match Label::read(dir) {
+                Ok(Some(label)) if label.node == node.as_str() => {
+                    return Self::lock(dir, node, LOCK_TRIES);
+                }
+                // This directory may be ours, so the node must not take another one.
+                Err(error) if is_transient(&error) => return Err(error),
+                Ok(_) | Err(_) => {}
+            }
         }
         let mut free = dirs
             .iter()
@@ -190,4 +194,12 @@ fn last_written(dir: &Path) -> Option<SystemTime> {
     let numbers = files::numbers(&records).ok()?.into_iter();
     let times = numbers.filter_map(|number| modified(&files::path(&records, number)));
     times.max()
+}
+
+/// Whether a later read of a label may succeed. A forbidden one belongs to another user.
+fn is_transient(error: &Error) -> bool {
+    let Error::Io { source, .. } = error else {
+        return false;
+    };
+    !proves_damage(source) && source.kind() != io::ErrorKind::PermissionDenied
 }

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::batch::{StoreEntry, WriteBatch};
-use super::dir::{delete, is_file_of, private_file, sync_dir};
+use super::dir::{delete, exists, is_file_of, private_file, sync_dir};
 use super::error::{Error, at};
 use super::file::{self, FRAME_HEADER_LEN, FileFormat, FileHeader, FrameStamp, HEADER_LEN};
 use super::files::{self, Files};
@@ -137,7 +137,7 @@ impl Store {
         // If only the process has crashed, its last batches may still be in the page cache.
         let sync = |path| File::open(path).and_then(|file| file.sync_data());
         let has_failed = self.files.last().is_some() && sync(self.last_path()).is_err();
-        if has_failed || self.dir.join(SYNC_FAILED).exists() {
+        if has_failed || exists(&self.dir.join(SYNC_FAILED))? {
             // The next header must not declare bytes durable that may be only in the page cache.
             self.files.on_disk = self.files.proven;
             self.on_failed_sync();

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use super::{Store, create_file, stamp};
 use crate::protocol::durability::Manifest;
 use crate::storage::batch::WriteBatch;
-use crate::storage::dir::{create, remove, rename};
+use crate::storage::dir::{create, exists, remove, rename};
 use crate::storage::error::{Error, at};
 use crate::storage::file::{self, FRAME_HEADER_LEN, FileFormat, FileHeader, HEADER_LEN};
 use crate::storage::files::{self, Files};
@@ -107,7 +107,7 @@ impl Store {
     /// Finishes or rolls back a replacement or a deletion that a crash has interrupted.
     pub(super) fn recover(&self) -> Result<(), Error> {
         let new = self.store_dir.dir().join(NEW);
-        if new.exists() && !self.dir.exists() {
+        if exists(&new)? && !exists(&self.dir)? {
             rename(&new, &self.dir)?;
         }
         remove(&new)?;
@@ -154,7 +154,7 @@ impl Store {
     fn retire(&mut self, prefix: &str) -> Result<Option<PathBuf>, Error> {
         let store_dir = self.store_dir.dir();
         self.may_have_previous = true;
-        let moved = match (self.dir.exists(), self.has_records) {
+        let moved = match (exists(&self.dir)?, self.has_records) {
             (false, _) => None,
             (true, false) => delete_store(store_dir, &self.dir).map(|()| None)?,
             (true, true) => Some(move_to_next(store_dir, &self.dir, prefix)?),

@@ -84,3 +84,24 @@ fn a_used_up_quota_counts_as_a_full_disk() {
     assert!(error(Errno::DQUOT).is_full() && error(Errno::NOSPC).is_full());
     assert!(!error(Errno::ACCESS).is_full());
 }
+
+/// A link to itself gives an error that proves neither damage nor absence.
+#[test]
+fn a_transient_error_at_the_start_is_not_taken_for_an_absent_file() {
+    for name in [
+        "records/newest",
+        "records/refused",
+        "records/sync-failed",
+        crate::storage::layout::LABEL,
+    ] {
+        let data = Data::new();
+        drop(data.open());
+        let path = data.disk().join(name);
+        let _ = fs::remove_file(&path);
+        std::os::unix::fs::symlink(&path, &path).expect("a link");
+        let error = data.try_open().expect_err(name).to_string();
+        assert!(error.contains(&*path.to_string_lossy()), "{error}");
+        fs::remove_file(path).expect("it is removed");
+        assert!(!data.open().1.found.is_damaged);
+    }
+}
