@@ -187,6 +187,9 @@ pub(crate) enum Maintenance {
     Lookup,
     /// Refuse the unreadable sends with this name of their call that were made until this time.
     DiscardSends(String, u64),
+    /// Delete the actor if its home has replaced its lost record. The random id is for the rereads
+    /// before that: see `protocol/src/engine/slots/rereads.rs`. It needs protocol level 2.
+    DiscardLost(u64),
 }
 
 impl Maintenance {
@@ -504,6 +507,13 @@ mod tests {
         assert_eq!(Operation::read(&[MODE, 1, DELETE]), None);
         assert_eq!(Operation::read(&[MODE, 128, CALL]), None);
         assert_eq!(Operation::read(&[OF_HANDLER, 9, 0, 1]), None);
+    }
+
+    #[test]
+    fn the_protocol_recognises_the_discard_of_a_lost_actor() {
+        let id_of = |asked: Maintenance| crate::protocol::engine::discard_id(&asked.request());
+        assert_eq!(id_of(Maintenance::DiscardLost(u64::MAX)), Some(u64::MAX));
+        assert_eq!(id_of(Maintenance::Migrate(7)), None);
     }
 
     #[test]

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use futures_util::TryStreamExt;
 
-use crate::call;
 use crate::call::Maintenance;
 use crate::call::unreadable::{UnreadableItem, UnreadableKind};
 use crate::error::CallError;
@@ -71,11 +70,15 @@ impl Node {
             kind => {
                 let request = Maintenance::Discard(kind, item.name.to_string()).request();
                 let is_done = match self.ask(key, request).await {
-                    // No actor can start from a lost record, but its home lets it be deleted.
+                    // No actor can start from a lost record, but its home replaces it if the
+                    // rereads fail too.
                     Err(CallError::PossibleLoss(nodes))
-                        if kind == UnreadableKind::State && nodes.is_empty() =>
+                        if kind == UnreadableKind::State
+                            && nodes.is_empty()
+                            && self.shared.members.conditions().has_level(2) =>
                     {
-                        self.ask::<bool>(key, call::delete()).await.map(|_| true)?
+                        let request = Maintenance::DiscardLost(rand::random()).request();
+                        self.ask(key, request).await?
                     }
                     answer => answer?,
                 };
@@ -142,6 +145,25 @@ impl Node {
             failed.count,
             one_line(key.name())
         ))
+    }
+}
+
+/// The text for the operator if a discard has not succeeded.
+pub(super) fn why_not_discarded(kind: UnreadableKind, error: Option<CallError>) -> String {
+    match (kind, error) {
+        (UnreadableKind::State, None) => {
+            "nothing was discarded: the state is readable, or the actor does not exist".to_owned()
+        }
+        (UnreadableKind::State, Some(CallError::PossibleLoss(nodes))) if nodes.is_empty() => {
+            "nothing was discarded: all nodes must read the state once more, which a node of 0.2.18 cannot do; finish the upgrade, or use 'delete', which does not check".to_owned()
+        }
+        (UnreadableKind::State, Some(CallError::Unknown { timeout_ms })) => format!(
+            "no answer within {timeout_ms} ms, so the outcome is unknown; a state is not discarded while its read hangs or has a transient error on any node; check the nodes' alarms, and repeat this command"
+        ),
+        (_, Some(error)) => error.to_string(),
+        (_, None) => {
+            "nothing was discarded; name an item as 'unreadable' lists it, on the node that lists it; one that is readable again stays listed for 30 s".to_owned()
+        }
     }
 }
 

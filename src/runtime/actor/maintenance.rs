@@ -38,6 +38,11 @@ impl Live {
                 let discard = SendChange::Discard(Box::new((name.into(), until_ms)));
                 Ok(Done::answering(&true)?.with_send_change(discard))
             }
+            // Only the replacement of a lost record has a state without bytes.
+            Maintenance::DiscardLost(_) => match self.backup.state() {
+                Some(state) if state.is_empty() => self.delete(hosting, at.0, at.1),
+                Some(_) | None => Done::answering(&false),
+            },
             Maintenance::Lookup => Err(CallFailure::Transient(Transient::NotHosted)),
         }
     }

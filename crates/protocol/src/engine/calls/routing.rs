@@ -19,7 +19,7 @@ use crate::blob::Blob;
 use crate::defect::Defect;
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::context::StepContext;
-use crate::engine::epoch::readers::{needs_host, owner_for, replaces_state};
+use crate::engine::epoch::readers::{discard_id, needs_host, owner_for, replaces_state};
 use crate::engine::home::directory::{ClaimDecision, Directory};
 use crate::engine::home::key_recovery::{KeyRecoveries, KeyRecoveryResult};
 use crate::engine::messages::{Msg, Report};
@@ -32,7 +32,7 @@ use crate::engine::replication::leave::LeaveState;
 use crate::engine::replication::passivation::Passivations;
 use crate::engine::replication::{actor, owner};
 use crate::engine::request::{CallAnswer, WorkClass};
-use crate::engine::slots::{Slots, Swept};
+use crate::engine::slots::{NotLoaded, Slots, Swept};
 use crate::types::{Epoch, Key, NodeId};
 
 /// While members have stubs, thousands of claims of background work may wait for credit. So they
@@ -335,13 +335,26 @@ impl Router<'_> {
                 self.reject_unless_replacing(&key, out);
                 if cx.headroom.is_full_for(layout, &key) {
                     self.reject(&key, &CallAnswer::Full, out);
-                } else if self.unrouted.count(&key) > 0 {
+                } else if self.may_replace_lost(&key, out) {
                     self.directory().discard(key, out);
                     self.claim(key, out);
                 }
             }
             ClaimDecision::Grant { ver, data } => self.own(key, layout.epoch(), ver, data, out),
         }
+    }
+
+    /// Whether a waiting request may replace the record of a lost key now. A deletion or an import
+    /// may at once. Of the discards, the latest one needs its rereads.
+    fn may_replace_lost(&mut self, key: &Key, out: &mut dyn Effects) -> bool {
+        let mut latest = None;
+        for pending in self.unrouted.of(key) {
+            latest = discard_id(pending.request());
+            if latest.is_none() {
+                return true;
+            }
+        }
+        latest.is_some_and(|id| self.slots.reread(self.cx, key, id, out) == Err(NotLoaded::Lost))
     }
 
     /// Makes this node the owner of `key`, and passes the waiting requests to the actor.

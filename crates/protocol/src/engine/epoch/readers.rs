@@ -17,6 +17,7 @@
 //! owners. It has no state.
 
 use super::context::StepContext;
+use crate::codec;
 use crate::defect::Defect;
 use crate::engine::request::Request;
 use crate::stub;
@@ -33,6 +34,9 @@ pub const SENDS: u8 = 9;
 
 /// The opcode of an operator's request about what a release cannot read.
 pub const MAINTENANCE: u8 = 18;
+
+/// The beginning of the request to discard a lost actor. Its id follows.
+const DISCARD_LOST: [u8; 2] = [MAINTENANCE, 4];
 
 /// The node that may own `key` when `wants` claims it: `wants` itself if it hosts the actor type or
 /// no member does, otherwise the first host.
@@ -51,7 +55,12 @@ pub(crate) fn needs_host(request: &Request) -> bool {
 
 /// Whether a request deletes or replaces the whole state, so that it need not read it.
 pub(crate) fn replaces_state(request: &Request) -> bool {
-    matches!(request.call(), [DELETE] | [IMPORT, 1, ..])
+    matches!(request.call(), [DELETE] | [IMPORT, 1, ..]) || discard_id(request).is_some()
+}
+
+/// The id of a request to discard a lost actor. None for any other request.
+pub fn discard_id(request: &Request) -> Option<u64> {
+    codec::read(request.call().strip_prefix(&DISCARD_LOST)?).ok()
 }
 
 /// The first reader of `snapshot` in the ranking of `key`. None if `node` is a reader itself, or no
