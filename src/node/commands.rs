@@ -18,7 +18,7 @@ use super::Node;
 use super::jobs::JobInfo;
 use super::sends::WaitingSends;
 use super::slow_handlers::SlowHandler;
-use super::upgrades::item_of;
+use super::upgrades::{item_of, why_not_discarded};
 
 /// The timeout of `wait_safe`, after which it reports what is still missing.
 const SAFE_MAX: Duration = Duration::from_secs(60);
@@ -215,11 +215,10 @@ impl Node {
             ["unreadable"] => Ok(self.unreadable().iter().map(ToString::to_string).collect()),
             ["discard", actor_type, key, kind, name @ ..] if name.len() <= 1 => {
                 let item = item_of(actor_type, key, kind, &name.concat()).map_err(failed)?;
-                match Box::pin(self.discard(item)).await.map_err(failed)? {
-                    true => Ok(vec!["discarded".to_owned()]),
-                    false => Err(failed(
-                        "nothing was discarded; name an item as 'unreadable' lists it, on the node that lists it; one that is readable again stays listed for 30 s",
-                    )),
+                let kind = item.kind;
+                match Box::pin(self.discard(item)).await {
+                    Ok(true) => Ok(vec!["discarded".to_owned()]),
+                    other => Err(failed(why_not_discarded(kind, other.err()))),
                 }
             }
             ["versions"] => Box::pin(self.versions()).await.map_err(failed),

@@ -54,6 +54,12 @@ defects! {
     DamagedCopyAcked,
     /// A damaged stub replaces an older record that has its value.
     SameValueDropped,
+    /// A discard relies on the failures that loads have kept.
+    DiscardWithoutReread,
+    /// A read that began before a discard counts as its reread.
+    StaleReadCounts,
+    /// The denial of an earlier `Fetch` counts for a discard.
+    StaleDenialCounts,
     /// The previous store answers the offer of a later version than it has.
     CachedAnyVersion,
     /// A value file is deleted by a compaction that began while a stub named it.

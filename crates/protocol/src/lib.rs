@@ -348,6 +348,8 @@
 //!   of ownerless records to value files, and keeps their *stubs*. No stub names a peer's file.
 //! - **Loads** (`engine/slots/loads.rs`). A rule that needs the snapshot of a stub parks its
 //!   message until the disk or a peer has delivered it. A damaged stub stays, with its version.
+//! - **Rereads** (`engine/slots/rereads.rs`). An operator discards a lost key only if a read that
+//!   began after the command has failed on every holder.
 //! - **Store cache** (`engine/slots/store_cache.rs`). A node that joins takes the versions that its
 //!   peers offer from its previous store.
 //! - **Value files** (`durability/value_files.rs`). A file is deleted only at the end of a

@@ -137,7 +137,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         arguments: "TYPE KEY KIND [NAME]",
         example: "discard order ann job receipt",
         about: "discards an unreadable send, job or timer",
-        details: "Discards an item of 'unreadable' for good. Run it on the node that lists the item. A timer is cancelled. The receiver refuses the waiting sends of that name, so their senders get the 'or_else' calls. A job is removed. If its input can be read, it is stopped instead, even if it is healthy, and its actor gets the 'failed' call. For a state or a type, the actor is deleted. Events stay stored, and are no longer reported.",
+        details: "Discards an item of 'unreadable' for good. Run it on the node that lists the item. A timer is cancelled. The receiver refuses the waiting sends of that name, so their senders get the 'or_else' calls. A job is removed. If its input can be read, it is stopped instead, even if it is healthy, and its actor gets the 'failed' call. For a state or a type, the actor is deleted. A damaged state is first read once more on every node that has it, and stays unless all those reads find damage. Events stay stored, and are no longer reported.",
         completes: &[Type, Key],
         ..Verb::EMPTY
     },

@@ -439,6 +439,8 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
             Msg::Fetched(version(), Some(b"state"[..].into())),
         ),
         ("Overloaded", Msg::Overloaded { key: key("a") }),
+        ("Reread", Msg::Reread(version(), 7)),
+        ("RereadFailed", Msg::RereadFailed(version(), 7)),
         (
             "Claim: in the background",
             Msg::Claim {

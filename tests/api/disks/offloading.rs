@@ -492,9 +492,14 @@ async fn an_actor_without_a_readable_copy_is_unavailable_until_an_operator_acts(
     assert!(refused.is_err_and(|it| it.to_string().contains("with --replace")));
     node.import_replacing(line.to_string().as_bytes()).await?;
     assert_eq!(measure(imported).await?, (Some('a'), BYTES));
+    // The nodes keep this failure for a second, and the discard must not rely on it.
+    assert!(measure(returned).await.is_err());
     files
         .iter()
         .try_for_each(|(away, file)| fs::rename(away, file))?;
+    let kept = command(&node, &format!("discard text {returned} state")).await;
+    let refusal = kept.err().ok_or("a readable state was discarded")?;
+    assert!(refusal.to_string().contains("is readable"), "{refusal}");
     until("the state is back", async || {
         measure(returned).await == Ok((Some('a'), BYTES))
     })

@@ -189,7 +189,9 @@ fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
                 .percent(50)
                 .then(|| (Epoch(number(rng, 2)), number(rng, 2)));
         }
-        Msg::Fetch(version) => version.ver = number(rng, version.ver),
+        Msg::Fetch(version) | Msg::Reread(version, _) | Msg::RereadFailed(version, _) => {
+            version.ver = number(rng, version.ver)
+        }
         Msg::Fetched(_, data) => *data = rng.percent(50).then(|| some_data(rng)),
         Msg::Full { key }
         | Msg::Overloaded { key }
@@ -300,6 +302,8 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
         },
         10 => Msg::Locate { key, token },
         11 => Msg::RecoverKey { key, has: None },
+        31 if rng.percent(30) => Msg::Reread(KeyVersion { key, gen_, ver }, token),
+        32 if rng.percent(30) => Msg::RereadFailed(KeyVersion { key, gen_, ver }, token),
         31 => Msg::Fetch(KeyVersion { key, gen_, ver }),
         32 => Msg::Fetched(
             KeyVersion { key, gen_, ver },

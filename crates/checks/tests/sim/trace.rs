@@ -132,6 +132,8 @@ pub fn message(msg: &Msg, has_workflows: bool) -> String {
         | Msg::Sync(_)
         | Msg::Synced(_)
         | Msg::Fetch(_)
+        | Msg::Reread(..)
+        | Msg::RereadFailed(..)
         | Msg::Delegate(_)
         | Msg::KeeperReply { .. }
         | Msg::CachedReply { .. }

@@ -253,6 +253,11 @@ pub enum Msg {
         /// The key.
         key: Key,
     },
+    /// From the home, from level 2 on: a `Fetch` for the discard with this id. Only a read that
+    /// begins from now on may deny it.
+    Reread(KeyVersion, u64),
+    /// The denial of a `Reread`. A success is a `Fetched`.
+    RereadFailed(KeyVersion, u64),
 }
 
 /// One version of a key.
@@ -355,6 +360,8 @@ impl Msg {
             | Self::Synced(KeyVersion { key, .. })
             | Self::Fetch(KeyVersion { key, .. })
             | Self::Fetched(KeyVersion { key, .. }, _)
+            | Self::Reread(KeyVersion { key, .. }, _)
+            | Self::RereadFailed(KeyVersion { key, .. }, _)
             | Self::Erase { key, .. } => Some(key),
             Self::Done { .. }
             | Self::Reply { .. }
@@ -459,6 +466,7 @@ impl Msg {
             | Self::Want { .. }
             | Self::Synced(_)
             | Self::Fetched(..)
+            | Self::RereadFailed(..)
             | Self::Erase { .. } => true,
             Self::Claim { .. }
             | Self::Put { .. }
@@ -473,6 +481,7 @@ impl Msg {
             | Self::Offer { .. }
             | Self::Sync(_)
             | Self::Fetch(_)
+            | Self::Reread(..)
             | Self::RecoverKey { .. } => false,
         }
     }
@@ -530,6 +539,8 @@ impl Msg {
             | Self::Synced(_)
             | Self::Fetch(_)
             | Self::Fetched(_, None)
+            | Self::Reread(..)
+            | Self::RereadFailed(..)
             | Self::Erase { .. } => 0,
         }
     }

@@ -57,7 +57,7 @@ pub use containers::queue::Queue;
 pub use effect::{BarrierProgress, Effect, Effects, ReadPriority};
 pub use epoch::headroom::{ActivationCredit, Headroom};
 pub use epoch::proof::Proof;
-pub use epoch::readers::{DELETE, IMPORT, MAINTENANCE, SENDS};
+pub use epoch::readers::{DELETE, IMPORT, MAINTENANCE, SENDS, discard_id};
 pub use home::key_scan::SCANS_MAX;
 pub use input::{Input, Offloaded, Ran};
 pub use machine::Engine;

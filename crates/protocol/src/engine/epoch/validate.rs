@@ -108,6 +108,7 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
         Msg::RecoverKey { key, .. } => from_home("a RecoverKey", key),
         Msg::Full { key } => from_home("a Full", key),
         Msg::Overloaded { key } => from_home("an Overloaded", key),
+        Msg::Reread(version, _) => from_home("a Reread", &version.key),
         Msg::Unavailable { key } => from_home("an Unavailable", key),
         Msg::Report { key, report } => {
             if let Report::Copy { gen_, ver, .. } = report {
@@ -155,6 +156,7 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
         | Msg::Synced(_)
         | Msg::Fetch(_)
         | Msg::Fetched(..)
+        | Msg::RereadFailed(..)
         | Msg::Patch(_) => Ok(()),
     }
 }

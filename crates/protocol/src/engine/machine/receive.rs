@@ -224,10 +224,16 @@ impl Engine {
                 self.touch(&key, out);
                 self.wanted(from, key, out);
             }
-            Msg::Fetch(version) => self.fetch(from, version, out),
+            Msg::Fetch(version) => self.fetch(from, version, None, out),
+            Msg::Reread(version, id) => self.fetch(from, version, Some(id), out),
+            Msg::RereadFailed(version, id) => {
+                self.slots
+                    .fetched(&self.cx, from, (&version, None), Some(id), out);
+                self.resume(leased, &version.key, out);
+            }
             Msg::Fetched(version, data) => {
                 let answer = (&version, data.as_deref());
-                self.slots.fetched(&self.cx, from, answer, out);
+                self.slots.fetched(&self.cx, from, answer, None, out);
                 self.resume(leased, &version.key, out);
             }
             Msg::Sync(version) => {

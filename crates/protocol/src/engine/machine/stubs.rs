@@ -79,8 +79,14 @@ impl Engine {
         }
     }
 
-    /// Answers a peer whose disk does not deliver this version.
-    pub(super) fn fetch(&mut self, from: &NodeId, asked: KeyVersion, out: &mut dyn Effects) {
+    /// Answers a peer whose disk does not deliver this version. A `Reread` has a `discard_id`.
+    pub(super) fn fetch(
+        &mut self,
+        from: &NodeId,
+        asked: KeyVersion,
+        discard_id: Option<u64>,
+        out: &mut dyn Effects,
+    ) {
         let (key, version) = (asked.key.clone(), (asked.gen_, asked.ver));
         let slot = self.slots.unswept().get(&key);
         if slot.is_some_and(|it| it.version() != version) {
@@ -88,11 +94,20 @@ impl Engine {
             // holder a stub that it may rebuild. Any other node drops its copy after the barrier.
             return;
         }
-        let has_version = slot.is_some();
-        let loaded = has_version.then(|| self.slots.load(&self.cx, &key, LoadFor::Answer, out));
-        match loaded.map(|it| it.map(Blob::from)) {
-            Some(Err(NotLoaded::Pending)) => self.slots.park(&key, from, Msg::Fetch(asked)),
-            data => out.send(from, Msg::Fetched(asked, data.and_then(Result::ok))),
+        let mut loaded = Err(NotLoaded::Damaged);
+        if slot.is_some() {
+            loaded = self.slots.load(&self.cx, &key, LoadFor::Answer, out);
+            if let (Err(_), Some(id)) = (loaded, discard_id) {
+                loaded = self.slots.reread(&self.cx, &key, id, out);
+            }
+        }
+        match (loaded.map(Blob::from), discard_id) {
+            (Err(NotLoaded::Pending), None) => self.slots.park(&key, from, Msg::Fetch(asked)),
+            (Err(NotLoaded::Pending), Some(id)) => {
+                self.slots.park(&key, from, Msg::Reread(asked, id))
+            }
+            (Err(_), Some(id)) => out.send(from, Msg::RereadFailed(asked, id)),
+            (data, _) => out.send(from, Msg::Fetched(asked, data.ok())),
         }
     }
 

@@ -38,6 +38,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::inventory::Inventory;
+use super::rereads::ReadsInFlight;
 use super::slot::Slot;
 use crate::blob::Blob;
 use crate::defect::Defect;
@@ -104,6 +105,7 @@ pub(super) struct Loads {
     /// The queued loads that clients wait for, and those in the background. Both may name
     /// finished loads.
     queues: [VecDeque<Key>; 2],
+    in_flight: ReadsInFlight,
     reading_bytes: usize,
     ready_bytes: usize,
     /// The portion of both that no client waits for.
@@ -133,6 +135,8 @@ struct Load {
     asked: Option<Vec<NodeId>>,
     /// Whether they are asked for the second time.
     is_asked_again: bool,
+    /// The id of the discard for which the load has restarted.
+    discard_id: Option<u64>,
     /// The ticks since the load has got its result, or has asked the peers.
     ticks: u64,
 }
@@ -214,7 +218,8 @@ impl Loads {
     }
 
     /// Records that the disk has answered.
-    fn end_read(&mut self, stub: &Stub) {
+    fn end_read(&mut self, key: &Key, stub: &Stub) {
+        self.in_flight.end(key);
         // A read may have begun in an earlier incarnation.
         self.reading_bytes = self.reading_bytes.saturating_sub(stub.len as usize);
         self.stalled_ticks = 0;
@@ -301,6 +306,33 @@ impl Loader<'_> {
         self.read_next(out);
     }
 
+    /// Restarts a failed load for a discard, once: see `rereads.rs`. Returns false while the load
+    /// still has a failure from before that discard.
+    pub(super) fn reread(&mut self, key: &Key, discard_id: u64, out: &mut dyn Effects) -> bool {
+        let loads = &mut *self.loads;
+        let is_stale = |load: &&mut Load| {
+            load.stage == LoadStage::Failed
+                && load.discard_id != Some(discard_id)
+                && !self.cx.planted.has(Defect::DiscardWithoutReread)
+        };
+        let Some(load) = loads.by_key.get_mut(key).filter(is_stale) else {
+            return true;
+        };
+        let queue = &mut loads.queues[queue_of(ReadPriority::Client)];
+        let is_reading = loads.in_flight.has(key) && !self.cx.planted.has(Defect::StaleReadCounts);
+        if is_reading || queue.len() >= QUEUED_MAX {
+            return false;
+        }
+        queue.push_back(key.clone());
+        load.priority = ReadPriority::Client;
+        load.discard_id = Some(discard_id);
+        load.asked = None;
+        load.is_asked_again = false;
+        loads.set_stage(key, LoadStage::Queued);
+        self.read_next(out);
+        true
+    }
+
     /// Handles the result of a read.
     pub(super) fn loaded(
         &mut self,
@@ -309,7 +341,7 @@ impl Loader<'_> {
         data: Option<Blob>,
         out: &mut dyn Effects,
     ) {
-        self.loads.end_read(stub);
+        self.loads.end_read(key, stub);
         let slot = self.inventory.table().get(key);
         let current = slot.filter(|it| Stub::read(it.data()).as_ref() == Some(stub));
         let Some(version) = current.map(Slot::version) else {
@@ -335,7 +367,7 @@ impl Loader<'_> {
         if self.cx.planted.has(Defect::TransientIsDamage) {
             return self.loaded(key, stub, None, out);
         }
-        self.loads.end_read(stub);
+        self.loads.end_read(key, stub);
         let load = self.loads.by_key.get_mut(key);
         if let Some(load) = load.filter(|load| load.stage == LoadStage::Reading) {
             load.fetch_if_due(self.cx, key, true, out);
@@ -365,12 +397,14 @@ impl Loader<'_> {
         }
     }
 
-    /// Handles a peer's answer to a `Fetch`. `data` is none if the peer cannot read that version.
+    /// Handles a peer's answer to a `Fetch`, or to the `Reread` with `discard_id`. `data` is none
+    /// if the peer cannot read that version.
     pub(super) fn fetched(
         &mut self,
         from: &NodeId,
         KeyVersion { key, gen_, ver }: &KeyVersion,
         data: Option<&[u8]>,
+        discard_id: Option<u64>,
         out: &mut dyn Effects,
     ) {
         let version = (*gen_, *ver);
@@ -381,6 +415,9 @@ impl Loader<'_> {
         match (data, load.filter(|it| it.version == version)) {
             (Some(data), Some(load)) if load.replaces_stub => self.inventory.set_data(key, data),
             (Some(data), Some(_)) => self.loads.set_stage(key, LoadStage::Ready(data.into())),
+            (None, Some(load))
+                if load.id_for_peers(self.cx, key) != discard_id
+                    && !self.cx.planted.has(Defect::StaleDenialCounts) => {}
             (None, Some(load)) if load.asked.as_ref().is_some_and(|it| it.contains(from)) => {
                 load.asked
                     .iter_mut()
@@ -480,6 +517,7 @@ impl Loader<'_> {
                         loads.background_reading_bytes += load.background_bytes;
                     }
                     loads.reading_bytes += stub.len as usize;
+                    loads.in_flight.begin(&key);
                     out.push(Effect::Load(Box::new((key, stub)), load.priority));
                 }
                 Some(None) => self.finish(&key, None, out),
@@ -509,6 +547,7 @@ impl Load {
             parked: Vec::new(),
             asked: None,
             is_asked_again: false,
+            discard_id: None,
             ticks: 0,
         }
     }
@@ -530,10 +569,19 @@ impl Load {
         self.asked = Some(cx.layout.peers().cloned().collect());
         for to in cx.layout.peers() {
             let (key, (gen_, ver)) = (key.clone(), self.version);
-            out.send(to, Msg::Fetch(KeyVersion { key, gen_, ver }));
+            let asked = KeyVersion { key, gen_, ver };
+            match self.id_for_peers(cx, &asked.key) {
+                Some(id) => out.send(to, Msg::Reread(asked, id)),
+                None => out.send(to, Msg::Fetch(asked)),
+            }
         }
         self.ticks = 0;
         self.report_if_lost(key, out);
+    }
+
+    /// Only the home asks for rereads. Two holders could restart each other's loads for ever.
+    fn id_for_peers(&self, cx: &StepContext, key: &Key) -> Option<u64> {
+        self.discard_id.filter(|_| cx.layout.is_home(key))
     }
 
     fn report_if_lost(&self, key: &Key, out: &mut dyn Effects) {

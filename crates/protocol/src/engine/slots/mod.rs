@@ -12,6 +12,7 @@
 //!   store_cache (reuses a previous store)    stubs (the methods for these three)
 //!   slot (the entry of one key)              prefetch (warms the CPU cache for a batch)
 //!   file_order (lists stubs by their places)
+//!   rereads (before a lost key is discarded)
 //! ```
 //!
 //! After an install, a slot may still reflect the old view. So a rule names a slot by a [`Swept`]
@@ -26,6 +27,7 @@ mod prefetch;
 mod reconcile;
 mod recovered;
 mod repair;
+mod rereads;
 mod retained;
 mod slot;
 mod store_cache;

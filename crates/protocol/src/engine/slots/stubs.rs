@@ -35,6 +35,21 @@ impl Slots {
         slot.map_or(Ok(&[]), |slot| self.loads.snapshot(key, slot))
     }
 
+    /// As [`loaded_snapshot`](Self::loaded_snapshot), but a load that has failed before this
+    /// discard restarts.
+    pub(crate) fn reread(
+        &mut self,
+        cx: &StepContext,
+        key: &Key,
+        discard_id: u64,
+        out: &mut dyn Effects,
+    ) -> Result<&[u8], NotLoaded> {
+        match self.loader(cx).reread(key, discard_id, out) {
+            true => self.loaded_snapshot(key),
+            false => Err(NotLoaded::Pending),
+        }
+    }
+
     /// Whether the disk or a peer is asked for the snapshot of `key`.
     pub(crate) fn is_loading(&self, key: &Key) -> bool {
         self.loads.has(key)
@@ -73,15 +88,17 @@ impl Slots {
         self.loader(cx).defer(key, stub, out);
     }
 
-    /// Handles a peer's answer to a `Fetch`.
+    /// Handles a peer's answer to a `Fetch` or a `Reread`.
     pub(crate) fn fetched(
         &mut self,
         cx: &StepContext,
         from: &NodeId,
         (version, data): (&KeyVersion, Option<&[u8]>),
+        discard_id: Option<u64>,
         out: &mut dyn Effects,
     ) {
-        self.loader(cx).fetched(from, version, data, out);
+        self.loader(cx)
+            .fetched(from, version, data, discard_id, out);
     }
 
     /// Records that `user` no longer needs the loaded bytes of `key`.

@@ -211,6 +211,8 @@ impl Content {
             | Msg::Sync(_)
             | Msg::Synced(_)
             | Msg::Fetch(_)
+            | Msg::Reread(..)
+            | Msg::RereadFailed(..)
             | Msg::Fetched(..)
             | Msg::Overloaded { .. }
             | Msg::NotKnown(_)
