@@ -300,7 +300,8 @@ pub enum CallError {
         "this node is alone: start another one, or 'connect' it to one, since a backup needs two"
     )]
     Alone,
-    /// Too few members answer for a quorum. Not carried out.
+    /// Too few members answer for a quorum, or the request needs a disk or a repair that the
+    /// message names. Not carried out.
     #[doc(alias = "no quorum")]
     #[error("suspended: {}", waits_for(.0))]
     Suspended(Vec<NodeName>),

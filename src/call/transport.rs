@@ -1,10 +1,11 @@
 //! The traits through which clients, handlers and jobs reach their node. A real node, the
 //! simulation and `stub.rs` implement them. No method has a default, so none can be forgotten.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, select};
 use tokio::sync::watch;
 
 use super::feeds::Feeds;
@@ -17,7 +18,10 @@ use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
 use crate::protocol::history::HistoryQuery;
-use crate::protocol::types::{ActorKind, DurableSince, Key, KeyRef};
+use crate::protocol::types::{ActorKind, DurableSince, Epoch, Key, KeyRef};
+
+/// The interval at which a long wait checks the conditions of the cluster.
+const CONDITIONS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// All four traits behind one pointer.
 pub(crate) trait CallTransport: Calls + Commits + Changes + Executor {}
@@ -157,6 +161,36 @@ impl dyn CallTransport + '_ {
             }
             read => read.map(drop),
         }
+    }
+
+    /// Waits for the disks on behalf of work that can begin again. A wait from before a view change
+    /// needs the whole repair, and a new one does not. `since` is the epoch in which it has begun.
+    ///
+    /// # Errors
+    /// The wait has failed, or would last until the offloaded records are repaired.
+    pub(crate) async fn unless_behind_repair(
+        &self,
+        since: Epoch,
+        wait: impl Future<Output = Result<(), CallError>>,
+    ) -> Result<(), CallError> {
+        let is_behind = |now: &ClusterConditions| now.epoch != since && now.is_repairing_stubs();
+        self.unless(is_behind, wait).await.ok_or(CallError::Lost)?
+    }
+
+    /// Runs `work`. Drops it and returns none as soon as `is_futile` holds.
+    pub(crate) async fn unless<T>(
+        &self,
+        is_futile: impl Fn(&ClusterConditions) -> bool,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let mut work = pin!(work);
+        while !is_futile(&self.conditions()) {
+            let pause = self.sleep(CONDITIONS_INTERVAL);
+            if let Either::Left((output, _)) = select(work.as_mut(), pause).await {
+                return Some(output);
+            }
+        }
+        None
     }
 
     /// Makes a request, and returns its outcome once that is durable.

@@ -14,7 +14,7 @@ use std::thread;
 
 use crate::sim::run::{Counts, Simulate, run};
 use crate::sim::runner::{format_failure, run_all};
-use crate::sim::{activations, memory, moves, outages, power, upgrade, workflows};
+use crate::sim::{activations, memory, moves, outages, power, resident, upgrade, workflows};
 use statekeeper_harness::depth::at_depth;
 use statekeeper_protocol::defect::Planted;
 
@@ -164,6 +164,8 @@ const BACKLOG_CASES: [&str; 6] = [
 ];
 const BACKLOG_SEEDS: u64 = 16;
 
+const RESIDENT_SEEDS: u64 = 16;
+
 /// Twelve consecutive seeds have each source of work under each condition.
 const ACTIVATION_SEEDS: u64 = 24;
 
@@ -214,6 +216,18 @@ fn offloading_loses_nothing_when_loads_are_slow_or_fail() {
         &OFFLOAD_CASES[..],
     );
     simulate_all(power::run_with_offloading, seeds, (cases, OFFLOAD_SEEDS));
+}
+
+#[test]
+fn a_crash_at_the_resident_barrier_loses_no_write() {
+    let seeds = seeds::choose(at_depth(4, RESIDENT_SEEDS, DEEP_FACTOR * RESIDENT_SEEDS));
+    let count = seeds.end - seeds.start;
+    match run_all(seeds, |seed| resident::run(seed, Planted::NONE, count == 1)) {
+        Ok(total) => {
+            assert!(total.contains_key("crashes at the resident barrier") || count < RESIDENT_SEEDS)
+        }
+        Err((seed, failure)) => panic!("{}", format_failure(seed, &failure)),
+    }
 }
 
 #[test]

@@ -9,8 +9,9 @@
 //! Rule: **Poison messages** (retries).
 //!
 //! *Suspicion* is coarse, since it only slows a message down. Any message that may have been on a
-//! lost node is *on probation*. It waits until all copies are in place, so that one more loss costs
-//! no state.
+//! lost node is *on probation*. It waits until one more crash costs no state. Its first attempt
+//! after the loss needs only the resident barrier: `engine/epoch/resident.rs` has the argument.
+//! Further attempts, which are far more likely to crash a node, wait until all copies are in place.
 //!
 //! *Evidence* is exact. Before an actor runs the handler of such a message, it backs up an
 //! *attempt* that names the message and the node. It handles nothing else in between, and the
@@ -97,7 +98,7 @@ pub struct Candidate {
     pub id: MessageId,
     /// Whether it may have been on a lost node.
     pub(super) is_suspected: bool,
-    /// Whether the node that has sent it has waited for all copies.
+    /// Whether the node that has sent it has waited for the resident barrier.
     pub(super) has_waited: bool,
     /// The Unix time at which it could first reach a handler.
     pub(super) since_ms: u64,
@@ -111,10 +112,11 @@ pub struct AttemptLog(pub Vec<(MessageId, Evidence, u64)>);
 
 impl Evidence {
     /// Drops the attempts that are no evidence, and rules on the next one. `limit` of them
-    /// quarantine the message.
+    /// quarantine the message. `first_runs` is 1 if its first run was an attempt, and otherwise 0.
     pub fn judge(
         &mut self,
         limit: usize,
+        first_runs: usize,
         conditions: &ClusterConditions,
         now_ms: u64,
         planted: Planted,
@@ -134,11 +136,10 @@ impl Evidence {
         // A view from the future means that the clock was set back.
         let view_ms = conditions.installed_ms;
         let is_quiet = !(view_ms..view_ms + QUIET_MS + view_ms % QUIET_MS).contains(&now_ms);
+        let waits = self.awaits_repair(first_runs, conditions, planted);
         match self.0.len() {
             0 => Ruling::Attempt,
-            _ if conditions.is_repairing && !planted.has(Defect::PoisonRetriedAtOnce) => {
-                Ruling::Wait
-            }
+            _ if waits => Ruling::Wait,
             lost if lost >= limit => Ruling::Quarantine,
             lost if lost + 1 + usize::from(is_in_doubt) < limit => Ruling::Attempt,
             _ if is_quiet => Ruling::Isolate,
@@ -163,6 +164,19 @@ impl Evidence {
     pub fn weight(&self) -> usize {
         let names = self.0.iter().map(|(node, _)| node.name.as_str().len());
         names.map(|len| len + ENTRY_BYTES).sum()
+    }
+
+    /// Whether too many copies are missing for the next attempt.
+    fn awaits_repair(
+        &self,
+        first_runs: usize,
+        conditions: &ClusterConditions,
+        planted: Planted,
+    ) -> bool {
+        let is_first = self.0.len() <= first_runs || planted.has(Defect::PoisonRetriedBeforeRepair);
+        let may_run = is_first && conditions.are_residents_repaired
+            || planted.has(Defect::PoisonRetriedAtOnce);
+        conditions.is_repairing && !may_run
     }
 }
 
@@ -189,13 +203,11 @@ impl AttemptLog {
         let known = self.0.iter().find(|it| it.0 == message.id);
         let known = known.map(|it| it.1.clone());
         let mut evidence = known.or_else(|| message.is_suspected.then(Evidence::default))?;
-        let mut ruling = evidence.judge(NODES_MAX - 1, conditions, now_ms, planted);
+        let mut ruling = evidence.judge(NODES_MAX - 1, 0, conditions, now_ms, planted);
         if planted.has(Defect::BlamedWithoutAttempt) {
             ruling = Ruling::Quarantine;
         }
-        let waits = conditions.is_repairing
-            && !message.has_waited
-            && !planted.has(Defect::PoisonRetriedAtOnce);
+        let waits = !message.has_waited && evidence.awaits_repair(0, conditions, planted);
         Some((if waits { Ruling::Later } else { ruling }, evidence))
     }
 

@@ -17,6 +17,8 @@ pub struct ClusterConditions {
     pub epoch: Epoch,
     /// Whether the barrier of the view is incomplete.
     pub is_repairing: bool,
+    /// Whether the resident barrier is complete, so that at most offloaded records lack copies.
+    pub are_residents_repaired: bool,
     /// Whether every member has a disk.
     pub has_stores: bool,
     /// When this node installed the view, as Unix time.
@@ -24,7 +26,9 @@ pub struct ClusterConditions {
     /// The last view that has lost a member or was restored from the stores, and when this node
     /// installed it. Its first view counts too, since it knows nothing of the earlier ones.
     pub last_loss: (Epoch, u64),
-    /// Whether the previous process of each member of that view had stopped gracefully.
+    /// When this node installed the last such view before that one.
+    pub earlier_loss_ms: u64,
+    /// Whether the previous process of each member of the last one had stopped gracefully.
     pub was_graceful: bool,
     /// This node. None before its first view.
     pub me: Option<NodeId>,
@@ -74,12 +78,17 @@ impl ClusterConditions {
             mixed: mixed.map(|(one, _)| one.kind).collect(),
             epoch: view.epoch,
             is_repairing: view.members.len() > 1,
+            are_residents_repaired: false,
             has_stores: view.has_stores(),
             me: Some(me.clone()),
             installed_ms: now_ms,
             last_loss: match is_loss {
                 true => (view.epoch, now_ms),
                 false => self.last_loss,
+            },
+            earlier_loss_ms: match is_loss {
+                true => self.last_loss.1,
+                false => self.earlier_loss_ms,
             },
             was_graceful: match is_loss {
                 true => members.clone().all(|it| it.stopped_gracefully.is_some()),
@@ -93,6 +102,11 @@ impl ClusterConditions {
             restored_at,
             off_disk: members.flat_map(|it| it.off_disk.clone()).collect(),
         }
+    }
+
+    /// Whether the repair goes on for offloaded records only. That can take minutes.
+    pub fn is_repairing_stubs(&self) -> bool {
+        self.is_repairing && self.are_residents_repaired
     }
 
     /// Whether all members have this protocol level, or a later one: see [`View::has_level`].

@@ -146,6 +146,14 @@ defects! {
     MachinesIgnored,
     /// A possible poison message goes to the next node before all copies are back in place.
     PoisonRetriedAtOnce,
+    /// A message whose attempt has crashed a node gets another at the resident barrier.
+    PoisonRetriedBeforeRepair,
+    /// A shard sends `ResidentDone` while records in memory lack copies.
+    ResidentDoneWithoutAcks,
+    /// A shard sends `ResidentDone` before its log has the versions of its stubs.
+    ResidentDoneUnwritten,
+    /// A shard sends `ResidentDone` before the repair that follows a recovery has ended.
+    ResidentDoneAfterRecovery,
     /// A poison message is never quarantined, however many nodes have died with it.
     PoisonRetriedForever,
     /// A send that gets a new number loses the evidence against it.

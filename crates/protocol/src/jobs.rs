@@ -264,7 +264,7 @@ impl StoredJob {
             true => NODES_MAX,
             false => policy.nodes_max,
         };
-        match next.evidence.judge(limit, conditions, now_ms, planted) {
+        match next.evidence.judge(limit, 1, conditions, now_ms, planted) {
             Ruling::Later | Ruling::Wait => {
                 return wait(
                     REPAIR_POLL_MS,
@@ -532,6 +532,26 @@ mod tests {
         let of_hour = [0, 1, 99].map(|failures| minutes(3_600_000, failures));
         assert_eq!(of_hour, [[60, 75], [90, 120], [1_080, 1_440]]);
         assert_eq!(minutes(u64::MAX, 3), [u64::MAX / 60_000; 2]);
+    }
+
+    #[test]
+    fn only_the_first_restart_of_a_job_precedes_the_repair_of_stubs() {
+        let [second, third] = [2, 3].map(|incarnation| {
+            let mut repairing = conditions(incarnation);
+            repairing.is_repairing = true;
+            repairing.are_residents_repaired = true;
+            repairing
+        });
+        let running = stored(begin(&StoredJob::default(), &conditions(1), 0));
+        let restarted = stored(begin(&running, &second, 0));
+        assert!(matches!(
+            begin(&restarted, &third, 10_000).0,
+            JobReply::Wait(..)
+        ));
+        assert_eq!(
+            begin(&restarted, &conditions(3), 10_000).0,
+            JobReply::Isolate
+        );
     }
 
     #[test]

@@ -159,6 +159,8 @@
 //!   receiver retransmits that. The barrier is complete when every member's Done has arrived. The
 //!   node then has authority over all keys whose home it is. Only then does it drop surplus
 //!   records, unless it is full.
+//! - **Resident barrier** (`engine/epoch/resident.rs`). Repair copies the records in memory first.
+//!   When only stubs lack copies, and the disks have them, a message on probation gets one attempt.
 //! - **Parked messages** (`engine/queues/parked.rs`). A message of a later epoch is buffered until
 //!   its view is installed.
 //! - **Quiesce** (`engine/replication/leave.rs`). A leaver refuses its clients, starts no request
@@ -259,7 +261,7 @@
 //!   an attempt whose node has crashed or hung is evidence, and after three such nodes the message
 //!   is *quarantined*: no handler gets it again.
 //! - **Probation of requests** (`engine/calls/poison.rs`). The client's node retries the requests
-//!   of a lost node one at a time, once all copies are in place again.
+//!   of a lost node one at a time, once the resident or the whole barrier is complete.
 //!
 //! # Casts, timers, sends and jobs
 //!

@@ -42,10 +42,11 @@ impl Live {
             let version = instance.version(self.backup.ver());
             let waits = |error| CallFailure::Codec(format!("a timer waits for the disks: {error}"));
             let durable = transport.durable(instance.key.borrowed(), version, None);
-            durable.await.map_err(waits)?;
+            let durable = transport.unless_behind_repair(conditions.epoch, durable);
+            Box::pin(durable).await.map_err(waits)?;
         }
         let input = HandlerInput::new(&timer.call, timer.time());
-        let message = Candidate::timer(&timer, request, &conditions);
+        let message = Candidate::timer(&timer, request, (instance.gen_, &conditions));
         match self
             .try_handle(hosting, at, (request, attempt), &message, input)
             .await

@@ -34,6 +34,7 @@ use crate::call::{
 };
 use crate::encoding;
 use crate::error::CallError;
+use crate::log::unlinked::{self, Why};
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::{CallAnswer, Located, Page, Request, Selection};
@@ -47,6 +48,9 @@ use self::subscriptions::{POLL_INTERVAL, Subscription};
 use super::inbox::messages::ToShard;
 use super::shard::handle::{ShardHandle, shard_of};
 use super::shared::Shared;
+
+/// A listing fails once a repair of offloaded records has lasted so long, as it can take minutes.
+const LISTING_WAIT_MS: u64 = 1_000;
 
 /// The pause before a failed version poll is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -99,8 +103,24 @@ impl Shared {
         let turn = timeout(self.config.call_timeout, self.queries.scan_turn()).await;
         let _turn = turn.map_err(|_| CallError::Overloaded)?;
         let shard = self.shard_that_serves(shard)?;
-        self.found(shard, shard.keys(kind, from, Box::new(selection)))
-            .await
+        // An export or an import would rather wait.
+        let fails_fast = !selection.backups;
+        let is_futile = |conditions: &ClusterConditions| {
+            let age_ms = clock::now_ms().abs_diff(conditions.installed_ms);
+            fails_fast
+                && conditions.is_repairing
+                && age_ms >= LISTING_WAIT_MS
+                && (conditions.are_residents_repaired || self.offload_counts().records > 0)
+        };
+        let page = async {
+            self.found(shard, shard.keys(kind, from, Box::new(selection)))
+                .await
+        };
+        let page = self.this_node.transport.unless(is_futile, page).await;
+        page.unwrap_or_else(|| {
+            unlinked::record_wait(self.name.as_str(), self.name.as_str(), Why::Repairing);
+            Err(CallError::Suspended(vec![self.name.clone()]))
+        })
     }
 
     /// Waits for the result of a locate or list request.

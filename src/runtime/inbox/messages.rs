@@ -10,7 +10,7 @@ use crate::net::Arrival;
 use crate::protocol::blob::Blob;
 use crate::protocol::durability;
 use crate::protocol::engine::{
-    MailboxReport, Offloaded, Ran, RecoveredRecords, Request, Selection,
+    BarrierProgress, MailboxReport, Offloaded, Ran, RecoveredRecords, Request, Selection,
 };
 use crate::protocol::shard::Cast;
 use crate::protocol::stub::Stub;
@@ -107,7 +107,7 @@ pub(crate) enum ToShard {
         /// The nodes that are not in the view because they handed over and left.
         left: Vec<NodeId>,
     },
-    /// All shards of the node have completed the barrier of this epoch, so all copies are in place.
+    /// All shards of the node have completed the resident or the whole barrier of this epoch.
     /// The shards receive this one after the other.
     Synced(Epoch),
     /// The disk thread requests the next records of a checkpoint.
@@ -188,7 +188,7 @@ pub(crate) enum ToMembers {
     Progress {
         shard: usize,
         epoch: Epoch,
-        complete: bool,
+        progress: BarrierProgress,
     },
     /// A shard requests the view after this epoch, with the same members.
     Renew(Epoch),

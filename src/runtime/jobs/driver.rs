@@ -126,7 +126,8 @@ impl JobDriver {
             if !since.is_by_copies {
                 pause(SYNC_INTERVAL_MS - transport.now_ms() % SYNC_INTERVAL_MS).await;
             }
-            transport.on_disk(since, None).await?;
+            let on_disk = transport.on_disk(since, None);
+            transport.unless_behind_repair(since.epoch, on_disk).await?;
             // Otherwise all jobs of a checkpoint start at once, and delay the node's calls.
             pause(transport.random() as u64 % SYNC_INTERVAL_MS).await;
         }

@@ -73,6 +73,11 @@ impl MembershipHandle {
         *conditions = Arc::new(conditions.next(&self.me(), view, left, clock::now_ms()));
     }
 
+    /// Records that the resident barrier of the view is complete.
+    pub(super) fn set_residents_repaired(&self) {
+        Arc::make_mut(&mut lock(&self.conditions)).are_residents_repaired = true;
+    }
+
     /// Records that the barrier of the view is complete.
     pub(super) fn set_repaired(&self) {
         Arc::make_mut(&mut lock(&self.conditions)).is_repairing = false;

@@ -31,12 +31,14 @@ use crate::error::Failure;
 use crate::host::registry::NameClaim;
 use crate::info::ViewInfo;
 use crate::log::repeats::Repeats;
-use crate::log::{error, info, warn};
+use crate::log::{error, info, unlinked, warn};
 use crate::net::auth::incarnation::{self, is_credible};
+use crate::protocol::durability;
+use crate::protocol::engine::BarrierProgress;
 use crate::protocol::membership::{Effect, Input, JoinRefusal, Members, Msg, Neighbour, Status};
+use crate::protocol::shard::NodeBarrier;
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
-use crate::protocol::{SHARDS, durability};
 use crate::storage::rescue_from_earlier_cluster;
 use crate::wire::{self, DecodeError};
 
@@ -68,11 +70,9 @@ pub(crate) struct MembersState {
     reply_txs: HashMap<u64, CommandReplySender>,
     /// Counts the commands so far, so that each gets a unique token.
     tokens: u64,
-    /// The epoch of the current barrier. `sent` and `complete` have one bit for each shard that has
-    /// reached that stage.
+    /// The epoch of the current barrier.
     epoch: Epoch,
-    sent: u32,
-    complete: u32,
+    barrier: NodeBarrier,
     /// While the node has no lease: its status, and since when it has had this status.
     unleased: Option<(Status, Millis)>,
     /// What the log has reported so far.
@@ -83,9 +83,6 @@ pub(crate) struct MembersState {
     waits: Repeats,
     blocked_joins: BlockedJoins,
 }
-
-/// All shards, one bit each.
-const ALL: u32 = (1 << SHARDS) - 1;
 
 impl Drop for MembersActor {
     fn drop(&mut self) {
@@ -118,8 +115,7 @@ impl Actor for MembersActor {
             reply_txs: HashMap::new(),
             tokens: 0,
             epoch,
-            sent: 0,
-            complete: 0,
+            barrier: NodeBarrier::default(),
             unleased: None,
             seen,
             ends: BTreeMap::new(),
@@ -147,6 +143,9 @@ impl Actor for MembersActor {
                 .all(|it| matches!(it, ToMembers::Control { .. }));
             for item in items {
                 self.item(s, item);
+            }
+            if !s.barrier.is_complete() {
+                s.storage.prefer_epoch(s.epoch);
             }
             while let Some(durable) = s.storage.next_durable_batch() {
                 self.step(s, Input::Disk(durable));
@@ -258,8 +257,8 @@ impl MembersActor {
             ToMembers::Progress {
                 shard,
                 epoch,
-                complete,
-            } => self.progress(s, shard, epoch, complete),
+                progress,
+            } => self.progress(s, shard, epoch, progress),
             ToMembers::Renew(epoch) => self.step(s, Input::Renew(epoch)),
             ToMembers::Disk(item) => {
                 if let Some(input) = s.storage.take(&self.shared, item) {
@@ -312,24 +311,32 @@ impl MembersActor {
         self.carry_out(s, effects);
     }
 
-    fn progress(&self, s: &mut MembersState, shard: usize, epoch: Epoch, complete: bool) {
+    fn progress(
+        &self,
+        s: &mut MembersState,
+        shard: usize,
+        epoch: Epoch,
+        progress: BarrierProgress,
+    ) {
         if epoch != s.epoch {
             return;
         }
-        let (sent, whole) = (s.sent, s.complete);
-        s.sent |= 1 << shard;
-        if complete {
-            s.complete |= 1 << shard;
-        }
         let synced = |complete| Input::Synced { epoch, complete };
-        if s.sent == ALL && sent != ALL {
+        let reached = s.barrier.record(shard, progress);
+        if reached.contains(&BarrierProgress::Sent) {
             self.step(s, synced(false));
         }
-        if s.complete == ALL && whole != ALL {
+        if reached.contains(&BarrierProgress::Resident) && epoch == s.epoch {
+            info!(node = %self.shared.name, epoch = epoch.0, "view.residents_synced");
+            self.shared.members.set_residents_repaired();
+            self.shared.shards[0].inbox.push(ToShard::Synced(epoch));
+        }
+        if reached.contains(&BarrierProgress::Complete) {
             info!(node = %self.shared.name, epoch = epoch.0, "view.synced");
             self.shared.shards[0].inbox.push(ToShard::Synced(epoch));
             self.shared.memory().on_synced();
             self.shared.members.set_repaired();
+            unlinked::end_wait(self.shared.name.as_str(), self.shared.name.as_str());
             self.step(s, synced(true));
         }
     }
@@ -405,7 +412,8 @@ impl MembersActor {
                         me: me.id.clone(),
                         view: view.clone(),
                     });
-                    (s.epoch, s.sent, s.complete) = (view.epoch, 0, 0);
+                    s.epoch = view.epoch;
+                    s.barrier = NodeBarrier::default();
                     if let Some(net) = self.shared.net() {
                         net.set_identity(Member::new(me.id, me.addr));
                     }
@@ -474,7 +482,8 @@ impl MembersActor {
     fn install(&self, s: &mut MembersState, view: View) {
         let names: Vec<&str> = view.ids().map(|id| id.name.as_str()).collect();
         info!(node = %self.shared.name, epoch = view.epoch.0, members = ?names, "view.install");
-        (s.epoch, s.sent, s.complete) = (view.epoch, 0, 0);
+        s.epoch = view.epoch;
+        s.barrier = NodeBarrier::default();
         let (me, network) = (self.shared.me(), &self.shared.network);
         network.update_guardian(&me, &view);
         self.shared.set_members(&view);

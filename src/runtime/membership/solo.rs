@@ -10,6 +10,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use crate::info::ViewInfo;
 use crate::protocol::SHARDS;
 use crate::protocol::durability::{self, Durability, Effect, StoreInfo};
+use crate::protocol::engine::BarrierProgress;
 use crate::protocol::membership::Status;
 use crate::protocol::types::Millis;
 use crate::protocol::view::{Restored, View};
@@ -99,7 +100,7 @@ impl Actor for SoloActor {
                 }
                 ToMembers::Progress {
                     epoch,
-                    complete: true,
+                    progress: BarrierProgress::Complete,
                     ..
                 } if epoch == s.view.epoch => s.complete += 1,
                 // Dropping a command tells its sender that no reply will come.

@@ -30,6 +30,8 @@ pub(super) struct StorageDriver {
     loaded: Option<Box<Loaded>>,
     /// The clients of the batch that is being made durable. None if no batch is in progress.
     in_flight: Option<Vec<oneshot::Sender<bool>>>,
+    /// The epoch of their calls.
+    in_flight_since: Epoch,
     /// The clients that have arrived since, each with the epoch of its call.
     waiting: Vec<(Epoch, oneshot::Sender<bool>)>,
 }
@@ -54,6 +56,19 @@ impl StorageDriver {
                 self.waiting.push((since, reply_tx));
                 None
             }
+        }
+    }
+
+    /// Lets the calls of the installed epoch pass older ones, which wait for the end of the repair.
+    pub(super) fn prefer_epoch(&mut self, epoch: Epoch) {
+        let Some(first) = self.waiting.iter().position(|(since, _)| *since == epoch) else {
+            return;
+        };
+        self.waiting[..=first].rotate_right(1);
+        let since = self.in_flight_since;
+        if let Some(older) = self.in_flight.take_if(|_| since != epoch) {
+            self.waiting
+                .extend(older.into_iter().map(|reply_tx| (since, reply_tx)));
         }
     }
 
@@ -82,6 +97,7 @@ impl StorageDriver {
         let since = self.waiting.first()?.0;
         let batch = self.waiting.extract_if(.., |(epoch, _)| *epoch == since);
         self.in_flight = Some(batch.map(|(_, reply_tx)| reply_tx).collect());
+        self.in_flight_since = since;
         Some(Input::Durable { since })
     }
 
@@ -257,6 +273,21 @@ fn log_unhosted(shared: &Shared, view: &View, loaded: &Loaded) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_call_of_the_installed_epoch_passes_a_batch_that_waits_for_the_repair() {
+        let mut driver = StorageDriver::default();
+        let mut clients = Vec::new();
+        for epoch in [Epoch(4), Epoch(5)] {
+            let (reply_tx, client) = oneshot::channel();
+            clients.push(client);
+            driver.waiting.push((epoch, reply_tx));
+            driver.prefer_epoch(Epoch(5));
+            let input = driver.next_durable_batch();
+            assert!(matches!(input, Some(Input::Durable { since }) if since == epoch));
+        }
+        assert!(matches!(driver.waiting[..], [(Epoch(4), _)]));
+    }
 
     #[test]
     fn calls_of_different_epochs_share_no_batch() {

@@ -196,6 +196,8 @@ async fn await_stable(shared: &Shared, since: DurableSince, begin: Instant) -> R
             durable::begin_sync_round(shared)?;
             durable::sync_round(shared, since.epoch, shared.config.call_timeout).await
         };
+        let transport = &shared.this_node.transport;
+        let durable = transport.unless_behind_repair(since.epoch, durable);
         let not_written = |error| format!("the disks have not confirmed it: {error}");
         durable.await.map_err(not_written)?;
     }

@@ -441,6 +441,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
         ("Overloaded", Msg::Overloaded { key: key("a") }),
         ("Reread", Msg::Reread(version(), 7)),
         ("RereadFailed", Msg::RereadFailed(version(), 7)),
+        ("ResidentDone", Msg::ResidentDone),
         (
             "Claim: in the background",
             Msg::Claim {

@@ -3,6 +3,8 @@
 mod durable;
 #[cfg(debug_assertions)]
 mod hung;
+#[cfg(debug_assertions)]
+mod long_repair;
 mod offloading;
 mod outages;
 mod recorded;

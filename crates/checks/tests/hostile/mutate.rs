@@ -177,7 +177,7 @@ fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
             (*token, *owner) = (number(rng, 3), number(rng, 3) as u32)
         }
         Msg::Located { token, .. } | Msg::CachedReply { token, .. } => *token = number(rng, *token),
-        Msg::AskOpenIds => {}
+        Msg::AskOpenIds | Msg::ResidentDone => {}
         Msg::OpenIds(open) => open.distances = vec![number(rng, 3), number(rng, 3)],
         Msg::Patch(patch) => (patch.delta, patch.base) = (some_delta(rng), number(rng, 3)),
         Msg::NotKnown(what) => what.token = number(rng, 3),
@@ -376,6 +376,7 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
         27 => Msg::Want { key },
         28 => Msg::Sync(KeyVersion { key, gen_, ver }),
         29 => Msg::Synced(KeyVersion { key, gen_, ver }),
+        30 if rng.percent(50) => Msg::ResidentDone,
         30 => Msg::Overloaded { key },
         _ => Msg::Located {
             token,

@@ -22,7 +22,8 @@ use super::search::{Searchable, check};
 const EVIDENCE: &str = "a quarantine follows two attempts whose nodes died or are silent";
 const DOUBT: &str = "a quarantine after a power loss follows three such attempts";
 const BOUNDED: &str = "poison crashes three nodes, or four if the power has failed";
-const WAITS: &str = "no attempt begins while copies are missing";
+const WAITS: &str = "no attempt begins while records in memory lack copies";
+const ONCE: &str = "after an attempt that has crashed its node, the next one waits for all copies";
 const ISOLATED: &str = "the attempt before a quarantine is isolated";
 const STOPS: &str = "a message is quarantined";
 
@@ -74,6 +75,7 @@ enum Action {
     /// The handler ends, or crashes its node.
     End,
     Checkpoint,
+    ResidentsRepaired,
     Repaired,
     Rejoin,
     Crash,
@@ -146,7 +148,11 @@ impl Attempts {
         match ruling {
             Ruling::Later | Ruling::Wait => return None,
             Ruling::Attempt | Ruling::Isolate => {
-                s.require(!conditions.is_repairing, WAITS);
+                s.require(
+                    !conditions.is_repairing || conditions.are_residents_repaired,
+                    WAITS,
+                );
+                s.require(!conditions.is_repairing || s.crashes == 1, ONCE);
                 s.actor
                     .log
                     .set(&message.id, evidence.with_attempt(&conditions), 0);
@@ -207,7 +213,7 @@ impl Model for Attempts {
 
     fn actions(&self, s: &State, actions: &mut Vec<Action>) {
         use Action::*;
-        actions.extend([Checkpoint, Repaired, Rejoin]);
+        actions.extend([Checkpoint, ResidentsRepaired, Repaired, Rejoin]);
         actions.extend((!s.actor.is_done).then_some(if s.is_running { End } else { Begin }));
         if s.faults < self.faults && !s.is_quarantined {
             actions.extend([Crash, Leave, Move, PowerLoss]);
@@ -234,7 +240,11 @@ impl Model for Attempts {
                 s.actor.is_done = true;
             }
             Checkpoint => s.checkpoint = s.actor.clone(),
-            Repaired => s.conditions.is_repairing = false,
+            ResidentsRepaired => s.conditions.are_residents_repaired = s.conditions.is_repairing,
+            Repaired => {
+                s.conditions.is_repairing = false;
+                s.conditions.are_residents_repaired = false;
+            }
             Rejoin => {
                 let evicted = s.evicted.take()?;
                 let member = Member {
@@ -272,6 +282,11 @@ impl Model for Attempts {
             Property::always(BOUNDED, |_, s: &State| s.violated != Some(BOUNDED)),
             Property::always(WAITS, |_, s: &State| s.violated != Some(WAITS)),
             Property::always(ISOLATED, |_, s: &State| s.violated != Some(ISOLATED)),
+            Property::always(ONCE, |_, s: &State| s.violated != Some(ONCE)),
+            Property::sometimes(
+                "an attempt runs before all copies are in place",
+                |_, s: &State| s.is_running && s.conditions.is_repairing,
+            ),
             Property::sometimes(STOPS, |_, s: &State| s.is_quarantined),
             Property::sometimes("a quarantine follows a power loss", |_, s: &State| {
                 s.is_quarantined && s.has_lost_power
@@ -315,6 +330,7 @@ fn each_planted_defect_of_attempts_is_found() {
         (Defect::PoisonRetriedForever, true, 0, BOUNDED),
         (Defect::RenumberingDropsEvidence, true, 0, BOUNDED),
         (Defect::PoisonRetriedAtOnce, true, 0, WAITS),
+        (Defect::PoisonRetriedBeforeRepair, true, 0, ONCE),
     ] {
         super::search::assert_violates(model(is_poison, faults, defect.into()), property);
     }

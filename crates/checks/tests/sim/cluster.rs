@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use statekeeper_protocol::SHARDS;
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::defect::Planted;
+use statekeeper_protocol::engine::BarrierProgress;
 use statekeeper_protocol::membership::{self, MembershipRecord, OnPossibleLoss};
 use statekeeper_protocol::shard::{Input, TICK_MS};
 use statekeeper_protocol::stub::Stub;
@@ -134,7 +135,7 @@ pub enum ToMembers {
     Progress {
         shard: usize,
         epoch: Epoch,
-        complete: bool,
+        progress: BarrierProgress,
     },
     Renew(Epoch),
     Expedite,

@@ -10,7 +10,7 @@ use statekeeper_protocol::defect::{Defect, Planted};
 
 use super::cluster::Cluster;
 use super::run::{Simulate, run};
-use super::{activations, memory, moves, outages, power, workflows};
+use super::{activations, memory, moves, outages, power, resident, workflows};
 use crate::seeds::number;
 
 /// The test reads this file when it runs, so a new seed needs no build.
@@ -70,6 +70,7 @@ fn is_found(defect: Defect, recorded: &Recorded) -> bool {
         "full_members" => (memory::run, 1_000),
         "disks" => (power::run, 500),
         "offloading" => (power::run_with_offloading, 500),
+        "resident" => (resident::run, 128),
         "outages" => (outages::run, 500),
         "full_stores" => (memory::run_with_disks, 500),
         "workflows" => (workflows::run, 512),

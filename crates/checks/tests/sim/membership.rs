@@ -1,13 +1,14 @@
 //! The driver of a node's membership: feeds the state machine its inputs, and executes its effects.
 
 use statekeeper_protocol::durability;
+use statekeeper_protocol::engine::BarrierProgress;
 use statekeeper_protocol::membership::{self, Status};
 use statekeeper_protocol::shard::Input;
 use statekeeper_protocol::types::NodeId;
 
 use super::cluster::{Cluster, Event, FaultEnd, ToMembers};
 use super::network::{Payload, Place};
-use super::process::{ALL, Barrier, Leaving, Process};
+use super::process::{Barrier, Leaving, Process};
 
 /// After this long without a lease, a node refuses its pending requests.
 const SUSPENDED_AFTER: u64 = 1_000;
@@ -289,18 +290,20 @@ impl Cluster {
             ToMembers::Progress {
                 shard,
                 epoch,
-                complete,
+                progress,
             } => {
                 let barrier = &mut process.barrier;
                 if barrier.epoch != epoch {
                     return;
                 }
-                let before = *barrier;
-                barrier.sent |= 1 << shard;
-                barrier.complete |= u32::from(complete) << shard;
-                let after = *barrier;
+                let reached = barrier.shards.record(shard, progress);
                 let (id, view) = (process.id().clone(), process.members.view().clone());
-                if after.sent == ALL && before.sent != ALL {
+                if reached.contains(&BarrierProgress::Resident) {
+                    process.node.conditions.are_residents_repaired = true;
+                    self.count("resident barriers");
+                    self.tell_shard(p, 0, Input::Synced(epoch));
+                }
+                if reached.contains(&BarrierProgress::Sent) {
                     self.members(
                         p,
                         membership::Input::Synced {
@@ -309,7 +312,7 @@ impl Cluster {
                         },
                     );
                 }
-                if after.complete == ALL && before.complete != ALL {
+                if reached.contains(&BarrierProgress::Complete) {
                     if view.epoch == epoch {
                         self.checker.losses.complete(&id, &view);
                     }

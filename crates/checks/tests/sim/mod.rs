@@ -24,6 +24,7 @@
 //! - In the runs of [`moves`] actors move, and in those of [`memory`] the members have no headroom
 //!   for the copies of a lost one.
 //! - The runs of [`workflows`] have other actors and clients, with sends, jobs, timers and events.
+//! - [`resident`] crashes nodes while offloaded records lack copies.
 //! - Each of those runs may begin with an [`upgrade`]. `defects.rs` shows that the runs can fail.
 //! - The runs of [`activations`] have many offloaded actors, and a small driver of their own.
 //! - `overload.rs` has one actor that gets more calls than it can handle, and no faults.
@@ -55,6 +56,7 @@ pub mod plan;
 pub mod power;
 pub mod process;
 pub mod quiescence;
+pub mod resident;
 pub mod run;
 pub mod runner;
 mod scenarios;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use statekeeper_protocol::SHARDS;
 use statekeeper_protocol::engine::{CallAnswer, Engine};
 use statekeeper_protocol::membership::{Members, MembershipRecord, Timings};
-use statekeeper_protocol::shard::{Leased, Settings, Shard};
+use statekeeper_protocol::shard::{Leased, NodeBarrier, Settings, Shard};
 use statekeeper_protocol::types::{ClusterId, Epoch, Key, Member, Millis, NodeId};
 use statekeeper_protocol::view::View;
 
@@ -90,16 +90,12 @@ impl Driven {
     }
 }
 
-/// The progress of the shards with the barrier of `epoch`: one bit each.
+/// The progress of the shards with the barrier of `epoch`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Barrier {
     pub epoch: Epoch,
-    pub sent: u32,
-    pub complete: u32,
+    pub shards: NodeBarrier,
 }
-
-/// All shards, one bit each.
-pub const ALL: u32 = (1 << SHARDS) - 1;
 
 /// The progress of a leave.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 
 use std::mem::{replace, take};
 
-use statekeeper_protocol::engine::{BarrierProgress, CallAnswer, DelegatedReply, Msg};
+use statekeeper_protocol::engine::{CallAnswer, DelegatedReply, Msg};
 use statekeeper_protocol::shard::{Deadline, Effect, FrameLinks, Input, Leased, Shard, ShardFrame};
 use statekeeper_protocol::types::{Epoch, Key, NodeId};
 use statekeeper_protocol::{SHARDS, membership};
@@ -351,13 +351,12 @@ impl Cluster {
                 self.send(p, &peer, Payload::Control(msg));
             }
             Effect::Progress(epoch, progress) => {
-                let complete = progress == BarrierProgress::Complete;
                 self.send_to_membership(
                     p,
                     ToMembers::Progress {
                         shard,
                         epoch,
-                        complete,
+                        progress,
                     },
                 );
                 self.check_sync(p);

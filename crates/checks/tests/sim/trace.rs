@@ -120,6 +120,7 @@ pub fn message(msg: &Msg, has_workflows: bool) -> String {
         | Msg::PutAck { .. }
         | Msg::HoldAck { .. }
         | Msg::Done { .. }
+        | Msg::ResidentDone
         | Msg::Locate { .. }
         | Msg::RecoverKey { .. }
         | Msg::Report { .. }

@@ -39,6 +39,8 @@ pub struct ValueFiles {
     damaged: BTreeSet<u32>,
     /// The percentage of reads that fail, although their file is intact.
     pub failures: u64,
+    /// Whether no read ends, although writes do.
+    pub hangs: bool,
 }
 
 impl ValueFiles {
@@ -227,6 +229,17 @@ impl Cluster {
             return;
         };
         let values = &self.disks[&process.place].values;
+        if values.hangs {
+            let load = Box::new((key, stub));
+            return self.after(
+                100,
+                Event::Load {
+                    process: p,
+                    shard,
+                    load,
+                },
+            );
+        }
         let record = process.shards[shard].engine().record(&key);
         if record.is_some_and(|it| Stub::read(it.2).as_ref() == Some(&stub))
             && values.snapshot(&stub).is_none()

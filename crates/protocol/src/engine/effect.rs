@@ -12,6 +12,9 @@ use super::selection::Page;
 pub enum BarrierProgress {
     /// This node's copies are in place, and it has sent `Done`.
     Sent,
+    /// On all members, only offloaded records lack copies: see `epoch/resident.rs`. This comes
+    /// before or after `Sent`, or not at all.
+    Resident,
     /// Every member's copies are in place: this node has authority over all keys whose home it is,
     /// and has dropped its surplus records.
     Complete,

@@ -258,6 +258,8 @@ pub enum Msg {
     Reread(KeyVersion, u64),
     /// The denial of a `Reread`. A success is a `Fetched`.
     RereadFailed(KeyVersion, u64),
+    /// From level 2 on: only offloaded records of the sender lack copies, and its disk has them.
+    ResidentDone,
 }
 
 /// One version of a key.
@@ -364,6 +366,7 @@ impl Msg {
             | Self::RereadFailed(KeyVersion { key, .. }, _)
             | Self::Erase { key, .. } => Some(key),
             Self::Done { .. }
+            | Self::ResidentDone
             | Self::Reply { .. }
             | Self::KeeperReply { .. }
             | Self::CachedReply { .. }
@@ -471,6 +474,7 @@ impl Msg {
             Self::Claim { .. }
             | Self::Put { .. }
             | Self::Hold { .. }
+            | Self::ResidentDone
             | Self::Done { .. }
             | Self::Forward { .. }
             | Self::Locate { .. }
@@ -523,6 +527,7 @@ impl Msg {
             | Self::OwnerIs { .. }
             | Self::PutAck { .. }
             | Self::HoldAck { .. }
+            | Self::ResidentDone
             | Self::Done { .. }
             | Self::Locate { .. }
             | Self::Located { .. }

@@ -3,10 +3,12 @@
 
 use super::calls::backpressure::KEY_SHARE;
 use super::{
-    BarrierProgress, CallAnswer, Effect, Engine, Headroom, Input, Msg, Ran, Report, Request,
+    BarrierProgress, CallAnswer, Effect, Engine, Headroom, Input, Msg, Offloaded, Ran, Report,
+    Request,
 };
 use crate::blob::Blob;
 use crate::placement::Placement;
+use crate::stub::{self, Stub};
 use crate::types::{ActorKind, ClusterId, Epoch, Hosts, Key, Member, NodeId, RequestId};
 use crate::view::View;
 
@@ -134,6 +136,29 @@ impl Fixture {
             shard.put("a@h", 1, 1, "1");
         }
         shard
+    }
+
+    /// The shard of b, which shares so many offloaded records with a, and their keys in file order.
+    pub(super) fn holder_of_stubs(count: usize) -> (Self, Vec<Key>) {
+        let mut shard = Self::of("b@h");
+        let placement = Placement::of(shard.engine.view());
+        let names = (0..).map(|n| Key::new(ActorKind(1), format!("stub{n}")));
+        let shared = names.filter(|key| placement.top(key, 1).all(|node| *node != id("c@h")));
+        let keys = Vec::from_iter(shared.take(count));
+        let mut offloaded = Vec::new();
+        for (at, key) in (0..).zip(keys.clone()) {
+            let data = stub::tests::large(b'a');
+            let copied = super::Copied::hold(Epoch(1), 1, &data);
+            assert!(
+                shard
+                    .engine
+                    .keep(&id("a@h"), key.borrowed(), copied, &mut Vec::new())
+            );
+            let stub = Stub::new(&data, at / 100, u64::from(at % 100));
+            offloaded.push(Offloaded { key, data, stub });
+        }
+        shard.step(Input::Offloaded(offloaded));
+        (shard, keys)
     }
 
     /// Reports to the shard that these members refuse copies. So they are full, too.

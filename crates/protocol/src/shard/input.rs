@@ -159,8 +159,8 @@ pub enum Input {
     /// This incarnation of the node has ended, and the driver has stopped all actors. The shard
     /// drops all state, and continues as `me`.
     Reset { me: NodeId, view: View },
-    /// All shards of the node have completed the barrier of this epoch, and it is this shard's turn
-    /// to send its possible poison messages.
+    /// All shards of the node have completed the resident or the whole barrier of this epoch, and
+    /// it is this shard's turn to send its possible poison messages.
     Synced(Epoch),
     /// The node has a lease again.
     Leased,

@@ -48,6 +48,7 @@ pub mod import_pause;
 mod in_flight;
 mod input;
 mod keys;
+mod node_barrier;
 mod out;
 mod peer_queue;
 mod repair_pacing;
@@ -91,6 +92,7 @@ pub use frame::{
 };
 pub use in_flight::WINDOW_FRAMES;
 pub use input::{Input, Leased};
+pub use node_barrier::NodeBarrier;
 pub use schedule::{TIMERS_MAX, TimerChange};
 pub use settings::{Settings, TICK_MS};
 pub use shares::MailboxShares;

@@ -39,11 +39,22 @@ impl Candidate {
         Self::new(id, request, delivery.is_on_probation || is_older, since_ms)
     }
 
-    /// The timer that a request fires. It may have been on any node that was lost since it was due.
-    pub fn timer(timer: &StoredTimer, request: &Request, conditions: &ClusterConditions) -> Self {
+    /// The timer that a request fires, at an owner with the generation `gen_`.
+    ///
+    /// Only an owner runs the handler. So the timer may have been on a node that was lost since it
+    /// was due, unless this owner had the actor by then.
+    pub fn timer(
+        timer: &StoredTimer,
+        request: &Request,
+        (gen_, conditions): (Epoch, &ClusterConditions),
+    ) -> Self {
         let id = MessageId::Timer(timer.name.clone(), timer.time());
         let ahead_ms = if conditions.is_repairing { AHEAD_MS } else { 0 };
-        let is_older = timer.time() <= conditions.last_loss.1.saturating_add(ahead_ms);
+        let loss_ms = match gen_ < conditions.last_loss.0 {
+            true => conditions.earlier_loss_ms,
+            false => conditions.last_loss.1,
+        };
+        let is_older = timer.time() <= loss_ms.saturating_add(ahead_ms);
         Self::new(id, request, is_older, timer.time())
     }
 
@@ -132,7 +143,7 @@ mod tests {
                 after_loss(is_repairing),
             );
             ruling(
-                &Candidate::timer(&timer, &Request::default(), &conditions),
+                &Candidate::timer(&timer, &Request::default(), (Epoch(5), &conditions)),
                 &conditions,
             )
         };
@@ -147,10 +158,21 @@ mod tests {
     }
 
     #[test]
+    fn the_timer_of_a_surviving_owner_waits_only_for_a_loss_before_its_activation() {
+        let mut conditions = after_loss(true);
+        conditions.earlier_loss_ms = 5_000;
+        for (due, expected) in [(9_000, None), (5_000, Some(Ruling::Later))] {
+            let timer = StoredTimer::new(due, 0, Blob::EMPTY);
+            let message = Candidate::timer(&timer, &Request::default(), (Epoch(4), &conditions));
+            assert_eq!(ruling(&message, &conditions), expected);
+        }
+    }
+
+    #[test]
     fn suspicion_alone_quarantines_nothing() {
         let conditions = after_loss(false);
         let timer = StoredTimer::new(9_000, 0, Blob::EMPTY);
-        let message = Candidate::timer(&timer, &Request::default(), &conditions);
+        let message = Candidate::timer(&timer, &Request::default(), (Epoch(5), &conditions));
         breaks(Defect::BlamedWithoutAttempt, |planted| {
             let judged = AttemptLog::default().judge(&message, &conditions, 20_000, planted);
             matches!(judged, Some((Ruling::Attempt, _)))
@@ -162,7 +184,7 @@ mod tests {
         let mut conditions = after_loss(false);
         (conditions.has_stores, conditions.restored_at) = (true, Epoch(5));
         let timer = StoredTimer::new(9_000, 0, Blob::EMPTY);
-        let message = Candidate::timer(&timer, &Request::default(), &conditions);
+        let message = Candidate::timer(&timer, &Request::default(), (Epoch(5), &conditions));
         assert!(message.needs_fsync(&conditions));
         conditions.was_graceful = true;
         assert!(!message.needs_fsync(&conditions));

@@ -30,7 +30,7 @@ use crate::log::{debug, error, info};
 use crate::protocol::SHARDS;
 use crate::protocol::dedup::REMEMBERED_MS;
 use crate::protocol::durability;
-use crate::protocol::engine::{BarrierProgress, CallAnswer, PREFETCHED, Ran, Request};
+use crate::protocol::engine::{CallAnswer, PREFETCHED, Ran, Request};
 use crate::protocol::shard::{
     Cast, Deadline, Effect, Input, Leased, Settings, Shard, ShardFrame, TICK_MS,
 };
@@ -645,7 +645,7 @@ impl Driver {
                 shared.members.push(ToMembers::Progress {
                     shard,
                     epoch,
-                    complete: progress == BarrierProgress::Complete,
+                    progress,
                 });
             }
             Effect::Renew(epoch) => shared.members.push(ToMembers::Renew(epoch)),

@@ -334,7 +334,7 @@ impl Node {
             }
             // The handler has ended with its actor.
             Effect::NotBackedUp { token } => _ = self.waiters.remove(&token),
-            Effect::Progress(epoch, BarrierProgress::Complete) => {
+            Effect::Progress(epoch, BarrierProgress::Resident | BarrierProgress::Complete) => {
                 return Some(Input::Synced(epoch));
             }
             Effect::Broken(_)

@@ -45,6 +45,8 @@ pub struct OnDisk {
     missed_until: u64,
     /// The value of `missed_until` when the nodes last recovered from their disks.
     excused_until: u64,
+    /// Whether not even such a recovery may lose a change.
+    pub excuses_nothing: bool,
     /// For each key, until when each deletion that was sent may be executed.
     deletions: BTreeMap<usize, BTreeMap<OpId, u64>>,
     /// The key and the operation of each deletion, by its token.
@@ -103,7 +105,9 @@ impl OnDisk {
     /// A node dies, or its disk is too slow for its last checkpoint: a disk may lack the changes
     /// until then.
     pub fn may_miss_changes(&mut self, until: u64) {
-        self.missed_until = self.missed_until.max(until);
+        if !self.excuses_nothing {
+            self.missed_until = self.missed_until.max(until);
+        }
     }
 
     /// Whether a state ends with a write that was acknowledged, so that all keepers have it.

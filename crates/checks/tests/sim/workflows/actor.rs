@@ -222,7 +222,7 @@ impl Actor {
         let Some(timer) = self.backup.due_timer(request) else {
             return Turn::Done(self.reply(request, Blob::EMPTY, cx));
         };
-        let candidate = Candidate::timer(timer, request, cx.conditions);
+        let candidate = Candidate::timer(timer, request, (self.gen_, cx.conditions));
         let handler = Handler::of(decode(&timer.call), Some(candidate));
         self.judge(handler, cx)
     }

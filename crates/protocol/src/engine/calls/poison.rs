@@ -4,7 +4,7 @@
 //! `attempts.rs`.
 //!
 //! ```text
-//!   its node dies ──▶ waits until all copies are in place ──▶ sent to another node ──▶ answered
+//!   its node dies ──▶ waits until a crash costs no state ───▶ sent to another node ──▶ answered
 //!                       ▲                                      └─ dies as well ─┐
 //!                       └───────────────────────────────────────────────────────┘
 //! ```
@@ -18,8 +18,9 @@
 //! - *We know which node had it.* Only the client's node forwards a request. A node that does not
 //!   own the actor names the owner ([`CallAnswer::Elsewhere`]), and forwards nothing.
 //! - *One node may be lost.* A request on probation is sent only when all shards of this node have
-//!   completed the barrier of this view. Then every state has all its copies. (Two requests that
-//!   are sent together may crash two nodes at once. This is as bad as any loss of two nodes.)
+//!   completed the barrier of this view, or its resident barrier: see `epoch/resident.rs`. (Two
+//!   requests that are sent together may crash two nodes at once. This is as bad as any loss of two
+//!   nodes.) The actor makes any further attempt wait for the whole barrier.
 //! - *Most requests on probation are harmless.* They are executed once, like any retransmitted
 //!   request: the actor deduplicates them by their ids.
 //!
@@ -55,7 +56,7 @@ const TURN_TICKS: u64 = 10;
 pub(crate) struct Probation {
     /// The requests that were not sent yet.
     waiting: VecDeque<Outbound>,
-    /// Whether all copies are in place in this view.
+    /// Whether the resident or the whole barrier of this view is complete.
     is_synced: bool,
     /// The request that was sent last. None once it is answered.
     trial: Option<Trial>,
@@ -147,7 +148,7 @@ pub(crate) struct TrialRunner<'a> {
 
 impl TrialRunner<'_> {
     /// Takes back all requests that we forwarded in the previous view, and holds those on probation
-    /// until all copies are in place.
+    /// until a crash costs no state.
     pub(crate) fn install(&mut self, out: &mut dyn Effects) {
         let layout = &self.router.cx.layout;
         self.probation.hold();
@@ -178,11 +179,12 @@ impl TrialRunner<'_> {
         }
     }
 
-    /// Records that all shards of this node have completed the barrier of `epoch`, and starts to
-    /// send the requests on probation.
+    /// Records that all shards of this node have completed the resident or the whole barrier of
+    /// `epoch`, and starts to send the requests on probation.
     pub(crate) fn synced(&mut self, epoch: Epoch, out: &mut dyn Effects) {
         let cx = self.router.cx;
-        if epoch == cx.layout.epoch() && cx.barrier.is_complete() {
+        let may_crash = cx.barrier.is_complete() || cx.barrier.resident.is_complete();
+        if epoch == cx.layout.epoch() && may_crash {
             self.probation.is_synced = true;
             self.try_next(out);
         }
@@ -255,7 +257,7 @@ impl TrialRunner<'_> {
         );
         debug_assert!(
             self.probation.is_synced || self.router.cx.planted.has(Defect::PoisonRetriedAtOnce),
-            "a trial waits until all copies are in place"
+            "a trial waits until a crash costs no state"
         );
         let (cx, router) = (self.router.cx, &mut self.router);
         let key = router.slots.touch(cx, &outbound.key, out);

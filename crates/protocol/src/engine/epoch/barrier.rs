@@ -1,6 +1,6 @@
 //! The barrier that follows a view change. Records forget the owners that have left, copies move to
 //! where the new view places them, and each member sends `Done` when its copies are in place. The
-//! barrier is complete when all members have sent `Done`.
+//! barrier is complete when all members have sent `Done`. `resident.rs` has an earlier stage of it.
 //!
 //! Rule: **Barrier** (views).
 //!
@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 
 use super::layout::Layout;
+use super::resident::ResidentBarrier;
 use crate::engine::effect::{BarrierProgress, Effect, Effects};
 use crate::engine::messages::Msg;
 use crate::types::NodeId;
@@ -24,18 +25,20 @@ pub(crate) struct Barrier {
     clean_here: bool,
     /// Whether this node and all members in `done_from` are clean.
     clean_everywhere: bool,
+    pub(crate) resident: ResidentBarrier,
 }
 
 impl Barrier {
     /// The barrier of a view that was just installed. `is_clean`: whether this node holds nothing
     /// from earlier views.
-    pub(crate) fn open(is_clean: bool) -> Self {
+    pub(crate) fn open(is_clean: bool, resident: ResidentBarrier) -> Self {
         Self {
             done_sent: false,
             done_from: BTreeSet::new(),
             complete: false,
             clean_here: is_clean,
             clean_everywhere: is_clean,
+            resident,
         }
     }
 
@@ -44,7 +47,7 @@ impl Barrier {
         Self {
             done_sent: true,
             complete: true,
-            ..Self::open(false)
+            ..Self::open(false, ResidentBarrier::default())
         }
     }
 
@@ -70,9 +73,12 @@ impl Barrier {
         out.push(Effect::Progress(layout.epoch(), BarrierProgress::Sent));
     }
 
-    /// Retransmits our `Done` while the `Done` of another member is missing.
+    /// Retransmits our `Done` while the `Done` of another member is missing. Before our `Done`,
+    /// retransmits our `ResidentDone`.
     pub(crate) fn resend(&self, layout: &Layout, out: &mut dyn Effects) {
-        if self.done_sent && !self.complete {
+        if !self.done_sent {
+            self.resident.resend(layout, out);
+        } else if !self.complete {
             self.send_to_all(layout, out);
         }
     }
@@ -94,10 +100,18 @@ impl Barrier {
         completes
     }
 
+    /// Completes the resident barrier, if the whole one is still open.
+    pub(crate) fn try_complete_resident(&mut self, layout: &Layout, out: &mut dyn Effects) {
+        if !self.complete && self.resident.try_complete(layout, &self.done_from) {
+            out.push(Effect::Progress(layout.epoch(), BarrierProgress::Resident));
+        }
+    }
+
     /// Clears the state that no later step depends on, for the model checker.
     pub(crate) fn forget_history(&mut self, has_tombstones: bool) {
         if self.complete {
             self.done_from.clear();
+            self.resident = ResidentBarrier::default();
         }
         if !has_tombstones {
             (self.clean_here, self.clean_everywhere) = (false, false);

@@ -6,4 +6,5 @@ pub(super) mod headroom;
 pub(super) mod layout;
 pub(super) mod proof;
 pub(super) mod readers;
+pub(super) mod resident;
 pub(super) mod validate;

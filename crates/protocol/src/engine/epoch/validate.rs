@@ -141,6 +141,7 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
         )),
         Msg::Claim { .. }
         | Msg::Done { .. }
+        | Msg::ResidentDone
         | Msg::Forward { .. }
         | Msg::Reply { .. }
         | Msg::CachedReply { .. }

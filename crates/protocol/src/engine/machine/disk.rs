@@ -32,12 +32,14 @@ impl Engine {
     ) {
         self.slots.begin_checkpoint(numbers, walk, off_disk);
         self.durable.waiters.begin(numbers.0);
+        self.cx.barrier.resident.begin_checkpoint(numbers.0);
     }
 
     /// Copies the next records of the checkpoint. Returns the result once the checkpoint is
     /// finished.
     pub(crate) fn copy_next(&mut self, to: &mut impl RecordSink) -> Option<CheckpointEnd> {
-        let is_awaited = self.durable.waiters.is_awaited();
+        let is_awaited = self.durable.waiters.is_awaited()
+            || self.cx.barrier.resident.awaits_checkpoint() && !self.done_sent();
         let end = self.slots.copy_next(to)?;
         Some(CheckpointEnd { is_awaited, ..end })
     }
@@ -60,6 +62,13 @@ impl Engine {
             // The version is on this disk now, so the reply must not wait again.
             delegated.is_durable = false;
             self.pass_reply_on(&owner, delegated, out);
+        }
+        if !self.cx.barrier.is_done_sent() {
+            self.cx
+                .barrier
+                .resident
+                .written(number, &self.cx.layout, out);
+            self.try_complete(out);
         }
         self.follow_up(out);
     }

@@ -42,7 +42,10 @@ impl Engine {
             self.parked.take();
         }
         let was_complete = self.cx.barrier.is_complete();
-        self.cx.barrier = Barrier::open(is_purged && self.is_clean(was_complete && change.is_next));
+        let is_clean = is_purged && self.is_clean(was_complete && change.is_next);
+        let resident = &self.cx.barrier.resident;
+        let resident = resident.next(&before, self.view(), was_complete, self.cx.planted);
+        self.cx.barrier = Barrier::open(is_clean, resident);
 
         // The answers that members sent in the old view are void.
         self.key_recoveries = KeyRecoveries::default();

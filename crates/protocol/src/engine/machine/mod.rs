@@ -156,17 +156,23 @@ impl Engine {
 
     /// Runs at the end of every step: sends our `Done` if it is due.
     fn follow_up(&mut self, out: &mut dyn Effects) {
-        if !self.cx.barrier.is_done_sent() && self.slots.try_end_repair(&self.cx) {
+        if self.cx.barrier.is_done_sent() {
+            return;
+        }
+        if self.slots.try_end_repair(&self.cx) {
             self.cx.lost.restart(self.cx.layout.view());
             self.cx.barrier.send_done(&self.cx.layout, out);
             self.try_complete(out);
+        } else if self.slots.try_end_resident_repair(&self.cx) && !self.durable.has_failed_disks() {
+            let cx = &mut self.cx;
+            cx.barrier.resident.copied(&cx.layout, cx.planted, out);
         }
     }
 
     /// Completes the barrier if all members are done, and runs the work that waited for it.
     fn try_complete(&mut self, out: &mut dyn Effects) {
         if !self.cx.barrier.try_complete(&self.cx.layout) {
-            return;
+            return self.cx.barrier.try_complete_resident(&self.cx.layout, out);
         }
         let has_changed_often = self.cx.layout.has_changed_often();
         self.cx.layout.restart_lineage();

@@ -248,6 +248,10 @@ impl Engine {
                 let key = self.touch(&key, out);
                 self.router().hold_ack(from, key, gen_, ver, out);
             }
+            Msg::ResidentDone => {
+                self.cx.barrier.resident.hear(from);
+                self.try_complete(out);
+            }
             Msg::Done { heard, clean } => {
                 self.cx.barrier.done(from, heard, clean, out);
                 self.try_complete(out);

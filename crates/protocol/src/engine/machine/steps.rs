@@ -361,7 +361,10 @@ impl Engine {
         } else {
             self.slots.resend_copies(&self.cx, age, out);
         }
-        self.slots.repair_next(&self.cx, out);
+        // Further offers would pile up in the peer queues.
+        if !self.awaits_loads() {
+            self.slots.repair_next(&self.cx, out);
+        }
         self.router().claim_again(age, out);
         self.forwards.resend(self.cx.tick, age, out);
         self.durable

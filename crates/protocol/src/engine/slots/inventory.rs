@@ -40,6 +40,8 @@ struct Derived {
     stamp: InstallStamp,
     /// How many slots with this stamp lack copies.
     under_replicated: usize,
+    /// How many of those are stubs.
+    under_replicated_stubs: usize,
     /// The memory of the slots, each counted with [`SLOT_BYTES`].
     bytes: usize,
     /// Whether an under-replicated slot may be missing from the lists. Repair then walks through
@@ -108,19 +110,24 @@ impl Derived {
     fn recount(
         &mut self,
         stamp: InstallStamp,
+        data: &[u8],
         was_under_replicated: bool,
         is_under_replicated: bool,
     ) {
         if stamp == self.stamp {
             self.under_replicated += usize::from(is_under_replicated);
             self.under_replicated -= usize::from(was_under_replicated);
+            if was_under_replicated != is_under_replicated && stub::is_stub(data) {
+                self.under_replicated_stubs += usize::from(is_under_replicated);
+                self.under_replicated_stubs -= usize::from(was_under_replicated);
+            }
         }
     }
 
     /// Stamps and counts a slot that is reconciled with the installed view.
     fn enter(&mut self, slot: &mut Slot) {
         slot.set_stamp(self.stamp);
-        self.recount(self.stamp, false, slot.is_under_replicated());
+        self.recount(self.stamp, slot.data(), false, slot.is_under_replicated());
     }
 
     /// Counts the data of a slot.
@@ -153,7 +160,7 @@ impl Derived {
 
     fn leave(&mut self, key: &Key, slot: &Slot) {
         self.remove_data(key, slot);
-        self.recount(slot.stamp(), slot.is_under_replicated(), false);
+        self.recount(slot.stamp(), slot.data(), slot.is_under_replicated(), false);
     }
 }
 
@@ -171,6 +178,7 @@ impl Inventory {
     pub(super) fn next_stamp(&mut self) {
         self.derived.stamp = self.derived.stamp.wrapping_add(1);
         (self.derived.under_replicated, self.derived.has_unlisted) = (0, false);
+        self.derived.under_replicated_stubs = 0;
     }
 
     /// About how much memory the slots take.
@@ -186,6 +194,11 @@ impl Inventory {
     /// How many keys are known to lack copies in this view.
     pub(super) fn under_replicated(&self) -> usize {
         self.derived.under_replicated
+    }
+
+    /// How many of those keys have their snapshots in memory.
+    pub(super) fn under_replicated_residents(&self) -> usize {
+        self.derived.under_replicated - self.derived.under_replicated_stubs
     }
 
     pub(super) fn lagging(&self) -> &Lagging {
@@ -283,12 +296,15 @@ impl Inventory {
                 slot.as_ownerless().is_some(),
                 "only an ownerless record changes its form"
             );
-            derived.remove_data(key, slot);
+            // A pass in file order may miss a stub that changes.
+            derived.has_unlisted |= slot.is_under_replicated() && stub::is_stub(slot.data());
+            derived.leave(key, slot);
             if let Slot::Rec(rec) = slot {
                 derived.compare(key.hash(), &mut rec.dirty, &rec.data, data);
                 rec.data = RecordState::from_slice(data);
             }
             derived.add_data(key, slot);
+            derived.recount(slot.stamp(), slot.data(), false, slot.is_under_replicated());
         };
         bucket.and_then(|bucket| self.table.change(bucket, set));
     }
@@ -411,7 +427,12 @@ impl Inventory {
     pub(super) fn is_counted(&self) -> bool {
         let counts = |slot: &&Slot| slot.stamp() == self.stamp() && slot.is_under_replicated();
         let bytes = self.table.values().map(|it| SLOT_BYTES + it.data().len());
+        let stubs = self
+            .table
+            .values()
+            .filter(|slot| stub::is_stub(slot.data()));
         self.under_replicated() == self.table.values().filter(counts).count()
+            && self.derived.under_replicated_stubs == stubs.filter(counts).count()
             && self.bytes() == bytes.sum::<usize>()
     }
 
@@ -516,7 +537,9 @@ impl OwnedSlot<'_> {
         self.own.put_at = tick;
         for (to, acked) in &self.keepers {
             if *acked != Some(self.ver) {
-                out.copy(to, self.key, !self.waiting.is_empty());
+                // A running request may wait for the backup of its attempt.
+                let is_awaited = !self.waiting.is_empty() || !self.running.is_empty();
+                out.copy(to, self.key, is_awaited);
             }
         }
     }
@@ -531,7 +554,7 @@ impl OwnedSlot<'_> {
         *acked = (*acked).max(Some(ver));
         if own.under_replicated && own.is_synced() {
             own.under_replicated = false;
-            self.derived.recount(own.stamp, true, false);
+            self.derived.recount(own.stamp, &own.data, true, false);
         }
         true
     }
@@ -620,7 +643,8 @@ impl KeptRecord<'_> {
             "only an under-replicated record collects acknowledgements"
         );
         let (stamp, before) = (self.stamp, self.acks.is_some());
-        self.derived.recount(stamp, before, acks.is_some());
+        self.derived
+            .recount(stamp, &self.rec.data, before, acks.is_some());
         self.rec.acks = acks;
         self.derived
             .offload_if_replicated(self.key.hash(), self.rec);

@@ -13,6 +13,7 @@
 //!   slot (the entry of one key)              prefetch (warms the CPU cache for a batch)
 //!   file_order (lists stubs by their places)
 //!   rereads (before a lost key is discarded)
+//!   stub_repair (when repair offers stubs)
 //! ```
 //!
 //! After an install, a slot may still reflect the old view. So a rule names a slot by a [`Swept`]
@@ -31,6 +32,7 @@ mod rereads;
 mod retained;
 mod slot;
 mod store_cache;
+mod stub_repair;
 mod stubs;
 mod sweep;
 #[cfg(test)]
@@ -584,6 +586,7 @@ impl Slots {
         if self.repair.wants_keys() {
             self.sweeper(cx).advance(out);
         }
+        self.try_end_resident_repair(cx);
         self.repairer(cx).send_next(out);
     }
 
@@ -612,6 +615,20 @@ impl Slots {
         self.repair.clear();
         *self.inventory.has_unlisted() = false;
         true
+    }
+
+    /// Returns whether only stubs lack copies, and lets their repair begin then. They do not wait
+    /// in a degraded cluster, where other copies may never fit.
+    pub(super) fn try_end_resident_repair(&mut self, cx: &StepContext) -> bool {
+        if self.sweep.is_running() {
+            return false;
+        }
+        let has_ended = self.inventory.under_replicated_residents() == 0
+            || cx.planted.has(Defect::ResidentDoneWithoutAcks);
+        if has_ended || !cx.headroom.refusing.is_empty() {
+            self.repair.stubs.release();
+        }
+        has_ended
     }
 
     /// Drops the cache, surplus records and old tombstones, since the barrier is complete.

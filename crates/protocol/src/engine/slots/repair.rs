@@ -11,6 +11,7 @@
 //! The slot of a key records whether the key is under-replicated. The lists may still name keys
 //! that no longer are. The lists are bounded, since a full node has no memory for a list of all its
 //! keys. If an under-replicated key is left out, a walk through the table finds it again.
+//! Offloaded records come last, and are listed only when they were sent: see `stub_repair.rs`.
 //!
 //! A member that refuses copies is sent each copy once, since it acknowledges those that it already
 //! has. After that, retransmissions to it are throttled to a trickle, in case a copy was lost.
@@ -25,6 +26,7 @@ use std::collections::VecDeque;
 use super::inventory::{Inventory, Stored};
 use super::prefetch::{PREFETCHED, prefetch_keys};
 use super::slot::{Acks, Own, Rec, Slot};
+use super::stub_repair::StubRepair;
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
@@ -64,16 +66,20 @@ pub(super) struct Repair {
     walk: Option<(usize, u32)>,
     /// The trickled bytes that still count against the rate limit of the next ticks.
     debt: usize,
+    pub(super) stubs: StubRepair,
 }
 
 impl Repair {
     /// Lists a key whose copies must be sent.
-    pub(super) fn queue(&mut self, key: &Key) {
-        self.open.push(key.clone());
+    pub(super) fn queue(&mut self, key: &Key, data: &[u8]) {
+        match needs_load(data) {
+            true => self.stubs.queue(),
+            false => self.open.push(key.clone()),
+        }
     }
 
     pub(super) fn has_unsent(&self) -> bool {
-        !self.open.is_empty() || self.walk.is_some()
+        !self.open.is_empty() || self.walk.is_some() || self.stubs.has_unsent()
     }
 
     /// Whether more keys may be queued.
@@ -97,6 +103,9 @@ impl Repair {
     pub(super) fn forget_history(&mut self, under_replicated: Option<&Key>) {
         let sent = under_replicated.filter(|_| self.open.is_empty());
         (self.sent, self.debt) = (sent.into_iter().cloned().collect(), 0);
+        if !self.stubs.has_unsent() && !self.stubs.is_held() {
+            self.stubs = StubRepair::default();
+        }
     }
 
     /// Begins a walk if keys were left out of the lists.
@@ -122,7 +131,7 @@ impl Repairer<'_> {
         }
         for _ in 0..REPAIRED_AT_ONCE {
             let Some(key) = self.repair.open.pop() else {
-                return;
+                return self.offer_stubs(out);
             };
             self.send_copies(&key, |_| true, out);
         }
@@ -138,6 +147,10 @@ impl Repairer<'_> {
         let tick = self.cx.tick;
         if has_sent_all && (self.repair.sent.is_empty() || tick.is_multiple_of(WALK_TICKS)) {
             self.repair.begin_walk(self.inventory);
+        }
+        if has_sent_all {
+            let residents = self.inventory.under_replicated_residents();
+            self.repair.stubs.tick(tick, residents);
         }
         self.repair.debt = self.repair.debt.saturating_sub(TRICKLE_BYTES.0);
         // The replication rule itself retransmits the lagging keys.
@@ -165,6 +178,10 @@ impl Repairer<'_> {
         let Some((rec, acks)) = rec.and_then(|rec| Some((rec, rec.acks?))) else {
             return;
         };
+        // The record was offloaded after it was listed, and the pass in file order will find it.
+        if self.repair.stubs.is_held() && needs_load(&rec.data) {
+            return;
+        }
         let is_awaited = pins_memory(self.cx, rec);
         let mut missing = missing(self.cx, key, acks).peekable();
         if missing.peek().is_none() {
@@ -225,6 +242,20 @@ impl Repairer<'_> {
         }
     }
 
+    /// Offers the next stubs, unless a walk may still find records in memory.
+    fn offer_stubs(&mut self, out: &mut dyn Effects) {
+        if self.repair.walk.is_some() {
+            return;
+        }
+        let is_repeated = self.repair.stubs.has_offered_all();
+        for key in self.repair.stubs.next_keys(self.inventory) {
+            match is_repeated && self.refused_bytes(&key).is_some() {
+                true => self.list_as_sent(&key),
+                false => self.send_holds(&key, out),
+            }
+        }
+    }
+
     fn list_as_sent(&mut self, key: &Key) {
         match self.repair.sent.len() < LISTED_MAX {
             true => self.repair.sent.push_back(key.clone()),
@@ -254,7 +285,10 @@ impl Repairer<'_> {
         for key in keys.collect::<Vec<_>>() {
             match self.refused_bytes(&key) {
                 Some(_) => self.list_as_sent(&key),
-                None => self.repair.queue(&key),
+                None => {
+                    let slot = self.inventory.table().get(&key);
+                    self.repair.queue(&key, slot.map_or(&[], Slot::data));
+                }
             }
         }
     }
@@ -290,6 +324,11 @@ pub(super) fn copy_for<'a>(
             lacks.then(|| Copied::hold(rec.gen_, rec.ver, &rec.data))
         }
     }
+}
+
+/// Whether the copy of a record must be read from the disk.
+fn needs_load(data: &[u8]) -> bool {
+    stub::is_stub(data) && !stub::is_damaged(data)
 }
 
 /// Whether `rec` is from a passivation during the repair. No holder can offload it before its Hold

@@ -117,7 +117,7 @@ impl Slots {
 
     /// Whether repair should offer no more, since the copies that peers want wait for the disk.
     pub(crate) fn awaits_loads(&self) -> bool {
-        self.loads.is_congested()
+        self.loads.is_congested() && !self.repair.stubs.is_held()
     }
 
     /// Counts a tick for the loads, the scrub and the index of key scans.

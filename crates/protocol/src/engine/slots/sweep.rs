@@ -284,7 +284,7 @@ impl Sweeper<'_> {
             }
             match reconciled {
                 Reconciled::Replicated => {}
-                Reconciled::UnderReplicated => self.repair.queue(key),
+                Reconciled::UnderReplicated => self.repair.queue(key, slot.data()),
                 Reconciled::Urgent(need) => return Some((key.clone(), need)),
             }
             None
@@ -313,7 +313,7 @@ impl Sweeper<'_> {
         };
         let rec = reconcile::record_of_leaver(self.cx, own);
         if rec.acks.is_some() {
-            self.repair.queue(key);
+            self.repair.queue(key, &rec.data);
         }
         self.sweep.surplus.push_back(key.clone());
         if let Some(Slot::Own(own)) = self.inventory.insert(key, Slot::Rec(rec)) {

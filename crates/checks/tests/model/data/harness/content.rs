@@ -202,6 +202,7 @@ impl Content {
             },
             Msg::Reply { .. }
             | Msg::Done { .. }
+            | Msg::ResidentDone
             | Msg::Locate { .. }
             | Msg::Located { .. }
             | Msg::Unavailable { .. }

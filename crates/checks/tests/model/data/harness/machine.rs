@@ -463,7 +463,7 @@ impl Cfg {
             | Effect::Listed { .. }
             | Effect::ShowView(_)
             | Effect::WantView(_)
-            | Effect::Progress(_, BarrierProgress::Sent)
+            | Effect::Progress(_, BarrierProgress::Sent | BarrierProgress::Resident)
             | Effect::FrameTimedOut(_)
             | Effect::WantCheckpoint
             | Effect::Load(..)
