@@ -64,6 +64,18 @@ defects! {
     CachedAnyVersion,
     /// A value file is deleted by a compaction that began while a stub named it.
     ValueFileDeletedEarly,
+    /// An erasure drops the ids of a request together with its reply.
+    IdErasedWithReply,
+    /// An erasure evicts replies only in the running actor.
+    ErasureWithoutVersion,
+    /// A refresh replaces a later version too.
+    LateRefresh,
+    /// An owner's driver sends a refresh before the keepers have its version.
+    RefreshBeforeBackup,
+    /// A rewrite compacts before the removals of dropped records are written.
+    RewriteBeforeRelease,
+    /// A rewrite also waits for the records that are dropped after it began.
+    RewriteAwaitsLaterDrops,
     /// An owner's disk does not get a deferred record in a new view either.
     DeferredAcrossViews,
     /// Key recovery decides after the first member's answer, without waiting for all.

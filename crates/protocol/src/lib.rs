@@ -357,6 +357,17 @@
 //! - **Value files** (`durability/value_files.rs`). A file is deleted only at the end of a
 //!   compaction that began after its last stub was gone.
 //!
+//! # Erasure
+//!
+//! An *erasure* removes deleted and overwritten data from all disks.
+//!
+//! - **Erased replies** (`dedup/erasure.rs`). An actor evicts the chosen replies, keeps their ids,
+//!   and makes a version.
+//! - **Refresh** (`engine/replication/refresh.rs`). A holder that is no keeper replaces its
+//!   outdated record by a version that all keepers have.
+//! - **Rewrite** (`durability/rewrite.rs`). A store is compacted once the earlier drops are
+//!   released, and the value files with obsolete bytes are unused.
+//!
 //! # Frames
 //!
 //! A *frame* is a batch of messages from a shard to the same shard on another node.

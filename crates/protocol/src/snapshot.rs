@@ -14,6 +14,7 @@ use super::defect::Planted;
 use super::history::{HistoryQuery, HistorySlice, StoredHistory};
 use super::jobs::{JobTable, StoredJob};
 use super::sends::SendState;
+use super::types::RequestId;
 
 /// The size limit of a backup: a state, the calls of its timers, a long reply, and the short
 /// replies and ids of the dedup window. It is below the transport's frame limit.
@@ -224,6 +225,13 @@ pub(crate) fn locate_entries(snapshot: &[u8]) -> Option<(usize, Range<usize>)> {
     Some((before.len(), end - entries.len()..end))
 }
 
+/// All stored replies in a serialized [`Snapshot`], also the old ones. Each comes with the id from
+/// its client, or else from its node. A stub shows none.
+pub fn replies(snapshot: &[u8]) -> impl Iterator<Item = (RequestId, &[u8])> {
+    let (_, entries) = locate_entries(snapshot).unwrap_or_default();
+    dedup::replies(&snapshot[entries])
+}
+
 /// Skips a list of structs.
 #[inline]
 fn skip_list(bytes: &mut &[u8]) -> Option<()> {
@@ -334,7 +342,6 @@ impl Snapshot {
 #[cfg(test)]
 mod tests {
     use super::super::dedup::{DEDUP_WINDOW_LEN, Ids};
-    use super::super::types::RequestId;
     use super::*;
 
     #[test]

@@ -90,6 +90,11 @@ impl Stub {
         codec::read(data.strip_prefix(&[STUB])?).ok()
     }
 
+    /// Whether the bytes in the file are the snapshot: readable, and with its dedup window.
+    pub fn is_exact(&self) -> bool {
+        !self.is_damaged && self.window.is_none()
+    }
+
     /// Serializes the stub.
     pub fn to_blob(&self) -> Blob {
         let mut bytes = vec![STUB];

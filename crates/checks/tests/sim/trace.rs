@@ -12,7 +12,9 @@ pub fn input(input: &Input, has_workflows: bool) -> Option<String> {
     let describe_request = |request| describe_request(request, has_workflows);
     let describe_outcome = |ran| describe_outcome(ran, has_workflows);
     Some(match input {
-        Input::Move { .. } | Input::Headroom(_) | Input::DropSurplus => format!("{input:?}"),
+        Input::Move { .. } | Input::Headroom(_) | Input::DropSurplus | Input::Refresh(_) => {
+            format!("{input:?}")
+        }
         Input::Tick { .. } | Input::Refuse | Input::FailedDisks(_) => return None,
         Input::Call {
             token,

@@ -29,6 +29,11 @@ pub(super) struct DedupEntry<'a> {
 }
 
 impl DedupEntry<'_> {
+    /// The id from the client, or else the id from the node.
+    pub(super) fn main_id(&self) -> Option<RequestId> {
+        self.once.or(self.id)
+    }
+
     /// Whether the request failed. The layer above flags that in the lowest bit of the reply's
     /// first byte.
     pub(super) fn has_failed(&self) -> bool {
@@ -88,6 +93,11 @@ pub(super) fn entries_of(mut remaining: &[u8]) -> impl Iterator<Item = DedupEntr
         remaining = younger;
         Some(entry)
     })
+}
+
+/// All replies in these entries, each with its id.
+pub(crate) fn replies(entries: &[u8]) -> impl Iterator<Item = (RequestId, &[u8])> {
+    entries_of(entries).filter_map(|entry| Some((entry.main_id()?, entry.reply)))
 }
 
 /// The size of the leading entries that match. The predicate also gets the offset of each.

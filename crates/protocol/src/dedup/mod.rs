@@ -52,6 +52,7 @@
 
 mod anti_replay;
 mod entry;
+mod erasure;
 mod fingerprint;
 mod issuer;
 mod old_ids;
@@ -69,6 +70,7 @@ use super::defect::{Defect, Planted};
 use super::types::RequestId;
 
 use anti_replay::AntiReplayWindow;
+pub(crate) use entry::replies;
 use entry::{DedupEntry, FORWARDED, LONG, OF_CLIENT, entries_of, first_of, prefix_bytes};
 pub use fingerprint::Fingerprint;
 use issuer::SPAN_MAX;
@@ -506,8 +508,7 @@ impl DedupWindow {
 
     /// The latest requests and their replies, oldest first.
     pub fn iter(&self) -> impl Iterator<Item = (RequestId, &[u8])> {
-        self.entries()
-            .filter_map(|entry| Some((entry.once.or(entry.id)?, entry.reply)))
+        replies(&self.entries[self.old_replies().end()..])
     }
 }
 

@@ -17,7 +17,7 @@
 use std::ops::Range;
 
 use super::super::types::RequestId;
-use super::entry::{DedupEntry, entries_of, prefix_bytes};
+use super::entry::{DedupEntry, entries_of, first_of, prefix_bytes};
 use super::old_ids::OldIds;
 
 /// How many bytes the old replies have together, with their ids and fingerprints.
@@ -64,6 +64,24 @@ impl OldReplies {
     /// Drops the replies whose ids are no longer among the old ids.
     pub(super) fn expire(&mut self, entries: &mut Vec<u8>, ids: &OldIds) {
         self.drop_while(entries, |entry, _| !has_old_id(entry, ids));
+    }
+
+    /// Drops the replies that match, wherever they are.
+    pub(super) fn remove(
+        &mut self,
+        entries: &mut Vec<u8>,
+        matches: impl Fn(&DedupEntry<'_>) -> bool,
+    ) {
+        let mut from = 0;
+        while let Some((entry, younger)) = first_of(&entries[from..self.0]) {
+            let to = self.0 - younger.len();
+            if matches(&entry) {
+                entries.drain(from..to);
+                self.0 -= to - from;
+            } else {
+                from = to;
+            }
+        }
     }
 
     fn drop_while(

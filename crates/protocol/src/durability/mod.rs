@@ -22,6 +22,7 @@
 //! | When may a disk drop a record, and a shard a tombstone? | `gc.rs` |
 //! | When may a compaction delete the old files? | `compaction.rs` |
 //! | When is a value file cleaned or deleted? | `value_files.rs` |
+//! | When has an erasure rewritten a store? | `rewrite.rs` |
 //! | When do the disks of an actor suffice for a durable call? | `since.rs` |
 //! | When is any other reply durable? | `durable_replies.rs` |
 //! | When does a stop become a full shutdown? | `full_shutdown.rs` |
@@ -40,6 +41,7 @@ mod interface;
 mod manifest;
 mod progress;
 mod recovery_plan;
+mod rewrite;
 mod since;
 mod sync_rounds;
 #[cfg(test)]
@@ -63,6 +65,7 @@ pub use interface::{Checkpoint, CheckpointResult, DiskStatus, Effect, Input, Shu
 pub use manifest::{Manifest, MemberEntry, StoreInfo, StoreSummary};
 pub use progress::DiskProgress;
 pub use recovery_plan::{Absence, RecoveryPlan};
+pub use rewrite::Rewrite;
 pub use value_files::ValueGc;
 
 /// The tick interval: the longest time between two calls of [`Durability::drive`] on a node with a

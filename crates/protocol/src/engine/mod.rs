@@ -60,13 +60,14 @@ pub use epoch::proof::Proof;
 pub use epoch::readers::{DELETE, IMPORT, MAINTENANCE, SENDS, discard_id};
 pub use home::key_scan::SCANS_MAX;
 pub use input::{Input, Offloaded, Ran};
-pub use machine::Engine;
+pub use machine::{Engine, SlotInfo};
 pub use messages::{Copied, DelegatedReply, KeyVersion, Msg, Patch, Record, Report};
 pub use queues::activations::WorkLag;
 pub use queues::mailboxes::{MailboxReport, SLOW_HANDLER, time_limit};
 pub use queues::pending::Origin;
 pub use replication::committed_read::{COMMITTED_READ, HISTORY_READ, history_reply};
 pub(super) use replication::patch::LARGE_BYTES;
+pub use replication::refresh::RefreshedRecord;
 pub use request::{
     CallAnswer, Located, MailboxQueue, REQUEST_BYTES, Request, RequestKind, WorkClass,
 };

@@ -32,6 +32,7 @@ use super::super::sends::{SendChange, SendState};
 use super::super::snapshot::{
     self, BACKUP_BYTES_MAX, Snapshot, SnapshotContent, SnapshotRef, StoredTimer,
 };
+use super::super::types::RequestId;
 use super::requests;
 use super::schedule::{Schedule, TimerChange, TimerOutcome};
 
@@ -54,6 +55,8 @@ pub struct Backup {
     ver: u64,
     /// Whether the dedup window has requests that the shard has not seen. They changed nothing.
     has_unversioned_requests: bool,
+    /// Whether the next outcome makes a version: the attempts have changed, or replies were erased.
+    needs_version: bool,
     /// How many replies the dedup window keeps.
     dedup_len: u8,
     planted: Planted,
@@ -69,8 +72,6 @@ struct OptionalFields {
     /// None if the actor has never emitted an event. Only an actor with a state has a history.
     history: Option<Box<StoredHistory>>,
     attempts: AttemptLog,
-    /// Whether the attempts have changed since the last version.
-    has_unversioned_attempts: bool,
     /// Whether the tasks of the actor's node may differ from the jobs.
     are_tasks_outdated: bool,
     /// Unknown fields that a node of a later release has written beside the state.
@@ -183,7 +184,6 @@ impl Backup {
             jobs,
             history,
             attempts,
-            has_unversioned_attempts: false,
             later,
         };
         Ok(Self {
@@ -194,6 +194,7 @@ impl Backup {
             fired: None,
             ver,
             has_unversioned_requests: false,
+            needs_version: false,
             dedup_len: DEDUP_WINDOW_LEN as u8,
             planted: Planted::NONE,
         })
@@ -310,7 +311,14 @@ impl Backup {
     pub fn set_evidence(&mut self, id: &MessageId, evidence: Evidence, now_ms: u64) {
         let optional = self.optional.get_or_insert_default();
         optional.attempts.set(id, evidence, now_ms);
-        optional.has_unversioned_attempts = true;
+        self.needs_version = true;
+    }
+
+    /// Evicts the replies with these ids, and keeps the ids: see `dedup/erasure.rs`. The outcome of
+    /// the current request makes a version.
+    pub fn evict_replies(&mut self, ids: &[RequestId]) {
+        self.dedup.evict_replies(ids, self.planted);
+        self.needs_version |= !self.planted.has(Defect::ErasureWithoutVersion);
     }
 
     /// Makes a version with this evidence, which includes the attempt that is about to begin.
@@ -555,13 +563,9 @@ impl Backup {
         let is_changed =
             schedule.is_some() || !send_change.is_none() || jobs.is_some() || history.is_some();
         let is_read = matches!(change, StateChange::None) && !request.once && !is_changed;
-        let ends_attempt = self
-            .optional
-            .as_ref()
-            .is_some_and(|it| it.has_unversioned_attempts);
-        let is_changed = is_changed || ends_attempt;
+        let is_changed = is_changed || self.needs_version;
         // After any version, the home would fire a timer that is still due at its next tick.
-        if ends_attempt
+        if self.needs_version
             && schedule.is_none()
             && let Some(due) = requests::time_of(request.call())
         {
@@ -635,9 +639,7 @@ impl Backup {
         if !makes_version {
             return Ok(None);
         }
-        if let Some(optional) = &mut self.optional {
-            optional.has_unversioned_attempts = false;
-        }
+        self.needs_version = false;
         self.ver += 1;
         let data = self.encode(&self.dedup)?;
         self.share(&data);
@@ -691,7 +693,7 @@ mod tests {
     use super::*;
     use crate::dedup::Issuer;
     use crate::delta::Delta;
-    use crate::types::{NodeId, RequestId};
+    use crate::types::NodeId;
 
     fn now_ms() -> u64 {
         1_700_000_000_000

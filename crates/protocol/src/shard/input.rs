@@ -7,7 +7,7 @@
 
 use super::super::blob::Blob;
 use super::super::engine::{
-    Headroom, MailboxReport, Offloaded, Ran, RecoveredRecords, Request, Selection,
+    Headroom, MailboxReport, Offloaded, Ran, RecoveredRecords, RefreshedRecord, Request, Selection,
 };
 use super::super::stub::Stub;
 use super::super::types::{ActorKind, ClusterId, Epoch, Key, NodeId, NodeName};
@@ -137,6 +137,8 @@ pub enum Input {
     AwaitCache,
     /// The shard's records from the previous store.
     Cache(Box<RecoveredRecords>),
+    /// An erasure asks to replace an outdated record by this version. The shard may ignore that.
+    Refresh(Box<RefreshedRecord>),
 
     /// A link to a peer has come up.
     LinkUp,

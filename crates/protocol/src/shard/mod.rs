@@ -230,6 +230,7 @@ impl Shard {
             Input::Offloaded(records) => self.step(leased, engine::Input::Offloaded(records)),
             Input::AwaitCache => self.engine.await_cache(),
             Input::Cache(records) => self.engine.set_cache(*records),
+            Input::Refresh(record) => self.engine.refresh(&record, &mut self.out),
 
             Input::LinkUp => self.step(leased, engine::Input::Linked),
             Input::LinkDown(peer) => {

@@ -75,6 +75,21 @@ pub struct Engine {
     purged: Epoch,
 }
 
+/// An owned state or a record, as the driver sees it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SlotInfo<'a> {
+    /// The key.
+    pub key: Key,
+    /// The generation.
+    pub gen_: Epoch,
+    /// The version.
+    pub ver: u64,
+    /// The serialized snapshot, or its stub.
+    pub data: &'a [u8],
+    /// Whether a repair or a passivation still has copies of the slot to deliver.
+    pub is_under_replicated: bool,
+}
+
 impl Engine {
     /// Creates the shard with the index `shard`, for a node that is alone.
     pub fn new(me: NodeId, view: View, backups: usize, pending_max: usize, shard: u16) -> Self {

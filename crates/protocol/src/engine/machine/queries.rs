@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Engine;
+use super::{Engine, SlotInfo};
 use crate::blob::Blob;
 use crate::engine::calls::timers;
 use crate::engine::containers::bases::Bases;
@@ -11,7 +11,7 @@ use crate::engine::epoch::readers;
 use crate::engine::home::directory;
 use crate::engine::messages::{Copied, Msg, Patch, Record};
 use crate::engine::replication::patch::LARGE_BYTES;
-use crate::engine::replication::{leave, owner, passivation};
+use crate::engine::replication::{leave, owner, passivation, refresh};
 use crate::engine::slots::{Holdings, Own};
 use crate::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
 use crate::view::View;
@@ -85,6 +85,25 @@ impl Engine {
         slots.filter_map(|(key, slot)| slot.as_own().map(|_| key))
     }
 
+    /// The hashes of all keys, unordered. Unlike buckets, they stay valid when the table grows.
+    pub fn key_hashes(&self) -> Vec<u64> {
+        self.slots.unswept().hashes().collect()
+    }
+
+    /// The slots whose keys have this hash.
+    pub fn slots_with_hash(&self, hash: u64) -> impl Iterator<Item = SlotInfo<'_>> {
+        self.slots.unswept().with_hash(hash).map(|(key, slot)| {
+            let (gen_, ver) = slot.version();
+            SlotInfo {
+                key,
+                gen_,
+                ver,
+                data: slot.data(),
+                is_under_replicated: slot.is_under_replicated(),
+            }
+        })
+    }
+
     /// Prefetches the memory that the next steps with these keys will need; see
     /// [`PREFETCHED`](super::super::PREFETCHED).
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = KeyRef<'a>>) {
@@ -100,6 +119,12 @@ impl Engine {
     /// The keepers of `key`, if this node owns it.
     pub fn keepers_of(&self, key: &Key) -> Option<impl Iterator<Item = &NodeId>> {
         self.own(key).map(Own::keeper_ids)
+    }
+
+    /// The member that may have an outdated record of `key`, if this node owns the key.
+    pub fn outdated_holder(&self, key: &Key) -> Option<&NodeId> {
+        self.own(key)?;
+        refresh::outdated_holder(&self.cx, key)
     }
 
     /// Whether this node owns `key`, and in which generation.

@@ -7,6 +7,7 @@ use crate::engine::effect::Effects;
 use crate::engine::input::{Input, Ran};
 use crate::engine::queues::mailboxes::MailboxReport;
 use crate::engine::queues::pending::{Origin, PendingRequest};
+use crate::engine::replication::refresh::{self, RefreshedRecord};
 use crate::engine::replication::{actor, owner};
 use crate::engine::request::{CallAnswer, Request};
 use crate::engine::slots::{Slot, Swept};
@@ -112,6 +113,12 @@ impl Engine {
             }
             Input::Refuse => self.refuse(out),
         }
+        self.follow_up(out);
+    }
+
+    /// Replaces an outdated record by a later version from its owner, if that is safe now.
+    pub fn refresh(&mut self, record: &RefreshedRecord, out: &mut dyn Effects) {
+        refresh::apply(&self.cx, &mut self.slots, record, out);
         self.follow_up(out);
     }
 

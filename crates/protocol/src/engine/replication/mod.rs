@@ -11,3 +11,4 @@ pub(super) mod offers;
 pub(super) mod owner;
 pub(super) mod passivation;
 pub(super) mod patch;
+pub(super) mod refresh;
