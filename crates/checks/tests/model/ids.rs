@@ -7,7 +7,7 @@
 //! later time, repeatedly, or never. The actor can crash, and then restarts from its backup. Only
 //! backed-up requests are answered. If the actor keeps fewer replies than there are requests in
 //! flight, it may refuse a request only if it has executed that one, or a later one of the same
-//! node before a restart.
+//! node before a restart. An erasure may evict any reply at any time (X1).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,6 +35,8 @@ struct Config {
     timeouts: u8,
     /// The size of the dedup window.
     dedup_len: usize,
+    /// Whether erasures evict replies.
+    erases: bool,
     planted: Planted,
 }
 
@@ -91,6 +93,7 @@ enum Action {
     Crash,
     ReceiveReply(usize, RequestId),
     TimeOut(usize, RequestId),
+    Erase(RequestId),
 }
 
 impl State {
@@ -135,6 +138,9 @@ impl Model for Config {
             if s.crashes < self.crashes {
                 actions.push(Action::Crash);
             }
+        }
+        if self.erases {
+            actions.extend(s.actor.dedup.iter().map(|(id, _)| Action::Erase(id)));
         }
         for (at, id) in s.open() {
             if s.resends < self.resends {
@@ -190,6 +196,7 @@ impl Model for Config {
                 s.crashes += 1;
                 s.actor = s.backup.clone();
             }
+            Action::Erase(id) => s.actor.dedup.evict_replies(&[id], self.planted),
             Action::ReceiveReply(at, id) => s.issuers[at].close(id),
             Action::TimeOut(at, id) => {
                 s.timeouts += 1;
@@ -242,7 +249,7 @@ impl Model for Config {
 impl Config {
     /// Whether the actor may evict replies that were never received.
     fn forgets(&self) -> bool {
-        self.dedup_len < DEDUP_WINDOW_LEN
+        self.dedup_len < DEDUP_WINDOW_LEN || self.erases
     }
 }
 
@@ -253,6 +260,7 @@ const ONE: Config = Config {
     crashes: 1,
     timeouts: 1,
     dedup_len: DEDUP_WINDOW_LEN,
+    erases: false,
     planted: Planted::NONE,
 };
 
@@ -260,6 +268,13 @@ const TWO: Config = Config {
     issuers: 2,
     requests: 2,
     resends: 2,
+    ..ONE
+};
+
+const ERASING: Config = Config {
+    requests: 3,
+    resends: 1,
+    erases: true,
     ..ONE
 };
 
@@ -287,6 +302,11 @@ fn what_is_forgotten_before_it_was_heard_is_not_applied_again() {
     }
 }
 
+#[test]
+fn a_request_whose_reply_is_erased_is_not_applied_again() {
+    check(ERASING, Small);
+}
+
 /// Requests with client ids. Each attempt can arrive at any time, through any node, and looks like
 /// a new request there.
 mod clients {
@@ -308,6 +328,8 @@ mod clients {
         pub crashes: u8,
         /// How many pauses may pass.
         pub pauses: u64,
+        /// Whether erasures evict replies.
+        pub erases: bool,
         pub planted: Planted,
     }
 
@@ -342,6 +364,7 @@ mod clients {
         Backup,
         Crash,
         Pause,
+        Erase(RequestId),
     }
 
     impl Searchable for Clients {}
@@ -374,6 +397,9 @@ mod clients {
                 if s.crashes < self.crashes {
                     actions.push(Action::Crash);
                 }
+            }
+            if self.erases {
+                actions.extend(s.actor.dedup.iter().map(|(id, _)| Action::Erase(id)));
             }
             if s.now < self.pauses {
                 actions.push(Action::Pause);
@@ -412,6 +438,12 @@ mod clients {
                     s.actor = s.backup.clone();
                 }
                 Action::Pause => s.now += 1,
+                Action::Erase(id) => {
+                    s.actor.dedup.evict_replies(&[id], self.planted);
+                    // The commit reads the clock only after the eviction.
+                    s.actor.dedup.advance_clock(1 + s.now * PAUSE);
+                    s.actor.dedup = serialized(&s.actor.dedup);
+                }
             }
             Some(s)
         }
@@ -431,12 +463,24 @@ mod clients {
         tries: 5,
         crashes: 1,
         pauses: 2,
+        erases: false,
         planted: Planted::NONE,
     };
 
     #[test]
     fn what_clients_try_is_applied_once_within_the_time() {
         check(FEW, Small);
+    }
+
+    #[test]
+    fn an_erasure_lets_no_client_id_expire_early() {
+        let erasing = Clients {
+            requests: 3,
+            tries: 4,
+            erases: true,
+            ..FEW
+        };
+        check(erasing, Small);
     }
 }
 
@@ -470,6 +514,12 @@ mod defects {
             ..ONE
         };
         assert_violates(config, KNOWN);
+    }
+
+    #[test]
+    fn a_request_whose_id_is_erased_is_applied_twice() {
+        let planted = Defect::IdErasedWithReply.into();
+        assert_violates(Config { planted, ..ERASING }, ONCE);
     }
 
     #[test]

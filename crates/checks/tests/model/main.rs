@@ -14,6 +14,7 @@ mod lease;
 mod loose;
 mod mailbox;
 mod outage;
+mod rewrite;
 mod roster;
 mod search;
 mod sends;

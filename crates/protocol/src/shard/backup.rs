@@ -692,6 +692,7 @@ impl Backup {
 mod tests {
     use super::*;
     use crate::dedup::Issuer;
+    use crate::defect::breaks;
     use crate::delta::Delta;
     use crate::types::NodeId;
 
@@ -761,6 +762,42 @@ mod tests {
             passivated.dedup.has_expiring_ids(),
             "the 33rd reply from the end"
         );
+    }
+
+    #[test]
+    fn an_erasure_evicts_only_the_chosen_replies_and_keeps_their_ids() {
+        let ids_in = |data: &[u8]| Vec::from_iter(snapshot::replies(data).map(|(id, _)| id));
+        let (mut backup, _) = called_often();
+        let all = ids_in(&backup.encode(&backup.dedup).expect("it fits"));
+        assert!(all.len() > 2 * DEDUP_WINDOW_LEN, "some replies are old");
+        let (kept, erased): (Vec<RequestId>, Vec<_>) = all.iter().partition(|id| id.0 % 3 == 0);
+        backup.evict_replies(&erased);
+        let data = backup.encode(&backup.dedup).expect("it fits");
+        assert_eq!(ids_in(&data), kept);
+        assert_eq!(
+            Backup::read(&data, 0).expect("it is whole").dedup,
+            backup.dedup
+        );
+        for id in all {
+            let known = backup.deduplicate(&with_id(id.0)).expect("its id is kept");
+            assert_eq!(known == Retry::Executed, erased.contains(&id));
+        }
+    }
+
+    #[test]
+    fn an_erasure_makes_one_version_even_if_it_finds_no_reply() {
+        breaks(Defect::ErasureWithoutVersion, |planted| {
+            let mut backup = Backup::read(&[], 0)
+                .expect("it is new")
+                .for_checks(1, planted);
+            backup.evict_replies(&[RequestId(1)]);
+            let mut makes_version = || {
+                let written =
+                    backup.write_with(&without_id(), b"", BackupChange::default(), now_ms);
+                written.expect("it fits").is_some()
+            };
+            [makes_version(), makes_version()] == [true, false]
+        });
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod large;
 mod memory;
 mod moves;
 mod passivation;
+mod refresh;
 mod requests;
 mod views;
 

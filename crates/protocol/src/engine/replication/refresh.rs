@@ -84,3 +84,108 @@ pub(crate) fn apply(
         Keeper { cx, slots }.store(key, rec, None, out);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    //! Tests which refreshes a shard accepts. The key ranks a, b and c in this order.
+
+    use super::*;
+    use crate::engine::tests::*;
+    use crate::engine::{Input, Msg};
+    use crate::outage::Outage;
+    use crate::stub::{self, Stub};
+
+    fn holder(name: &str) -> Fixture {
+        let mut shard = Fixture::of(name);
+        shard.hear("c@h", shard.hold(1, 2, "old"));
+        shard
+    }
+
+    /// Whether a valid refresh changes the shard, after `edit` has changed the refresh.
+    fn accepts(shard: &mut Fixture, edit: impl FnOnce(&mut RefreshedRecord)) -> bool {
+        let mut record = RefreshedRecord {
+            epoch: shard.engine.epoch(),
+            key: shard.key.clone(),
+            gen_: Epoch(1),
+            ver: 3,
+            data: data("new"),
+        };
+        edit(&mut record);
+        let before = shard.engine.clone();
+        let mut effects = Vec::new();
+        shard.engine.refresh(&record, &mut effects);
+        assert_eq!((effects, shard.engine.audit()), (Vec::new(), Ok(())));
+        shard.engine != before
+    }
+
+    #[test]
+    fn only_an_owner_that_is_no_holder_leaves_an_outdated_record() {
+        for (owner, outdated) in [("b@h", None), ("c@h", Some(id("b@h")))] {
+            let mut shard = Fixture::of(owner);
+            shard.ask(1, request(1));
+            assert_eq!(shard.engine.outdated_holder(&shard.key), None);
+            let grant = Msg::Grant {
+                key: shard.key.clone(),
+                gen_: Epoch(1),
+                ver: 0,
+                data: data(""),
+                passivations: 0,
+            };
+            shard.hear("a@h", grant);
+            assert_eq!(shard.engine.outdated_holder(&shard.key), outdated.as_ref());
+            assert!(!accepts(&mut shard, |_| {}));
+        }
+    }
+
+    #[test]
+    fn a_refreshed_record_is_not_passed_on() {
+        let mut shard = holder("b@h");
+        assert!(accepts(&mut shard, |_| {}));
+        let hashes = shard.engine.key_hashes().into_iter();
+        let slots = hashes.flat_map(|hash| shard.engine.slots_with_hash(hash));
+        let slots = slots.map(|slot| (slot.ver, slot.data, slot.is_under_replicated));
+        assert_eq!(Vec::from_iter(slots), [(3, &b"new"[..], false)]);
+    }
+
+    #[test]
+    fn an_invalid_refresh_changes_nothing() {
+        let stub = Stub::new(&stub::tests::large(b'a'), 1, 0).expect("it is whole");
+        let shard = &mut holder("b@h");
+        assert!(!accepts(shard, |record| record.ver = 2));
+        assert!(!accepts(shard, |record| record.ver = u64::MAX));
+        assert!(!accepts(shard, |record| record.gen_ = Epoch(2)));
+        assert!(!accepts(shard, |record| record.epoch = Epoch(0)));
+        assert!(!accepts(shard, |record| record.data = stub.to_blob()));
+        assert!(!accepts(shard, |record| record.data = stub::DAMAGED.into()));
+        assert!(!accepts(&mut holder("a@h"), |_| {}), "the home");
+        assert!(!accepts(&mut Fixture::of("b@h"), |_| {}), "no record");
+    }
+
+    #[test]
+    fn a_larger_record_needs_headroom() {
+        let shard = &mut holder("b@h");
+        shard.report_refusing(&["b@h"]);
+        assert!(!accepts(shard, |record| record.data = stub::tests::large(b'a')));
+        assert!(accepts(shard, |_| {}));
+    }
+
+    #[test]
+    fn a_refresh_needs_a_complete_barrier_and_no_outage() {
+        let outage = Outage {
+            since: Epoch(2),
+            base: Epoch(1),
+            rankings: Vec::new(),
+            absent: Vec::new(),
+        };
+        for outage in [None, Some(outage)] {
+            let shard = &mut holder("b@h");
+            let mut next = view(2, &["a@h", "b@h", "c@h"]);
+            next.continue_outage(Epoch(2), outage.clone());
+            shard.step(Input::Install(next));
+            assert!(!accepts(shard, |_| {}));
+            shard.done_by(&["a@h", "c@h"]);
+            assert!(shard.engine.is_complete());
+            assert_eq!(accepts(shard, |_| {}), outage.is_none());
+        }
+    }
+}
