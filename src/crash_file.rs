@@ -87,8 +87,26 @@ impl CrashFile {
     }
 }
 
+/// The directory of the crash files in a data directory.
+pub(crate) fn dir_in(data: &Path) -> PathBuf {
+    data.join("crashes")
+}
+
+/// The crash files in `dir`, in the order of their names.
+pub(crate) fn list(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let paths = entries.map(|entry| Ok(entry?.path()));
+    let mut paths = paths.collect::<io::Result<Vec<PathBuf>>>()?;
+    paths.retain(|path| path.extension().is_some_and(|suffix| suffix == "crash"));
+    paths.sort();
+    Ok(paths)
+}
+
 /// The time at which a file was written, from its name.
-fn time_of(path: &Path) -> Option<u64> {
+pub(crate) fn time_of(path: &Path) -> Option<u64> {
     path.file_name()?.to_str()?.split('-').next()?.parse().ok()
 }
 

@@ -36,8 +36,8 @@ mod version;
 pub(crate) use handler::Handler;
 pub use id::CallId;
 pub(crate) use outcome::{
-    CallFailure, REASON_MAX, Transient, answered, failed, failure, is_refusal, of_first_use,
-    read_history_slice, read_outcome, read_send_reply, refused, reused, with_json,
+    CallFailure, REASON_MAX, Transient, answered, failed, failure, is_refusal, is_unit,
+    of_first_use, read_history_slice, read_outcome, read_send_reply, refused, reused, with_json,
 };
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
 pub(crate) use outcome::{NO_ANSWER, json_in};

@@ -144,6 +144,11 @@ pub(crate) fn answered(answer: &impl Serialize) -> Result<Blob, String> {
     })
 }
 
+/// Whether an outcome is the answer `()`, which MessagePack writes as nil.
+pub(crate) fn is_unit(outcome: &[u8]) -> bool {
+    outcome == [ANSWERED, 0xc0]
+}
+
 /// Serializes the outcome of a call that was refused with this answer.
 pub(crate) fn refused(answer: &impl Serialize) -> Result<Blob, String> {
     encoding::collect(|to| {

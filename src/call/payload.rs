@@ -190,6 +190,8 @@ pub(crate) enum Maintenance {
     /// Delete the actor if its home has replaced its lost record. The random id is for the rereads
     /// before that: see `protocol/src/engine/slots/rereads.rs`. It needs protocol level 2.
     DiscardLost(u64),
+    /// Evict the stored replies to these requests, and keep their ids. This needs level 2.
+    EvictReplies(Vec<RequestId>),
 }
 
 impl Maintenance {

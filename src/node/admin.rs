@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use super::Node;
 use crate::door::{AdminSocket, Answer, Question};
 use crate::log::warn;
+use crate::runtime::erasure;
 
 /// The function that answers the commands of attached shells.
 pub(super) type CommandFn = Arc<dyn Fn(Node, Question) -> BoxFuture<'static, Answer> + Send + Sync>;
@@ -39,6 +40,9 @@ impl Node {
                     let gone = Err("error: this node is stopping".to_owned());
                     return Box::pin(std::future::ready(gone));
                 };
+                if let Some(answer) = erasure::member::answer(&shared, &question) {
+                    return answer;
+                }
                 let node = Self {
                     transport: Arc::clone(&transport),
                     shared: shared.clone(),

@@ -195,6 +195,14 @@ impl NodeBuilder {
         self
     }
 
+    /// For tests: sets how long tombstones stay, and how long an erasure waits for retries.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn grace_period(mut self, period: Duration) -> Self {
+        self.platform.grace_period = Some(period);
+        self
+    }
+
     /// Forgets the cluster of the last node that had this name here. Otherwise the node tries to
     /// rejoin that cluster. Records on the [disk](Self::disk) are set aside.
     #[doc(alias = "reset")]

@@ -5,11 +5,13 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tokio::time::timeout;
 
 use crate::call::{self, ListedTimer};
 use crate::door::{Answer, Question};
 use crate::info::{DiskInfo, Whereis};
 use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName};
+use crate::runtime::erasure;
 use crate::runtime::shard::listing::ListedActor;
 use crate::transfer;
 use crate::vitals::Alarm;
@@ -23,8 +25,11 @@ use super::upgrades::{item_of, why_not_discarded};
 /// The timeout of `wait_safe`, after which it reports what is still missing.
 const SAFE_MAX: Duration = Duration::from_secs(60);
 
+/// Without `--wait`, `erase` waits this long for its end, and then reports its progress.
+const ERASE_WAIT: Duration = Duration::from_secs(5);
+
 /// The text of `help`: each command with its arguments, and what it does.
-const COMMANDS: [(&str, &str); 27] = [
+const COMMANDS: [(&str, &str); 28] = [
     ("help", "lists these commands"),
     (
         "view",
@@ -59,6 +64,10 @@ const COMMANDS: [(&str, &str); 27] = [
         "stores all its states in the current version",
     ),
     ("delete TYPE KEY", "deletes an actor with its state"),
+    (
+        "erase [--wait] [--status]",
+        "removes deleted data from all disks; --delete-old adds old files",
+    ),
     ("servers TYPE", "is the deprecated name of 'actors'"),
     (
         "export FILE",
@@ -212,6 +221,7 @@ impl Node {
                     false => Err(missing),
                 }
             }
+            ["erase", options @ ..] => Box::pin(self.erase(options)).await.map_err(failed),
             ["unreadable"] => Ok(self.unreadable().iter().map(ToString::to_string).collect()),
             ["discard", actor_type, key, kind, name @ ..] if name.len() <= 1 => {
                 let item = item_of(actor_type, key, kind, &name.concat()).map_err(failed)?;
@@ -256,6 +266,24 @@ impl Node {
                 })
             }
         }
+    }
+
+    /// Begins an erasure, or with `--status` reports the last one.
+    async fn erase(&self, options: &[&str]) -> Answer {
+        let mut others = options.to_vec();
+        others.retain(|option| *option != "--wait");
+        match others[..] {
+            [] => erasure::begin(&self.shared, false).await?,
+            ["--delete-old"] => erasure::begin(&self.shared, true).await?,
+            ["--status"] => {}
+            _ => return Err("usage: erase [--wait] [--delete-old | --status]".to_owned()),
+        }
+        if options.contains(&"--wait") {
+            self.shared.erasure.ended().await;
+        } else if others != ["--status"] {
+            let _ = timeout(ERASE_WAIT, self.shared.erasure.ended()).await;
+        }
+        erasure::status(&self.shared).await
     }
 
     /// The lines of `counters` about this node's memory and load.

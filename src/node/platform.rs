@@ -11,6 +11,7 @@ use crate::config::{Config, WAITING_BYTES_MIN};
 use crate::error::StartError;
 use crate::host::names;
 use crate::protocol::types::NodeName;
+use crate::runtime::erasure::state::ErasureSettings;
 use crate::runtime::load::budget::Budget;
 use crate::runtime::load::rebalancer::Rebalancer;
 use crate::runtime::shared::Shared;
@@ -38,6 +39,8 @@ pub(super) struct Platform {
     pub(super) give_up_after: Option<Duration>,
     /// For tests: how long the node waits for a missing store if the others have all the data.
     pub(super) store_timeout: Option<Duration>,
+    /// For tests: how long tombstones and stored replies stay at least.
+    pub(super) grace_period: Option<Duration>,
     /// If no size is set, the limit of the container or the machine applies.
     pub(super) budget: Budget,
     /// None: after [`REBALANCE_AFTER`].
@@ -99,6 +102,10 @@ impl Platform {
         if let Some(max) = self.jobs_max {
             shared.jobs().permits.set_max(max);
         }
+        shared.erasure.configure(ErasureSettings {
+            members_min: self.begin_with,
+            grace_period: self.grace_period,
+        });
         shared.memory().set_budget(&shared.name, self.budget);
         let after = match self.rebalancing {
             None => Some(REBALANCE_AFTER),

@@ -11,6 +11,7 @@
 //! | `jobs/` | runs the jobs of the active actors |
 //! | `membership/` | drives the membership and the durability rules |
 //! | `disk_writer/` | the thread that reads, writes and fsyncs the store |
+//! | `erasure/` | removes deleted data from the stores of all members |
 //! | `load/` | memory admission control, and rebalancing |
 //! | `report/` | the cluster log, and statistics |
 //! | `inbox/` | carries messages to the shards and the membership |
@@ -27,6 +28,7 @@
 pub(crate) mod actor;
 pub(crate) mod client;
 pub(crate) mod disk_writer;
+pub(crate) mod erasure;
 pub(crate) mod inbox;
 pub(crate) mod jobs;
 pub(crate) mod lifecycle;

@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 
 use crate::call::CallTransport;
 use crate::config::Config;
+use crate::crash_file;
 use crate::net::Net;
 use crate::protocol::SHARDS;
 use crate::protocol::defect::Planted;
@@ -21,6 +22,7 @@ use super::client::large_calls::LargeCalls;
 use super::client::limits::QueryLimits;
 use super::client::subscriptions::Subscriptions;
 use super::disk_writer::state::DiskState;
+use super::erasure::state::ErasureState;
 use super::inbox::messages::ToShard;
 use super::jobs::tasks::NodeJobs;
 use super::lifecycle::Lifecycle;
@@ -49,6 +51,7 @@ pub(crate) struct Shared {
     pub(crate) lease: Arc<SharedLease>,
     pub(crate) network: Network,
     pub(crate) disk: DiskState,
+    pub(crate) erasure: ErasureState,
     pub(crate) sends: NodeSends,
     pub(crate) queries: QueryLimits,
     pub(crate) large_calls: LargeCalls,
@@ -72,7 +75,7 @@ impl Shared {
         let (lifecycle, lease) = (Lifecycle::default(), Arc::new(SharedLease::new()));
         let data = config.data.as_ref().filter(|_| config.crash_files);
         let this_node = Arc::new(ThisNode {
-            crashes: data.map(|data| data.join("crashes")),
+            crashes: data.map(|data| crash_file::dir_in(data)),
             release: config.release.clone(),
             leave: lifecycle.leave.clone(),
             ..ThisNode::new(me.name.clone(), transport)
@@ -88,6 +91,7 @@ impl Shared {
             network: Network::new(me.name.clone()),
             members: MembershipHandle::new(me, cluster),
             disk: DiskState::default(),
+            erasure: ErasureState::default(),
             sends: NodeSends::default(),
             queries: QueryLimits::new(),
             large_calls: LargeCalls::default(),

@@ -38,6 +38,13 @@ pub(super) fn delete(path: &Path) -> Result<(), Error> {
     }
 }
 
+/// As [`delete`], and the file does not return after a power loss.
+pub(crate) fn delete_durably(path: &Path) -> Result<(), Error> {
+    delete(path)?;
+    let synced = path.parent().map_or(Ok(()), sync_dir);
+    synced.map_err(at("delete", path))
+}
+
 /// Whether `found` describes the same inode as the open file.
 pub(super) fn is_file_of(found: &Metadata, open: &File) -> bool {
     let id = |it: &Metadata| (it.dev(), it.ino());

@@ -63,11 +63,10 @@ impl Files {
         }
     }
 
-    /// Drops the files before `first` from the list, and returns their numbers.
-    pub(super) fn drop_before(&mut self, first: u64) -> Vec<u64> {
-        let kept = self.lens.split_off(&first);
+    /// Drops the files before `first` from the list.
+    pub(super) fn drop_before(&mut self, first: u64) {
+        self.lens = self.lens.split_off(&first);
         self.first = first;
-        Vec::from_iter(std::mem::replace(&mut self.lens, kept).into_keys())
     }
 }
 

@@ -11,7 +11,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use super::dir::{exists, remove, rename, write_atomically};
+use super::dir::{exists, remove, rename, sync_dir, write_atomically};
 use super::error::{Error, at};
 use super::file::format_after;
 use crate::protocol::types::StoreId;
@@ -95,6 +95,12 @@ pub(super) fn previous_stores(disk: &Path) -> Result<Vec<PathBuf>, Error> {
     Ok(previous.map(|(_, dir)| dir).collect())
 }
 
+/// The stores that were set aside in the `NAME.disk` at `disk`, oldest first.
+pub(crate) fn set_aside_stores(disk: &Path) -> Result<Vec<PathBuf>, Error> {
+    let aside = numbered(disk, ASIDE)?.into_iter();
+    Ok(aside.map(|(_, dir)| dir).collect())
+}
+
 /// The directories in `disk` with that prefix, in the order of their numbers.
 fn numbered(disk: &Path, prefix: &str) -> Result<Vec<(u32, PathBuf)>, Error> {
     let mut dirs = Vec::new();
@@ -118,9 +124,10 @@ pub(super) fn move_to_next(disk: &Path, store: &Path, prefix: &str) -> Result<Pa
 }
 
 /// Deletes a store in `disk` atomically: a power loss leaves all of it, or nothing.
-pub(super) fn delete_store(disk: &Path, store: &Path) -> Result<(), Error> {
+pub(crate) fn delete_store(disk: &Path, store: &Path) -> Result<(), Error> {
     let trash = disk.join(TRASH);
     remove(&trash)?;
     rename(store, &trash)?;
-    remove(&trash)
+    remove(&trash)?;
+    sync_dir(disk).map_err(at("write", disk))
 }

@@ -61,12 +61,19 @@ impl Limit {
     }
 
     /// Whether to compact a log in `dir`. Its size is `bytes`, and was `compacted_bytes` after
-    /// the last compaction.
+    /// the last compaction. Its current records take about `live_bytes`, which is less after
+    /// deletions.
     ///
     /// Compaction needs space for a second copy of all records. So when space is short, it starts
     /// once half of the space is used.
-    pub(super) fn wants_compaction(self, dir: &Path, bytes: u64, compacted_bytes: u64) -> bool {
-        bytes > 2 * compacted_bytes + SLACK
+    pub(super) fn wants_compaction(
+        self,
+        dir: &Path,
+        bytes: u64,
+        compacted_bytes: u64,
+        live_bytes: u64,
+    ) -> bool {
+        bytes > 2 * compacted_bytes.min(live_bytes) + SLACK
             || bytes > compacted_bytes + compacted_bytes / 4
                 && bytes > self.capacity(dir, bytes) / 2
     }

@@ -53,8 +53,9 @@ mod tests;
 mod values;
 
 pub(crate) use batch::{StoreEntry, WriteBatch};
+pub(crate) use dir::delete_durably;
 pub(crate) use error::Error;
-pub(crate) use layout::old_stores;
+pub(crate) use layout::{delete_store, old_stores, set_aside_stores};
 pub(crate) use limit::Limit;
 pub(crate) use read::{Contents, Damage};
 pub(crate) use refusal::RefusedMarker;

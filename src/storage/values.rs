@@ -79,6 +79,22 @@ impl ValueFiles {
             .extend(closed.map(|(_, number, len)| (number, len)));
     }
 
+    /// Closes and returns the files that have more than their `current_bytes` of snapshots.
+    pub(crate) fn with_obsolete_bytes(
+        &mut self,
+        current_bytes: &BTreeMap<u32, u64>,
+    ) -> BTreeSet<u32> {
+        self.close_if(|_| true);
+        let is_current = |number: &u32| {
+            let len = current_bytes
+                .get(number)
+                .map(|bytes| bytes + TITLE.len() as u64);
+            len.as_ref() == self.closed.get(number)
+        };
+        let numbers = self.closed.keys().copied();
+        numbers.filter(|number| !is_current(number)).collect()
+    }
+
     /// Lists the files in `dir` anew, after it has got a link to each file in the `others`.
     pub(super) fn gather(&mut self, dir: &Path, others: &[PathBuf]) -> Result<(), Error> {
         others.iter().try_for_each(|other| link_all(other, dir))?;

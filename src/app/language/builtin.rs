@@ -15,9 +15,10 @@ pub(crate) const ALLOW_INCOMPLETE: &str = "--allow-incomplete";
 
 /// The built-in commands that release 0.2.17 did not have. An application may have had a command of
 /// such a name first, so its own one replaces ours. Each new command belongs here.
-pub(crate) const REPLACEABLE: [&str; 6] = [
+pub(crate) const REPLACEABLE: [&str; 7] = [
     "actors",
     "discard",
+    "erase",
     "migrate",
     "resume_imported",
     "unreadable",
@@ -252,6 +253,16 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         example: "resume_imported",
         about: "starts the work of a failed import",
         details: "Starts the timers, sends and jobs that failed imports have left paused, in the whole cluster. It needs no file. An actor that was not imported starts afresh when they reach it, so repeat the import if you can.",
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "erase",
+        arguments: "[--wait] [--status]",
+        erlang: "erase().",
+        example: "erase --wait",
+        about: "removes deleted data from all disks",
+        details: "Rewrites, on all nodes, every file that has deleted or overwritten data. It changes no actor's state, and calls go on. It runs in the background for a quarter of an hour or more; --status shows what it waits for, or its result, and --wait waits for that. It lists crash files and the stores that were set aside; --delete-old deletes them for good.",
+        unlisted: "[--delete-old]",
         ..Verb::EMPTY
     },
     Verb {

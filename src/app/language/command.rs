@@ -40,6 +40,11 @@ impl ShellCommand {
         given.map(|(_, value)| &**value)
     }
 
+    /// The names of the given options.
+    pub(crate) fn option_names(&self) -> Vec<&str> {
+        self.options.iter().map(|(name, _)| *name).collect()
+    }
+
     /// The request id. It makes a retry idempotent: requests with the same id, on any node, are
     /// executed only once. An interactive change always gets one, because a user cannot know in
     /// advance that a retry will be needed.

@@ -151,7 +151,8 @@ impl Interpreter {
             ("quit", _) => return Ok(Vec::new()),
             // The nodes of every application have the other commands.
             (name, arguments) => {
-                let answer = node.run_command(&[&[name], arguments].concat()).await;
+                let words = [&[name], arguments, &command.option_names()].concat();
+                let answer = node.run_command(&words).await;
                 let lines = answer.map_err(|error| match arguments {
                     [name, key] if error.ends_with("no such server") => missing(name, key),
                     _ => render::one_line(&error),

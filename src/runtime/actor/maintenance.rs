@@ -1,5 +1,5 @@
-//! Carries out an operator's requests after an upgrade: discards what this release cannot read, and
-//! stores a migrated state. Each is one version of the actor, like the change of a handler.
+//! Carries out an operator's requests: discards what this release cannot read, stores a migrated
+//! state, and evicts stored replies. Each is one version of the actor, like a handler's change.
 //! A client's deletion is here too, since it discards a state without reading it.
 
 use crate::call::unreadable::{UnreadableItem, UnreadableKind};
@@ -43,6 +43,10 @@ impl Live {
                 Some(state) if state.is_empty() => self.delete(hosting, at.0, at.1),
                 Some(_) | None => Done::answering(&false),
             },
+            Maintenance::EvictReplies(ids) => {
+                self.backup.evict_replies(&ids);
+                Done::answering(&())
+            }
             Maintenance::Lookup => Err(CallFailure::Transient(Transient::NotHosted)),
         }
     }

@@ -18,6 +18,8 @@ pub(crate) struct CheckpointJob {
     pub(crate) outcome: JobOutcome,
     /// How the shard used the value files at the end.
     pub(crate) file_uses: Option<FileUses>,
+    /// The memory of its records at the end.
+    pub(crate) stored_bytes: u64,
     checkpoint: Arc<Checkpoint>,
     walk: Option<CompactionShare>,
     has_begun: bool,
@@ -46,6 +48,7 @@ impl CheckpointJob {
             batch,
             outcome: JobOutcome::Unfinished,
             file_uses: None,
+            stored_bytes: 0,
             checkpoint,
             walk,
             has_begun: false,
@@ -64,6 +67,7 @@ impl CheckpointJob {
         } else if let Some(end) = shard.copy_next(&mut self.batch) {
             self.outcome = JobOutcome::Ended(end);
             self.file_uses = shard.file_uses();
+            self.stored_bytes = shard.engine().stored_bytes() as u64;
         } else if !self.batch.is_full() {
             return Some(self);
         }

@@ -21,6 +21,7 @@ use crate::protocol::memory::PASSIVATE;
 use crate::protocol::stub::is_stub;
 use crate::storage::{Contents, Error, StoreEntry, ValueWriter, read_store};
 
+use super::rewrites::Rewrites;
 use super::{WriterThread, log_damage};
 use crate::runtime::inbox::messages::{Loaded, ToDisks, ToShard};
 use crate::runtime::load::memory::NodeMemory;
@@ -35,6 +36,7 @@ impl WriterThread {
         self.lacks_records |= !self.unwritten.is_empty();
         self.unwritten.clear();
         self.value_gc = ValueGc::default();
+        self.rewrites = Rewrites::default();
         if self.clear().is_err() {
             self.store.set_refused(true);
         }

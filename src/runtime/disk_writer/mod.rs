@@ -9,7 +9,7 @@
 //! At most one checkpoint is requested at a time, so the command queue stays short and each shard
 //! has one batch. `checkpoint_job.rs` fills it, and `load.rs` reads the stores for a cold start.
 //! `offload.rs` writes value files, and `reader.rs` reads them. `state.rs` has what the other tasks
-//! know about disks, and `faults.rs` the faults of tests.
+//! know about disks, and `faults.rs` the faults of tests. `rewrites.rs` serves erasures.
 
 pub(crate) mod checkpoint_job;
 mod faults;
@@ -17,25 +17,26 @@ mod load;
 mod offload;
 pub(crate) mod read_stats;
 mod reader;
+pub(crate) mod rewrites;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeSet, VecDeque};
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use smol_str::SmolStr;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use crate::log::{info, warn};
 use crate::protocol::SHARDS;
 use crate::protocol::defect::Planted;
 use crate::protocol::durability::{
-    Checkpoint, CheckpointResult, Compaction, Input, Manifest, ValueGc,
+    Checkpoint, CheckpointResult, Compaction, Input, Manifest, Rewrite, ValueGc,
 };
 use crate::protocol::engine::{CheckpointEnd, ReadPriority};
 use crate::protocol::stub::Stub;
@@ -50,6 +51,7 @@ use crate::vitals::LoadCounts;
 use self::checkpoint_job::{CheckpointJob, JobOutcome};
 use self::read_stats::ReadStats;
 use self::reader::{ReaderPool, ValueReader};
+use self::rewrites::{RewriteProgress, Rewrites};
 use super::inbox::Inbox;
 use super::inbox::messages::{ToDisks, ToMembers, ToShard, ValueWrite};
 use super::report::cluster_log::TARGET;
@@ -77,6 +79,8 @@ pub(crate) enum WriterCommand {
     /// The incarnation has ended, and its memory is gone. No final checkpoint is due until the next
     /// one is a member.
     Detach,
+    /// Rewrites the log, and each value file that has more than these bytes of current snapshots.
+    Rewrite(BTreeMap<u32, u64>, watch::Sender<RewriteProgress>),
     /// The incarnation and the manifest for the final checkpoint. A slow disk may have received no
     /// checkpoint in the last view, or even in this incarnation.
     FinalManifest {
@@ -110,6 +114,8 @@ pub(crate) struct DiskWriter {
     readers: ReaderPool,
     /// The store directory, `NAME.disk`.
     disk: PathBuf,
+    /// The current store in that directory.
+    records: PathBuf,
     bytes_max: u64,
 }
 
@@ -163,7 +169,8 @@ impl DiskWriter {
         });
         let (refused_marker, disk) = (store.refused_marker(), store.store_dir().dir().to_owned());
         let bytes_max = store.limit().0;
-        let reader = Arc::new(ValueReader::new(node.clone(), store.dir().to_owned()));
+        let records = store.dir().to_owned();
+        let reader = Arc::new(ValueReader::new(node.clone(), records.clone()));
         let thread = WriterThread {
             node,
             reader: Arc::clone(&reader),
@@ -185,6 +192,8 @@ impl DiskWriter {
             spare: Vec::new(),
             has_records: false,
             compaction: None,
+            live_bytes: u64::MAX,
+            rewrites: Rewrites::default(),
             lacks_records: false,
         };
         let named = std::thread::Builder::new().name("statekeeper-disk".to_owned());
@@ -196,6 +205,7 @@ impl DiskWriter {
             reader,
             readers: ReaderPool::default(),
             disk,
+            records,
             bytes_max,
         })
     }
@@ -243,6 +253,14 @@ impl DiskWriter {
     /// directories, and at most 1 MiB of each store.
     pub(crate) fn unused_stores(&self) -> Vec<PathBuf> {
         unused_stores(&self.disk)
+    }
+
+    pub(crate) fn store_dir(&self) -> &Path {
+        &self.disk
+    }
+
+    pub(crate) fn records_dir(&self) -> &Path {
+        &self.records
     }
 
     /// The size of the store in bytes.
@@ -300,6 +318,9 @@ struct WriterThread {
     /// Whether records were written since the last manifest.
     has_records: bool,
     compaction: Option<Compaction>,
+    /// About how many bytes the records of the last checkpoint would take in a compacted log.
+    live_bytes: u64,
+    rewrites: Rewrites,
     /// Whether the next checkpoint must write all records.
     lacks_records: bool,
     /// The damage that was already logged.
@@ -341,6 +362,11 @@ impl WriterThread {
                 }
                 WriterCommand::Offload(shard, records) => {
                     queued = self.offload(shard, records, commands);
+                    continue;
+                }
+                WriterCommand::Rewrite(current_bytes, progress) => {
+                    let files = self.store.values().with_obsolete_bytes(&current_bytes);
+                    self.rewrites.begin(files, progress);
                     continue;
                 }
                 WriterCommand::Detach => {
@@ -405,9 +431,10 @@ impl WriterThread {
         self.lacks_records |=
             self.store.has_lost() || checkpoint.manifest.off_disk != self.manifest.off_disk;
         let is_idle = self.compaction.is_none();
-        if self.lacks_records || is_idle && (self.store.wants_compaction() || self.has_garbage()) {
+        if self.lacks_records || is_idle && self.wants_compaction() {
             self.store.begin_compaction()?;
             self.value_gc.begin_compaction();
+            self.rewrites.for_each(Rewrite::begin_compaction);
             let is_urgent = std::mem::take(&mut self.lacks_records);
             self.compaction = Some(Compaction::begin(checkpoint.number, is_urgent));
             self.manifest
@@ -429,18 +456,44 @@ impl WriterThread {
                 self.tell(shard, ToShard::Written(checkpoint.number));
             }
         }
+        self.delete_obsolete(checkpoint.number, &ends, &written.manifest)?;
+        Ok(Some(written))
+    }
+
+    fn wants_compaction(&mut self) -> bool {
+        self.store.wants_compaction(self.live_bytes)
+            || self.has_garbage()
+            || self.rewrites.want_compaction()
+            || self.has_cleaned_for_rewrites()
+    }
+
+    /// Deletes the files and the stores that the durable checkpoint with this number supersedes.
+    fn delete_obsolete(
+        &mut self,
+        number: u64,
+        ends: &[CheckpointEnd],
+        manifest: &Manifest,
+    ) -> Result<(), Error> {
+        self.rewrites
+            .for_each(|rewrite| rewrite.on_checkpoint(number, ends, &self.value_gc, Planted::NONE));
         if let Some(compaction) = &mut self.compaction
-            && compaction.ends_with(checkpoint.number, &ends)
+            && compaction.ends_with(number, ends)
         {
-            self.store
-                .end_compaction(&self.value_gc.end_compaction(Planted::NONE))?;
+            let values = self.value_gc.end_compaction(Planted::NONE);
+            // After an error it is unknown which files are left, so the rewrites fail.
+            let mut rewrites = std::mem::take(&mut self.rewrites);
+            self.store.end_compaction(&values)?;
+            rewrites.for_each(|rewrite| rewrite.end_compaction(&values));
+            self.rewrites = rewrites;
             self.compaction = None;
         }
-        if written.manifest.supersedes_previous() && !self.gauges.is_off.load(Relaxed) {
+        if manifest.supersedes_previous() && !self.gauges.is_off.load(Relaxed) {
             // The checkpoint is durable in any case, and the next one retries the deletion.
             let _ = self.store.delete_previous();
         }
-        Ok(Some(written))
+        let has_previous = || !self.store.previous(false).is_ok_and(|dirs| dirs.is_empty());
+        self.rewrites.report(has_previous);
+        Ok(())
     }
 
     /// Whether a checkpoint without records must write this manifest. Each change raises the
@@ -471,6 +524,7 @@ impl WriterThread {
         drop(back);
         let (mut ends, mut result) = ([None; SHARDS], Ok(()));
         let mut uses = [const { None }; SHARDS];
+        let mut stored_bytes = 0;
         // The loop ends when no job is left, even if a shard drops its job.
         for mut job in jobs {
             self.unwritten.push_back(std::mem::take(&mut job.batch));
@@ -478,6 +532,7 @@ impl WriterThread {
             match job.outcome {
                 JobOutcome::Ended(end) => {
                     self.lacks_records |= end.has_lost_track;
+                    stored_bytes += job.stored_bytes;
                     (ends[job.shard], uses[job.shard]) = (Some(end), job.file_uses);
                 }
                 JobOutcome::Unfinished if result.is_ok() => {
@@ -489,6 +544,12 @@ impl WriterThread {
         }
         self.review_values(checkpoint.number, &uses);
         let ends: Option<Vec<CheckpointEnd>> = ends.into_iter().collect();
+        // With the added eighth, even an entry with the longest key is less than twice its
+        // estimate. So a compacted log never asks for the next compaction.
+        self.live_bytes = match ends {
+            Some(_) => stored_bytes + stored_bytes / 8,
+            None => u64::MAX,
+        };
         result.map(|()| ends.filter(|_| !self.lacks_records))
     }
 
@@ -546,6 +607,7 @@ impl WriterThread {
         (self.compaction, self.lacks_records) = (None, false);
         self.on_durable(&manifest);
         (self.to_clear, self.value_gc) = (None, ValueGc::default());
+        self.rewrites = Rewrites::default();
         self.gauges.replacements.fetch_add(1, Relaxed);
         self.load_cache(true);
         Ok(())

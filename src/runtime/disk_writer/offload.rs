@@ -94,6 +94,8 @@ impl WriterThread {
             self.truncated = self.store.truncated_values(used.into_iter());
         }
         damaged.extend(&self.truncated);
+        // The files of an erasure are cleaned like damaged ones, however full they are.
+        damaged.extend(self.files_to_rewrite());
         let (capacity, values) = (self.capacity(), self.store.values());
         values.close_if(|number| damaged.contains(&number));
         let closed = values.closed();
@@ -125,6 +127,22 @@ impl WriterThread {
             self.store.has_values() && log_bytes > self.usage().used + self.budget() / 4;
         bytes > 0 && 2 * bytes >= log_bytes
             || (bytes > 0 || is_log_long) && self.capacity().for_offloading == 0
+    }
+
+    /// Whether the rewrites can clean no further value file before a compaction.
+    pub(super) fn has_cleaned_for_rewrites(&mut self) -> bool {
+        let files = self.files_to_rewrite();
+        !files.is_empty() && files.is_subset(&self.value_gc.unused().collect())
+    }
+
+    /// A rewrite leaves offloading half of its space.
+    fn files_to_rewrite(&mut self) -> BTreeSet<u32> {
+        if self.rewrites.is_empty() {
+            return BTreeSet::new();
+        }
+        let bytes_max = self.capacity().for_offloading / 2;
+        self.rewrites
+            .next_files(self.store.values().closed(), bytes_max)
     }
 
     /// The most bytes that a shard compacts in one checkpoint. Offloading waits for a checkpoint,

@@ -10,7 +10,8 @@ use crate::net::Arrival;
 use crate::protocol::blob::Blob;
 use crate::protocol::durability;
 use crate::protocol::engine::{
-    BarrierProgress, MailboxReport, Offloaded, Ran, RecoveredRecords, Request, Selection,
+    BarrierProgress, Engine, MailboxReport, Offloaded, Ran, RecoveredRecords, RefreshedRecord,
+    Request, Selection,
 };
 use crate::protocol::shard::Cast;
 use crate::protocol::stub::Stub;
@@ -46,7 +47,7 @@ pub(crate) enum ToShard {
         from: u64,
         selection: Box<Selection>,
     },
-    /// An import has finished with an actor, which may now be passivated.
+    /// An import or an erasure has finished with an actor, which may now be passivated.
     Passivate(Key),
     /// The jobs of an actor wait for a permit, and this member has a shorter queue.
     MoveForJobs(Key, NodeId),
@@ -148,6 +149,10 @@ pub(crate) enum ToShard {
         kind: ActorKind,
         reply_tx: oneshot::Sender<Vec<ListedActor>>,
     },
+    /// An erasure reads the engine. The function must be quick.
+    Query(Box<dyn FnOnce(&Engine) + Send>),
+    /// An erasure replaces an outdated record.
+    Refresh(Box<RefreshedRecord>),
     /// Kills an actor. The answer is false if the actor is not running here.
     Kill {
         key: Key,
@@ -170,6 +175,8 @@ pub(crate) enum ToMembers {
     Tick,
     /// A liveness check of the membership.
     Respond(oneshot::Sender<()>),
+    /// An erasure asks for the former members that may return.
+    Absent(oneshot::Sender<Vec<NodeName>>),
     /// A connection is ready.
     LinkUp(Member),
     /// A connection ended.

@@ -65,6 +65,9 @@ const EXPORT_SHARE: u64 = 256;
 /// The buffers of the latest events take at most this fraction of the budget.
 const FEEDS_SHARE: u64 = 64;
 
+/// The fraction of the budget for the ids of the replies that an erasure waits for.
+const ERASURE_SHARE: u64 = 32;
+
 /// The queues of all links take at most this fraction of the budget in each direction. Each may
 /// always take a frame.
 const LINKS_SHARE: u64 = 32;
@@ -191,6 +194,11 @@ impl NodeMemory {
     /// How many bytes the feeds of all actors may buffer.
     pub(crate) fn for_feeds(&self) -> usize {
         self.share(FEEDS_SHARE)
+    }
+
+    /// How many bytes an erasure may take for the ids of replies.
+    pub(crate) fn for_erasure(&self) -> usize {
+        self.share(ERASURE_SHARE)
     }
 
     /// How many bytes the store may write between two fsyncs.

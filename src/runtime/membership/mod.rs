@@ -185,6 +185,9 @@ impl MembersActor {
                     self.shared.for_all_shards(|| ToShard::Refuse);
                 }
             }
+            ToMembers::Absent(reply_tx) => {
+                let _ = reply_tx.send(s.machine.absent());
+            }
             ToMembers::Respond(reply_tx) => {
                 let _ = reply_tx.send(());
             }

@@ -249,10 +249,16 @@ impl Store {
         &self.damage
     }
 
-    /// Whether enough old versions have piled up for a compaction.
-    pub(crate) fn wants_compaction(&self) -> bool {
+    /// Whether enough old versions and deleted records have piled up for a compaction. The current
+    /// records take about `live_bytes`.
+    pub(crate) fn wants_compaction(&self, live_bytes: u64) -> bool {
         let limit = self.limit.beside(self.values.bytes());
-        limit.wants_compaction(self.store_dir.dir(), self.log_bytes(), self.compacted_bytes)
+        limit.wants_compaction(
+            self.store_dir.dir(),
+            self.log_bytes(),
+            self.compacted_bytes,
+            live_bytes,
+        )
     }
 
     /// Whether the files may lack batches, and no compaction has begun since.
@@ -276,16 +282,22 @@ impl Store {
         // The header of the new file makes the old files obsolete, whichever of them survive a
         // power loss.
         self.begin_file(first)?;
-        let old = self.files.drop_before(first);
+        self.files.drop_before(first);
         (self.compaction, self.compacted_bytes) = (None, self.log_bytes());
         if std::mem::take(&mut self.has_failed_sync) {
             delete(&self.dir.join(SYNC_FAILED))?;
         }
-        old.into_iter()
-            .try_for_each(|number| delete(&files::path(&self.dir, number)))?;
-        values
-            .iter()
-            .try_for_each(|number| self.values.delete(&self.dir, *number))
+        // The directory also shows the files that an error or a damaged store has left.
+        for number in files::numbers(&self.dir)? {
+            if number < first {
+                delete(&files::path(&self.dir, number))?;
+            }
+        }
+        for number in values {
+            self.values.delete(&self.dir, *number)?;
+        }
+        // Erased data must not return after a power loss.
+        sync_dir(&self.dir).map_err(at("write", &self.dir))
     }
 
     /// The total size of the files in bytes.

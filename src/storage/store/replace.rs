@@ -91,6 +91,8 @@ impl Store {
             for previous in self.previous(false)? {
                 delete_store(self.store_dir.dir(), &previous)?;
             }
+            // An earlier attempt may have failed after its rename.
+            remove(&self.store_dir.dir().join(TRASH))?;
             self.may_have_previous = false;
         }
         Ok(())

@@ -310,12 +310,12 @@ fn a_compaction_frees_the_disk_and_loses_no_change() -> Result<(), Error> {
     for number in 0..100 {
         let busy = [("busy", &*long), ("last", &number.to_string())];
         write(&mut store, &busy);
-        if store.wants_compaction() {
+        if store.wants_compaction(u64::MAX) {
             store.begin_compaction()?;
             write(&mut store, &busy);
             write(&mut store, &[("rare", "1")]);
             store.end_compaction(&[].into())?;
-            assert!(!store.wants_compaction());
+            assert!(!store.wants_compaction(u64::MAX));
             compactions += 1;
         }
         assert_eq!(store.bytes(), data.bytes());
@@ -332,12 +332,21 @@ fn far_below_the_limit_compaction_waits_until_most_bytes_are_old_versions() {
     // This path does not exist, so the free space on this machine plays no role.
     let data = Data::new();
     let wants = |mib: u64, compacted_mib: u64| {
-        Limit::DEFAULT.wants_compaction(&data.dir(), mib << 20, compacted_mib << 20)
+        Limit::DEFAULT.wants_compaction(&data.dir(), mib << 20, compacted_mib << 20, u64::MAX)
     };
     assert!(!wants(64, 0) && wants(65, 0));
     assert!(!wants(2_064, 1_000) && wants(2_065, 1_000));
     // Above half of the limit, a fifth of old versions is enough.
     assert!(!wants(20_000, 16_000) && wants(20_001, 16_000));
+}
+
+#[test]
+fn deleted_records_count_as_obsolete() {
+    let data = Data::new();
+    let wants = |live_mib: u64| {
+        Limit::DEFAULT.wants_compaction(&data.dir(), 1_000 << 20, 1_000 << 20, live_mib << 20)
+    };
+    assert!(!wants(468) && wants(467));
 }
 
 #[test]

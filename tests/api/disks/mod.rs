@@ -1,6 +1,7 @@
 //! Durability, as a user of the library sees it: what survives a power loss, and a full shutdown.
 
 mod durable;
+mod erasure;
 #[cfg(debug_assertions)]
 mod hung;
 #[cfg(debug_assertions)]

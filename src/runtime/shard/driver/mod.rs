@@ -28,7 +28,6 @@ use tokio::sync::oneshot;
 
 use crate::log::{debug, error, info};
 use crate::protocol::SHARDS;
-use crate::protocol::dedup::REMEMBERED_MS;
 use crate::protocol::durability;
 use crate::protocol::engine::{CallAnswer, PREFETCHED, Ran, Request};
 use crate::protocol::shard::{
@@ -401,6 +400,8 @@ impl Driver {
             ToShard::LocalActors { kind, reply_tx } => {
                 self.listing = Some(LocalListing::begin(self.shard.engine(), kind, reply_tx))
             }
+            ToShard::Query(query) => query(self.shard.engine()),
+            ToShard::Refresh(record) => self.step(Input::Refresh(record)),
             ToShard::Kill { key, reply_tx } => self.kill(&key, reply_tx),
             ToShard::Reset { me, view } => {
                 self.actors.clear();
@@ -705,7 +706,7 @@ fn settings(shared: &Shared, handle: &ShardHandle) -> Settings {
         waiting_max: (config.waiting_max / SHARDS).max(1),
         bytes_max: handle.load.bytes_max(),
         actors_max: (config.actors_max / SHARDS).max(1),
-        tombstone_ticks: REMEMBERED_MS / TICK_MS,
+        tombstone_ticks: clock::ms_of(shared.erasure.grace_period()) / TICK_MS,
         has_disk: shared.disk.writer().is_some(),
         planted: shared.planted,
         ..Settings::default()

@@ -55,6 +55,9 @@ fn a_shell_reaches_a_node_of_another_machine_and_its_answers_come_whole() {
         status.code == Some(0) && status.stdout.ends_with(": serving\n"),
         "{status:?}"
     );
+    // Without its options, each of these commands would begin an erasure.
+    eval(&cluster, "b", "erase --status --delete-old").assert_stderr(1, "usage: erase");
+    eval(&cluster, "b", "erase --wait --status").assert_stderr(1, "no erasure has begun");
     let left = eval(&cluster, "b", "leave");
     left.assert_stdout(0, "left\n");
     cluster.take("b").wait_for_end();

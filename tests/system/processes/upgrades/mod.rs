@@ -243,6 +243,13 @@ mod releases {
             for release in [1, OLD_LIBRARY, 1] {
                 for name in NODES {
                     it.deploy(&[name], release);
+                    if release == 1 && name == "a" {
+                        wait_until("an erasure is refused beside the old release", || {
+                            let answer = it.cluster.node(name).ask("erase");
+                            assert!(answer.contains("no erasure has begun"), "{answer}");
+                            answer.contains("finish the upgrade")
+                        });
+                    }
                     it.all_make_progress();
                 }
             }

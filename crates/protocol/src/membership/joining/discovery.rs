@@ -442,7 +442,7 @@ impl Contacts {
         linked || self.is_excused(name) || contact.is_none_or(|contact| contact.refused)
     }
 
-    fn is_forgotten(&self, name: &NodeName) -> bool {
+    pub(crate) fn is_forgotten(&self, name: &NodeName) -> bool {
         let last = self.last_incarnation(name).map_or(0, |id| id.incarnation);
         self.forgotten.get(name).is_some_and(|gone| *gone >= last)
     }

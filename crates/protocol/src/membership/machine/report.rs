@@ -154,6 +154,22 @@ impl Members {
         self.losses.reports()
     }
 
+    /// The former members and the listed nodes that have run, are not in the view, and have not
+    /// left permanently.
+    pub fn absent(&self) -> Vec<NodeName> {
+        let contacts = &self.contacts;
+        let is_met = |name: &&NodeName| {
+            let last = contacts.last_incarnation(name);
+            last.is_some_and(|id| id.incarnation != NEVER_MET)
+        };
+        let listed = contacts.listed(&self.facts.me.id.name).filter(is_met);
+        let mut absent = Vec::from_iter(listed.chain(contacts.expected_back()).cloned());
+        absent.retain(|name| self.facts.view.named(name).is_none() && !contacts.is_forgotten(name));
+        absent.sort();
+        absent.dedup();
+        absent
+    }
+
     /// The incarnations that are known dead.
     pub fn known_dead(&self) -> &[NodeId] {
         self.facts.dead.ids()
