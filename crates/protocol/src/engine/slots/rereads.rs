@@ -92,10 +92,8 @@ mod tests {
                     data: data.clone(),
                 };
                 shard.hear("c@h", hold);
-                let stub = Stub::new(&data, 1, 0).map(|stub| Stub {
-                    is_damaged: true,
-                    ..stub
-                });
+                let mut stub = Stub::new(&data, 1, 0);
+                stub.as_mut().expect("it is whole").is_damaged = true;
                 shard.step(Input::Offloaded(vec![Offloaded { key, data, stub }]));
                 shard.step(Input::Headroom(Box::new(Headroom {
                     for_loads: Some(1 << 20),
