@@ -97,6 +97,9 @@ pub struct Barrier {
     pub shards: NodeBarrier,
 }
 
+/// All shards, one bit each.
+pub const ALL: u32 = (1 << SHARDS) - 1;
+
 /// The progress of a leave.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Leaving {
