@@ -102,6 +102,9 @@ impl Platform {
         if let Some(max) = self.jobs_max {
             shared.jobs().permits.set_max(max);
         }
+        shared
+            .disk
+            .set_abandons_stores(self.give_up_after.is_some());
         shared.erasure.configure(ErasureSettings {
             members_min: self.begin_with,
             grace_period: self.grace_period,

@@ -1,6 +1,7 @@
 //! What the tasks of a node know about disks: its own writer, and the progress of all members.
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use tokio::sync::watch;
 
@@ -18,6 +19,7 @@ type DiskStatuses = (Epoch, Vec<DiskStatus>);
 pub(crate) struct DiskState {
     writer: OnceLock<DiskWriter>,
     disk_progress: watch::Sender<DiskStatuses>,
+    abandons_stores: AtomicBool,
 }
 
 impl DiskState {
@@ -29,6 +31,16 @@ impl DiskState {
     /// The disk writer thread, if the node has one.
     pub(crate) fn writer(&self) -> Option<&DiskWriter> {
         self.writer.get()
+    }
+
+    /// Whether the node abandons missing stores after a timeout.
+    pub(crate) fn abandons_stores(&self) -> bool {
+        self.abandons_stores.load(Relaxed)
+    }
+
+    /// Sets that, before the shards start.
+    pub(crate) fn set_abandons_stores(&self, abandons_stores: bool) {
+        self.abandons_stores.store(abandons_stores, Relaxed);
     }
 
     pub(crate) fn progress(&self) -> watch::Ref<'_, DiskStatuses> {

@@ -27,6 +27,8 @@ pub struct Settings {
     pub tombstone_ticks: u64,
     /// Whether the node writes its records to a disk.
     pub has_disk: bool,
+    /// Whether the node abandons missing stores after a timeout.
+    pub abandons_stores: bool,
     /// For checks with few keys: how many slots one step of a sweep visits.
     pub swept_at_once: Option<usize>,
     /// For checks with small states: the size in bytes from which a keeper gets only a patch.
@@ -47,6 +49,7 @@ impl Default for Settings {
             actors_max: usize::MAX,
             tombstone_ticks: 0,
             has_disk: false,
+            abandons_stores: false,
             swept_at_once: None,
             large_from: None,
             offered_from: None,
@@ -61,6 +64,7 @@ impl Settings {
         let mut engine = Engine::new(me, view, self.backups, self.waiting_max, self.index)
             .with_bytes_max(self.bytes_max)
             .with_actors_max(self.actors_max)
+            .with_abandonment(self.abandons_stores)
             .with_tombstone_ticks(self.tombstone_ticks);
         if self.has_disk {
             engine = engine.with_disk();

@@ -708,6 +708,7 @@ fn settings(shared: &Shared, handle: &ShardHandle) -> Settings {
         actors_max: (config.actors_max / SHARDS).max(1),
         tombstone_ticks: clock::ms_of(shared.erasure.grace_period()) / TICK_MS,
         has_disk: shared.disk.writer().is_some(),
+        abandons_stores: shared.disk.abandons_stores(),
         planted: shared.planted,
         ..Settings::default()
     }

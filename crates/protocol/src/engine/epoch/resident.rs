@@ -24,6 +24,7 @@
 //!   therefore waits for the whole repair.
 //! - *Nobody reports beside a member without a disk,* since such a view waits for no store. A
 //!   member below level 2 would not know the message.
+//! - *A node that abandons missing stores does not report,* since it may not wait for that disk.
 //!
 //! The price is availability: keys wait until the crashed node is back. Two attempts that crash two
 //! nodes at once lose no stub either. As after the whole barrier, they can lose the last writes.
@@ -215,6 +216,16 @@ mod tests {
                 BarrierProgress::Resident
             ));
             assert!(reports(&shard.step(Input::Tick)) && !shard.engine.is_complete());
+        }
+    }
+
+    #[test]
+    fn a_node_that_abandons_stores_does_not_report() {
+        for abandons_stores in [false, true] {
+            let mut shard = Fixture::holder_of_stubs(1).0;
+            shard.engine = shard.engine.with_abandonment(abandons_stores);
+            shard.step(Input::Install(survivors(2)));
+            assert_eq!(reports(&checkpoint(&mut shard, 1)), !abandons_stores);
         }
     }
 

@@ -73,6 +73,8 @@ pub struct Engine {
     leave: LeaveState,
     /// The latest epoch such that no disk can restore a copy from before it.
     purged: Epoch,
+    /// Whether the node abandons missing stores after a timeout.
+    abandons_stores: bool,
 }
 
 /// An owned state or a record, as the driver sees it.
@@ -122,6 +124,7 @@ impl Engine {
             activations: Activations::default(),
             leave: LeaveState::default(),
             purged: Epoch(0),
+            abandons_stores: false,
         }
     }
 
@@ -131,6 +134,13 @@ impl Engine {
         let left = self.parked.take_share_of(bytes_max);
         self.pending_requests.set_bytes_max(left);
         self.pending_requests.reply_cache.set_quota(bytes_max);
+        self
+    }
+
+    /// Sets whether the node abandons missing stores after a timeout.
+    #[must_use]
+    pub(crate) fn with_abandonment(mut self, abandons_stores: bool) -> Self {
+        self.abandons_stores = abandons_stores;
         self
     }
 
@@ -178,7 +188,10 @@ impl Engine {
             self.cx.lost.restart(self.cx.layout.view());
             self.cx.barrier.send_done(&self.cx.layout, out);
             self.try_complete(out);
-        } else if self.slots.try_end_resident_repair(&self.cx) && !self.durable.has_failed_disks() {
+        } else if self.slots.try_end_resident_repair(&self.cx)
+            && !self.durable.has_failed_disks()
+            && !self.abandons_stores
+        {
             let cx = &mut self.cx;
             cx.barrier.resident.copied(&cx.layout, cx.planted, out);
         }
