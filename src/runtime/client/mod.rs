@@ -107,9 +107,14 @@ impl Shared {
         let fails_fast = !selection.backups;
         let is_futile = |conditions: &ClusterConditions| {
             let age_ms = clock::now_ms().abs_diff(conditions.installed_ms);
+            // The repair after a join or a leave often ends within the timeout.
+            let wait_ms = match conditions.last_loss.0 == conditions.epoch {
+                true => LISTING_WAIT_MS,
+                false => clock::ms_of(self.config.call_timeout),
+            };
             fails_fast
                 && conditions.is_repairing
-                && age_ms >= LISTING_WAIT_MS
+                && age_ms >= wait_ms
                 && (conditions.are_residents_repaired || self.offload_counts().records > 0)
         };
         let page = async {
