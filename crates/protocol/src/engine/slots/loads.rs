@@ -110,8 +110,6 @@ pub(super) struct Loads {
     ready_bytes: usize,
     /// The portion of both that no client waits for.
     background_bytes: usize,
-    /// The portion of that which is still being read.
-    background_reading_bytes: usize,
     /// For how many ticks reads have been under way, and none has completed.
     stalled_ticks: u64,
 }
@@ -214,7 +212,6 @@ impl Loads {
     pub(super) fn clear(&mut self) {
         (self.by_key, self.queues) = Default::default();
         (self.ready_bytes, self.background_bytes) = (0, 0);
-        self.background_reading_bytes = 0;
     }
 
     /// Records that the disk has answered.
@@ -235,9 +232,6 @@ impl Loads {
         let Some(load) = self.by_key.get_mut(key) else {
             return;
         };
-        if load.stage == LoadStage::Reading {
-            self.background_reading_bytes -= load.background_bytes;
-        }
         match &stage {
             LoadStage::Ready(data) => self.ready_bytes += data.len(),
             _ => self.background_bytes -= std::mem::take(&mut load.background_bytes),
@@ -492,9 +486,9 @@ impl Loader<'_> {
             let loads = &mut *self.loads;
             let for_clients = loads
                 .reading_bytes
-                .saturating_sub(loads.background_reading_bytes);
+                .saturating_sub(loads.in_flight.background_bytes());
             let for_background = fits(loads.background_bytes)
-                && loads.background_reading_bytes < BACKGROUND_READING_BYTES
+                && loads.in_flight.background_bytes() < BACKGROUND_READING_BYTES
                 && !loads.is_slow();
             let has_buffers = [fits(for_clients / 2), for_background];
             let mut queues = loads.queues.iter_mut().zip(has_buffers);
@@ -514,10 +508,9 @@ impl Loader<'_> {
                     if load.priority == ReadPriority::Background {
                         load.background_bytes = stub.len as usize;
                         loads.background_bytes += load.background_bytes;
-                        loads.background_reading_bytes += load.background_bytes;
                     }
                     loads.reading_bytes += stub.len as usize;
-                    loads.in_flight.begin(&key);
+                    loads.in_flight.begin(&key, load.background_bytes);
                     out.push(Effect::Load(Box::new((key, stub)), load.priority));
                 }
                 Some(None) => self.finish(&key, None, out),

@@ -23,24 +23,41 @@ use std::collections::BTreeMap;
 
 use crate::types::Key;
 
-/// How many reads of each key the driver has not answered. A read can outlast its load.
+/// The reads that the driver has not answered. A read can outlast its load.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct ReadsInFlight(BTreeMap<Key, usize>);
+pub(super) struct ReadsInFlight {
+    /// The share that each read has of `background_bytes`.
+    by_key: BTreeMap<Key, Vec<usize>>,
+    background_bytes: usize,
+}
 
 impl ReadsInFlight {
-    pub(super) fn begin(&mut self, key: &Key) {
-        *self.0.entry(key.clone()).or_default() += 1;
+    pub(super) fn begin(&mut self, key: &Key, background_bytes: usize) {
+        self.by_key
+            .entry(key.clone())
+            .or_default()
+            .push(background_bytes);
+        self.background_bytes += background_bytes;
     }
 
+    /// Of several reads, the latest counts as ended, since a client's read overtakes the others.
     pub(super) fn end(&mut self, key: &Key) {
-        match self.0.get_mut(key) {
-            Some(count) if *count > 1 => *count -= 1,
-            Some(_) | None => _ = self.0.remove(key),
+        let Some(reads) = self.by_key.get_mut(key) else {
+            return;
+        };
+        self.background_bytes -= reads.pop().unwrap_or(0);
+        if reads.is_empty() {
+            self.by_key.remove(key);
         }
     }
 
     pub(super) fn has(&self, key: &Key) -> bool {
-        self.0.contains_key(key)
+        self.by_key.contains_key(key)
+    }
+
+    /// The bytes of the reads that began in the background.
+    pub(super) fn background_bytes(&self) -> usize {
+        self.background_bytes
     }
 }
 
