@@ -30,11 +30,13 @@ const EXTENT_BYTES_MAX: u64 = 1 << 20;
 /// volume, they cost about as much as another operation.
 const GAP_BYTES_MAX: u64 = 128 << 10;
 
-/// The errors of a bad block, and of a file system that has found corruption.
+/// The errors of a bad block, of a missing device, and of a file system that has found corruption.
 const DAMAGE_ERRORS: &[Errno] = &[
     Errno::IO,
     Errno::BADMSG,
     Errno::ILSEQ,
+    Errno::NXIO,
+    Errno::NODEV,
     #[cfg(target_os = "linux")]
     Errno::NODATA,
     #[cfg(target_os = "linux")]

@@ -32,6 +32,6 @@ pub(super) fn failing(shared: &Shared) -> Option<String> {
         _ => for_io_error(source),
     };
     Some(format!(
-        "this node fails to load offloaded actors: {error}; that is no sign of damage, so it tries again, and calls wait unless another node can read their actor; {remedy}"
+        "this node fails to load offloaded actors: {error}; that is no sign of damage, so it tries again, and calls wait unless another node can read their actor; a repair waits too, and with it all joins; {remedy}"
     ))
 }
