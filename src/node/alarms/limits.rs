@@ -15,6 +15,9 @@ const NEAR: u64 = 80;
 /// The alarm threshold for the size of a state.
 const STATE_NEAR: usize = VALUE_BYTES_MAX / 4 * 3;
 
+/// From this percentage of the budget on, an alarm names the memory outside the process.
+const CHARGES_NAMED_FROM: u64 = 5;
+
 const ADVICE: &str = "add a node, give the nodes more memory (--memory-max), or delete actors";
 
 pub(super) fn memory_high(shared: &Shared) -> Option<String> {
@@ -35,7 +38,11 @@ pub(super) fn memory_full(shared: &Shared) -> Option<String> {
     }
     usage.is_full().then(|| {
         let budget = Mib(usage.budget);
-        format!("the {budget} of this node are full: writes that create or grow a state on it are refused, and reads and deletions go on; {ADVICE}")
+        let beside = match shared.memory().cgroup_charges() {
+            bytes if bytes < usage.watermark(CHARGES_NAMED_FROM) => String::new(),
+            bytes => format!(", with {} of child processes, tmpfs and sockets", Mib(bytes)),
+        };
+        format!("the {budget} of this node are full{beside}: writes that create or grow a state on it are refused, and reads and deletions go on; {ADVICE}")
     })
 }
 

@@ -252,6 +252,11 @@ impl NodeMemory {
         lock(&self.state).ledger.own()
     }
 
+    /// The memory of child processes, tmpfs and sockets that counts against the budget.
+    pub(crate) fn cgroup_charges(&self) -> u64 {
+        lock(&self.state).budget.cgroup_charges
+    }
+
     /// How many writes this node has refused for lack of headroom.
     pub(crate) fn refused(&self) -> u64 {
         self.refused.load(Relaxed)
