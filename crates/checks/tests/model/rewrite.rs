@@ -151,8 +151,9 @@ impl State {
 
     fn clean(&mut self) {
         let files = Vec::from_iter(self.rewrite.iter().flat_map(Rewrite::files).copied());
-        let records = self.shard.choose_to_clean(&files, usize::MAX);
-        self.write_value_file(records);
+        let stubs = self.shard.choose_to_clean(&files, usize::MAX);
+        let records = stubs.into_iter().map(|(key, stub)| (key, stub.to_blob()));
+        self.write_value_file(records.collect());
     }
 
     fn begin_rewrite(&mut self) {

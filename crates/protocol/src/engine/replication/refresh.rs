@@ -91,7 +91,7 @@ mod tests {
 
     use super::*;
     use crate::engine::tests::*;
-    use crate::engine::{Input, Msg};
+    use crate::engine::{Headroom, Input, Msg};
     use crate::outage::Outage;
     use crate::stub::{self, Stub};
 
@@ -164,7 +164,10 @@ mod tests {
     #[test]
     fn a_larger_record_needs_headroom() {
         let shard = &mut holder("b@h");
-        shard.report_refusing(&["b@h"]);
+        shard.step(Input::Headroom(Box::new(Headroom {
+            for_updates: Some(0),
+            ..Headroom::default()
+        })));
         assert!(!accepts(shard, |record| record.data = stub::tests::large(b'a')));
         assert!(accepts(shard, |_| {}));
     }
