@@ -1,6 +1,7 @@
 //! Tests the bounds of loads, and how offloading meets checkpoints and restores. The model of a
 //! shard and the simulation check its safety.
 
+use super::file_order::FileOrder;
 use crate::blob::Blob;
 use crate::defect::{Defect, breaks};
 use crate::engine::tests::{Fixture, id, is_refusal, ranked, request, sent_to, view};
@@ -287,9 +288,44 @@ fn fetch(key: &Key) -> Msg {
     })
 }
 
+/// A shard with ample buffers, and 40 stubs of 50 KB each.
+fn with_long_stubs() -> Fixture {
+    let mut shard = with_stubs(40, buffers(usize::MAX, 0));
+    let lengthen = |(key, mut stub): (Key, Stub)| {
+        let data = stub.to_blob();
+        stub.len = 50_000;
+        let stub = Some(stub);
+        Offloaded { key, data, stub }
+    };
+    let stubs = shard.engine.choose_to_clean(&[1], usize::MAX);
+    shard.step(Input::Offloaded(stubs.into_iter().map(lengthen).collect()));
+    shard
+}
+
+#[test]
+fn a_pass_lists_all_stubs_in_file_order_with_bounded_batches() {
+    let mut records = RecoveredRecords::default();
+    let mut stub = Stub::new(&large(b'a'), 1, 0).expect("it is whole");
+    let places = Vec::from_iter((0..2_500).map(|number| (number / 100, u64::from(number % 100))));
+    for place in &places {
+        (stub.file, stub.offset) = *place;
+        let key = Key::new(ActorKind(1), format!("{place:?}"));
+        records.put(&key, Epoch(1), 1, &stub.to_blob());
+    }
+    let inventory = records.into_inventory();
+    let mut pass = FileOrder::default();
+    let mut listed = Vec::new();
+    while !pass.has_ended() {
+        let stubs = pass.next_stubs(&inventory, 1_500, usize::MAX, |_, _| true);
+        assert!(stubs.len() <= 1_024);
+        listed.extend(stubs.iter().map(|(_, stub)| (stub.file, stub.offset)));
+    }
+    assert_eq!(listed, places);
+}
+
 #[test]
 fn the_scrub_reads_each_stub_once_in_file_order_and_many_at_a_time() {
-    let mut shard = with_stubs(2_500, buffers(usize::MAX, 0));
+    let mut shard = with_long_stubs();
     let mut offsets = Vec::new();
     let mut batches = 0;
     for _ in 0..50 {
@@ -300,36 +336,34 @@ fn the_scrub_reads_each_stub_once_in_file_order_and_many_at_a_time() {
             shard.step(loaded(load, Some(large(b'a'))));
         }
     }
-    assert_eq!(offsets.len(), 2_500);
+    assert_eq!(offsets.len(), 40);
     assert!(offsets.is_sorted_by(|earlier, later| earlier < later));
     assert!(batches < 10, "{batches}");
 }
 
 #[test]
-fn cleaning_chooses_all_stubs_in_file_order_with_bounded_batches() {
-    let mut shard = with_stubs(2_500, Headroom::default());
+fn cleaning_chooses_all_stubs_in_file_order() {
+    let mut shard = with_stubs(20, Headroom::default());
     assert_eq!(shard.engine.choose_to_clean(&[2], usize::MAX), []);
-    let batches = [(); 3].map(|()| shard.engine.choose_to_clean(&[1], usize::MAX));
-    assert_eq!(batches.each_ref().map(Vec::len), [1_024, 1_024, 452]);
-    assert!(
-        batches
-            .concat()
-            .is_sorted_by(|earlier, later| earlier.1.offset < later.1.offset)
-    );
+    let chosen = shard.engine.choose_to_clean(&[1], usize::MAX);
+    assert_eq!(chosen.len(), 20);
+    assert!(chosen.is_sorted_by_key(|(_, stub)| stub.offset));
     // No stub has moved, so the next pass chooses them again.
-    assert_eq!(shard.engine.choose_to_clean(&[1], 1), batches[0][..1]);
+    assert_eq!(shard.engine.choose_to_clean(&[1], 1), chosen[..1]);
 }
 
 #[test]
 fn a_large_budget_does_not_lengthen_the_queue_of_background_reads() {
-    let mut shard = with_stubs(2_500, buffers(usize::MAX, 0));
+    let mut shard = with_long_stubs();
     let mut reading = Vec::new();
-    for _ in 0..50 {
+    let mut most = 0;
+    for _ in 0..18 {
         reading.extend(loads(shard.step(Input::Tick)));
+        most = most.max(reading.len());
         let ended = loaded(reading.remove(0), Some(large(b'a')));
         reading.extend(loads(shard.step(ended)));
     }
-    assert!((900..=1_024).contains(&reading.len()), "{}", reading.len());
+    assert_eq!(most, 21, "that is 1 MiB");
 }
 
 #[test]
