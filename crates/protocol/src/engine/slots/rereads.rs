@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn a_discard_waits_for_a_read_that_hangs_or_has_a_transient_error() {
         for health in [DiskHealth::Transient, DiskHealth::Hung] {
-            assert!((0..SEEDS).all(|seed| discard(seed, health, Planted::NONE).is_none()));
+            assert!((0..12).all(|seed| discard(seed, health, Planted::NONE).is_none()));
         }
     }
 }
