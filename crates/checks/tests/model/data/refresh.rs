@@ -223,6 +223,9 @@ const LOST: Cfg = Cfg {
     ..CALLED_AGAIN
 };
 
+/// The same with a write that follows the refresh.
+const OVERTAKEN: Cfg = Cfg { ops: 3, ..LOST };
+
 #[test]
 fn a_refreshed_record_is_passed_on_at_a_join() {
     check(after_passivation(joined()), Medium);
@@ -230,7 +233,7 @@ fn a_refreshed_record_is_passed_on_at_a_join() {
 
 #[test]
 fn a_refresh_races_with_a_passivation_and_a_loss() {
-    check(after_passivation(LOST), Medium);
+    check(after_passivation(OVERTAKEN), Medium);
 }
 
 #[test]
@@ -296,6 +299,6 @@ mod defects {
 
     #[test]
     fn a_refresh_that_replaces_a_later_version_loses_a_write() {
-        violates(Defect::LateRefresh, Cfg { evicts: 0, ..LOST });
+        violates(Defect::LateRefresh, OVERTAKEN);
     }
 }
