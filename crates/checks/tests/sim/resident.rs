@@ -63,12 +63,17 @@ fn simulate(run: &mut Run) -> Result<(), String> {
         }
     }
     hang_reads(&mut run.cluster, false);
-    if !returns_early {
-        run.idle(30_000, is_whole)?;
-        run.read_all()?;
-        run.cluster.boot(0);
+    if returns_early {
+        return run.heal();
     }
-    run.heal()
+    // If the hung disk has kept the last view from becoming the base, no other store can stand in
+    // for it. An operator must forget its node, and that excuses no loss either.
+    if !run.idle(30_000, is_whole)? {
+        run.cluster.forget_the_awaited();
+        run.idle(30_000, is_whole)?;
+        run.cluster.is_harmed = false;
+    }
+    run.read_all()
 }
 
 /// The place of a member that may make an attempt before the repair has ended. All members must
