@@ -39,7 +39,7 @@ pub(super) struct Platform {
     pub(super) give_up_after: Option<Duration>,
     /// For tests: how long the node waits for a missing store if the others have all the data.
     pub(super) store_timeout: Option<Duration>,
-    /// For tests: how long tombstones and stored replies stay at least.
+    /// For tests: how long tombstones stay, and how long an erasure waits for retries.
     pub(super) grace_period: Option<Duration>,
     /// If no size is set, the limit of the container or the machine applies.
     pub(super) budget: Budget,

@@ -22,7 +22,8 @@ pub(super) fn write_atomically(dir: &Path, name: &str, text: &str) -> Result<(),
     write().map_err(at("write", &path))
 }
 
-/// Whether a file or a directory exists. Unlike `Path::exists`, this takes no error for absence.
+/// Whether a file or a directory exists. Unlike `Path::exists`, this returns a failed lookup as
+/// an error.
 pub(super) fn exists(path: &Path) -> Result<bool, Error> {
     match path.try_exists() {
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(false),

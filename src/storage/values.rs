@@ -81,7 +81,7 @@ impl ValueFiles {
             .extend(closed.map(|(_, number, len)| (number, len)));
     }
 
-    /// Closes and returns the files that have more than their `current_bytes` of snapshots.
+    /// Closes the open file. Returns the files that have other bytes than their `current_bytes`.
     pub(crate) fn with_obsolete_bytes(
         &mut self,
         current_bytes: &BTreeMap<u32, u64>,

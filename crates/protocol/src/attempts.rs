@@ -98,7 +98,7 @@ pub struct Candidate {
     pub id: MessageId,
     /// Whether it may have been on a lost node.
     pub(super) is_suspected: bool,
-    /// Whether the node that has sent it has waited for the resident barrier.
+    /// Whether the node that has sent it has waited for the resident or the whole barrier.
     pub(super) has_waited: bool,
     /// The Unix time at which it could first reach a handler.
     pub(super) since_ms: u64,

@@ -26,9 +26,9 @@ pub struct ClusterConditions {
     /// The last view that has lost a member or was restored from the stores, and when this node
     /// installed it. Its first view counts too, since it knows nothing of the earlier ones.
     pub last_loss: (Epoch, u64),
-    /// When this node installed the last such view before that one.
+    /// The time that `last_loss` had before its latest change.
     pub earlier_loss_ms: u64,
-    /// Whether the previous process of each member of the last one had stopped gracefully.
+    /// Whether the previous process of each member of the `last_loss` view had stopped gracefully.
     pub was_graceful: bool,
     /// This node. None before its first view.
     pub me: Option<NodeId>,

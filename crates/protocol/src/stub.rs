@@ -90,7 +90,8 @@ impl Stub {
         codec::read(data.strip_prefix(&[STUB])?).ok()
     }
 
-    /// Whether the bytes in the file are the snapshot: readable, and with its dedup window.
+    /// Whether the file has the current snapshot: the stub is not damaged, and has no newer dedup
+    /// window.
     pub fn is_exact(&self) -> bool {
         !self.is_damaged && self.window.is_none()
     }

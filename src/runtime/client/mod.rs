@@ -103,7 +103,7 @@ impl Shared {
         let turn = timeout(self.config.call_timeout, self.queries.scan_turn()).await;
         let _turn = turn.map_err(|_| CallError::Overloaded)?;
         let shard = self.shard_that_serves(shard)?;
-        // An export or an import would rather wait.
+        // A scan that reads the states, such as an export, waits for the repair instead.
         let fails_fast = !selection.backups;
         let is_futile = |conditions: &ClusterConditions| {
             let age_ms = clock::now_ms().abs_diff(conditions.installed_ms);

@@ -79,7 +79,8 @@ pub(crate) enum WriterCommand {
     /// The incarnation has ended, and its memory is gone. No final checkpoint is due until the next
     /// one is a member.
     Detach,
-    /// Rewrites the log, and each value file that has more than these bytes of current snapshots.
+    /// Rewrites the log, and each value file with obsolete bytes. The map has the bytes of the
+    /// current snapshots in each file.
     Rewrite(BTreeMap<u32, u64>, watch::Sender<RewriteProgress>),
     /// The incarnation and the manifest for the final checkpoint. A slow disk may have received no
     /// checkpoint in the last view, or even in this incarnation.

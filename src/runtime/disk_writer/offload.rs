@@ -135,7 +135,8 @@ impl WriterThread {
         !files.is_empty() && files.is_subset(&self.value_gc.unused().collect())
     }
 
-    /// A rewrite leaves offloading half of its space.
+    /// The value files that the rewrites clean next. Their copies take about half of the space that
+    /// is free for offloading.
     fn files_to_rewrite(&mut self) -> BTreeSet<u32> {
         if self.rewrites.is_empty() {
             return BTreeSet::new();

@@ -10,13 +10,13 @@ use crate::vitals::{CallCounts, LoadCounts};
 /// Background reads slow down after a client's load has taken so long.
 const DELAYED: Duration = Duration::from_millis(20);
 
-/// For so long such a delay counts, and so does a transient error.
+/// How long a delayed load slows the background, and a transient error keeps its alarm raised.
 const REMEMBERED: Duration = Duration::from_secs(10);
 
 /// The alarm threshold for a client's load.
 pub(crate) const SLOW_LOAD: Duration = Duration::from_millis(500);
 
-/// For so long a slow load counts. A single one is forgotten before its alarm is raised.
+/// How long a slow load counts. The alarm's delay is longer, so one past load does not raise it.
 const SLOW_REMEMBERED: Duration = Duration::from_secs(2);
 
 /// The statistics of one node.

@@ -201,7 +201,7 @@ impl ValueReader {
         Some(())
     }
 
-    /// Reads an extent, and then leaves the disk to clients if they need it.
+    /// Reads an extent. Pauses before it returns if the disk has recently delayed a client.
     fn read_paced(&self, stubs: &[&Stub]) -> Vec<LoadOutcome> {
         let began = Instant::now();
         if let Err(error) = faults::before_read(self.disk()) {

@@ -13,7 +13,7 @@ pub(crate) enum RewriteProgress {
     /// So many value files are not deleted yet.
     ValueFiles(usize),
     Log,
-    /// The current store is done.
+    /// The current store is done, but a previous store is not deleted yet.
     PreviousStores,
     Done,
 }

@@ -38,7 +38,7 @@ impl DiskState {
         self.abandons_stores.load(Relaxed)
     }
 
-    /// Sets that, before the shards start.
+    /// Must be called before the shards start, since they read the value only then.
     pub(crate) fn set_abandons_stores(&self, abandons_stores: bool) {
         self.abandons_stores.store(abandons_stores, Relaxed);
     }

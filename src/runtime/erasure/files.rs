@@ -121,7 +121,7 @@ fn obstacle(shared: &Shared, writer: &DiskWriter) -> Option<&'static str> {
     }
 }
 
-/// Crash files may be left from a start at which they were enabled.
+/// Lists the crash files even if they are disabled, since an earlier run may have left some.
 fn crash_files(shared: &Shared) -> Result<Vec<PathBuf>, String> {
     let Some(dir) = shared.config.data.as_deref().map(crash_file::dir_in) else {
         return Ok(Vec::new());

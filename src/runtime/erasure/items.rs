@@ -25,7 +25,7 @@ pub(super) struct ItemSearch<T> {
     pub(super) items: fn((Epoch, u64), &[u8]) -> Vec<T>,
 }
 
-/// The home of a key always has its latest version.
+/// Sends, results and high-water marks. Only the home searches, since it has the latest version.
 pub(super) const SENDS: ItemSearch<u64> = ItemSearch {
     name: "sends, results and high-water marks (see 'sends')",
     selects: |engine, slot| stub::needs_wake_ups(slot.data) && engine.is_home(&slot.key),
@@ -38,23 +38,25 @@ pub(super) const SENDS_OF_PAGES: ItemSearch<u64> = ItemSearch {
     ..SENDS
 };
 
-/// A copy that is on its way could outdate a holder after its refresh.
+/// Records whose copies are in flight. A late copy could give a holder an outdated record after
+/// the refresh.
 pub(super) const PASSIVATIONS: ItemSearch<u64> = ItemSearch {
     name: "passivations",
     selects: |_, slot| slot.is_under_replicated,
     items: |version, _| vec![hash_of(version)],
 };
 
-/// The old replies of a tombstone are evicted before, so only its key is left. In a later
-/// generation, a new request has brought that key. The actor of version 0 has never existed.
+/// Tombstones, identified by their generation. An earlier step has evicted their replies, so only
+/// the key is left to erase. A later generation comes from a new request, and is not awaited.
+/// Version 0 is skipped, since that actor has never existed.
 pub(super) const TOMBSTONES: ItemSearch<u64> = ItemSearch {
     name: "tombstones (they stay for five to ten minutes, and while they are watched)",
     selects: |_, slot| snapshot::is_stateless(slot.data) && slot.ver > 0,
     items: |(gen_, _), _| vec![gen_.0],
 };
 
-/// The generation of a sole member never changes. There a new request shows in the version, to
-/// which a passivation adds only one.
+/// Tombstones on a sole member, where generations never change. The version identifies them. The
+/// next version counts as the same tombstone, since a passivation adds one.
 pub(super) const TOMBSTONES_OF_SOLE_MEMBER: ItemSearch<u64> = ItemSearch {
     items: |(_, ver), _| vec![ver, ver + 1],
     ..TOMBSTONES
@@ -154,7 +156,8 @@ pub(super) async fn await_end(
     }
 }
 
-/// The ids of the sends and the high-water marks in a snapshot. A send may get another number.
+/// The ids of the sends and the high-water marks in a snapshot. The id of a send omits its
+/// number, since a send can be renumbered.
 fn sends_and_marks(snapshot: &[u8]) -> Vec<u64> {
     let decoded = Snapshot::decode(snapshot).unwrap_or_default();
     let state = decoded.send_state.unwrap_or_default();

@@ -6,14 +6,15 @@
 //! ```text
 //!   the asked node ── one step at a time ──▶ all members, at once
 //!
-//!   rewrite ─▶ sends ─▶ replies ─▶ outdated records ─▶ tombstones ─▶ rewrite ─▶ old files
+//!   rewrite ─▶ sends ─▶ replies ─▶ passivations ─▶ outdated records ─▶ tombstones
+//!           ─▶ rewrite ─▶ old files
 //! ```
 //! - *Each step ends what an earlier one leaves.* A delivery leaves a reply, an eviction outdates a
 //!   record, and each of them leaves obsolete bytes.
 //! - *No record escapes,* since the members stay the same, and so does the home of each key. If
 //!   they change, the erasure fails. It has no state on a disk, and can always be repeated.
 //! - *It ends under load.* A step waits only for what it has found at its first look.
-//! - *The first rewrite is not needed for that.* It removes the states before the long waits.
+//! - *Only the last rewrite is needed.* The first one removes old states before the long waits.
 //!
 //! This file runs an erasure on the asked node.
 //!

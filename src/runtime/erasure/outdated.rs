@@ -64,7 +64,7 @@ pub(super) async fn refresh_holders(
 
 /// A record of which another node may have an older version.
 enum OutdatedCopy {
-    /// Repair is sending the record.
+    /// A repair or a passivation is sending the record.
     UnderReplicated(Key),
     /// This holder needs the record.
     On(NodeName, RefreshedRecord),

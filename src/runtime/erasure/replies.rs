@@ -24,7 +24,8 @@ const REPLIES: ItemSearch<RequestId> = ItemSearch {
     name: "stored replies",
     selects: |engine, slot| engine.is_home(&slot.key),
     items: |_, snapshot| {
-        // The reply to an eviction is empty, or each erasure would leave work for the next.
+        // Skip `()`, which has no data. An eviction itself replies with it, so each erasure would
+        // otherwise leave work for the next.
         let replies = snapshot::replies(snapshot).filter(|(_, reply)| !call::is_unit(reply));
         replies.map(|(id, _)| id).collect()
     },

@@ -38,7 +38,8 @@ pub(super) enum ErasureStatus {
 }
 
 impl ErasureState {
-    /// How long tombstones and stored replies stay at least, since clients may retry.
+    /// The minimum lifetime of every tombstone, and how long an erasure waits before it evicts a
+    /// stored reply. Clients may retry for that long.
     pub(crate) fn grace_period(&self) -> Duration {
         let of_test = self.settings().grace_period;
         of_test.unwrap_or(Duration::from_millis(REMEMBERED_MS))

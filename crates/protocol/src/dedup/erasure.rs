@@ -9,7 +9,7 @@
 //! - *No client id expires early.* The next clock reading may drop all old ids, if the previous one
 //!   is older than their time to live. But each entry is at least as old as that previous reading.
 //! - *The keepers lose the replies too.* The request makes a version even if it finds no reply,
-//!   since a read may have evicted that without a version (`shard/backup.rs`).
+//!   since a read may have evicted the reply without a version (`shard/backup.rs`).
 
 use super::DedupWindow;
 use super::entry::DedupEntry;

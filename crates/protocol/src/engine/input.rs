@@ -147,8 +147,8 @@ pub enum Input {
     },
     /// This view was decided.
     Install(View),
-    /// All shards of this node have completed the resident barrier of this epoch, so a crash costs
-    /// no state. This comes again when they have completed the whole barrier.
+    /// All shards of this node have completed the resident or the whole barrier of this epoch, so a
+    /// crash costs no state. An epoch can have this input once for each.
     Synced(Epoch),
     /// There is capacity for more of the repair copies that a new view needs: see
     /// [`is_repairing`](super::Engine::is_repairing).

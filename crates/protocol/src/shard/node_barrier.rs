@@ -12,7 +12,8 @@ pub struct NodeBarrier {
 }
 
 impl NodeBarrier {
-    /// Records the progress of a shard. Returns the stages that all shards have reached with it.
+    /// Records the progress of a shard. Returns the stages that this shard was the last to reach.
+    /// `Complete` implies the other two, but is never returned together with `Resident`.
     pub fn record(&mut self, shard: usize, progress: BarrierProgress) -> Vec<BarrierProgress> {
         let mut reached = Vec::new();
         for (stage, shards) in [

@@ -116,9 +116,9 @@ struct Offloader {
     /// The most bytes that one write offloads, and the most that it cleans.
     write_max: usize,
     is_writing: bool,
-    /// Whether a reader thread has stubs that are cleaned.
+    /// Whether a reader thread is reading snapshots for this shard's cleaning.
     is_reading: bool,
-    /// Its result, until the writer thread is free.
+    /// The snapshots that were read for the cleaning, and wait for the writer thread.
     to_move: Vec<ValueWrite>,
 }
 

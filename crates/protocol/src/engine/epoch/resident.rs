@@ -18,11 +18,11 @@
 //!   vanished members still depend on the whole barrier. So if the crash takes the last copy in
 //!   memory, the backups no longer cover the vanished members. The next view opens an outage or
 //!   waits for the stores. The store is then merged, and not replaced like that of a newcomer.
-//! - *Nobody reports where that count could mislead.* After a recovery from the stores, a version
+//! - *No shard reports if too few count as vanished.* After a recovery from the stores, a version
 //!   may be on one disk although no member is missing. So from a recovery, a loss or a new cluster
 //!   config on, a shard sends only `Done`, until a barrier is complete. A second poison message
 //!   therefore waits for the whole repair.
-//! - *Nobody reports beside a member without a disk,* since such a view waits for no store. A
+//! - *No shard reports if a member has no disk,* since such a view waits for no store. A
 //!   member below level 2 would not know the message.
 //! - *A node that abandons missing stores does not report,* since it may not wait for that disk.
 //!

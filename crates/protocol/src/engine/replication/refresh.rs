@@ -1,5 +1,5 @@
 //! Replaces an *outdated record* for an erasure. If an owner is not among the first `backups + 1`
-//! members, the last of those may be no keeper. Its record then stays as it is while the actor is
+//! members, the last of those may not be a keeper. Its record then stays as is while the actor is
 //! active. In a *refresh* the owner's driver sends it a later version, outside the frames.
 //!
 //! Rule: **Refresh** (erasure).

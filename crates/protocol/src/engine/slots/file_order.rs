@@ -3,7 +3,7 @@
 //!
 //! An index by place would cost memory for every stub. So a *pass* walks the table several times,
 //! and each walk selects the next batch of places while the previous batch is handed out. A pass
-//! lists once each stub that is wanted and keeps its place from its start to its end.
+//! lists a stub exactly once if the stub stays wanted, and does not move, during the whole pass.
 
 use std::collections::BTreeSet;
 
@@ -27,8 +27,9 @@ pub(super) struct FileOrder {
     /// The places that are handed out next.
     batch: BTreeSet<StubPlace>,
     is_last_batch: bool,
-    /// The end of that batch, and the first places after it that the walk has found.
+    /// The last place of `batch`.
     after: Option<StubPlace>,
+    /// The next batch: the lowest places beyond `after` that the walk has found so far.
     found: BTreeSet<StubPlace>,
     /// The size of the walk's batch, its next bucket, and the table's `rehashes` at its start.
     found_max: usize,

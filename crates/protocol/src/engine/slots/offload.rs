@@ -23,7 +23,8 @@
 //!   that was loaded. When that file is cleaned, the log gets the snapshot, in case of damage.
 //!
 //! [`Offloads`] owns the cursors of the choice, of the cleaning and of the *scrub*, which slowly
-//! reads all stubs to find damage before a failover needs the copy. Both go in file order.
+//! reads all stubs to find damage before a failover needs the copy. The cleaning and the scrub go
+//! in file order.
 
 use std::collections::BTreeSet;
 

@@ -10,8 +10,8 @@
 //! A load keeps its failure for a second, and a read or a denial can be under way for longer. So a
 //! key may still count as lost after its value file is back.
 //!
-//! - *Each failure that counts is of a read that began after the command.* Nobody knows the id
-//!   before. A load gets it only when it restarts, and it restarts only while no read of its key is
+//! - *Each failure that counts is of a read that began after the command.* The command creates the
+//!   id. A load gets the id only when it restarts, and it restarts only while no read of its key is
 //!   in flight. The home then accepts only denials with that id.
 //! - *Only a failure is a denial.* A read that hangs or is deferred has no result, so the request
 //!   waits. After a success the actor starts with its state, and refuses the request.

@@ -55,7 +55,8 @@ impl StubRepair {
         self.has_offered_all
     }
 
-    /// Counts a tick at which so many records in memory were sent, and still lack copies.
+    /// Releases the stubs if the repair in memory has stalled. `residents` is the number of records
+    /// in memory that were sent, and still lack copies.
     pub(super) fn tick(&mut self, tick: u64, residents: usize) {
         match self.fewest {
             _ if !self.is_held() => {}
