@@ -13,6 +13,10 @@ use crate::call::Version;
 use crate::encoding;
 use crate::protocol::blob::Blob;
 
+/// The directories in a data directory for the files of panics, and of poison messages.
+pub(crate) const CRASHES: &str = "crashes";
+pub(crate) const QUARANTINE: &str = "quarantine";
+
 /// The most crash files in a directory. Files that a wrong clock has dated in the future are
 /// deleted first, and then the oldest.
 const FILES_MAX: usize = 100;
@@ -85,11 +89,6 @@ impl CrashFile {
         let bytes = fs::read(path).map_err(|error| named(error.to_string()))?;
         encoding::read(&bytes).map_err(|reason| named(format!("this is no crash file: {reason}")))
     }
-}
-
-/// The directory of the crash files in a data directory.
-pub(crate) fn dir_in(data: &Path) -> PathBuf {
-    data.join("crashes")
 }
 
 /// The crash files in `dir`, in the order of their names.

@@ -75,7 +75,7 @@ impl Shared {
         let (lifecycle, lease) = (Lifecycle::default(), Arc::new(SharedLease::new()));
         let data = config.data.as_ref().filter(|_| config.crash_files);
         let this_node = Arc::new(ThisNode {
-            crashes: data.map(|data| crash_file::dir_in(data)),
+            crashes: data.map(|data| data.join(crash_file::CRASHES)),
             release: config.release.clone(),
             leave: lifecycle.leave.clone(),
             ..ThisNode::new(me.name.clone(), transport)

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use tokio::task::spawn_blocking;
 
 use crate::call::{self, CallFailure, Operation, REASON_MAX};
-use crate::crash_file::CrashFile;
+use crate::crash_file::{CrashFile, QUARANTINE};
 use crate::error::Crash;
 use crate::log::{one_line, warn};
 use crate::protocol::blob::Blob;
@@ -109,7 +109,7 @@ impl ActiveActor {
         let dir = this_node
             .crashes
             .as_ref()
-            .map(|it| it.with_file_name("quarantine"));
+            .map(|it| it.with_file_name(QUARANTINE));
         let hosting = Arc::clone(&self.hosting);
         let attempts = Arc::clone(&this_node.attempts);
         let save = async move {

@@ -61,7 +61,7 @@ pub(super) async fn rewrite(shared: &Shared, waiter: &mut StepWaiter<'_>) -> Res
 /// Lists the crash files, and the stores that were set aside.
 pub(super) async fn list_old(shared: &Arc<Shared>) -> Answer {
     blocking(shared, |shared| {
-        let paths = [crash_files(shared)?, old_stores(shared)?].concat();
+        let paths = [crash_files(shared)?, stores_set_aside(shared)?].concat();
         let line =
             |path: &PathBuf| format!("kept {}: 'erase --delete-old' deletes it", path.display());
         Ok(paths.iter().map(line).collect())
@@ -85,7 +85,7 @@ pub(super) async fn delete_old(
             delete_durably(path).map_err(|error| format!("{error}; fix that"))?;
         }
         if let Some(writer) = shared.disk.writer() {
-            for store in old_stores(shared)? {
+            for store in stores_set_aside(shared)? {
                 check_no_loss(shared)?;
                 let deleted = delete_store(writer.store_dir(), &store);
                 deleted.map_err(|error| format!("{error}; delete it by hand"))?;
@@ -123,14 +123,17 @@ fn obstacle(shared: &Shared, writer: &DiskWriter) -> Option<&'static str> {
 
 /// Lists the crash files even if they are disabled, since an earlier run may have left some.
 fn crash_files(shared: &Shared) -> Result<Vec<PathBuf>, String> {
-    let Some(dir) = shared.config.data.as_deref().map(crash_file::dir_in) else {
-        return Ok(Vec::new());
-    };
-    let failed = |error| format!("cannot read {}: {error}; fix that", dir.display());
-    crash_file::list(&dir).map_err(failed)
+    let mut files = Vec::new();
+    if let Some(data) = &shared.config.data {
+        for dir in [crash_file::CRASHES, crash_file::QUARANTINE].map(|name| data.join(name)) {
+            let failed = |error| format!("cannot read {}: {error}; fix that", dir.display());
+            files.extend(crash_file::list(&dir).map_err(failed)?);
+        }
+    }
+    Ok(files)
 }
 
-fn old_stores(shared: &Shared) -> Result<Vec<PathBuf>, String> {
+fn stores_set_aside(shared: &Shared) -> Result<Vec<PathBuf>, String> {
     let Some(writer) = shared.disk.writer() else {
         return Ok(Vec::new());
     };

@@ -166,6 +166,9 @@ async fn crash_files_and_old_stores_are_deleted_on_request_but_not_during_a_poss
     let crashes = data.join("crashes");
     until_stored(&crashes, &["crash"]).await;
     let crash_file = files_in(&crashes).pop().ok_or("no crash file")?;
+    let of_poison = data.join("quarantine/1-counter.crash");
+    std::fs::create_dir(data.join("quarantine"))?;
+    std::fs::copy(&crash_file, &of_poison)?;
 
     assert_fails(erase(&node, "--delete-old").await, "possible loss");
     node.accept_loss().await?;
@@ -177,7 +180,7 @@ async fn crash_files_and_old_stores_are_deleted_on_request_but_not_during_a_poss
     for (options, verb) in [("", "kept"), ("--delete-old", "deleted")] {
         until_stored(&data, &["set aside", "crash"]).await;
         let result = erase(&node, options).await?;
-        for path in [&old_store, &crash_file] {
+        for path in [&old_store, &crash_file, &of_poison] {
             assert!(
                 result.contains(&format!("{verb} {}", path.display())),
                 "{result}"
