@@ -115,8 +115,6 @@ pub(crate) struct DiskWriter {
     readers: ReaderPool,
     /// The store directory, `NAME.disk`.
     disk: PathBuf,
-    /// The current store in that directory.
-    records: PathBuf,
     bytes_max: u64,
 }
 
@@ -170,8 +168,7 @@ impl DiskWriter {
         });
         let (refused_marker, disk) = (store.refused_marker(), store.store_dir().dir().to_owned());
         let bytes_max = store.limit().0;
-        let records = store.dir().to_owned();
-        let reader = Arc::new(ValueReader::new(node.clone(), records.clone()));
+        let reader = Arc::new(ValueReader::new(node.clone(), store.dir().to_owned()));
         let thread = WriterThread {
             node,
             reader: Arc::clone(&reader),
@@ -206,7 +203,6 @@ impl DiskWriter {
             reader,
             readers: ReaderPool::default(),
             disk,
-            records,
             bytes_max,
         })
     }
@@ -260,8 +256,8 @@ impl DiskWriter {
         &self.disk
     }
 
-    pub(crate) fn records_dir(&self) -> &Path {
-        &self.records
+    pub(crate) fn reader(&self) -> Arc<ValueReader> {
+        Arc::clone(&self.reader)
     }
 
     /// The size of the store in bytes.

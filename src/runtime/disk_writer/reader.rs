@@ -128,6 +128,14 @@ impl ValueReader {
         }
     }
 
+    /// Reads a snapshot on this thread. Damage is marked, so the file is cleaned and repaired.
+    pub(crate) fn read_in_background(&self, stub: &Stub) -> Option<Blob> {
+        match self.read_paced(&[stub]).pop()? {
+            LoadOutcome::Intact(snapshot) => Some(snapshot),
+            LoadOutcome::Damaged | LoadOutcome::TransientError => None,
+        }
+    }
+
     /// Starts the threads of a queue. Each repeats `serve` until that finds the queue closed.
     fn spawn<Job: Send + 'static>(
         self: &Arc<Self>,

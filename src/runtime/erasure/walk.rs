@@ -12,7 +12,6 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Engine, SLOT_BYTES, SlotInfo};
 use crate::protocol::stub::Stub;
 use crate::protocol::types::Key;
-use crate::storage::read_value;
 
 use super::waiter::STOPPING;
 use crate::runtime::inbox::messages::ToShard;
@@ -92,10 +91,10 @@ pub(super) async fn query<T: Send + 'static>(
 pub(super) async fn load(shared: &Shared, stub: &[u8]) -> Result<Blob, String> {
     let place = Stub::read(stub).zip(shared.disk.writer());
     let (stub, writer) = place.ok_or("it is damaged (see 'unreadable')")?;
-    let dir = writer.records_dir().to_owned();
+    let reader = writer.reader();
     let began = Instant::now();
-    let read = spawn_blocking(move || read_value(&dir, &stub)).await;
+    let read = spawn_blocking(move || reader.read_in_background(&stub)).await;
     sleep(began.elapsed()).await;
-    read.map_err(|_| STOPPING)?
-        .map_err(|error| error.to_string())
+    let snapshot = read.map_err(|_| STOPPING)?;
+    Ok(snapshot.ok_or("its read fails (see 'alarms' and 'unreadable')")?)
 }
