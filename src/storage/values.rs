@@ -82,7 +82,7 @@ impl ValueFiles {
     }
 
     /// Closes the open file. Returns the files that have other bytes than their `current_bytes`.
-    pub(crate) fn with_obsolete_bytes(
+    pub(crate) fn close_and_find_obsolete(
         &mut self,
         current_bytes: &BTreeMap<u32, u64>,
     ) -> BTreeSet<u32> {

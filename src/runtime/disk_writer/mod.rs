@@ -362,7 +362,7 @@ impl WriterThread {
                     continue;
                 }
                 WriterCommand::Rewrite(current_bytes, progress) => {
-                    let files = self.store.values().with_obsolete_bytes(&current_bytes);
+                    let files = self.store.values().close_and_find_obsolete(&current_bytes);
                     self.rewrites.begin(files, progress);
                     continue;
                 }

@@ -94,17 +94,16 @@ impl WriterThread {
             self.truncated = self.store.truncated_values(used.into_iter());
         }
         damaged.extend(&self.truncated);
-        // The files of an erasure are cleaned like damaged ones, however full they are.
-        damaged.extend(self.files_to_rewrite());
+        let must_clean = &damaged | &self.files_to_rewrite();
         let (capacity, values) = (self.capacity(), self.store.values());
         values.close_if(|number| damaged.contains(&number));
         let closed = values.closed();
         self.value_gc
             .on_checkpoint(closed.keys().copied(), uses.iter().map(Option::as_ref));
         let is_short = capacity.for_offloading == 0;
-        let to_clean = self
-            .value_gc
-            .to_clean(closed, &damaged, (capacity.for_cleaning, is_short));
+        let to_clean =
+            self.value_gc
+                .to_clean(closed, &must_clean, (capacity.for_cleaning, is_short));
         let has_candidates = |it: &Arc<ShardHandle>| lock(&it.actors).offload.offloadable_bytes > 0;
         let has_work = !to_clean.is_empty() || self.shards.iter().any(has_candidates);
         let mut status = lock(&self.gauges.values);

@@ -67,16 +67,16 @@ impl ValueGc {
         std::mem::take(&mut self.unused_before)
     }
 
-    /// The closed files to clean, among those with these lengths: first the `damaged` ones, then
-    /// the sparsest. Their snapshots fit into `capacity` bytes.
+    /// The closed files to clean, among those with these lengths: first those in `must_clean`,
+    /// then the sparsest. Their snapshots fit into `capacity` bytes.
     pub fn to_clean(
         &self,
         closed: &BTreeMap<u32, u64>,
-        damaged: &BTreeSet<u32>,
+        must_clean: &BTreeSet<u32>,
         (mut capacity, is_short): (u64, bool),
     ) -> Vec<u32> {
         let uses = self.uses.iter().flatten().filter(|it| it.1.bytes > 0);
-        let with_eighths = |(file, used): (&u32, &FileUse)| match damaged.contains(file) {
+        let with_eighths = |(file, used): (&u32, &FileUse)| match must_clean.contains(file) {
             true => Some((0, *file, used.bytes)),
             false => Some((
                 8 * used.bytes / closed.get(file)?.max(&1),

@@ -183,8 +183,8 @@ impl TrialRunner<'_> {
     /// `epoch`, and starts to send the requests on probation.
     pub(crate) fn synced(&mut self, epoch: Epoch, out: &mut dyn Effects) {
         let cx = self.router.cx;
-        let may_crash = cx.barrier.is_complete() || cx.barrier.resident.is_complete();
-        if epoch == cx.layout.epoch() && may_crash {
+        let is_crash_safe = cx.barrier.is_complete() || cx.barrier.resident.is_complete();
+        if epoch == cx.layout.epoch() && is_crash_safe {
             self.probation.is_synced = true;
             self.try_next(out);
         }
