@@ -50,7 +50,7 @@ pub(super) const PASSIVATIONS: ItemSearch<u64> = ItemSearch {
 /// the key is left to erase. A later generation comes from a new request, and is not awaited.
 /// Version 0 is skipped, since that actor has never existed.
 pub(super) const TOMBSTONES: ItemSearch<u64> = ItemSearch {
-    name: "tombstones (they stay for five to ten minutes, and while they are watched)",
+    name: "tombstones (they stay for five to eleven minutes, and while they are watched)",
     selects: |_, slot| snapshot::is_stateless(slot.data) && slot.ver > 0,
     items: |(gen_, _), _| vec![gen_.0],
 };

@@ -44,6 +44,10 @@ use crate::types::{Epoch, Key};
 /// others.
 const DROPPED_MAX: usize = 131_072;
 
+/// A view is requested this fraction of the grace period later. The fastest shard requests it, and
+/// one that has missed a tick would otherwise keep its tombstones for another period.
+const MARGIN_SHARE: u64 = 32;
+
 /// The tombstones that a shard may drop soon.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Tombstones {
@@ -70,6 +74,12 @@ struct TombstoneMark {
     ver: u64,
     /// The tick of that install.
     since: u64,
+}
+
+impl TombstoneMark {
+    fn version(&self) -> (Epoch, u64) {
+        (self.gen_, self.ver)
+    }
 }
 
 impl Tombstones {
@@ -100,8 +110,10 @@ impl Tombstones {
     pub(super) fn mark(&mut self, key: &Key, slot: &Slot) {
         if let Some(mark) = self.mark_of(slot)
             && self.marked_now.len() < DROPPED_MAX
-            && !self.marked_before.contains_key(key)
+            && self.marked_before.get(key).map(TombstoneMark::version) != Some(mark.version())
         {
+            // The mark of another version can drop nothing.
+            self.marked_before.remove(key);
             self.marked_now.insert(key.clone(), mark);
         }
     }
@@ -176,7 +188,8 @@ impl Tombstones {
     /// Whether a grace period has just elapsed, since the install or since this was last true.
     fn is_time(&self, tick: u64) -> bool {
         let age = tick - self.since;
-        age > 0 && self.grace_ticks > 0 && age.is_multiple_of(self.grace_ticks)
+        let interval = self.grace_ticks + self.grace_ticks / MARGIN_SHARE;
+        age > 0 && interval > 0 && age.is_multiple_of(interval)
     }
 
     /// The tombstones that may eventually be dropped.
@@ -358,6 +371,27 @@ mod tests {
         complete_next(&mut shard);
         assert!(!wait(&mut shard, 9));
         assert!(wait(&mut shard, 1));
+        assert!(erased(&complete_next(&mut shard)));
+    }
+
+    #[test]
+    fn the_view_comes_late_enough_for_a_shard_that_has_missed_a_tick() {
+        let mut shard = Fixture::of("b@h");
+        shard.engine = shard.engine.clone().with_tombstone_ticks(64);
+        shard.hear("a@h", shard.hold(1, 7, TOMBSTONE));
+        complete_next(&mut shard);
+        assert!(!wait(&mut shard, 65));
+        assert!(wait(&mut shard, 1));
+    }
+
+    #[test]
+    fn a_tombstone_that_has_changed_needs_exactly_two_more_views() {
+        let mut shard = Fixture::of("b@h");
+        shard.hear("a@h", shard.hold(1, 6, TOMBSTONE));
+        complete_next(&mut shard);
+        shard.held_by("a@h", 6);
+        shard.hear("a@h", shard.hold(1, 7, TOMBSTONE));
+        assert!(!erased(&complete_next(&mut shard)));
         assert!(erased(&complete_next(&mut shard)));
     }
 
