@@ -46,7 +46,7 @@ pub(super) async fn rewrite(shared: &Shared, waiter: &mut StepWaiter<'_>) -> Res
                         .to_owned(),
                 );
             }
-            RewriteProgress::ValueFiles(count) => format!("rewrites value files: {count} are left"),
+            RewriteProgress::ValueFiles(count) => format!("rewrites value files; left: {count}"),
             RewriteProgress::Log => "compacts its log".to_owned(),
             RewriteProgress::PreviousStores => {
                 "waits until its previous store is deleted, which after a loss needs 'accept_loss'"

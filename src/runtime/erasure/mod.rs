@@ -82,20 +82,17 @@ pub(crate) async fn begin(shared: &Arc<Shared>, deletes_old: bool) -> Result<(),
         .map_err(refusal)?;
     if deletes_old {
         files::check_no_loss(shared).map_err(refusal)?;
-        if let Some(reason) = absence {
-            return Err(refusal(reason));
-        }
     }
     let began = Utc(clock::now_ms());
     if !shared.erasure.try_begin(began, absence.clone()) {
-        let reason = "one is still running on this node; 'erase --status' shows it";
+        let reason = "one is still running on this node; 'erase --status --wait' waits for it";
         return Err(refusal(reason.to_owned()));
     }
     info!(target: TARGET, node = %shared.name, "an operator has begun an erasure; 'erase --status' shows what it waits for");
     let shared = Arc::clone(shared);
     tokio::spawn(async move {
         let members = &conditions.members;
-        let last = match deletes_old {
+        let last = match deletes_old && absence.is_none() {
             true => ErasureStep::DeleteOldFiles(began.0),
             false => ErasureStep::ListOldFiles,
         };
@@ -108,9 +105,12 @@ pub(crate) async fn begin(shared: &Arc<Shared>, deletes_old: bool) -> Result<(),
                 info!(target: TARGET, node = %shared.name, "the erasure is {line}");
                 Ok([vec![line], old_files].concat())
             }
-            (Ok(_), Some(reason)) => {
-                incomplete(&shared, &format!("all members are done, but {reason}"))
-            }
+            (Ok(_), Some(reason)) => incomplete(
+                &shared,
+                &format!(
+                    "the members have erased their stores, and kept their old files, but {reason}"
+                ),
+            ),
             (Err(reason), _) => incomplete(&shared, &reason),
         };
         shared.erasure.end(result);
@@ -121,7 +121,9 @@ pub(crate) async fn begin(shared: &Arc<Shared>, deletes_old: bool) -> Result<(),
 /// The result of this node's last erasure, or what each member waits for.
 pub(crate) async fn status(shared: &Arc<Shared>) -> Answer {
     let (began, absence) = match shared.erasure.status() {
-        ErasureStatus::None => return Err("no erasure has begun on this node".to_owned()),
+        ErasureStatus::None => {
+            return Err("no erasure has begun on this node since its start".to_owned());
+        }
         ErasureStatus::Running(began, absence) => (began, absence),
         ErasureStatus::Ended(result) => return result,
     };
@@ -193,7 +195,7 @@ async fn absence(shared: &Arc<Shared>, members: &[NodeId]) -> Result<Option<Stri
     let expected = shared.erasure.settings().members_min;
     Ok(if !absent.is_empty() {
         Some(format!(
-            "these nodes are missing, and their disks may have data: {absent}; start them, or wipe their disks and 'forget' them"
+            "these nodes are missing, and their disks may have data: {absent}; start them, or wipe their disks and 'forget' them on each member"
         ))
     } else if count < expected {
         Some(format!(
@@ -206,9 +208,8 @@ async fn absence(shared: &Arc<Shared>, members: &[NodeId]) -> Result<Option<Stri
 
 /// Logs and returns the error of an erasure. The `reason` ends with an advice.
 fn incomplete(shared: &Shared, reason: &str) -> Answer {
-    let line = format!(
-        "the erasure is incomplete, and no state has changed: {reason}; then repeat 'erase'"
-    );
+    let line =
+        format!("the erasure is incomplete: {reason}; then repeat 'erase'; all actors are intact");
     warn!(target: TARGET, node = %shared.name, "{line}");
     Err(line)
 }

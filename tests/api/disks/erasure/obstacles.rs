@@ -95,8 +95,10 @@ async fn a_missing_node_is_named_and_is_erased_after_its_return() -> Res {
     set(&text(0), 'x', 1).await?;
 
     let node = cluster.node(0);
-    assert_fails(erase(&node, "--delete-old").await, "no erasure has begun");
-    assert_fails(erase(&node, "").await, &missing);
+    let old_store = store(0).join("aside-1");
+    std::fs::create_dir(&old_store)?;
+    assert_fails(erase(&node, "--delete-old").await, &missing);
+    assert!(old_store.exists());
     assert_only(&store(0), &[]);
     assert_only(&store(1), &[]);
     until_stored(&store(2), &["overwritten"]).await;
@@ -118,6 +120,11 @@ async fn a_node_that_has_restarted_since_still_names_the_missing_one() -> Res {
     flush(&cluster.node(0)).await?;
     cluster.upgrade(0, erasing).await?;
     assert_fails(erase(&cluster.node(0), "").await, &missing);
+    for member in 0..3 {
+        // The restarted node may not know the name.
+        let _ = cluster.node(member).forget(&[&missing]).await;
+    }
+    erase(&cluster.node(0), "").await?;
     Ok(())
 }
 
