@@ -209,7 +209,7 @@ async fn absence(shared: &Arc<Shared>, members: &[NodeId]) -> Result<Option<Stri
 /// Logs and returns the error of an erasure. The `reason` ends with an advice.
 fn incomplete(shared: &Shared, reason: &str) -> Answer {
     let line =
-        format!("the erasure is incomplete: {reason}; then repeat 'erase'; all actors are intact");
+        format!("the erasure is incomplete: {reason}; then repeat 'erase'; it has harmed no actor");
     warn!(target: TARGET, node = %shared.name, "{line}");
     Err(line)
 }
