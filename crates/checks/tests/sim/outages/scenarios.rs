@@ -42,9 +42,22 @@ fn two_paused_nodes_lose_nothing() -> Result<(), String> {
 /// since two others do not.
 #[test]
 fn a_leaver_that_is_evicted_before_it_has_handed_over_is_missed() -> Result<(), String> {
+    // At some moments the leaver has nothing for those two, and completes its hand-over.
+    for after_ms in (15_000..25_000).step_by(500) {
+        if let Some(view) = view_after_failed_hand_over(after_ms)? {
+            let leaver = NodeId::new("n4@h", 1);
+            let is_missed = view.outages().iter().any(|outage| outage.misses(&leaver));
+            assert!(is_missed, "{view:?}");
+            return Ok(());
+        }
+    }
+    Err("the leaver has always handed over".to_owned())
+}
+
+/// Plays that scenario after this time. None if the proposer completes a barrier with the leaver.
+fn view_after_failed_hand_over(after_ms: u64) -> Result<Option<View>, String> {
     let mut run = five_nodes()?;
-    // The slow clients must have written too, or the leaver may have nothing for those two.
-    run.pass(15_000)?;
+    run.pass(after_ms)?;
     let cluster = &mut run.cluster;
     let number = |cluster: &Cluster, place: Place| cluster.at(place).map_or(0, |it| it.number);
     cluster.leave(number(cluster, 4));
@@ -58,12 +71,15 @@ fn a_leaver_that_is_evicted_before_it_has_handed_over_is_missed() -> Result<(), 
     for (a, b) in [(4, 1), (1, 4), (4, 2), (2, 4)] {
         cluster.network.partition(a, b);
     }
-    run.pass(6_000)?;
-    let view = run.cluster.latest().map(|it| it.members.view());
-    let outages = view.map_or(&[][..], View::outages);
-    let leaver = NodeId::new("n4@h", 1);
-    assert!(outages.iter().any(|it| it.misses(&leaver)), "{view:?}");
-    Ok(())
+    for _ in 0..300 {
+        run.pass(20)?;
+        let proposer = &run.cluster.at(0).ok_or("the proposer has ended")?.members;
+        if !proposer.view().leaving.is_empty() && proposer.status(Millis(0)) == Status::Serving {
+            return Ok(None);
+        }
+    }
+    let latest = run.cluster.latest().ok_or("no node runs")?;
+    Ok(Some(latest.members.view().clone()))
 }
 
 /// After a power loss, only one store has data. Its node brings the others into a waiting view, and
