@@ -13,7 +13,6 @@ use crate::door::Answer;
 use crate::protocol::engine::{Engine, SlotInfo};
 use crate::protocol::stub::Stub;
 use crate::storage::{delete_durably, delete_store, set_aside_stores};
-use crate::util::sync::lock;
 
 use super::waiter::{STOPPING, StepWaiter};
 use super::walk::RecordWalk;
@@ -109,10 +108,9 @@ pub(super) fn check_no_loss(shared: &Shared) -> Result<(), String> {
 /// Why a rewrite may make no progress.
 fn obstacle(shared: &Shared, writer: &DiskWriter) -> Option<&'static str> {
     let values = writer.values();
-    let mut shards = shared.shards.iter();
     if writer.trouble().is_some() || values.error.is_some() || !shared.disk.failed().is_empty() {
         Some("a disk accepts no writes: see 'view' and 'alarms'")
-    } else if shards.any(|shard| lock(&shard.actors).offload.damaged > 0) {
+    } else if shared.offload_counts().damaged > 0 {
         Some("damaged records keep their files: see 'unreadable'")
     } else if values.capacity == Some(0) {
         Some("its disk is short of space")
