@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::protocol::durability::Rewrite;
 
-/// What a rewrite is doing.
+/// The stage of a rewrite, as the writer thread reports it to the erasure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RewriteProgress {
     /// So many value files are not deleted yet.

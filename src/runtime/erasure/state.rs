@@ -1,4 +1,4 @@
-//! What the tasks of a node share about erasures.
+//! The status, the progress and the settings of erasures, which the tasks of a node share.
 
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::util::clock::Utc;
 #[derive(Default)]
 pub(crate) struct ErasureState {
     status: watch::Sender<ErasureStatus>,
-    /// What this node does for an erasure, which any member may have begun.
+    /// The latest report of this node's current step. Any member may have begun that erasure.
     pub(super) progress: Mutex<Option<String>>,
     settings: OnceLock<ErasureSettings>,
 }

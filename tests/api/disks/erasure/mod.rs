@@ -47,7 +47,7 @@ enum DiaryCall {
     Delete(ReplyTo<()>),
     /// Sends this text to the diary `receiver`.
     SendAndDelete(String, ReplyTo<()>),
-    /// The same, and asks for the result.
+    /// Sends this text to the diary `receiver`, and asks for the result.
     AskAndDelete(String, ReplyTo<()>),
     Receive(String, ReplyTo<String>),
     TakeResult(SendResult<String>),
