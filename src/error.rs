@@ -311,8 +311,7 @@ pub enum CallError {
     /// More nodes were lost at once than the backups cover, and no operator has accepted the loss
     /// yet. Not carried out. With disks, only the calls and lists that need the [missing
     /// nodes](crate::ViewInfo::missing_nodes) fail, and only until those nodes are back. If it
-    /// names no node, the actor may be [offloaded](crate::guide::offloading) and damaged on all
-    /// disks.
+    /// names no node, the actor may be [damaged](crate::guide::offloading#damage) on all disks.
     #[error("refused, something may be lost{} nodes with disks bring it back when they start, so try again later; 'accept_loss' goes on without it", cause_of_loss(.0))]
     PossibleLoss(Vec<NodeName>),
     /// This node is leaving or has left. Not carried out; call another node.

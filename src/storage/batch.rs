@@ -5,12 +5,17 @@
 //!   window:   1 │ type: 4 │ 0 │ generation: 8 │ version: 8 │ len: 4 │ name and update
 //!   removal:  2 │ type: 4 │ name len: 1 │ name
 //!   manifest: 3 │ len: 4 │ manifest
+//!   patch:    4 │ type: 4 │ name len: 1 │ name │ len: 4 │ patch
+//!   trailer:  5 │ type: 4 │ name len: 1 │ name │ generation: 8 │ version: 8
 //!   check:    2 │ checksum of the entry before it: 4 │ 0
 //! ```
 //! A check follows each entry, so that a reader can salvage the intact entries of a damaged frame.
 //! A check is encoded as a removal with an empty name. That is not a valid key, so releases that
 //! write no checks skip it. A window update is a record with an empty name, for the same reason.
 //! Release 0.2.17 then finds the same state, with the version from before some reads.
+//!
+//! A trailer follows each patch, with a check of its own. If only the trailer is salvaged, it is
+//! read as a damaged stub. Otherwise nothing would show whose last patch the damage has taken.
 //!
 //! Snapshots and manifests use the extensible codec (`protocol/src/codec/mod.rs`), so that later
 //! releases can add fields to them.
@@ -20,8 +25,10 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::file::{FileFormat, seed};
 use crate::protocol::codec;
 use crate::protocol::durability::Manifest;
-use crate::protocol::engine::{RecordSink, WindowUpdate};
-use crate::protocol::types::{ActorKind, Epoch, KeyRef};
+use crate::protocol::engine::{LogReplay, RecordSink, WindowUpdate};
+use crate::protocol::log_patch::LogPatch;
+use crate::protocol::stub;
+use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
 
 /// The batch size limit in bytes. A batch is held in memory as a whole, and a shard does nothing
 /// else while it fills one.
@@ -30,6 +37,8 @@ const FULL_BYTES: usize = 512 * 1024;
 const RECORD: u8 = 1;
 const REMOVAL: u8 = 2;
 const MANIFEST: u8 = 3;
+const PATCH: u8 = 4;
+const TRAILER: u8 = 5;
 
 /// The placeholder for a check, until [`WriteBatch::seal`] fills it in.
 const CHECK: [u8; 6] = [REMOVAL, 0, 0, 0, 0, 0];
@@ -53,6 +62,11 @@ pub(crate) enum StoreEntry<'a> {
         name: &'a [u8],
         update: WindowUpdate<'a>,
     },
+    Patch {
+        kind: ActorKind,
+        name: &'a [u8],
+        patch: LogPatch<'a>,
+    },
     Removal {
         kind: ActorKind,
         name: &'a [u8],
@@ -67,8 +81,22 @@ impl<'a> StoreEntry<'a> {
         match *self {
             Self::Record { kind, name, .. }
             | Self::Window { kind, name, .. }
+            | Self::Patch { kind, name, .. }
             | Self::Removal { kind, name } => KeyRef::read(kind, name),
             Self::Manifest(_) => None,
+        }
+    }
+
+    /// Applies the entry, whose key is `key`.
+    pub(crate) fn replay(&self, key: &Key, to: &mut LogReplay) {
+        match self {
+            Self::Record {
+                gen_, ver, data, ..
+            } => to.put(key, *gen_, *ver, data),
+            Self::Window { update, .. } => to.put_window(key, update),
+            Self::Patch { patch, .. } => to.put_patch(key, patch),
+            Self::Removal { .. } => to.remove(key),
+            Self::Manifest(_) => {}
         }
     }
 }
@@ -78,6 +106,8 @@ impl<'a> StoreEntry<'a> {
 pub(crate) struct WriteBatch {
     bytes: Vec<u8>,
     pub(super) format: FileFormat,
+    /// The sum of [`LogPatch::replay_cost`].
+    pub(super) replay_cost: u64,
 }
 
 impl WriteBatch {
@@ -87,7 +117,7 @@ impl WriteBatch {
         codec::write(manifest, &mut written).expect("the codec can serialize every manifest");
         let mut batch = Self {
             bytes: vec![MANIFEST],
-            format: FileFormat::Snapshots,
+            ..Self::default()
         };
         batch.add_with_length(&written);
         batch.bytes.extend_from_slice(&CHECK);
@@ -108,7 +138,23 @@ impl WriteBatch {
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.format = FileFormat::Snapshots;
+        self.replay_cost = 0;
         self.bytes.shrink_to(2 * FULL_BYTES);
+    }
+
+    /// Removes the patches, and keeps all other entries.
+    pub(super) fn remove_patches(&mut self) {
+        let all = std::mem::take(&mut self.bytes);
+        let mut remainder = &all[..];
+        while let from @ [tag, ..] = remainder {
+            next(&mut remainder).expect("a batch has only entries");
+            remainder = &remainder[CHECK.len()..];
+            if !matches!(*tag, PATCH | TRAILER) {
+                self.bytes
+                    .extend_from_slice(&from[..from.len() - remainder.len()]);
+            }
+        }
+        self.replay_cost = 0;
     }
 
     pub(super) fn len(&self) -> u64 {
@@ -139,6 +185,12 @@ impl WriteBatch {
     }
 
     #[inline]
+    fn add_version(&mut self, (gen_, ver): (Epoch, u64)) {
+        self.bytes.extend_from_slice(&gen_.0.to_le_bytes());
+        self.bytes.extend_from_slice(&ver.to_le_bytes());
+    }
+
+    #[inline]
     fn add_with_length(&mut self, bytes: &[u8]) {
         let len = u32::try_from(bytes.len()).expect("a snapshot has less than 4 GiB");
         self.bytes.extend_from_slice(&len.to_le_bytes());
@@ -153,8 +205,7 @@ impl RecordSink for WriteBatch {
             self.format = self.format.max(FileFormat::of(data));
         }
         self.add_name(RECORD, kind, name);
-        self.bytes.extend_from_slice(&gen_.0.to_le_bytes());
-        self.bytes.extend_from_slice(&ver.to_le_bytes());
+        self.add_version((gen_, ver));
         self.add_with_length(data);
         self.bytes.extend_from_slice(&CHECK);
     }
@@ -163,6 +214,19 @@ impl RecordSink for WriteBatch {
         let ((gen_, ver), mut bytes) = (update.version, Vec::new());
         codec::write(&(name, update), &mut bytes).expect("the codec can serialize every update");
         self.put(kind, "", gen_, ver, &bytes);
+    }
+
+    fn put_patch(&mut self, kind: ActorKind, name: &str, patch: LogPatch<'_>) {
+        let mut bytes = Vec::new();
+        codec::write(&patch, &mut bytes).expect("the codec can serialize every patch");
+        self.format = self.format.max(FileFormat::Patches);
+        self.replay_cost += patch.replay_cost();
+        self.add_name(PATCH, kind, name);
+        self.add_with_length(&bytes);
+        self.bytes.extend_from_slice(&CHECK);
+        self.add_name(TRAILER, kind, name);
+        self.add_version(patch.version);
+        self.bytes.extend_from_slice(&CHECK);
     }
 
     fn remove(&mut self, kind: ActorKind, name: &str) {
@@ -182,8 +246,9 @@ pub(super) fn read(
     mut bytes: &[u8],
     mut take: impl FnMut(&StoreEntry<'_>) -> Option<()>,
 ) -> Option<()> {
-    while !bytes.is_empty() {
+    while let [tag, ..] = *bytes {
         match next(&mut bytes)? {
+            _ if tag == TRAILER => {}
             StoreEntry::Removal { name: [], .. } => {}
             entry => take(&entry)?,
         }
@@ -195,6 +260,7 @@ pub(super) fn read(
 /// passes them to `take`.
 pub(super) fn salvage(bytes: &[u8], number: u64, at: u64, mut take: impl FnMut(&StoreEntry<'_>)) {
     let (mut start, mut budget) = (0, SEARCH_FACTOR * bytes.len());
+    let mut salvaged_to = None;
     while start < bytes.len() {
         let mut remainder = &bytes[start..];
         let entry = next(&mut remainder);
@@ -204,8 +270,12 @@ pub(super) fn salvage(bytes: &[u8], number: u64, at: u64, mut take: impl FnMut(&
             && end - start <= budget
         {
             if *found == check(&bytes[start..end], number, at + start as u64) {
-                take(&entry);
+                let follows_its_patch = bytes[start] == TRAILER && salvaged_to == Some(start);
+                if !follows_its_patch {
+                    take(&entry);
+                }
                 start = end + CHECK.len();
+                salvaged_to = Some(start);
                 continue;
             }
             budget -= end - start;
@@ -240,12 +310,19 @@ fn next<'a>(bytes: &mut &'a [u8]) -> Option<StoreEntry<'a>> {
             let name = name.as_bytes();
             Some(StoreEntry::Window { kind, name, update })
         }
-        RECORD => Some(StoreEntry::Record {
+        PATCH => {
+            let patch = codec::read(with_length(bytes)?).ok()?;
+            Some(StoreEntry::Patch { kind, name, patch })
+        }
+        RECORD | TRAILER => Some(StoreEntry::Record {
             kind,
             name,
             gen_: Epoch(u64::from_le_bytes(array(bytes)?)),
             ver: u64::from_le_bytes(array(bytes)?),
-            data: with_length(bytes)?,
+            data: match tag {
+                TRAILER => stub::DAMAGED,
+                _ => with_length(bytes)?,
+            },
         }),
         _ => None,
     }

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   header: title │ log id │ first live file │ end of the previous file │ checksum
-//!   title:  "statekeeper records, format 1\n", or a later format if the file may contain stubs
+//!   title:  "statekeeper records, format 1\n", or a later format for stubs or patches
 //!   frame:  magic │ length │ time │ durable bytes before it │ checksum │ records
 //! ```
 //! A torn tail is normal after a power loss. A change in bytes that were fsynced is corruption.
@@ -27,10 +27,17 @@ pub(super) enum FileFormat {
     Stubs,
     /// Also stubs of actors with sends or jobs, which release 0.2.18 would not wake.
     StubsWithWork,
+    /// Also patches, which release 0.2.18 would take for damage.
+    Patches,
 }
 
 impl FileFormat {
-    const ALL: [Self; 3] = [Self::Snapshots, Self::Stubs, Self::StubsWithWork];
+    const ALL: [Self; 4] = [
+        Self::Snapshots,
+        Self::Stubs,
+        Self::StubsWithWork,
+        Self::Patches,
+    ];
 
     /// The format that a record needs.
     #[inline]

@@ -62,7 +62,7 @@ impl Limit {
 
     /// Whether to compact a log in `dir`. Its size is `bytes`, and was `compacted_bytes` after
     /// the last compaction. Its current records take about `live_bytes`, which is less after
-    /// deletions.
+    /// deletions. Patches also count with their `replay_cost`, or they would slow a cold start.
     ///
     /// Compaction needs space for a second copy of all records. So when space is short, it starts
     /// once half of the space is used.
@@ -70,10 +70,11 @@ impl Limit {
         self,
         dir: &Path,
         bytes: u64,
+        replay_cost: u64,
         compacted_bytes: u64,
         live_bytes: u64,
     ) -> bool {
-        bytes > 2 * compacted_bytes.min(live_bytes) + SLACK
+        bytes + replay_cost > 2 * compacted_bytes.min(live_bytes) + SLACK
             || bytes > compacted_bytes + compacted_bytes / 4
                 && bytes > self.capacity(dir, bytes) / 2
     }

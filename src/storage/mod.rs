@@ -16,7 +16,7 @@
 //! - A batch is atomic: it is there completely or not at all, unless the disk corrupts it.
 //! - A reader detects corrupted bytes, and distinguishes them from the torn tail that a power loss
 //!   leaves.
-//! - Damage costs only the entries that it touches.
+//! - Damage costs only the entries that it touches, and the patches that follow those.
 //!
 //! `protocol/src/durability/mod.rs` decides what is written when. This module has no cluster logic.
 //!
@@ -24,6 +24,7 @@
 //! | --- | --- |
 //! | `store/` | the log: appends to its files, fsyncs and replaces them |
 //! | `files.rs`, `read.rs` | lists the log files; scans them, and reports corruption |
+//! | `log_index.rs` | reads the latest version of each record, without holding all states |
 //! | `file.rs`, `batch.rs` | the format of a log file, and of its entries |
 //! | `values.rs` | the value files: appends, reads and links them |
 //! | `store_dir.rs`, `layout.rs` | finds and locks the directory `NAME.disk`, and what it contains |
@@ -41,6 +42,7 @@ mod file;
 mod files;
 mod layout;
 mod limit;
+mod log_index;
 mod newest;
 mod read;
 mod refusal;
@@ -57,6 +59,7 @@ pub(crate) use dir::delete_durably;
 pub(crate) use error::Error;
 pub(crate) use layout::{delete_store, old_stores, set_aside_stores};
 pub(crate) use limit::Limit;
+pub(crate) use log_index::{LogIndex, LogScan};
 pub(crate) use read::{Contents, Damage};
 pub(crate) use refusal::RefusedMarker;
 pub(crate) use restores::{store_of_old_name, unused_stores};

@@ -12,7 +12,7 @@ use rustix::io::Errno;
 
 use super::batch::{self, StoreEntry};
 use super::error::{Error, at};
-use super::file::{self, Extent, FileHeader, HEADER_LEN, HeaderError, Window};
+use super::file::{self, Extent, FileFormat, FileHeader, HEADER_LEN, HeaderError, Window};
 use super::files::{Files, numbers, path};
 use super::newest::Newest;
 use super::refusal::RefusedMarker;
@@ -132,6 +132,12 @@ pub(super) fn all(
             &mut take,
         )?;
         files.lens.insert(file.number, len);
+        if file
+            .head
+            .is_some_and(|head| head.format >= FileFormat::Patches)
+        {
+            files.last_with_patches = Some(file.number);
+        }
         (files.next, files.on_disk, files.proven) = (file.number + 1, read.end, read.on_disk);
         contents.written_ms = read.time_ms.or(contents.written_ms);
         contents.was_closed = read.is_closed && torn.is_none();
@@ -187,6 +193,10 @@ fn one(
             }
             StoreEntry::Window { update, .. } => {
                 found.generation = found.generation.max(update.version.0);
+            }
+            StoreEntry::Patch { patch, .. } => {
+                found.generation = found.generation.max(patch.version.0);
+                found.has_records = true;
             }
             StoreEntry::Manifest(manifest) => found.manifest = codec::read(manifest).ok()?,
             StoreEntry::Removal { .. } => {}

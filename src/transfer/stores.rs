@@ -7,22 +7,29 @@
 //! ```
 //! A removal says that a record has moved to another node, so it cancels entries of its own store
 //! only. A deletion is a tombstone, which wins like any version and is not exported, unless it
-//! has sends or high-water marks. Memory holds the keys and the stubs, but no states. A stub is
-//! read from the first store that can.
+//! has sends or high-water marks. Memory holds the keys, the stubs, and some of the states that
+//! wait for their patches. A stub is read from the first store that can. Each pass scans a log at
+//! least twice: see `storage/log_index.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::call::Version;
+use crate::protocol::blob::Blob;
 use crate::protocol::durability::{Manifest, MemberEntry};
 use crate::protocol::outage::Absent;
 use crate::protocol::snapshot::is_tombstone;
 use crate::protocol::stub::{self, Digest, OFFLOAD_BYTES_MIN, Stub};
 use crate::protocol::types::{ActorKind, Epoch, Key, NodeId, StoreId};
-use crate::storage::{self, StoreEntry, read_value};
+use crate::storage::{self, LogIndex, StoreEntry, proves_damage, read_value};
 
 use super::saved::Saved;
 use super::type_names::name_of;
+
+/// The states that wait for their patches may take this fraction of a store's records, or so many
+/// bytes if that is more.
+const HELD_SHARE: u64 = 8;
+const HELD_BYTES: u64 = 128 << 20;
 
 /// The stores of one cluster after the first pass.
 #[derive(Debug)]
@@ -169,14 +176,26 @@ impl Merge {
         }
         let mut lost = Vec::new();
         for (key, copy) in self.newest.iter().filter(|it| it.1.entry.is_none()) {
-            let read =
-                |(store, stub): &(usize, Stub)| read_value(&self.stores[*store].dir, stub).ok();
-            match copy.stubs.iter().find_map(read) {
+            match self.read_offloaded(copy).map_err(advice)? {
                 Some(data) => export(key, copy, &data)?,
                 None => lost.push(format!("{} '{}'", name_of(key.kind(), &types), key.name())),
             }
         }
         Ok(lost)
+    }
+
+    /// The snapshot from the first store that can read it. None if all copies are damaged. A
+    /// transient error counts only if no store can read it.
+    fn read_offloaded(&self, copy: &ActorCopy) -> Result<Option<Blob>, storage::Error> {
+        let mut result = Ok(None);
+        for (store, stub) in &copy.stubs {
+            match read_value(&self.stores[*store].dir, stub) {
+                Ok(data) => return Ok(Some(data)),
+                Err(storage::Error::Io { source, .. }) if proves_damage(&source) => {}
+                Err(error) => result = Err(error),
+            }
+        }
+        result
     }
 
     fn add(&mut self, dir: PathBuf) -> Result<(), storage::Error> {
@@ -202,7 +221,7 @@ impl Merge {
                     copy.version = version_of(update.version);
                 }
             }
-            StoreEntry::Removal { .. } | StoreEntry::Manifest(_) => drop(own.remove(&key)),
+            StoreEntry::Patch { .. } | StoreEntry::Removal { .. } | StoreEntry::Manifest(_) => {}
         })?;
         self.stores.push(StoppedStore {
             records: own.len(),
@@ -278,18 +297,24 @@ impl Merge {
     }
 }
 
-/// Passes each entry of a store that has a key to `take`, oldest first, with its position.
+/// Passes the latest records of a store and their window updates to `take`, each with its position.
 fn read_entries(
     dir: &Path,
     mut take: impl FnMut(Key, u64, &StoreEntry<'_>),
 ) -> Result<storage::Contents, storage::Error> {
+    let scan: storage::LogScan<'_> = &mut |take| storage::read_store(dir, take);
+    let index = LogIndex::build(scan)?;
+    let held_bytes_max = HELD_BYTES.max(index.bytes() / HELD_SHARE);
     let mut position = 0;
-    storage::read_store(dir, |entry| {
-        position += 1;
-        if let Some(key) = entry.key() {
-            take(key.to_key(), position, entry);
-        }
-    })
+    index.read_all(
+        || held_bytes_max,
+        |entry| {
+            position += 1;
+            if let Some(key) = entry.key() {
+                take(key.to_key(), position, entry);
+            }
+        },
+    )
 }
 
 fn version_of((gen_, number): (Epoch, u64)) -> Version {
@@ -437,6 +462,24 @@ mod tests {
         assert_eq!(exported(&merge), Ok(vec!["player ann 1.1".to_owned()]));
         let outdated = Vec::from_iter(merge.outdated().map(|it| it.dir.clone()));
         assert_eq!(outdated, [data.path().join("a.disk/records")]);
+    }
+
+    #[test]
+    fn a_transient_error_fails_the_export_and_loses_no_actor() {
+        let data = tempdir().expect("a directory");
+        let stub = Stub::new(&encoded(STATE), 1, 0).expect("it is whole");
+        write(&data, "a@h", &manifest(), |batch| {
+            batch.put(ActorKind::of("player"), "ann", Epoch(1), 1, &stub.to_blob());
+        });
+        let merge = merge(&data);
+        assert_eq!(
+            merge.export(|_| Ok(())),
+            Ok(vec!["player 'ann'".to_owned()])
+        );
+        // Unlike a permission, a loop of links also stops root.
+        let file = data.path().join("a.disk/records/0000000001.values");
+        std::os::unix::fs::symlink(&file, &file).expect("a link");
+        assert!(exported(&merge).is_err_and(|why| why.contains("0000000001.values")));
     }
 
     #[test]

@@ -45,7 +45,7 @@ const CASES: [&str; 12] = [
 const CASE_SEEDS: u64 = 600;
 
 /// The same for the runs with disks.
-const DISK_CASES: [&str; 12] = [
+const DISK_CASES: [&str; 13] = [
     "power losses in a mixed view",
     "replies that are durable by copies",
     "stores that count",
@@ -56,13 +56,14 @@ const DISK_CASES: [&str; 12] = [
     "full disks",
     "durable answers",
     "compactions",
+    "patches written",
     "previous stores merged",
     "tombstones dropped",
 ];
 const DISK_SEEDS: u64 = 200;
 
 /// The same for the runs with offloading.
-const OFFLOAD_CASES: [&str; 11] = [
+const OFFLOAD_CASES: [&str; 12] = [
     "records offloaded",
     "slow loads",
     "deferred loads",
@@ -73,6 +74,7 @@ const OFFLOAD_CASES: [&str; 11] = [
     "value files deleted",
     "stores reused",
     "windows written alone",
+    "patches written",
     "power losses",
 ];
 const OFFLOAD_SEEDS: u64 = 150;

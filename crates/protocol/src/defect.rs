@@ -78,6 +78,16 @@ defects! {
     RewriteAwaitsLaterDrops,
     /// An owner's disk does not get a deferred record in a new view either.
     DeferredAcrossViews,
+    /// A record is patched although the log may have only its stub.
+    PatchWithoutBase,
+    /// A compaction writes a record whole, and its pending deltas follow that entry.
+    PatchRepeatedAfterWalk,
+    /// A record that was patched during a compaction is dropped without a whole entry.
+    PatchOutlivesBase,
+    /// A log that may lack entries gets patches before its compaction has written all records.
+    PatchAfterLostWrite,
+    /// A replay keeps the older state of a record whose patches do not fit.
+    BrokenChainIgnored,
     /// Key recovery decides after the first member's answer, without waiting for all.
     PartialKeyRecovery,
     /// A view change passes on only the records whose owner left the view, not those whose grant
@@ -441,7 +451,7 @@ impl std::error::Error for UnknownDefect {}
 
 /// The defect planted in a state machine, if any. Only tests plant one.
 #[doc(hidden)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Planted {
     #[cfg(debug_assertions)]
     defect: Option<Defect>,

@@ -12,8 +12,9 @@
 //! but does not change them. A delta therefore costs a few bytes for each changed place, however
 //! far apart the places are.
 //!
-//! Chunking is slow, and each call with an id shifts the entries of a dedup window. So in a
-//! snapshot with many entries, the state, the entries and the rest are compared separately.
+//! Chunking is slow, so two shortcuts come first. The state of a snapshot, the entries of its dedup
+//! window and the rest are compared separately, since each call with an id shifts the entries. And
+//! bytes with an unchanged middle are split there, since an append also changes a length in front.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -31,6 +32,13 @@ const STEP: usize = 32;
 
 /// From this size in bytes, the entries of a dedup window are compared separately.
 const ENTRIES_BYTES_MIN: usize = 1_024;
+
+/// How many bytes in the middle must be unchanged for a split. Similar rows rarely match so far.
+const MIDDLE_BYTES: usize = 1_024;
+
+/// That middle may have moved by this fraction of the bytes, as in a queue. A wider search would
+/// take about as long as chunking.
+const SHIFT_SHARE: usize = 64;
 
 /// The minimum, average and maximum length of a chunk.
 const CHUNK: (usize, usize, usize) = (64, 256, 1_024);
@@ -55,21 +63,33 @@ pub struct Delta(pub Vec<DeltaPiece>);
 
 impl Delta {
     /// The difference between two byte strings.
-    pub(crate) fn between(old: &[u8], new: &[u8]) -> Self {
+    pub fn between(old: &[u8], new: &[u8]) -> Self {
+        Self::with_chunked_bytes(old, new).0
+    }
+
+    /// As [`between`](Self::between), and how many bytes had to be chunked for it.
+    pub(crate) fn with_chunked_bytes(old: &[u8], new: &[u8]) -> (Self, usize) {
         let mut delta = DeltaBuilder::default();
-        if let Some((window, entries)) = snapshot::locate_entries(new)
-            && entries.len() >= ENTRIES_BYTES_MIN
-            && let Some((old_window, mut kept)) = snapshot::locate_entries(old)
-        {
+        let both = snapshot::locate_entries(old).zip(snapshot::locate_entries(new));
+        let Some(((old_window, mut kept), (window, entries))) = both else {
+            delta.section(old, 0..old.len(), new);
+            return delta.finish();
+        };
+        delta.section(old, 0..old_window, &new[..window]);
+        if entries.len() >= ENTRIES_BYTES_MIN {
             kept.start += dedup::dropped_bytes(&old[kept.clone()], &new[entries.clone()]);
-            delta.section(old, 0..old_window, &new[..window]);
             delta.new.extend_from_slice(&new[window..entries.start]);
             delta.section(old, kept.clone(), &new[entries.clone()]);
             delta.section(old, kept.end..old.len(), &new[entries.end..]);
         } else {
-            delta.section(old, 0..old.len(), new);
+            delta.section(old, old_window..old.len(), &new[window..]);
         }
         delta.finish()
+    }
+
+    /// Whether the delta saves enough to take the place of its result `new`.
+    pub(crate) fn is_small_for(&self, new: &[u8]) -> bool {
+        self.len() < new.len() / 2
     }
 
     /// The number of literal new bytes.
@@ -84,20 +104,48 @@ impl Delta {
     /// Reconstructs the new bytes. None if the delta does not fit `old`, or copies more bytes in
     /// total than `old` has. So a short delta cannot expand into a long string.
     pub(super) fn apply(&self, old: &[u8]) -> Option<Vec<u8>> {
-        let mut left = old.len();
         let mut new = Vec::with_capacity(old.len() + self.len());
-        for piece in &self.0 {
-            match piece {
-                DeltaPiece::Old { from, len } => {
-                    let (from, len) = (usize::try_from(*from).ok()?, usize::try_from(*len).ok()?);
-                    left = left.checked_sub(len)?;
-                    new.extend_from_slice(old.get(from..)?.get(..len)?);
-                }
-                DeltaPiece::New(bytes) => new.extend_from_slice(bytes),
-            }
+        for bytes in self.slices(old) {
+            new.extend_from_slice(bytes?);
         }
         Some(new)
     }
+
+    /// Whether [`apply`](Self::apply) would make `new` from `old`.
+    pub(crate) fn makes(&self, old: &[u8], new: &[u8]) -> bool {
+        let rest = self
+            .slices(old)
+            .try_fold(new, |rest, bytes| rest.strip_prefix(bytes?));
+        rest.is_some_and(<[u8]>::is_empty)
+    }
+
+    /// The bytes of each piece. None for a piece that does not fit `old`.
+    fn slices<'a>(&'a self, old: &'a [u8]) -> impl Iterator<Item = Option<&'a [u8]>> {
+        let mut left = old.len();
+        self.0.iter().map(move |piece| match piece {
+            DeltaPiece::Old { from, len } => {
+                let (from, len) = (usize::try_from(*from).ok()?, usize::try_from(*len).ok()?);
+                left = left.checked_sub(len)?;
+                old.get(from..)?.get(..len)
+            }
+            DeltaPiece::New(bytes) => Some(&bytes[..]),
+        })
+    }
+}
+
+/// The offsets in `old` and in `new` of the middle of `new`, if that is unchanged and has about the
+/// same distance from one of the ends.
+fn common_middle(old: &[u8], new: &[u8]) -> Option<(usize, usize)> {
+    let at = new.len().checked_sub(MIDDLE_BYTES)? / 2;
+    let middle = &new[at..at + MIDDLE_BYTES];
+    let expected = [at, (at + old.len()).saturating_sub(new.len())];
+    let shifted = |shift| expected.map(|at| [at.saturating_sub(shift), at + shift]);
+    let mut offsets = (0..=new.len() / SHIFT_SHARE).flat_map(shifted).flatten();
+    // The first word rules out most offsets without a call.
+    let is_middle =
+        |bytes: &[u8]| bytes.first_chunk::<8>() == middle.first_chunk() && bytes == middle;
+    let found = offsets.find(|&from| old.get(from..from + MIDDLE_BYTES).is_some_and(is_middle))?;
+    Some((found, at))
 }
 
 /// The lengths of the common prefix and the common suffix of two byte strings.
@@ -133,6 +181,7 @@ struct DeltaBuilder {
     new: Vec<u8>,
     /// How many old bytes the delta references so far.
     taken: usize,
+    chunked_bytes: usize,
 }
 
 impl DeltaBuilder {
@@ -141,7 +190,13 @@ impl DeltaBuilder {
         let (start, end) = common(&old[range.clone()], new);
         let middle = range.start + start..range.end - end;
         self.take(old, range.start..middle.start);
-        self.chunks(old, middle.clone(), &new[start..new.len() - end]);
+        let new = &new[start..new.len() - end];
+        if let Some((old_at, at)) = common_middle(&old[middle.clone()], new) {
+            self.section(old, middle.start..middle.start + old_at, &new[..at]);
+            self.section(old, middle.start + old_at..middle.end, &new[at..]);
+        } else {
+            self.chunks(old, middle.clone(), new);
+        }
         self.take(old, middle.end..range.end);
     }
 
@@ -173,6 +228,7 @@ impl DeltaBuilder {
         if range.len() <= usual || new.len() <= usual {
             return self.new.extend_from_slice(new);
         }
+        self.chunked_bytes += range.len() + new.len();
         let chunks =
             split_chunks(&old[range.clone()]).map(|(at, chunk)| (xxh3_64(chunk), range.start + at));
         let known: BTreeMap<u64, usize> = chunks.collect();
@@ -223,9 +279,9 @@ impl DeltaBuilder {
         }
     }
 
-    fn finish(mut self) -> Delta {
+    fn finish(mut self) -> (Delta, usize) {
         self.end_new();
-        Delta(self.done)
+        (Delta(self.done), self.chunked_bytes)
     }
 }
 

@@ -312,6 +312,8 @@
 //!
 //! - **Dirty records** (`engine/slots/dirty.rs`). A shard marks each record that changes as dirty,
 //!   and copies its latest version into the next checkpoint.
+//! - **Log patches** (`engine/slots/pending_patches.rs`). The log gets only the changes to a large
+//!   record, if it has their base.
 //! - **Checkpoints** (`durability/checkpoint.rs`). A node writes an incremental *checkpoint* about
 //!   twice a second, and ends it with a *manifest* that records the node's place in the cluster. A
 //!   newcomer replaces its store, and keeps the old one until the new one has all its copies. A
@@ -403,6 +405,7 @@ pub mod history;
 pub mod jobs;
 pub mod lease;
 pub mod load;
+pub mod log_patch;
 mod maps;
 pub mod membership;
 pub mod memory;

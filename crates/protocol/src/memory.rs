@@ -547,7 +547,7 @@ impl MemoryLedger {
                 let credit = self.activation_credit(me, &own, true).background_bytes as u64;
                 credit.max(own.budget / REPAIR_SHARE_MIN) as usize
             }),
-            // Each of the two caches gets half of that.
+            // The two caches and the pending patches may each take half of that.
             for_caches: self.own.usage.map(|own| share(own.hard_headroom()) / 2),
             for_wake_ups: pressed.map(|own| (own.budget / WAKE_UP_SHARE) as usize),
             for_loads: self.own.usage.map(|own| share(own.budget / LOADS_SHARE)),

@@ -6,7 +6,9 @@
 //! A log may have more snapshots than its node had in memory at one time. So a store with value
 //! files offloads records while it is read.
 
+use std::cell::Cell;
 use std::collections::HashMap;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,10 +18,10 @@ use crate::error::TOO_LITTLE_MEMORY;
 use crate::log::warn;
 use crate::protocol::SHARDS;
 use crate::protocol::durability::{Manifest, ValueGc};
-use crate::protocol::engine::{RecoveredRecords, SLOT_BYTES};
+use crate::protocol::engine::{LogReplay, RecoveredRecords, SLOT_BYTES};
 use crate::protocol::memory::PASSIVATE;
 use crate::protocol::stub::is_stub;
-use crate::storage::{Contents, Error, StoreEntry, ValueWriter, read_store};
+use crate::storage::{Contents, Error, LogIndex, LogScan, StoreEntry, ValueWriter, read_store};
 
 use super::rewrites::Rewrites;
 use super::{WriterThread, log_damage};
@@ -35,6 +37,9 @@ impl WriterThread {
         // the disk.
         self.lacks_records |= !self.unwritten.is_empty();
         self.unwritten.clear();
+        // The shards will forget whose bases the compaction would delete, so it is abandoned.
+        let compaction = self.compaction.take();
+        self.lacks_records |= compaction.is_some_and(|compaction| compaction.walk().is_urgent());
         self.value_gc = ValueGc::default();
         self.rewrites = Rewrites::default();
         if self.clear().is_err() {
@@ -44,13 +49,13 @@ impl WriterThread {
             .shards
             .first()
             .map(|shard| Arc::clone(&shard.this_node));
-        let mut footprint = Footprint::new(this_node.as_ref().map(|it| &it.memory));
+        let mut loader = StoreLoader::new(this_node.as_ref().map(|it| &it.memory));
         let mut created = Vec::new();
-        let read = self.read(&mut footprint, &mut created);
-        if read.is_err() || footprint.shortage().is_some() {
+        let read = self.read(&mut loader, &mut created);
+        if read.is_err() || loader.shortage().is_some() {
             self.store.delete_values(&created);
         }
-        match (read, footprint.shortage()) {
+        match (read, loader.shortage()) {
             (Ok(_), Some(reason)) => ToDisks::TooLarge(reason),
             (Ok(loaded), None) => ToDisks::Loaded(Some(Box::new(loaded))),
             (Err(error), _) => {
@@ -71,8 +76,8 @@ impl WriterThread {
         let (replacements, manifest) = (gauges.replacements.load(Relaxed), self.manifest.clone());
         let has_values = self.store.has_values();
         let load = move || {
-            let footprint = Footprint::new(shards.first().map(|it| &it.this_node.memory));
-            let cached = dirs.and_then(|dirs| read_cache(&dirs, &manifest, has_values, footprint));
+            let loader = StoreLoader::new(shards.first().map(|it| &it.this_node.memory));
+            let cached = dirs.and_then(|dirs| read_cache(&dirs, &manifest, has_values, loader));
             if gauges.replacements.load(Relaxed) == replacements {
                 give_cache(&shards, cached.unwrap_or_else(RecordsByShard::new));
             }
@@ -87,12 +92,11 @@ impl WriterThread {
     /// as done. `created` gets the numbers of the value files that this writes.
     fn read(
         &mut self,
-        footprint: &mut Footprint<'_>,
+        loader: &mut StoreLoader<'_>,
         created: &mut Vec<u32>,
     ) -> Result<Loaded, Error> {
         let (mut records, mut previous) = (RecordsByShard::new(), RecordsByShard::new());
         let (mut contents, has_values) = (Contents::default(), self.store.has_values());
-        let offloads = has_values && self.to_clear.is_none();
         let dirs = match &self.to_clear {
             Some((manifest, sets_aside)) => {
                 contents.found.manifest.clone_from(manifest);
@@ -103,31 +107,23 @@ impl WriterThread {
                 }
             }
             None => {
-                contents =
+                (records, contents) =
                     self.store
                         .with_value_writer(self.budget(), created, |store, write| {
-                            let take = |entry: &StoreEntry<'_>| {
-                                footprint.take(&mut records, entry, offloads.then_some(&mut *write))
-                            };
-                            read_final(has_values, |take| store.read(take), take)
+                            loader.load(&mut |take| store.read(take), has_values, Some(write))
                         })?;
-                footprint.end_store(&records);
                 self.store.link_previous_values()?;
                 self.store.previous(false)?
             }
         };
         for dir in dirs {
             // A removal applies only to its own store.
-            let mut own = RecordsByShard::new();
-            let old = self
+            let (own, old) = self
                 .store
                 .with_value_writer(self.budget(), created, |_, write| {
-                    let take = |entry: &StoreEntry<'_>| {
-                        footprint.take(&mut own, entry, offloads.then_some(&mut *write))
-                    };
-                    read_final(has_values, |take| read_store(&dir, take), take)
+                    let write = self.to_clear.is_none().then_some(write);
+                    loader.load(&mut |take| read_store(&dir, take), has_values, write)
                 })?;
-            footprint.end_store(&own);
             if contents.add_previous(&old) {
                 previous.merge(own);
             }
@@ -142,69 +138,24 @@ impl WriterThread {
     }
 }
 
-/// Passes the entries of a store to `take`. The log of a store that `has_values` may have far more
-/// snapshots than the memory had in the end. So it is read twice, and `take` gets none that a later
-/// entry replaces.
-fn read_final(
-    has_values: bool,
-    mut read: impl FnMut(&mut dyn FnMut(&StoreEntry<'_>)) -> Result<Contents, Error>,
-    mut take: impl FnMut(&StoreEntry<'_>),
-) -> Result<Contents, Error> {
-    if !has_values {
-        return read(&mut take);
-    }
-    let (mut last, mut position) = (HashMap::new(), 0_u64);
-    let first = read(&mut |entry| {
-        position += 1;
-        let key = entry
-            .key()
-            .filter(|_| !matches!(entry, StoreEntry::Window { .. }));
-        last.extend(key.map(|it| (it.to_key(), position)));
-    })?;
-    position = 0;
-    let second = read(&mut |entry| {
-        position += 1;
-        if entry.key().and_then(|it| last.get(&it.to_key())) <= Some(&position) {
-            take(entry);
-        }
-    })?;
-    // Other damage shifts the positions, so `take` would have missed intact records.
-    match first.damage == second.damage {
-        true => Ok(second),
-        false => Err(Error::Unstable),
-    }
-}
-
 /// The records of those previous stores that belong to the cluster of `manifest`. None if they
 /// cannot be read, or do not fit into memory.
 fn read_cache(
     dirs: &[PathBuf],
     manifest: &Manifest,
     has_values: bool,
-    mut footprint: Footprint<'_>,
+    mut loader: StoreLoader<'_>,
 ) -> Option<RecordsByShard> {
     let (mut cached, cluster) = (RecordsByShard::new(), manifest.view_id()?.cluster);
     for (age, dir) in dirs.iter().rev().enumerate() {
-        let mut own = RecordsByShard::new();
-        let mut snapshot_bytes_left = match footprint.limit {
+        let scan: LogScan<'_> = &mut |take| read_store(dir, take);
+        let loaded = match loader.limit {
             // An earlier store is mostly outdated, so only its stubs are worth their memory.
-            _ if age > 0 => 0,
-            Some((_, budget)) if has_values => budget / 100 * CACHED_MAX,
-            Some(_) | None => u64::MAX,
+            _ if age > 0 => loader.load_part(scan, 0),
+            Some((_, budget)) if has_values => loader.load_part(scan, budget / 100 * CACHED_MAX),
+            Some(_) | None => loader.load(scan, has_values, None),
         };
-        let take = |entry: &StoreEntry<'_>| match entry {
-            StoreEntry::Record { data, .. } if !is_stub(data) => {
-                if let Some(left) =
-                    snapshot_bytes_left.checked_sub((SLOT_BYTES + data.len()) as u64)
-                {
-                    snapshot_bytes_left = left;
-                    footprint.take(&mut own, entry, None);
-                }
-            }
-            _ => footprint.take(&mut own, entry, None),
-        };
-        let contents = read_final(has_values, |take| read_store(dir, take), take).ok()?;
-        footprint.end_store(&own);
+        let (own, contents) = loaded.ok()?;
         if contents
             .found
             .manifest
@@ -218,7 +169,7 @@ fn read_cache(
                 .for_each(|(all, own)| all.add(own));
         }
     }
-    footprint.overhead.is_none().then_some(cached)
+    loader.overhead.is_none().then_some(cached)
 }
 
 fn give_cache(shards: &[Arc<ShardHandle>], cached: RecordsByShard) {
@@ -237,6 +188,14 @@ const FILLED_WRITABLE: u64 = 92;
 const OFFLOAD_FROM: u64 = 60;
 const OFFLOAD_WORK_FROM: u64 = 85;
 
+/// A record cannot be offloaded before its last patch is read. So a log with patches is loaded
+/// without offloading if its records fit into this percentage, and otherwise in several passes.
+const ONE_PASS_MAX: u64 = 75;
+
+/// In such a pass, the records that wait for patches take the free memory, within these
+/// percentages.
+const HELD: RangeInclusive<u64> = 2..=20;
+
 /// The percentage that the snapshots in the cache of a node with value files may take. They cannot
 /// be offloaded, and the node has granted credit for most of its memory before it reads them.
 const CACHED_MAX: u64 = 20;
@@ -244,13 +203,17 @@ const CACHED_MAX: u64 = 20;
 /// The resident memory is sampled again after this many bytes of records.
 const MEASURE_EVERY: usize = 512 * 1024;
 
-/// Tracks memory use while the stores are read. Once memory runs out, records are only counted, not
-/// kept.
-struct Footprint<'a> {
+/// Loads stores, and tracks the memory that they take. Once memory runs out, records are only
+/// counted, not kept.
+struct StoreLoader<'a> {
     /// None if there is no limit.
     limit: Option<(&'a NodeMemory, u64)>,
     /// The node's memory use before the load, plus that of the stores that were read completely.
     before: u64,
+    /// The records of the store that is being read, by shard.
+    replays: [LogReplay; SHARDS],
+    /// The memory use at the last sample, and the bytes that were read since.
+    used: u64,
     unmeasured: usize,
     /// Set once memory has run out: how much the process used at that moment beyond the counted
     /// records.
@@ -263,11 +226,14 @@ struct Footprint<'a> {
     peak: u64,
 }
 
-impl<'a> Footprint<'a> {
+impl<'a> StoreLoader<'a> {
     fn new(memory: Option<&'a NodeMemory>) -> Self {
+        let used = memory.map_or(0, |memory| memory.usage().used);
         Self {
             limit: memory.and_then(|it| Some((it, it.budget()?))),
-            before: memory.map_or(0, |it| it.usage().used),
+            before: used,
+            used,
+            replays: Default::default(),
             unmeasured: 0,
             overhead: None,
             sizes: HashMap::new(),
@@ -276,50 +242,129 @@ impl<'a> Footprint<'a> {
         }
     }
 
-    /// Handles the next entry of a store. It goes into `records` while there is memory for it.
-    fn take(
+    /// Loads all records of one store. The log of a store that `has_values` may have far more
+    /// snapshots than the memory had in the end. So only the latest ones are loaded, and `write`
+    /// offloads those that do not fit.
+    fn load(
         &mut self,
-        records: &mut RecordsByShard,
-        entry: &StoreEntry<'_>,
+        scan: LogScan<'_>,
+        has_values: bool,
         write: Option<ValueWriter<'_>>,
-    ) {
-        let bytes = match *entry {
-            StoreEntry::Record { data, .. } => SLOT_BYTES + data.len(),
-            StoreEntry::Removal { .. } => 0,
-            StoreEntry::Window { .. } if self.overhead.is_none() => return records.take(entry),
-            StoreEntry::Window { .. } | StoreEntry::Manifest(_) => return,
+    ) -> Result<(RecordsByShard, Contents), Error> {
+        let contents = match has_values {
+            true => self.load_latest(LogIndex::build(scan)?, write)?,
+            false => scan(&mut |entry| self.take(entry, None))?,
+        };
+        Ok((self.end_store(), contents))
+    }
+
+    fn load_latest(
+        &mut self,
+        index: LogIndex<'_>,
+        mut write: Option<ValueWriter<'_>>,
+    ) -> Result<Contents, Error> {
+        let percent = self.limit.map_or(u64::MAX, |(_, budget)| budget) / 100;
+        if index.has_patches() && self.before + index.bytes() <= percent * ONE_PASS_MAX {
+            return index.read_with_patches(|entry| self.take(entry, None));
+        }
+        let used = Cell::new(self.used);
+        let held_bytes_max = || {
+            let free = (percent * FILLED_WRITABLE).saturating_sub(used.get());
+            free.clamp(percent * HELD.start(), percent * HELD.end())
+        };
+        index.read_all(held_bytes_max, |entry| {
+            self.take(entry, write.as_mut());
+            used.set(self.used);
+        })
+    }
+
+    /// Loads the stubs of one store, and snapshots of at most so many bytes.
+    fn load_part(
+        &mut self,
+        scan: LogScan<'_>,
+        mut snapshot_bytes: u64,
+    ) -> Result<(RecordsByShard, Contents), Error> {
+        let fits = |entry: &StoreEntry<'_>, len: usize| match entry {
+            StoreEntry::Record { data, .. } if !is_stub(data) => {
+                let left = snapshot_bytes.checked_sub((SLOT_BYTES + len) as u64);
+                snapshot_bytes = left.unwrap_or(snapshot_bytes);
+                left.is_some()
+            }
+            _ => true,
+        };
+        let contents = LogIndex::build(scan)?.read_where(fits, |entry| self.take(entry, None))?;
+        Ok((self.end_store(), contents))
+    }
+
+    /// Handles the next entry of a store. It is replayed while there is memory for it.
+    fn take(&mut self, entry: &StoreEntry<'_>, write: Option<&mut ValueWriter<'_>>) {
+        let Some(key) = entry.key() else {
+            return;
         };
         if self.overhead.is_some() {
-            return entry
-                .key()
-                .into_iter()
-                .for_each(|key| self.count(key.hash(), bytes));
+            return match entry {
+                StoreEntry::Record { data, .. } => self.count(key.hash(), SLOT_BYTES + data.len()),
+                StoreEntry::Patch { patch, .. } => {
+                    self.count(key.hash(), SLOT_BYTES + patch.record_len)
+                }
+                StoreEntry::Removal { .. } => self.count(key.hash(), 0),
+                StoreEntry::Window { .. } | StoreEntry::Manifest(_) => {}
+            };
         }
-        records.take(entry);
-        self.unmeasured += bytes;
-        if let Some((memory, budget)) = self.limit.filter(|_| self.unmeasured >= MEASURE_EVERY) {
-            let added = std::mem::take(&mut self.unmeasured);
-            let counted = self.before + records.bytes();
-            let used = memory.charged().unwrap_or(counted);
-            if used > budget / 100 * FILLED_MAX {
-                self.overhead = Some(used.saturating_sub(counted));
-                let records = std::mem::replace(records, RecordsByShard::new()).0;
-                for (key, bytes) in records.into_iter().flat_map(RecoveredRecords::into_sizes) {
+        entry.replay(&key.to_key(), &mut self.replays[shard_of(key)]);
+        self.unmeasured += match entry {
+            StoreEntry::Record { data, .. } => SLOT_BYTES + data.len(),
+            StoreEntry::Patch { patch, .. } => SLOT_BYTES + patch.delta_bytes(),
+            StoreEntry::Window { .. } | StoreEntry::Removal { .. } | StoreEntry::Manifest(_) => 0,
+        };
+        if self.unmeasured >= MEASURE_EVERY {
+            self.measure(write);
+        }
+    }
+
+    /// Samples the memory, and frees some if it is short.
+    fn measure(&mut self, write: Option<&mut ValueWriter<'_>>) {
+        let added = std::mem::take(&mut self.unmeasured);
+        let Some((memory, budget)) = self.limit else {
+            return;
+        };
+        let counted = self.before + self.replays.iter().map(LogReplay::bytes).sum::<usize>() as u64;
+        let of_patches = self
+            .replays
+            .iter()
+            .map(LogReplay::patch_bytes)
+            .sum::<usize>() as u64;
+        let used = memory.charged().unwrap_or(counted + of_patches);
+        self.used = used;
+        if used > budget / 100 * FILLED_MAX {
+            self.overhead = Some(used.saturating_sub(counted));
+            self.used = self.before;
+            for replay in std::mem::take(&mut self.replays) {
+                for (key, bytes) in replay.finish().into_sizes() {
                     self.count(key.hash(), bytes);
                 }
-            } else if let Some(write) = write.filter(|_| used > budget / 100 * OFFLOAD_FROM) {
-                let with_work = used > budget / 100 * OFFLOAD_WORK_FROM;
-                let fullest = records.0.iter_mut().max_by_key(|shard| shard.bytes());
-                if let Some(shard) = fullest {
-                    shard.offload(SHARDS * added, with_work, write);
-                }
+            }
+        } else if let Some(write) = write.filter(|_| used > budget / 100 * OFFLOAD_FROM) {
+            let with_work = used > budget / 100 * OFFLOAD_WORK_FROM;
+            if let Some(fullest) = self.replays.iter_mut().max_by_key(|replay| replay.bytes()) {
+                fullest
+                    .apply_patches()
+                    .offload(SHARDS * added, with_work, write);
+            }
+        } else if used + of_patches > budget / 100 * FILLED_MAX {
+            // This copies each patched record, so it waits until the patches exceed what is free.
+            for replay in &mut self.replays {
+                replay.apply_patches();
             }
         }
     }
 
-    fn end_store(&mut self, records: &RecordsByShard) {
-        self.before += records.bytes() + std::mem::take(&mut self.peak);
+    fn end_store(&mut self) -> RecordsByShard {
+        let records = std::mem::take(&mut self.replays).map(LogReplay::finish);
+        let bytes: usize = records.iter().map(RecoveredRecords::bytes).sum();
+        self.before += bytes as u64 + std::mem::take(&mut self.peak);
         (self.sizes, self.counted) = (HashMap::new(), 0);
+        RecordsByShard(records.into())
     }
 
     /// The error message for the operator, if memory has run out.
@@ -350,25 +395,6 @@ struct RecordsByShard(Vec<RecoveredRecords>);
 impl RecordsByShard {
     fn new() -> Self {
         Self(vec![RecoveredRecords::default(); SHARDS])
-    }
-
-    fn bytes(&self) -> u64 {
-        self.0.iter().map(|it| it.bytes() as u64).sum()
-    }
-
-    /// Applies the next entry of one store.
-    fn take(&mut self, entry: &StoreEntry<'_>) {
-        let Some(key) = entry.key() else {
-            return;
-        };
-        let (records, key) = (&mut self.0[shard_of(key)], key.to_key());
-        match *entry {
-            StoreEntry::Record {
-                gen_, ver, data, ..
-            } => records.put(&key, gen_, ver, data),
-            StoreEntry::Window { update, .. } => records.put_window(&key, &update),
-            StoreEntry::Removal { .. } | StoreEntry::Manifest(_) => records.remove(&key),
-        }
     }
 
     /// Adds the records of another store. Of two copies, the newer one wins.
@@ -409,11 +435,11 @@ mod tests {
         store.sync().unwrap();
         let memory = NodeMemory::default();
         let cached = |has_values| {
-            let footprint = Footprint {
+            let loader = StoreLoader {
                 limit: Some((&memory, 1_100_000)),
-                ..Footprint::new(None)
+                ..StoreLoader::new(None)
             };
-            let cache = read_cache(&[store.dir().to_owned()], &manifest, has_values, footprint);
+            let cache = read_cache(&[store.dir().to_owned()], &manifest, has_values, loader);
             cache
                 .unwrap()
                 .0
@@ -427,14 +453,14 @@ mod tests {
     #[test]
     fn a_read_error_in_only_one_pass_fails_the_load() {
         let load = |mut passes: Vec<bool>| {
-            let read = |_: &mut dyn FnMut(&StoreEntry<'_>)| {
+            let mut read = |_: &mut dyn FnMut(&StoreEntry<'_>)| {
                 let (path, bytes, mut contents) = (PathBuf::new(), None, Contents::default());
                 contents
                     .damage
                     .extend(passes.remove(0).then_some(Damage { path, bytes }));
                 Ok(contents)
             };
-            read_final(true, read, |_| {})
+            StoreLoader::new(None).load(&mut read, true, None)
         };
         assert!(load(vec![true, true]).is_ok());
         assert!(matches!(load(vec![false, true]), Err(Error::Unstable)));

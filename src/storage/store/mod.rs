@@ -51,6 +51,9 @@ pub(crate) struct Store {
     compaction: Option<u64>,
     /// The total size of the files after the last compaction.
     compacted_bytes: u64,
+    /// The time that a replay needs for the patches since the last compaction began, in bytes of
+    /// whole records.
+    replay_cost: u64,
     /// Whether the files may lack batches that were written. Only a compaction repairs this.
     has_lost: bool,
     /// Whether [`SYNC_FAILED`] exists, or should exist.
@@ -84,6 +87,7 @@ impl Store {
             to_link: None,
             compaction: None,
             compacted_bytes: 0,
+            replay_cost: 0,
             has_lost: false,
             has_failed_sync: false,
             damage: Vec::new(),
@@ -113,7 +117,10 @@ impl Store {
     pub(crate) fn open(&mut self) -> Result<Contents, Error> {
         self.recover()?;
         self.store_dir.create_records()?;
-        let (files, mut contents) = read::all(&self.dir, |it| self.values.reserve_number_in(it))?;
+        let (files, mut contents) = read::all(&self.dir, |entry| match entry {
+            StoreEntry::Patch { patch, .. } => self.replay_cost += patch.replay_cost(),
+            _ => self.values.reserve_number_in(entry),
+        })?;
         for previous in self.previous(false)? {
             let (_, old) = read::all(&previous, |it| self.values.reserve_number_in(it))?;
             contents.add_previous(&old);
@@ -182,12 +189,16 @@ impl Store {
         Ok(true)
     }
 
-    /// Appends a batch.
+    /// Appends a batch. A store that [has lost](Self::has_lost) something drops the patches, since
+    /// it may lack their bases. Its compaction writes those records whole.
     ///
     /// # Errors
     /// Nothing of the batch was written. Retry it before any other batch: the disk may have space
     /// by then.
     pub(crate) fn write(&mut self, batch: &mut WriteBatch) -> Result<(), Error> {
+        if self.has_lost {
+            batch.remove_patches();
+        }
         if batch.is_empty() {
             return Ok(());
         }
@@ -197,7 +208,9 @@ impl Store {
             self.sync()?;
         }
         self.has_records |= !batch.is_manifest();
-        self.append(batch)
+        self.append(batch)?;
+        self.replay_cost += batch.replay_cost;
+        Ok(())
     }
 
     /// Fsyncs all batches.
@@ -256,9 +269,15 @@ impl Store {
         limit.wants_compaction(
             self.store_dir.dir(),
             self.log_bytes(),
+            self.replay_cost,
             self.compacted_bytes,
             live_bytes,
         )
+    }
+
+    /// Whether a file has the format for patches.
+    pub(crate) fn has_patches(&self) -> bool {
+        self.files.last_with_patches >= Some(self.files.first)
     }
 
     /// Whether the files may lack batches, and no compaction has begun since.
@@ -270,6 +289,7 @@ impl Store {
     pub(crate) fn begin_compaction(&mut self) -> Result<(), Error> {
         self.begin_file(self.files.first)?;
         (self.compaction, self.has_lost) = (self.files.last(), false);
+        self.replay_cost = 0;
         Ok(())
     }
 
@@ -387,6 +407,9 @@ impl Store {
         self.open = Some(create_file(&self.dir, self.files.next, head)?);
         self.format = format;
         self.files.push(HEADER_LEN as u64);
+        if format >= FileFormat::Patches {
+            self.files.last_with_patches = self.files.last();
+        }
         Ok(())
     }
 

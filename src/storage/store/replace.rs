@@ -164,6 +164,7 @@ impl Store {
         self.unsynced.iter_mut().for_each(Vec::clear);
         (self.files, self.open, self.has_records) = (Files::none(), None, false);
         (self.compaction, self.compacted_bytes, self.has_lost) = (None, 0, false);
+        self.replay_cost = 0;
         (self.has_failed_sync, self.format) = (false, FileFormat::Snapshots);
         Ok(moved)
     }

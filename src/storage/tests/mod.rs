@@ -6,6 +6,7 @@
 //! | `damage.rs`, `salvage.rs` | corruption is detected, and costs only the entries that it touches |
 //! | `directories.rs` | which store directory a node takes |
 //! | `markers.rs` | the marker files |
+//! | `patches.rs` | patches under power loss and damage, and the log index |
 //! | `replacement.rs` | the replacement of a store |
 //! | `restores.rs` | mistakes of a manual restore |
 //! | `stopped.rs` | the reader of stopped stores |
@@ -14,6 +15,7 @@
 mod damage;
 mod directories;
 mod markers;
+mod patches;
 mod replacement;
 mod restores;
 mod salvage;
@@ -135,7 +137,7 @@ fn read(store: &mut Store) -> Result<(Contents, Records), Error> {
     let contents = store.read(|entry| match *entry {
         StoreEntry::Record { name, data, .. } => drop(records.insert(text(name), data.to_vec())),
         StoreEntry::Removal { name, .. } => drop(records.remove(&text(name))),
-        StoreEntry::Window { .. } | StoreEntry::Manifest(_) => {}
+        StoreEntry::Window { .. } | StoreEntry::Patch { .. } | StoreEntry::Manifest(_) => {}
     })?;
     Ok((contents, records))
 }
@@ -278,10 +280,10 @@ fn a_simulated_power_loss_drops_all_that_was_not_synced() -> Result<(), Error> {
 fn the_files_of_a_later_release_are_left_alone() {
     let data = Data::new();
     run(&data, &[("a", "1")]);
-    replace(&data.file(2), "statekeeper records, format 4\n...");
+    replace(&data.file(2), "statekeeper records, format 5\n...");
     assert!(matches!(
         data.refused(),
-        Error::NewerFormat { format: 4, .. }
+        Error::NewerFormat { format: 5, .. }
     ));
 }
 
@@ -332,7 +334,7 @@ fn far_below_the_limit_compaction_waits_until_most_bytes_are_old_versions() {
     // This path does not exist, so the free space on this machine plays no role.
     let data = Data::new();
     let wants = |mib: u64, compacted_mib: u64| {
-        Limit::DEFAULT.wants_compaction(&data.dir(), mib << 20, compacted_mib << 20, u64::MAX)
+        Limit::DEFAULT.wants_compaction(&data.dir(), mib << 20, 0, compacted_mib << 20, u64::MAX)
     };
     assert!(!wants(64, 0) && wants(65, 0));
     assert!(!wants(2_064, 1_000) && wants(2_065, 1_000));
@@ -344,7 +346,7 @@ fn far_below_the_limit_compaction_waits_until_most_bytes_are_old_versions() {
 fn deleted_records_count_as_obsolete() {
     let data = Data::new();
     let wants = |live_mib: u64| {
-        Limit::DEFAULT.wants_compaction(&data.dir(), 1_000 << 20, 1_000 << 20, live_mib << 20)
+        Limit::DEFAULT.wants_compaction(&data.dir(), 1_000 << 20, 0, 1_000 << 20, live_mib << 20)
     };
     assert!(!wants(468) && wants(467));
 }

@@ -2,6 +2,7 @@
 
 use statekeeper_protocol::durability::{Checkpoint, Manifest};
 use statekeeper_protocol::engine::{RecordSink, WindowUpdate};
+use statekeeper_protocol::log_patch::LogPatch;
 use statekeeper_protocol::shard::{Input, Shard};
 use statekeeper_protocol::types::{ActorKind, Epoch};
 
@@ -36,6 +37,8 @@ impl RecordSink for Disk {
     fn put(&mut self, _: ActorKind, _: &str, _: Epoch, _: u64, _: &[u8]) {}
 
     fn put_window(&mut self, _: ActorKind, _: &str, _: WindowUpdate<'_>) {}
+
+    fn put_patch(&mut self, _: ActorKind, _: &str, _: LogPatch<'_>) {}
 
     fn remove(&mut self, _: ActorKind, _: &str) {}
 

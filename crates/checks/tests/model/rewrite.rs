@@ -3,7 +3,7 @@
 //!
 //! The record of [`KEY`] is overwritten and dropped at any time, also during a checkpoint. A second
 //! record shares its value file, which must therefore be cleaned. The files are reduced to the
-//! versions of [`KEY`] that they reveal.
+//! versions of [`KEY`] that they reveal. A patch reveals each version whose delta it has.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +12,7 @@ use statekeeper_protocol::codec;
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::durability::{Checkpoint, Compaction, Manifest, Rewrite, ValueGc};
 use statekeeper_protocol::engine::{Msg, Offloaded, RecordSink, WindowUpdate};
+use statekeeper_protocol::log_patch::LogPatch;
 use statekeeper_protocol::shard::{Input, Leased, OpenLinks, Settings, Shard};
 use statekeeper_protocol::snapshot::{Snapshot, SnapshotContent};
 use statekeeper_protocol::stub::{OFFLOAD_BYTES_MIN, Stub};
@@ -58,6 +59,10 @@ struct State {
 struct Log {
     /// The latest version so far. A removal reveals the key, and counts as this version.
     latest: u64,
+    /// The version of the last entry.
+    written: u64,
+    /// The number of deltas in the last patch.
+    deltas: u64,
     /// The versions in the files from before the compaction in progress.
     old: BTreeSet<u64>,
     new: BTreeSet<u64>,
@@ -82,11 +87,22 @@ enum Action {
 
 impl RecordSink for Log {
     fn put(&mut self, _: ActorKind, name: &str, _: Epoch, ver: u64, _: &[u8]) {
-        self.new.extend((name == KEY.name()).then_some(ver));
+        if name == KEY.name() {
+            self.new.insert(ver);
+            self.written = ver;
+        }
     }
 
     fn put_window(&mut self, _: ActorKind, _: &str, _: WindowUpdate<'_>) {
         unreachable!("each version has another value");
+    }
+
+    fn put_patch(&mut self, _: ActorKind, name: &str, patch: LogPatch<'_>) {
+        assert_eq!(name, KEY.name(), "no other record changes");
+        let (_, ver) = patch.version;
+        self.new.extend(self.written + 1..=ver);
+        self.deltas = ver - self.written;
+        self.written = ver;
     }
 
     fn remove(&mut self, _: ActorKind, name: &str) {
@@ -238,6 +254,7 @@ impl Model for Rewrites {
         };
         let settings = Settings {
             has_disk: true,
+            large_from: Some(OFFLOAD_BYTES_MIN / 8),
             ..Settings::default()
         };
         let mut state = State {
@@ -316,6 +333,9 @@ impl Model for Rewrites {
             Property::<Self>::always(ENDS, |model, state| {
                 state.rewrite.is_none() || state.clone().ends_under_load(model.0)
             }),
+            Property::<Self>::sometimes("a patch with several deltas is erased", |_, state| {
+                state.is_done() && state.log.deltas > 1 && state.erased_below >= state.log.latest
+            }),
             Property::<Self>::sometimes(
                 "a dropped record leaves a shared value file",
                 |_, state| {
@@ -327,10 +347,12 @@ impl Model for Rewrites {
     }
 }
 
-/// The snapshot of a version, which is large enough to be offloaded.
+/// The snapshot of a version, which is large enough to be offloaded. Versions differ in one byte.
 fn snapshot(ver: u64) -> Blob {
+    let mut state = vec![0; OFFLOAD_BYTES_MIN];
+    state[0] = ver as u8;
     let snapshot = Snapshot {
-        content: SnapshotContent::State(vec![ver as u8; OFFLOAD_BYTES_MIN].into()),
+        content: SnapshotContent::State(state.into()),
         ..Snapshot::default()
     };
     let mut bytes = Vec::new();

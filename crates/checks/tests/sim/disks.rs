@@ -8,15 +8,13 @@ use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::durability::{
     Checkpoint, Compaction, Effect, Input, Manifest, StoreInfo, StoreSummary, ValueGc,
 };
-use statekeeper_protocol::engine::{
-    CheckpointEnd, FileUses, RecordSink, RecoveredRecords, WindowUpdate,
-};
-use statekeeper_protocol::types::{ActorKind, DurableSince, Epoch, Key, NodeName, StoreId};
-use statekeeper_protocol::{SHARDS, codec, membership, shard};
+use statekeeper_protocol::engine::{CheckpointEnd, FileUses, RecoveredRecords};
+use statekeeper_protocol::types::{DurableSince, Epoch, NodeName, StoreId};
+use statekeeper_protocol::{SHARDS, membership, shard};
 
-use super::calls::shard_of;
 use super::cluster::{Cluster, Event};
 use super::invariants::HungDisks;
+use super::log::{Batch, Entry, check_last_patch, check_patches, last_manifest, recovered};
 use super::network::Place;
 use super::values::ValueFiles;
 use super::workflows::{NodeEvent, ShutdownStep};
@@ -26,16 +24,6 @@ const COMPACT_AT: usize = 60;
 
 /// How often a writer that hangs looks whether its disk works again, in milliseconds.
 const HUNG_POLL_MS: u64 = 100;
-
-/// An entry of a disk's log.
-#[derive(Clone, Debug)]
-enum Entry {
-    Record(Key, Epoch, u64, Vec<u8>),
-    /// A serialized [`WindowUpdate`].
-    Window(Key, Epoch, Vec<u8>),
-    Removal(Key),
-    Manifest(Manifest),
-}
 
 /// The store at one place.
 #[derive(Clone, Debug)]
@@ -93,7 +81,7 @@ impl Disk {
     /// Begins a new store with that manifest.
     fn replace(&mut self, manifest: Manifest, sets_aside: bool) {
         let old = std::mem::replace(&mut self.log, vec![Entry::Manifest(manifest)]);
-        if old.iter().any(|it| matches!(it, Entry::Record(..))) {
+        if old.iter().any(Entry::is_record) {
             self.previous.push(old);
             self.values.link_to_previous();
         }
@@ -105,85 +93,23 @@ impl Disk {
     pub fn records(&self) -> impl Iterator<Item = &[u8]> {
         self.log.iter().filter_map(|entry| match entry {
             Entry::Record(.., data) => Some(&data[..]),
-            Entry::Window(..) | Entry::Removal(_) | Entry::Manifest(_) => None,
+            Entry::Window(..) | Entry::Patch(..) | Entry::Removal(_) | Entry::Manifest(_) => None,
         })
     }
 
     fn found(&self) -> StoreSummary {
         let purged =
             |log: &Vec<Entry>| last_manifest(log).map_or(Epoch(0), |manifest| manifest.purged);
-        let mut found = StoreSummary {
+        let entries = self.log.iter().chain(self.previous.iter().flatten());
+        let generations = entries.filter_map(Entry::generation);
+        StoreSummary {
+            manifest: last_manifest(&self.log).cloned().unwrap_or_default(),
+            generation: generations.max().unwrap_or(Epoch(0)),
+            has_records: self.log.iter().any(Entry::is_record),
             has_failed_checkpoint: self.has_failed_checkpoint,
             previous: self.previous.iter().map(purged).min(),
             ..StoreSummary::default()
-        };
-        for entry in &self.log {
-            match entry {
-                Entry::Window(_, gen_, _) => found.generation = found.generation.max(*gen_),
-                Entry::Record(_, gen_, ..) => {
-                    (found.generation, found.has_records) = (found.generation.max(*gen_), true);
-                }
-                Entry::Manifest(manifest) => found.manifest = manifest.clone(),
-                Entry::Removal(_) => {}
-            }
         }
-        for entry in self.previous.iter().flatten() {
-            if let Entry::Record(_, gen_, ..) | Entry::Window(_, gen_, _) = entry {
-                found.generation = found.generation.max(*gen_);
-            }
-        }
-        found
-    }
-}
-
-fn last_manifest(log: &[Entry]) -> Option<&Manifest> {
-    log.iter().rev().find_map(|it| match it {
-        Entry::Manifest(manifest) => Some(manifest),
-        Entry::Record(..) | Entry::Window(..) | Entry::Removal(_) => None,
-    })
-}
-
-/// The records of a log, for each shard.
-fn recovered(log: &[Entry]) -> Vec<RecoveredRecords> {
-    let mut recovered = vec![RecoveredRecords::default(); SHARDS];
-    for entry in log {
-        match entry {
-            Entry::Record(key, gen_, ver, data) => {
-                recovered[shard_of(key)].put(key, *gen_, *ver, data)
-            }
-            Entry::Window(key, _, update) => {
-                let update = codec::read(update).expect("it was written");
-                recovered[shard_of(key)].put_window(key, &update);
-            }
-            Entry::Removal(key) => recovered[shard_of(key)].remove(key),
-            Entry::Manifest(_) => {}
-        }
-    }
-    recovered
-}
-
-/// A batch. One record fills it, so that a shard often needs several.
-struct Batch(Vec<Entry>);
-
-impl RecordSink for Batch {
-    fn put(&mut self, kind: ActorKind, name: &str, gen_: Epoch, ver: u64, data: &[u8]) {
-        let key = Key::new(kind, name);
-        self.0.push(Entry::Record(key, gen_, ver, data.to_vec()));
-    }
-
-    fn put_window(&mut self, kind: ActorKind, name: &str, update: WindowUpdate<'_>) {
-        let mut bytes = Vec::new();
-        codec::write(&update, &mut bytes).expect("it serializes");
-        self.0
-            .push(Entry::Window(Key::new(kind, name), update.version.0, bytes));
-    }
-
-    fn remove(&mut self, kind: ActorKind, name: &str) {
-        self.0.push(Entry::Removal(Key::new(kind, name)));
-    }
-
-    fn is_full(&self) -> bool {
-        !self.0.is_empty()
     }
 }
 
@@ -231,6 +157,8 @@ struct RunningCheckpoint {
     began: u64,
     /// The shards that have begun the checkpoint, and the outcome of each that has finished.
     shards: BTreeMap<usize, Option<CheckpointEnd>>,
+    /// Whether the current shard had level 2 in its view when it began the checkpoint.
+    allows_patches: bool,
     /// Whether the manifest is written, and only the fsync is left.
     has_manifest: bool,
 }
@@ -442,6 +370,7 @@ impl Cluster {
                 .filter(is_own)
                 .filter(|_| writer.to_clear.is_none())
             {
+                self.checker.judge(check_patches(log));
                 caches
                     .iter_mut()
                     .zip(recovered(log))
@@ -482,6 +411,9 @@ impl Cluster {
                 read.replace(manifest, false);
                 read.has_failed_checkpoint = true;
             }
+            for log in read.previous.iter().chain([&read.log]) {
+                self.checker.judge(check_patches(log));
+            }
             writer.recovered = recovered(&read.log);
             writer.previous = read.previous.iter().map(|log| recovered(log)).collect();
             return Some(Input::Read(Some(Box::new(read.found()))));
@@ -502,6 +434,7 @@ impl Cluster {
             checkpoint: *checkpoint,
             began: self.now,
             shards: BTreeMap::new(),
+            allows_patches: false,
             has_manifest: false,
         });
         None
@@ -517,11 +450,15 @@ impl Cluster {
             return Some(Input::NotWritten);
         }
         let RunningCheckpoint {
-            checkpoint, shards, ..
+            checkpoint,
+            shards,
+            allows_patches,
+            ..
         } = &mut in_progress;
         if let Some(at) = (0..SHARDS).find(|at| shards.get(at).is_none_or(Option::is_none)) {
-            let (shard, mut batch) = (&mut process.shards[at].shard, Batch(Vec::new()));
+            let (shard, mut batch) = (&mut process.shards[at].shard, Batch::default());
             if !shards.contains_key(&at) {
+                *allows_patches = shard.engine().view().has_level(2);
                 shard.begin_checkpoint(
                     checkpoint,
                     writer.compaction.map(|(compaction, _)| compaction.walk()),
@@ -532,12 +469,11 @@ impl Cluster {
             }
             shards.insert(at, shard.copy_next(&mut batch));
             writer.file_uses[at] = shard.file_uses();
-            writer.has_records |= !batch.0.is_empty();
-            let has_window = batch.0.iter().any(|it| matches!(it, Entry::Window(..)));
-            disk.log.append(&mut batch.0);
+            let allows_patches = in_progress.allows_patches;
             writer.in_progress = Some(in_progress);
-            if has_window {
-                self.count("windows written alone");
+            if let Some(entry) = batch.finish(shard) {
+                writer.has_records = true;
+                self.append_entry(place, entry, allows_patches);
             }
             return None;
         }
@@ -573,9 +509,24 @@ impl Cluster {
             self.tell_shard(p, at, shard::Input::Written(in_progress.checkpoint.number));
         }
         if compacted.is_some() {
+            self.checker.judge(check_patches(&self.disks[&place].log));
             self.count("compactions");
             self.delete_value_files(p);
         }
         Some(Input::Written(Box::new(written)))
+    }
+
+    fn append_entry(&mut self, place: Place, entry: Entry, allows_patches: bool) {
+        match &entry {
+            Entry::Window(..) => self.count("windows written alone"),
+            Entry::Patch(..) if allows_patches => self.count("patches written"),
+            Entry::Patch(key, ..) => self
+                .checker
+                .violate(format!("D3: {key:?} is patched in a view without level 2")),
+            Entry::Record(..) | Entry::Removal(_) | Entry::Manifest(_) => {}
+        }
+        let log = &mut self.disks.get_mut(&place).expect("it has a disk").log;
+        log.push(entry);
+        self.checker.judge(check_last_patch(log));
     }
 }

@@ -19,7 +19,7 @@
 //!   adversary, and [`operators`] the humans.
 //! - [`invariants`] has what must hold, always or in quiescent periods ([`quiescence`]). [`trace`]
 //!   reports what happened.
-//! - [`power`] and [`outages`] simulate the runs in which nodes have [`disks`], and
+//! - [`power`] and [`outages`] simulate the runs in which nodes have [`disks`] with a [`log`], and
 //!   [`disk_clients`] has their clients. In some runs they offload records to [`values`].
 //! - In the runs of [`moves`] actors move, and in those of [`memory`] the members have no headroom
 //!   for the copies of a lost one.
@@ -45,6 +45,7 @@ pub mod exports;
 pub mod faults;
 pub mod invariants;
 pub mod links;
+pub mod log;
 pub mod membership;
 pub mod memory;
 pub mod moves;

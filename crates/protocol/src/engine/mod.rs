@@ -73,6 +73,6 @@ pub use request::{
 };
 pub use selection::{ListedBackup, Page, Selection};
 pub use slots::{
-    CheckpointEnd, CompactionShare, Holdings, PREFETCHED, RecordSink, RecoveredRecords, SLOT_BYTES,
-    WindowUpdate,
+    CheckpointEnd, CompactionShare, Holdings, LogReplay, PREFETCHED, RecordSink, RecoveredRecords,
+    SLOT_BYTES, WindowUpdate,
 };

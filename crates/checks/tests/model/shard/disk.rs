@@ -3,6 +3,7 @@
 
 use statekeeper_protocol::durability::{Checkpoint, Manifest};
 use statekeeper_protocol::engine::{RecordSink, WindowUpdate};
+use statekeeper_protocol::log_patch::LogPatch;
 use statekeeper_protocol::shard::{Input, Shard};
 use statekeeper_protocol::types::{ActorKind, Epoch};
 
@@ -31,6 +32,10 @@ impl RecordSink for Written {
     }
 
     fn put_window(&mut self, _: ActorKind, _: &str, _: WindowUpdate<'_>) {}
+
+    fn put_patch(&mut self, _: ActorKind, _: &str, _: LogPatch<'_>) {
+        unreachable!("the states are too small for patches");
+    }
 
     fn remove(&mut self, _: ActorKind, _: &str) {
         unreachable!("no checkpoint releases a record");

@@ -243,6 +243,15 @@ impl<V: Tagged> SlotTable<V> {
         self.entries.get_bucket(bucket).map(TableEntry::key)
     }
 
+    /// The hash, the key and the slot in this bucket. A change of its role must go through
+    /// [`change`](Self::change).
+    pub(crate) fn at_mut(&mut self, bucket: usize) -> Option<(u64, &Unhashed, &mut V)> {
+        let entry = self.entries.get_bucket_mut(bucket)?;
+        let hash = entry.hash();
+        let (key, slot) = &mut *entry.content;
+        Some((hash, key, slot))
+    }
+
     /// Changes the slot in this bucket, and caches its new role.
     pub(crate) fn change<T>(
         &mut self,

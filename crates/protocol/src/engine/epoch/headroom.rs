@@ -58,7 +58,8 @@ pub struct Headroom {
     pub for_final_versions: Option<usize>,
     /// The most bytes of backups in this member's page of a key scan.
     pub for_page: Option<usize>,
-    /// The most bytes of the reply cache. The bases of patches for all peers may take as many.
+    /// The most bytes of the reply cache. The bases of patches for all peers may take as many, and
+    /// so may the pending patches of the log.
     pub for_caches: Option<usize>,
     /// How many bytes of records the repeated wake-ups of one tick may activate, on average.
     pub for_wake_ups: Option<usize>,

@@ -87,7 +87,7 @@ impl Engine {
     /// Handles an update of the members' memory status. Reads may have waited for a keeper that is
     /// now full, copies for one that has headroom again, and activations for credit.
     pub(super) fn set_headroom(&mut self, leased: bool, headroom: Headroom, out: &mut dyn Effects) {
-        self.slots.limit_dropped(&headroom);
+        self.slots.limit_unwritten(&headroom);
         let reply_cache = &mut self.pending_requests.reply_cache;
         reply_cache.set_headroom(headroom.for_caches);
         let before =

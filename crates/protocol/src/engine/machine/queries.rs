@@ -289,8 +289,7 @@ impl Engine {
             // One state always fits, since its whole copies would take more.
             bases.limit_to((bytes / peers).max(2 * copied.data.len()));
         }
-        self.patches
-            .make(key, || self.own(key), peer, copied, bases)
+        self.patches.make(key, &self.slots, peer, copied, bases)
     }
 
     fn allows_moves(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use super::Engine;
 use crate::defect::Defect;
+use crate::delta::Delta;
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::validate::{self, RejectReason};
 use crate::engine::home::key_recovery;
@@ -37,6 +38,18 @@ impl Engine {
         copied: Copied<'_>,
         out: &mut dyn Effects,
     ) -> bool {
+        self.keep_with(from, key, copied, None, out)
+    }
+
+    /// As [`keep`](Self::keep). `delta` has made the copy from the record here.
+    fn keep_with(
+        &mut self,
+        from: &NodeId,
+        key: KeyRef<'_>,
+        copied: Copied<'_>,
+        delta: Option<&Delta>,
+        out: &mut dyn Effects,
+    ) -> bool {
         if !self.view().contains(from) {
             out.push(Effect::ShowView(from.clone()));
             return false;
@@ -51,7 +64,7 @@ impl Engine {
         } else {
             validate::put(&self.cx.layout, key, gen_, ver).map(|()| {
                 let key = self.slots.touch_ref(&self.cx, key, out);
-                self.keeper().put(from, key, copied, true, out)
+                self.keeper().put(from, key, copied, delta, true, out)
             })
         };
         self.follow_up(out);
@@ -101,7 +114,7 @@ impl Engine {
             return false;
         };
         let copied = Copied::put(patch.gen_, patch.ver, &data);
-        self.keep(from, patch.key.borrowed(), copied, out)
+        self.keep_with(from, patch.key.borrowed(), copied, Some(&patch.delta), out)
     }
 
     /// Handles a message of any epoch.
@@ -176,7 +189,10 @@ impl Engine {
             } => {
                 let swept = self.touch(&key, out).borrowed();
                 let (copied, same_epoch) = (Copied::put(gen_, ver, &data), epoch == self.epoch());
-                if self.keeper().put(from, swept, copied, same_epoch, out) {
+                if self
+                    .keeper()
+                    .put(from, swept, copied, None, same_epoch, out)
+                {
                     out.send(from, Msg::PutAck { key, gen_, ver });
                 }
             }

@@ -301,6 +301,8 @@ mod tests {
 
         fn put_window(&mut self, _: ActorKind, _: &str, _: crate::engine::WindowUpdate<'_>) {}
 
+        fn put_patch(&mut self, _: ActorKind, _: &str, _: crate::log_patch::LogPatch<'_>) {}
+
         fn remove(&mut self, _: ActorKind, _: &str) {}
 
         fn is_full(&self) -> bool {

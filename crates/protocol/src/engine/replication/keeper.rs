@@ -7,6 +7,7 @@
 
 use crate::blob::Blob;
 use crate::defect::Defect;
+use crate::delta::Delta;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::Copied;
@@ -22,12 +23,14 @@ pub(crate) struct Keeper<'a> {
 
 impl Keeper<'_> {
     /// Handles a Put from an owner. Returns whether we keep the copy, so that the owner may count
-    /// on it. `same_epoch` is false only with a planted defect.
+    /// on it. `delta` has made the copy from the record here. `same_epoch` is false only with a
+    /// planted defect.
     pub(crate) fn put(
         &mut self,
         from: &NodeId,
         key: SweptRef<'_>,
         copied: Copied<'_>,
+        delta: Option<&Delta>,
         same_epoch: bool,
         out: &mut dyn Effects,
     ) -> bool {
@@ -69,7 +72,7 @@ impl Keeper<'_> {
                     && rec.owner.as_deref() == Some(from)
                     && layout.is_active(from) =>
             {
-                rec.write(ver, copied.data);
+                rec.write(ver, copied.data, delta);
                 true
             }
             Some(Stored::Rec(_)) | None => key.with_key(|key| {

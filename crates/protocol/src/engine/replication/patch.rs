@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::delta::Delta;
 use crate::engine::containers::bases::Bases;
 use crate::engine::messages::{Copied, Patch};
-use crate::engine::slots::{Own, Rec};
+use crate::engine::slots::{Rec, Slots};
 use crate::types::{Key, NodeId};
 
 /// The threshold for delta replication: a state of this size or more is large.
@@ -33,12 +33,18 @@ impl Patches {
         Self { large_bytes }
     }
 
+    /// The size from which the log gets patches. The threshold is lower than for the network, since
+    /// the owner writes the record too.
+    pub(crate) fn logged_from(&self) -> usize {
+        self.large_bytes / 2
+    }
+
     /// The delta between this copy and the version that was sent last. None if the whole state
-    /// should be sent. `own` looks up the slot, which only a large state needs.
-    pub(crate) fn make<'a>(
+    /// should be sent.
+    pub(crate) fn make(
         &self,
         key: &Key,
-        own: impl FnOnce() -> Option<&'a Own>,
+        slots: &Slots,
         peer: &NodeId,
         copied: Copied<'_>,
         bases: &mut Bases,
@@ -52,15 +58,19 @@ impl Patches {
         if is_hold || new.len() < self.large_bytes {
             return None;
         }
-        let own = own()?;
+        let own = slots.unswept().get(key)?.as_own()?;
         let acked = own.keepers.iter().find(|(id, _)| id == peer)?.1;
         let (of, base, old) = bases.replace(key, (gen_, ver, own.data.clone()))?;
         // A small version is no base, so the peer may have a later one than the base.
         if of != gen_ || base >= ver || Some(base) < acked {
             return None;
         }
-        let delta = Delta::between(&old, new);
-        (delta.len() < new.len() / 2).then(|| Patch {
+        // The delta for the log usually has the same base, and checking it is cheaper.
+        let delta = match slots.last_delta(key) {
+            Some(delta) if base + 1 == ver && delta.makes(&old, new) => delta.clone(),
+            Some(_) | None => Delta::between(&old, new),
+        };
+        delta.is_small_for(new).then(|| Patch {
             key: key.clone(),
             gen_,
             ver,

@@ -13,10 +13,12 @@
 //! than the table. A slot that is dropped while dirty leaves its final version behind, since the
 //! disk must keep the record for a while: see `durability/gc.rs`.
 //!
-//! A read does not write a large record again:
+//! A small change of a large record is written as a patch: see `pending_patches.rs`. A read does
+//! not write a large record again:
 //!
-//! - *If the value is unchanged, the log gets only the version and the dedup window.* That entry
-//!   names the value by its digest, so it never gives a later version to another value.
+//! - *If the value is unchanged, the log gets only the version and the dedup window,* or a patch if
+//!   that window is large. A window update names the value by its digest, so it never gives a later
+//!   version to another value.
 //! - *An owner that is not among the holders of a key defers its record.* It got the grant under a
 //!   complete barrier, so the `backups + 1` holders have the value without it. A change of the
 //!   value, a durable call or a new view ends that.
@@ -29,15 +31,17 @@ use std::collections::{BTreeSet, VecDeque};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use super::pending_patches::{PendingPatches, RecordChange};
 use super::prefetch::{PREFETCHED, prefetch_states};
 use super::retained::Retained;
 use super::slot::{Dirty, Slot};
 use crate::blob::{Blob, Raw};
-use crate::defect::Defect;
+use crate::defect::{Defect, Planted};
 use crate::engine::containers::table::SlotTable;
 use crate::engine::epoch::context::StepContext;
+use crate::log_patch::LogPatch;
 use crate::stub::{self, Digest};
-use crate::types::{ActorKind, Epoch, Key};
+use crate::types::{ActorKind, Epoch, Key, Unhashed};
 
 /// The batch size: how many slots one step of a checkpoint visits. Clients are served between two
 /// steps.
@@ -57,6 +61,9 @@ pub trait RecordSink {
 
     /// Adds a version that differs from the last one only by its dedup window.
     fn put_window(&mut self, kind: ActorKind, name: &str, update: WindowUpdate<'_>);
+
+    /// Adds the changes of a record since its last entry.
+    fn put_patch(&mut self, kind: ActorKind, name: &str, patch: LogPatch<'_>);
 
     /// Records the removal of a key.
     fn remove(&mut self, kind: ActorKind, name: &str);
@@ -96,11 +103,16 @@ pub struct CompactionShare {
 impl CompactionShare {
     /// Limits the share to about so many bytes, unless one checkpoint must write all records.
     pub fn at_most(self, bytes: usize) -> Self {
-        let steps = match self.steps {
-            usize::MAX => usize::MAX,
-            steps => steps.min(1 + bytes / STEP_BYTES),
-        };
+        if self.is_urgent() {
+            return self;
+        }
+        let steps = self.steps.min(1 + bytes / STEP_BYTES);
         Self { steps, ..self }
+    }
+
+    /// Whether one checkpoint must write all records, since the log lacks some.
+    pub fn is_urgent(self) -> bool {
+        self.steps == usize::MAX
     }
 }
 
@@ -139,6 +151,11 @@ pub(super) struct DirtyRecords {
     /// The compaction that the walk belongs to, the next bucket, and the table's `rehashes` at the
     /// first bucket.
     walked: (u64, Option<usize>, u32),
+    patches: PendingPatches,
+    /// The hashes of the slots that were patched during the walk. The compaction may delete their
+    /// bases.
+    patched_in_walk: BTreeSet<u64>,
+    planted: Planted,
 }
 
 /// The remaining work of the current checkpoint.
@@ -150,6 +167,8 @@ struct OpenCheckpoint {
     /// The keys that were dropped again, and are not released.
     dropped_again: BTreeSet<Key>,
     steps: usize,
+    /// Whether the log may lack earlier entries.
+    lacks_bases: bool,
     off_disk: Vec<ActorKind>,
 }
 
@@ -157,15 +176,50 @@ impl DirtyRecords {
     /// Marks the slot with this key hash as dirty. `flag` is its dirty flag.
     #[inline]
     pub(super) fn mark_dirty(&mut self, hash: u64, flag: &mut Dirty, has_same_value: bool) {
-        let before = *flag;
-        *flag = match before {
-            Dirty::Deferred if has_same_value => Dirty::Deferred,
-            Dirty::No | Dirty::Window if has_same_value => Dirty::Window,
-            _ => Dirty::All,
+        let pending = self.patches.take(hash, *flag);
+        let has_same_value = has_same_value && pending.is_none_or(|patch| !patch.changes_value);
+        let next = match *flag {
+            _ if !has_same_value => Dirty::All,
+            Dirty::No | Dirty::Base | Dirty::Patched => Dirty::Window,
+            Dirty::Window | Dirty::All | Dirty::Deferred => *flag,
         };
-        if flag.is_due() && !before.is_due() {
-            self.dirty.push(hash);
+        self.set_flag(hash, flag, next);
+    }
+
+    /// As [`mark_dirty`](Self::mark_dirty), but the change becomes a patch if it can.
+    pub(super) fn mark_changed(
+        &mut self,
+        hash: u64,
+        flag: &mut Dirty,
+        change: RecordChange<'_>,
+        has_same_value: bool,
+    ) {
+        if stub::is_stub(change.new) {
+            self.patches.end_backoff(hash);
         }
+        let has_base =
+            flag.has_base() || *flag == Dirty::No && self.planted.has(Defect::PatchWithoutBase);
+        if has_base && let Some(pending) = self.patches.push(hash, *flag, change) {
+            pending.changes_value |= !has_same_value;
+            self.set_flag(hash, flag, Dirty::Patched);
+        } else {
+            self.mark_dirty(hash, flag, has_same_value);
+        }
+    }
+
+    /// Sets the size from which records are patched. With None, no patch is written.
+    pub(super) fn allow_patches(&mut self, record_bytes_min: Option<usize>, planted: Planted) {
+        self.patches.record_bytes_min = record_bytes_min;
+        self.planted = planted;
+    }
+
+    /// Limits the memory of further deltas.
+    pub(super) fn limit_patches(&mut self, bytes_max: Option<usize>) {
+        self.patches.bytes_max = bytes_max;
+    }
+
+    pub(super) fn patches(&self) -> &PendingPatches {
+        &self.patches
     }
 
     /// Marks the slots with this key hash as wholly dirty, if their flag `matches`.
@@ -211,7 +265,11 @@ impl DirtyRecords {
     /// Records that a slot was dropped.
     pub(super) fn drop_slot(&mut self, key: &Key, slot: &Slot) {
         self.deferred.remove(&key.hash());
-        if slot.is_dirty() {
+        self.patches.take(key.hash(), slot.dirty());
+        self.patches.end_backoff(key.hash());
+        let may_lose_base = self.patched_in_walk.contains(&key.hash())
+            && !self.planted.has(Defect::PatchOutlivesBase);
+        if slot.is_dirty() || may_lose_base {
             let (gen_, ver) = slot.version();
             self.dropped_bytes += size_of::<Key>() + slot.data().len();
             self.final_versions
@@ -281,6 +339,9 @@ impl DirtyRecords {
         if let Some(walk) = walk.filter(|walk| walk.since != self.walked.0) {
             self.walked = (walk.since, Some(0), table.rehashes());
         }
+        checkpoint.lacks_bases = walk.is_some_and(CompactionShare::is_urgent)
+            && self.walked.1.is_some()
+            && !self.planted.has(Defect::PatchAfterLostWrite);
     }
 
     /// Whether the checkpoint with this number has begun.
@@ -328,6 +389,14 @@ impl DirtyRecords {
         None
     }
 
+    #[inline]
+    fn set_flag(&mut self, hash: u64, flag: &mut Dirty, next: Dirty) {
+        if next.is_due() && !flag.is_due() {
+            self.dirty.push(hash);
+        }
+        *flag = next;
+    }
+
     fn copy_final_versions(&mut self, to: &mut impl RecordSink) {
         for _ in 0..AT_ONCE {
             let next = (!to.is_full()).then(|| self.final_versions.pop_front());
@@ -342,10 +411,8 @@ impl DirtyRecords {
     }
 
     fn copy_dirty(&mut self, table: &mut SlotTable<Slot>, to: &mut impl RecordSink) {
-        let OpenCheckpoint {
-            dirty, off_disk, ..
-        } = &mut self.checkpoint;
         for copied in 0..AT_ONCE {
+            let dirty = &mut self.checkpoint.dirty;
             if copied % PREFETCHED == 0 {
                 let next = dirty.iter().rev().take(PREFETCHED);
                 let buckets: SmallVec<[usize; PREFETCHED]> =
@@ -356,13 +423,71 @@ impl DirtyRecords {
                 return;
             };
             if let Some((key, slot)) = table.find_by_hash(hash, Slot::is_dirty) {
-                let is_update = std::mem::replace(slot.dirty_mut(), Dirty::No) == Dirty::Window
-                    && !off_disk.contains(&key.kind());
-                match is_update.then(|| window_update(slot)).flatten() {
-                    Some(update) => to.put_window(key.kind(), key.name(), update),
-                    None => put(to, off_disk, (key.kind(), key.name()), slot),
-                }
+                *slot.dirty_mut() = self.put_changes(hash, key, slot, to);
             }
+        }
+    }
+
+    /// Writes the part of a dirty slot that the log lacks, and returns its new flag.
+    #[inline]
+    fn put_changes(
+        &mut self,
+        hash: u64,
+        key: &Unhashed,
+        slot: &Slot,
+        to: &mut impl RecordSink,
+    ) -> Dirty {
+        let pending = self.patches.take(hash, slot.dirty());
+        if !self.is_on_disk(key.kind()) {
+            return Dirty::No;
+        }
+        let is_read = pending
+            .as_ref()
+            .is_some_and(|patch| patch.is_window_update(slot.data()));
+        if (is_read || slot.dirty() == Dirty::Window)
+            && let Some(update) = window_update(slot)
+        {
+            to.put_window(key.kind(), key.name(), update);
+            return if is_read { Dirty::Base } else { Dirty::No };
+        }
+        let may_patch = self.patches.accepts(slot.data()) && !self.checkpoint.lacks_bases;
+        let Some(pending) = pending.filter(|_| may_patch) else {
+            return self.put_whole(key, slot, to);
+        };
+        let mut buffer = Vec::new();
+        let patch = LogPatch::new(slot.version(), &pending.deltas, slot.data(), &mut buffer);
+        to.put_patch(key.kind(), key.name(), patch);
+        self.patches.end_backoff(hash);
+        if self.walked.1.is_some() {
+            self.patched_in_walk.insert(hash);
+        }
+        Dirty::Base
+    }
+
+    /// Writes a slot whole, and returns the flag for a slot that the log has in this form.
+    #[inline]
+    fn put_whole(&self, key: &Unhashed, slot: &Slot, to: &mut impl RecordSink) -> Dirty {
+        let (gen_, ver) = slot.version();
+        to.put(key.kind(), key.name(), gen_, ver, slot.data());
+        match self.patches.accepts(slot.data()) {
+            true => Dirty::Base,
+            false => Dirty::No,
+        }
+    }
+
+    /// Writes a slot for a compaction. The new entry is the base of the next patch.
+    fn compact(&mut self, hash: u64, key: &Unhashed, slot: &mut Slot, to: &mut impl RecordSink) {
+        if !self.is_on_disk(key.kind()) {
+            return;
+        }
+        let written = self.put_whole(key, slot, to);
+        match slot.dirty() {
+            Dirty::Patched if self.planted.has(Defect::PatchRepeatedAfterWalk) => {}
+            flag @ (Dirty::No | Dirty::Base | Dirty::Patched) => {
+                self.patches.take(hash, flag);
+                *slot.dirty_mut() = written;
+            }
+            Dirty::Window | Dirty::All | Dirty::Deferred => {}
         }
     }
 
@@ -377,7 +502,7 @@ impl DirtyRecords {
         }
     }
 
-    fn walk(&mut self, table: &SlotTable<Slot>, to: &mut impl RecordSink) {
+    fn walk(&mut self, table: &mut SlotTable<Slot>, to: &mut impl RecordSink) {
         let (_, next, rehashes) = &mut self.walked;
         if std::mem::replace(rehashes, table.rehashes()) != table.rehashes() {
             // The table has rehashed, perhaps moving slots to buckets that we have passed.
@@ -395,19 +520,17 @@ impl DirtyRecords {
                 prefetch_states(table, &buckets);
             }
             let mut steps = 1;
-            if let Some((key, slot)) = table.content_at(bucket) {
-                put(
-                    to,
-                    &self.checkpoint.off_disk,
-                    (key.kind(), key.name()),
-                    slot,
-                );
+            if let Some((hash, key, slot)) = table.at_mut(bucket) {
+                self.compact(hash, key, slot, to);
                 steps += slot.data().len() / STEP_BYTES;
             }
             self.checkpoint.steps = self.checkpoint.steps.saturating_sub(steps);
             bucket += 1;
         }
-        *next = (bucket < table.buckets()).then_some(bucket);
+        self.walked.1 = (bucket < table.buckets()).then_some(bucket);
+        if self.walked.1.is_none() {
+            self.patched_in_walk.clear();
+        }
     }
 }
 
@@ -417,19 +540,6 @@ fn window_update(slot: &Slot) -> Option<WindowUpdate<'_>> {
         window: Raw(stub::window(slot.data())?),
         digest: stub::digest(slot.data())?,
     })
-}
-
-#[inline]
-fn put(
-    to: &mut impl RecordSink,
-    off_disk: &[ActorKind],
-    (kind, name): (ActorKind, &str),
-    slot: &Slot,
-) {
-    if !off_disk.contains(&kind) {
-        let (gen_, ver) = slot.version();
-        to.put(kind, name, gen_, ver, slot.data());
-    }
 }
 
 #[cfg(test)]
@@ -442,6 +552,8 @@ mod tests {
         fn put(&mut self, _: ActorKind, _: &str, _: Epoch, _: u64, _: &[u8]) {}
 
         fn put_window(&mut self, _: ActorKind, _: &str, _: WindowUpdate<'_>) {}
+
+        fn put_patch(&mut self, _: ActorKind, _: &str, _: LogPatch<'_>) {}
 
         fn remove(&mut self, _: ActorKind, name: &str) {
             panic!("{name} was not forgotten");

@@ -8,9 +8,11 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 
 use super::dirty::DirtyRecords;
+use super::pending_patches::RecordChange;
 use super::retained::Retained;
 use super::slot::{Acks, ActorStatus, Dirty, InstallStamp, Own, Rec, RecordState, Slot};
 use crate::blob::Blob;
+use crate::delta::Delta;
 use crate::engine::containers::hash_range::HashRange;
 use crate::engine::containers::lagging::Lagging;
 use crate::engine::containers::offloaded::OffloadIndex;
@@ -78,23 +80,24 @@ impl Derived {
         }
     }
 
-    /// Marks the slot with this key hash as dirty, since its data changes from `old` to `new`.
-    /// `flag` is its dirty flag. The key has an owner, so neither is a stub.
+    /// Marks the slot with this key hash as dirty. `flag` is its dirty flag. The key has an owner,
+    /// so neither side of the change is a stub.
     #[inline]
-    fn mark_changed(&mut self, hash: u64, flag: &mut Dirty, old: &[u8], new: &[u8]) {
+    fn mark_changed(&mut self, hash: u64, flag: &mut Dirty, change: RecordChange<'_>) {
         match self.dirty.as_mut().filter(|_| *flag != Dirty::All) {
-            Some(dirty) if new.len() < OFFLOAD_BYTES_MIN => {
+            Some(dirty) if change.new.len() < OFFLOAD_BYTES_MIN && !flag.has_base() => {
                 self.offloaded.set_backing(hash, None);
                 dirty.mark_dirty(hash, flag, false);
             }
-            Some(_) => self.compare(hash, flag, old, new),
+            Some(_) => self.compare(hash, flag, change),
             None => {}
         }
     }
 
     /// As [`mark_changed`](Self::mark_changed), even if the slot is dirty. Remembers a stub whose
     /// value the slot keeps.
-    fn compare(&mut self, hash: u64, flag: &mut Dirty, old: &[u8], new: &[u8]) {
+    fn compare(&mut self, hash: u64, flag: &mut Dirty, change: RecordChange<'_>) {
+        let RecordChange { old, new, .. } = change;
         let is_large = new.len() >= OFFLOAD_BYTES_MIN || stub::is_stub(old);
         let has_same_value = is_large && stub::has_value_of(old, new);
         if !has_same_value || stub::is_stub(old) {
@@ -102,7 +105,7 @@ impl Derived {
             self.offloaded.set_backing(hash, backing);
         }
         if let Some(dirty) = &mut self.dirty {
-            dirty.mark_dirty(hash, flag, has_same_value);
+            dirty.mark_changed(hash, flag, change, has_same_value);
         }
     }
 
@@ -263,7 +266,8 @@ impl Inventory {
                 derived.leave(key, before);
                 // A new view replaces many slots by others with the same state.
                 if before.version() != slot.version() || before.data() != slot.data() {
-                    derived.compare(key.hash(), &mut flag, before.data(), slot.data());
+                    let change = RecordChange::new(before.data(), slot.data());
+                    derived.compare(key.hash(), &mut flag, change);
                 }
             }
             (None, Some(dirty)) if defers => dirty.defer(key.hash(), &mut flag),
@@ -300,7 +304,8 @@ impl Inventory {
             derived.has_unlisted |= slot.is_under_replicated() && stub::is_stub(slot.data());
             derived.leave(key, slot);
             if let Slot::Rec(rec) = slot {
-                derived.compare(key.hash(), &mut rec.dirty, &rec.data, data);
+                let change = RecordChange::new(&rec.data, data);
+                derived.compare(key.hash(), &mut rec.dirty, change);
                 rec.data = RecordState::from_slice(data);
             }
             derived.add_data(key, slot);
@@ -423,6 +428,13 @@ impl Inventory {
             && !owned.any(|it| stub::is_stub(it.data()))
     }
 
+    /// Whether the pending patches agree with the dirty flags.
+    pub(super) fn are_patches_counted(&self) -> bool {
+        let is_patched = |slot: &Slot| slot.dirty() == Dirty::Patched;
+        let patches = self.dirty().map(DirtyRecords::patches);
+        patches.is_none_or(|patches| patches.is_counted(self.table.hashes_where(is_patched)))
+    }
+
     /// Whether the counts of bytes and of under-replicated keys are correct.
     pub(super) fn is_counted(&self) -> bool {
         let counts = |slot: &&Slot| slot.stamp() == self.stamp() && slot.is_under_replicated();
@@ -511,8 +523,9 @@ impl OwnedSlot<'_> {
 
     /// Replaces the snapshot by one that differs only by more requests in its dedup window.
     pub(super) fn remember(&mut self, data: Blob) {
+        let change = RecordChange::new(&self.own.data, &data);
         self.derived
-            .mark_changed(self.key.hash(), &mut self.own.dirty, &self.own.data, &data);
+            .mark_changed(self.key.hash(), &mut self.own.dirty, change);
         self.derived.bytes = self.derived.bytes + data.len() - self.own.data.len();
         self.own.data = data;
     }
@@ -615,8 +628,8 @@ pub(crate) struct KeptRecord<'a> {
 }
 
 impl KeptRecord<'_> {
-    /// Stores a later version from the confirmed owner of the record.
-    pub(crate) fn write(&mut self, ver: u64, data: &[u8]) {
+    /// Stores a later version from the confirmed owner. `delta` has made it from this record.
+    pub(crate) fn write(&mut self, ver: u64, data: &[u8], delta: Option<&Delta>) {
         debug_assert!(ver >= self.ver, "the version of a record never falls");
         debug_assert!(
             self.confirmed && self.owner.is_some(),
@@ -624,8 +637,13 @@ impl KeptRecord<'_> {
         );
         let needed_wake_ups = self.derived.needed_wake_ups(&self.rec.data);
         self.rec.ver = ver;
+        let change = RecordChange {
+            old: &self.rec.data,
+            new: data,
+            delta,
+        };
         self.derived
-            .mark_changed(self.key.hash(), &mut self.rec.dirty, &self.rec.data, data);
+            .mark_changed(self.key.hash(), &mut self.rec.dirty, change);
         if self.rec.data.len() == data.len() {
             self.rec.data.copy_from_slice(data);
         } else {

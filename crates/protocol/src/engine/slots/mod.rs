@@ -11,8 +11,8 @@
 //!   offload (moves snapshots to value files) loads (brings them back)
 //!   store_cache (reuses a previous store)    stubs (the methods for these three)
 //!   slot (the entry of one key)              prefetch (warms the CPU cache for a batch)
-//!   file_order (lists stubs by their places)
-//!   rereads (before a lost key is discarded)
+//!   file_order (lists stubs by their places) replay (applies the entries of a log)
+//!   rereads (before a lost key is discarded) pending_patches (the changes that the log lacks)
 //!   stub_repair (when repair offers stubs)
 //! ```
 //!
@@ -24,10 +24,12 @@ mod file_order;
 mod inventory;
 mod loads;
 mod offload;
+mod pending_patches;
 mod prefetch;
 mod reconcile;
 mod recovered;
 mod repair;
+mod replay;
 mod rereads;
 mod retained;
 mod slot;
@@ -52,7 +54,8 @@ use super::epoch::headroom::Headroom;
 use super::epoch::layout::ViewDiff;
 use super::messages::Copied;
 use crate::blob::Blob;
-use crate::defect::Defect;
+use crate::defect::{Defect, Planted};
+use crate::delta::Delta;
 use crate::snapshot::is_tombstone;
 use crate::stub::{self, OFFLOAD_BYTES_MIN};
 use crate::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
@@ -70,6 +73,7 @@ pub(super) use inventory::{OwnedSlot, Stored};
 pub(super) use loads::{LoadFor, NotLoaded};
 pub use prefetch::PREFETCHED;
 pub use recovered::RecoveredRecords;
+pub use replay::LogReplay;
 pub(super) use slot::{ActorStatus, Own, Rec, Slot};
 
 /// A record may always grow by this many bytes. A forwarded call adds its reply to the dedup
@@ -349,6 +353,18 @@ impl Slots {
         self.inventory.dirty().is_some()
     }
 
+    /// See [`DirtyRecords::allow_patches`](dirty::DirtyRecords::allow_patches).
+    pub(super) fn allow_patches(&mut self, record_bytes_min: Option<usize>, planted: Planted) {
+        if let Some((dirty, _)) = self.inventory.for_checkpoint() {
+            dirty.allow_patches(record_bytes_min, planted);
+        }
+    }
+
+    /// The latest delta that the log lacks of `key`, or of a key with the same hash.
+    pub(super) fn last_delta(&self, key: &Key) -> Option<&Delta> {
+        self.inventory.dirty()?.patches().last_delta(key.hash())
+    }
+
     /// Begins a checkpoint. `numbers` holds its own number, and the number of the last checkpoint
     /// whose dropped records may be removed.
     pub(super) fn begin_checkpoint(
@@ -370,9 +386,10 @@ impl Slots {
         }
     }
 
-    /// Forgets the dropped records that the memory has no headroom for.
-    pub(super) fn limit_dropped(&mut self, headroom: &Headroom) {
+    /// Forgets the dropped records that the memory has no headroom for, and limits the patches.
+    pub(super) fn limit_unwritten(&mut self, headroom: &Headroom) {
         if let Some((dirty, _)) = self.inventory.for_checkpoint() {
+            dirty.limit_patches(headroom.for_caches);
             dirty.shrink_to(headroom.for_final_versions.unwrap_or(usize::MAX));
             let retained = dirty.retained();
             retained.shrink_to(headroom.for_retained.unwrap_or(usize::MAX));
@@ -475,7 +492,9 @@ impl Slots {
 
     /// About how much memory the slots take.
     pub(super) fn bytes(&self) -> usize {
-        self.inventory.bytes() + self.loads.bytes() + self.cache.bytes()
+        let dirty = self.inventory.dirty();
+        let of_patches = dirty.map_or(0, |dirty| dirty.patches().bytes());
+        self.inventory.bytes() + self.loads.bytes() + self.cache.bytes() + of_patches
     }
 
     /// How many keys are known to lack copies in this view.
@@ -665,7 +684,7 @@ impl Slots {
     }
 
     /// Checks all slots. Returns the name and the result of each check.
-    pub(super) fn audit(&self, cx: &StepContext) -> [(&'static str, bool); 4] {
+    pub(super) fn audit(&self, cx: &StepContext) -> [(&'static str, bool); 5] {
         let table = self.inventory.table();
         let is_stale = |bucket| self.sweep.is_stale(cx, &self.inventory, bucket);
         let all_reconciled = table.unsorted().all(|(key, slot)| {
@@ -675,6 +694,7 @@ impl Slots {
         [
             ("the roles in the slot table", table.is_tagged()),
             ("the reconciled slots", all_reconciled),
+            ("the pending patches", self.inventory.are_patches_counted()),
             ("the stubs", self.inventory.is_offloading_counted()),
             (
                 "the bytes and the under-replicated keys",

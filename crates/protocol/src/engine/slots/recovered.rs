@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use super::dirty::WindowUpdate;
 use super::inventory::{Inventory, SLOT_BYTES};
 use super::slot::{Rec, Slot};
 use super::sweep::ReleaseActor;
@@ -27,12 +26,17 @@ impl RecoveredRecords {
         self.inventory.insert(key, Slot::Rec(rec));
     }
 
-    /// Applies an update to the record that was read before it.
-    pub fn put_window(&mut self, key: &Key, update: &WindowUpdate<'_>) {
-        let slot = self.inventory.table().get(key);
-        if let Some(data) = slot.and_then(|it| update.apply(it.data())) {
-            self.put(key, update.version.0, update.version.1, &data);
-        }
+    /// As [`put`](Self::put), without a copy.
+    pub(super) fn put_owned(&mut self, key: &Key, gen_: Epoch, ver: u64, data: Vec<u8>) {
+        let mut rec = Rec::without_owner(gen_, ver, &[]);
+        rec.data = data.into();
+        self.inventory.insert(key, Slot::Rec(rec));
+    }
+
+    /// The version and the data of a record.
+    pub fn get(&self, key: &Key) -> Option<((Epoch, u64), &[u8])> {
+        let slot = self.inventory.table().get(key)?;
+        Some((slot.version(), slot.data()))
     }
 
     /// Removes a record.

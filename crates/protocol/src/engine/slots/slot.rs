@@ -69,6 +69,10 @@ pub(crate) enum ActorStatus {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Dirty {
     No,
+    /// As `No`, and the log has these very bytes, so a patch may follow.
+    Base,
+    /// The log lacks the deltas in `pending_patches.rs`.
+    Patched,
     /// The log has the value, but with an earlier version or dedup window.
     Window,
     All,
@@ -79,7 +83,12 @@ pub(super) enum Dirty {
 impl Dirty {
     /// Whether the next checkpoint writes the slot.
     pub(super) fn is_due(self) -> bool {
-        matches!(self, Self::Window | Self::All)
+        matches!(self, Self::Patched | Self::Window | Self::All)
+    }
+
+    /// Whether a patch can describe the next change.
+    pub(super) fn has_base(self) -> bool {
+        matches!(self, Self::Base | Self::Patched)
     }
 }
 

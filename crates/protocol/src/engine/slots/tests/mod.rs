@@ -1,6 +1,8 @@
 //! Tests the bounds of loads, and how offloading meets checkpoints and restores. The model of a
 //! shard and the simulation check its safety.
 
+mod patches;
+
 use super::file_order::FileOrder;
 use crate::blob::Blob;
 use crate::defect::{Defect, breaks};
@@ -78,6 +80,8 @@ impl RecordSink for Written {
     }
 
     fn put_window(&mut self, _: ActorKind, _: &str, _: WindowUpdate<'_>) {}
+
+    fn put_patch(&mut self, _: ActorKind, _: &str, _: crate::log_patch::LogPatch<'_>) {}
 
     fn remove(&mut self, _: ActorKind, _: &str) {}
 
