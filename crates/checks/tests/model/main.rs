@@ -11,6 +11,7 @@ mod history;
 mod ids;
 mod jobs;
 mod lease;
+mod log_patches;
 mod loose;
 mod mailbox;
 mod outage;
