@@ -28,6 +28,8 @@ pub(crate) enum Call {
     /// Truncates the text to this length, and doubles it in a moment.
     DoubleLater(usize, ReplyTo<()>),
     Double,
+    /// Appends this text, and replies with the new length.
+    Append(String, ReplyTo<usize>),
 }
 
 impl GenServer for Text {
@@ -64,8 +66,17 @@ impl GenServer for Text {
                 *text = text.repeat(2);
                 Ok(Answer::NONE)
             }
+            Call::Append(more, to) => {
+                *text += &more;
+                to.reply(&text.len())
+            }
         }
     }
+}
+
+/// Appends to a text, and returns its new length.
+pub(crate) async fn append(text: &Server<Text>, more: &str) -> Result<usize, CallError> {
+    text.call(|to| Call::Append(more.to_owned(), to)).await
 }
 
 /// Writes a text, and retries while the node is overloaded, or has lost its lease on a busy

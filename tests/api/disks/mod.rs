@@ -8,7 +8,9 @@ mod hung;
 mod long_repair;
 mod offloading;
 mod outages;
+mod patches;
 mod recorded;
+mod recorded_patches;
 mod recorded_work;
 mod sizes;
 mod solo;
@@ -129,10 +131,22 @@ pub(crate) fn files_in(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// The log files below a directory, oldest first.
-fn records_in(dir: &Path) -> Vec<PathBuf> {
+pub(crate) fn records_in(dir: &Path) -> Vec<PathBuf> {
     let mut files = files_in(dir);
     files.retain(|file| file.extension().is_some_and(|it| it == "records"));
     files
+}
+
+/// The total size of the log files below a directory.
+fn log_bytes(dir: &Path) -> u64 {
+    let files = records_in(dir).into_iter().flat_map(std::fs::metadata);
+    files.map(|file| file.len()).sum()
+}
+
+/// The offsets at which `bytes` have this text.
+fn offsets_of(text: &str, bytes: &[u8]) -> Vec<usize> {
+    let has_text = |offset: &usize| bytes[*offset..].starts_with(text.as_bytes());
+    (0..bytes.len()).filter(has_text).collect()
 }
 
 #[tokio::test]

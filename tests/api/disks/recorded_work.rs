@@ -14,7 +14,10 @@ use super::three_with_data;
 use crate::actors::{Res, actor, steady, stop_all};
 
 const AUTHORS: usize = 12;
-const DRAFT_BYTES: usize = 2_000;
+const RECORDED_DRAFT_BYTES: usize = 2_000;
+
+/// A new draft is too small for patches, which would raise the format to 4.
+const DRAFT_BYTES: usize = 1_500;
 
 /// Its job sends its text to the author `press`.
 struct Author {
@@ -98,7 +101,7 @@ impl GenServer for Ballast {
 }
 
 /// Opens a copy of the stores, and waits for the effects of all jobs.
-async fn open(set: PathBuf) -> Res {
+async fn open(set: PathBuf, draft_bytes: usize) -> Res {
     assert_eq!(format_of(&set)?, "3");
     let cluster = Cluster::start(3, move |config| {
         bring(&set, &config);
@@ -110,7 +113,7 @@ async fn open(set: PathBuf) -> Res {
     let cluster = cluster.await?;
     let press = actor::<Author>(&cluster.node(0), "press");
     until("each text is published once", async || {
-        press.state().await == Ok(Some("x".repeat(AUTHORS * DRAFT_BYTES)))
+        press.state().await == Ok(Some("x".repeat(AUTHORS * draft_bytes)))
     })
     .await;
     Ok(())
@@ -118,7 +121,7 @@ async fn open(set: PathBuf) -> Res {
 
 #[tokio::test]
 async fn the_jobs_in_recorded_stubs_run() -> Res {
-    open(fixtures_dir().join("3/work")).await
+    open(fixtures_dir().join("3/work"), RECORDED_DRAFT_BYTES).await
 }
 
 #[tokio::test]
@@ -150,7 +153,7 @@ async fn newly_recorded_stores_with_work_open() -> Res {
     })
     .await;
     stop_all(&cluster).await?;
-    open(data.clone()).await?;
+    open(data.clone(), DRAFT_BYTES).await?;
     if std::env::var_os("RECORD_STORES").is_some() {
         let set = fixtures_dir().join("3/work");
         assert!(!set.exists(), "a recorded format never changes");

@@ -1,7 +1,5 @@
 //! Large states, and the size limit of a store.
 
-use std::path::Path;
-
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use rand::rngs::StdRng;
@@ -13,7 +11,7 @@ use statekeeper::{
 };
 use statekeeper_harness::{WAIT_TIMEOUT, until};
 
-use super::{add_to_all, flush, records_in, three_with_data, with_disk};
+use super::{add_to_all, flush, log_bytes, three_with_data, with_disk};
 use crate::actors::counter::{Counter, add};
 use crate::actors::{Res, actor, power_cycle};
 
@@ -64,11 +62,6 @@ async fn get(node: &Node, key: &str) -> Result<Bytes, CallError> {
     actor::<Shelf>(node, key).call(Call::Get).await
 }
 
-fn bytes_in(store_dir: &Path) -> u64 {
-    let files = records_in(store_dir).into_iter();
-    files.flat_map(std::fs::metadata).map(|it| it.len()).sum()
-}
-
 #[tokio::test]
 #[ignore = "slow"]
 async fn the_largest_state_comes_back_with_its_last_small_change() -> Res {
@@ -104,7 +97,7 @@ async fn the_files_stay_below_their_limit_under_many_changes_and_nothing_is_lost
         try_join_all((0..SHELVES).map(one)).await?;
         flush(&node).await?;
         for node in 0..3 {
-            let bytes = bytes_in(&data.join(format!("node{node}.disk")));
+            let bytes = log_bytes(&data.join(format!("node{node}.disk")));
             assert!(
                 (1..=LIMIT).contains(&bytes),
                 "{bytes} bytes in round {round}"

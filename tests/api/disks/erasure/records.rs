@@ -12,9 +12,9 @@ use super::{
     until_stored,
 };
 use crate::actors::counter::{Counter, add};
-use crate::actors::text::{Text, set};
+use crate::actors::text::{Text, append, set};
 use crate::actors::{Res, actor, locate, number_of, owner, power_cycle};
-use crate::api::disks::{flush, solo, three_with_data};
+use crate::api::disks::{flush, log_bytes, solo, three_with_data};
 
 #[tokio::test]
 async fn a_solo_node_erases_a_deleted_actor_and_its_key() -> Res {
@@ -111,6 +111,31 @@ async fn states_keys_and_replies_leave_all_disks_while_calls_go_on() -> Res {
     check().await?;
     assert_only(&data, &["live"]);
     assert_eq!(text(0, &secret("key")).state().await?, None);
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_secret_that_only_a_patch_has_is_erased() -> Res {
+    const BYTES: usize = 100_000;
+    let (cluster, data) = three_with_data(erasing).await?;
+    let text = || actor::<Text>(&cluster.node(0), "patched").durable();
+    set(&text(), 'x', BYTES).await?;
+    flush(&cluster.node(0)).await?;
+    let before = log_bytes(&data);
+    append(&text(), &secret("removed")).await?;
+    set(&text(), 'x', BYTES).await?;
+    append(&text(), &secret("live")).await?;
+    until_stored(&data, &["removed", "live"]).await;
+    assert!(
+        log_bytes(&data) - before < BYTES as u64,
+        "a change was written whole"
+    );
+
+    erase(&cluster.node(1), "").await?;
+    assert_only(&data, &["live"]);
+    power_cycle(&cluster).await?;
+    assert!(text().state().await? == Some("x".repeat(BYTES) + &secret("live")));
     Ok(())
 }
 

@@ -230,6 +230,18 @@ fn after_a_rollback_halfway_the_migrated_actors_wait_for_a_further_upgrade() {
 /// The filter `releases::` selects this with the other tests of rolling upgrades.
 mod releases {
     use super::*;
+    use crate::api::disks::records_in;
+
+    /// Makes small changes to the wallet `large`, and returns whether any log then has format 4.
+    fn writes_patches(deployment: &Deployment) -> bool {
+        for _ in 0..3 {
+            deployment.call("large", json!({"Deposit": {"euros": 1}}));
+            assert_eq!(deployment.cluster.node("a").ask("wait_safe"), "ok");
+        }
+        let files = NODES.map(|name| records_in(&deployment.cluster.data(name)));
+        let mut logs = files.iter().flatten().flat_map(std::fs::read);
+        logs.any(|log| log.starts_with(b"statekeeper records, format 4"))
+    }
 
     #[test]
     #[ignore = "builds the previous release"]
@@ -239,20 +251,35 @@ mod releases {
         };
         // The previous release may refuse a call while a node restarts.
         it.may_wait.store(true, Relaxed);
-        it.under_load(("/euros", 1), || {
-            for release in [1, OLD_LIBRARY, 1] {
-                for name in NODES {
-                    it.deploy(&[name], release);
-                    if release == 1 && name == "a" {
-                        wait_until("an erasure is refused beside the old release", || {
-                            let answer = it.cluster.node(name).ask("erase");
-                            assert!(answer.contains("no erasure has begun"), "{answer}");
-                            answer.contains("finish the upgrade")
-                        });
-                    }
-                    it.all_make_progress();
-                }
+        // The dedup window makes this record large enough for patches.
+        for _ in 0..100 {
+            it.call("large", json!({"Deposit": {"euros": 1}}));
+        }
+        let deploy = |names: &[&str], release| {
+            for name in names {
+                it.deploy(&[name], release);
+                it.all_make_progress();
             }
+        };
+        it.under_load(("/euros", 1), || {
+            deploy(&["a", "b"], 1);
+            wait_until("an erasure is refused beside the old release", || {
+                let answer = it.cluster.node("a").ask("erase");
+                assert!(answer.contains("no erasure has begun"), "{answer}");
+                answer.contains("finish the upgrade")
+            });
+            assert!(!writes_patches(&it), "the old release cannot read patches");
+            deploy(&["c"], 1);
+            wait_until("patches begin", || writes_patches(&it));
+
+            // The rollback follows the upgrade notes.
+            assert!(it.cluster.take("a").terminate().success());
+            std::fs::remove_dir_all(it.cluster.data("a").join("a.disk")).expect("a store");
+            it.cluster.add_as(spec(&it.cluster, "a", OLD_LIBRARY));
+            assert_eq!(it.cluster.node("a").ask("wait_safe"), "ok");
+            wait_until("the patches are compacted", || !writes_patches(&it));
+            deploy(&["b", "c"], OLD_LIBRARY);
+            deploy(&NODES, 1);
         });
         for (number, rounds) in lock(&it.rounds).iter().enumerate() {
             let path = format!("GET /servers/wallet/client{number}/history?limit=1000");
