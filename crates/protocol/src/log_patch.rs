@@ -2,7 +2,7 @@
 //! `engine/slots/pending_patches.rs` has the rule.
 //!
 //! Applying each patch would copy the whole record for a change of a few bytes. So a
-//! [`PatchChain`] is a *piece table*: it describes the latest version as ranges of the base and of
+//! `PatchChain` is a *piece table*: it describes the latest version as ranges of the base and of
 //! the patches' literal bytes. The record is copied once for many patches.
 
 use std::ops::Range;
