@@ -10,6 +10,7 @@ mod hashing;
 mod history;
 mod ids;
 mod jobs;
+mod keeper;
 mod lease;
 mod log_patches;
 mod loose;

@@ -13,16 +13,16 @@ use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::durability::{Checkpoint, Compaction, Manifest, Rewrite, ValueGc};
 use statekeeper_protocol::engine::{Msg, Offloaded, RecordSink, WindowUpdate};
 use statekeeper_protocol::log_patch::LogPatch;
-use statekeeper_protocol::shard::{Input, Leased, OpenLinks, Settings, Shard};
+use statekeeper_protocol::shard::{Input, Leased, OpenLinks, Shard};
 use statekeeper_protocol::snapshot::{Snapshot, SnapshotContent};
 use statekeeper_protocol::stub::{OFFLOAD_BYTES_MIN, Stub};
 use statekeeper_protocol::types::{ActorKind, Epoch, Key};
 use stateright::{Model, Property};
 
-use crate::data::harness::net::{KEY, MAIN, Membership, id};
-use crate::loose;
+use crate::data::harness::net::{KEY, MAIN, id};
 use crate::search::Size::Large;
 use crate::search::{Searchable, check};
+use crate::{keeper, loose};
 
 const ERASED: &str = "X1: after a rewrite no file has what had left the memory before it";
 const KEPT: &str = "X1: a rewrite deletes no value file that a stub names";
@@ -248,17 +248,8 @@ impl Model for Rewrites {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        let members = Membership {
-            members: 0b11,
-            leaving: 0,
-        };
-        let settings = Settings {
-            has_disk: true,
-            large_from: Some(OFFLOAD_BYTES_MIN / 8),
-            ..Settings::default()
-        };
         let mut state = State {
-            shard: Shard::new(id(1), members.view(1, 0, 0, 1), settings),
+            shard: keeper::with_disk(OFFLOAD_BYTES_MIN / 8, Planted::NONE),
             log: Log {
                 latest: 1,
                 ..Log::default()

@@ -16,16 +16,16 @@ use statekeeper_protocol::engine::{
     CheckpointEnd, LogReplay, Msg, Offloaded, RecordSink, WindowUpdate,
 };
 use statekeeper_protocol::log_patch::LogPatch;
-use statekeeper_protocol::shard::{Input, Leased, OpenLinks, Settings, Shard};
+use statekeeper_protocol::shard::{Input, Leased, OpenLinks, Shard};
 use statekeeper_protocol::snapshot::{Snapshot, SnapshotContent, is_tombstone};
 use statekeeper_protocol::stub::{self, OFFLOAD_BYTES_MIN, Stub};
 use statekeeper_protocol::types::{ActorKind, Epoch, Key, RequestId};
 use stateright::{Model, Property};
 
-use crate::data::harness::net::{KEY, MAIN, Membership, id};
-use crate::loose;
+use crate::data::harness::net::{KEY, MAIN, id};
 use crate::search::Size::Large;
 use crate::search::{Searchable, check_reaching};
+use crate::{keeper, loose};
 
 const EXACT: &str = "D3: after a power loss a replay gives the bytes that were in memory";
 const RECENT: &str = "D3: a replay gives nothing older than the last complete checkpoint";
@@ -391,18 +391,8 @@ impl Model for LogPatches {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        let members = Membership {
-            members: 0b11,
-            leaving: 0,
-        };
-        let settings = Settings {
-            has_disk: true,
-            large_from: Some(LARGE_BYTES),
-            planted: self.planted,
-            ..Settings::default()
-        };
         let mut state = State {
-            shard: Shard::new(id(1), members.view(1, 0, 0, 1), settings),
+            shard: keeper::with_disk(LARGE_BYTES, self.planted),
             snapshots: Vec::new(),
             log: Vec::new(),
             synced: 0,
