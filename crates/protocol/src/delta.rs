@@ -36,8 +36,8 @@ const ENTRIES_BYTES_MIN: usize = 1_024;
 /// How many bytes in the middle must be unchanged for a split. Similar rows rarely match so far.
 const MIDDLE_BYTES: usize = 1_024;
 
-/// That middle may have moved by this fraction of the bytes, as in a queue. A wider search would
-/// take about as long as chunking.
+/// The search for an unchanged middle allows a shift by this fraction of the bytes, as in a queue.
+/// A wider search would take about as long as chunking.
 const SHIFT_SHARE: usize = 64;
 
 /// The minimum, average and maximum length of a chunk.

@@ -192,8 +192,8 @@ const OFFLOAD_WORK_FROM: u64 = 85;
 /// without offloading if its records fit into this percentage, and otherwise in several passes.
 const ONE_PASS_MAX: u64 = 75;
 
-/// In such a pass, the records that wait for patches take the free memory, within these
-/// percentages.
+/// The records that wait for their patches in one of several passes may take the free memory,
+/// within these percentages of the budget.
 const HELD: RangeInclusive<u64> = 2..=20;
 
 /// The percentage that the snapshots in the cache of a node with value files may take. They cannot
