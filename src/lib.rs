@@ -55,6 +55,8 @@
 #[cfg(feature = "http")]
 extern crate self as statekeeper;
 
+#[doc(alias = "admin socket", alias = "remote shell")]
+pub mod admin;
 // The unit tests can link this crate a second time, and a program has only one allocator.
 #[cfg(all(feature = "mimalloc", not(test)))]
 mod allocator;
@@ -63,8 +65,6 @@ pub mod app;
 mod call;
 pub mod config;
 mod crash_file;
-#[doc(alias = "admin socket", alias = "remote shell")]
-pub mod door;
 mod encoding;
 #[cfg(feature = "erlang")]
 pub mod erlang;
@@ -107,6 +107,8 @@ mod wire;
 #[cfg_attr(not(doc), allow(missing_docs))]
 pub mod security {}
 
+/// The former name of [`admin`].
+pub use admin as door;
 pub use call::unreadable::UnreadableKind;
 pub use call::{CallId, Version};
 pub use encoding::VALUE_BYTES_MAX;

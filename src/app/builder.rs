@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use statekeeper::door::Answer;
+use statekeeper::admin::Answer;
 use statekeeper::erlang::Erlang;
 use statekeeper::{ActorRegistry, ActorType, BoxError, GenServer, Node, NodeBuilder, NodeName};
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use futures_util::future::BoxFuture;
-use statekeeper::door::{Attached, Question};
+use statekeeper::admin::{Attached, Question};
 use statekeeper::{Node, NodeName, Status, ViewInfo};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use futures_util::FutureExt;
-use statekeeper::door::Attached;
+use statekeeper::admin::Attached;
 use statekeeper::{Failure, Node, NodeName, Status, Stopped};
 use tokio::time::{Instant, timeout, timeout_at};
 

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use clap_complete::Shell;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use statekeeper::door::{Answer, Attached, Question};
+use statekeeper::admin::{Answer, Attached, Question};
 use statekeeper::{AttachError, testing};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use statekeeper::door::{Answer, Attached, Question};
+use statekeeper::admin::{Answer, Attached, Question};
 use statekeeper::{Node, NodeName};
 
 use crate::app::language::render;

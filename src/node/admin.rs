@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use super::Node;
-use crate::door::{AdminSocket, Answer, Question};
+use crate::admin::{AdminSocket, Answer, Question};
 use crate::log::warn;
 use crate::runtime::erasure;
 

@@ -11,8 +11,8 @@ use futures_util::future::BoxFuture;
 use super::Node;
 use super::admin::CommandFn;
 use super::platform::{Platform, Rebalancing};
+use crate::admin::{Answer, Question};
 use crate::config::{Config, OnPossibleLoss};
-use crate::door::{Answer, Question};
 use crate::error::StartError;
 use crate::gen_server::GenServer;
 use crate::gen_server::actor_type::ActorRegistry;
@@ -71,7 +71,7 @@ impl NodeBuilder {
         self.host(Hosted::new(server, true))
     }
 
-    /// Sets the function that answers the shells [attached](crate::door) to the node's admin
+    /// Sets the function that answers the shells [attached](crate::admin) to the node's admin
     /// socket. It can pass unknown commands to [`Node::reply`], which implements the built-in
     /// commands and is the default. Shells can also connect through other nodes, so whoever has the
     /// cookie can run these commands.

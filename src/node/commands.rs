@@ -1,4 +1,4 @@
-//! The built-in commands that every node answers on its [admin socket](crate::door), in any
+//! The built-in commands that every node answers on its [admin socket](crate::admin), in any
 //! application.
 
 use std::fmt::Display;
@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
+use crate::admin::{Answer, Question};
 use crate::call::{self, ListedTimer};
-use crate::door::{Answer, Question};
 use crate::info::{DiskInfo, Whereis};
 use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName};
 use crate::runtime::erasure;

@@ -51,8 +51,8 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use self::shutdown::ShutdownHandle;
+use crate::admin::AdminSocket;
 use crate::call::{self, CallTransport};
-use crate::door::AdminSocket;
 use crate::encoding;
 use crate::error::Failure;
 use crate::error::{CallError, ConnectError, Stopped};

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
+use crate::admin::protocol::encode;
+use crate::admin::{Answer, Question};
 use crate::call::meter::Meters;
-use crate::door::protocol::encode;
-use crate::door::{Answer, Question};
 use crate::encoding;
 use crate::error::CallError;
 use crate::http_stats::HttpStats;

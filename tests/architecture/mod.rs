@@ -38,7 +38,7 @@ const LAYERS: [&str; 32] = [
     "wire",
     "host",
     "net",
-    "door",
+    "admin",
     "runtime",
     "node",
     "erlang",

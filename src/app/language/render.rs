@@ -4,7 +4,7 @@
 //! `** CRASH …`. An error is an `Err`, which scripts receive on standard error. No line contains
 //! control characters, whatever the actors' keys.
 
-use statekeeper::door::Answer;
+use statekeeper::admin::Answer;
 use statekeeper::{CallError, Counters, Failure, NodeName, Status, ViewInfo};
 
 use super::syntax::{is_escaped, quoted};

@@ -22,7 +22,7 @@ use rustyline::{
     Cmd, ColorMode, CompletionType, ConditionalEventHandler, Config, Context, Event, EventContext,
     EventHandler, Helper, KeyEvent, RepeatCount,
 };
-use statekeeper::door::Question;
+use statekeeper::admin::Question;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;

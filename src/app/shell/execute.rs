@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use statekeeper::door::{Answer, Question};
+use statekeeper::admin::{Answer, Question};
 use statekeeper::untyped::{self, Unanswered};
 use statekeeper::{Node, NodeName, Outcome, transfer};
 

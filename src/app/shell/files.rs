@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
-use statekeeper::door::Answer;
+use statekeeper::admin::Answer;
 use tempfile::NamedTempFile;
 use tokio::io::AsyncSeekExt;
 use tokio::task::spawn_blocking;

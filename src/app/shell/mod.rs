@@ -27,7 +27,7 @@ use std::os::unix::fs::MetadataExt;
 use anyhow::Result;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use statekeeper::door::{Answer, Question};
+use statekeeper::admin::{Answer, Question};
 use statekeeper::transfer::FOR_THE_SHELL;
 use tokio::sync::RwLock;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use statekeeper::door::Question;
+use statekeeper::admin::Question;
 use statekeeper::transfer::{self, TransferReply, TransferRequest};
 use tokio::time::{Instant, sleep, timeout};
 

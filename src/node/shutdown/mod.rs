@@ -33,7 +33,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::platform::Platform;
 use super::{alarms, jobs, slow_handlers};
-use crate::door::AdminSocket;
+use crate::admin::AdminSocket;
 use crate::error::Failure;
 use crate::error::{Stopped, TOO_LITTLE_MEMORY};
 use crate::host::registry::NameClaim;

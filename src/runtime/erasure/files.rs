@@ -8,8 +8,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
+use crate::admin::Answer;
 use crate::crash_file;
-use crate::door::Answer;
 use crate::protocol::engine::{Engine, SlotInfo};
 use crate::protocol::stub::Stub;
 use crate::storage::{delete_durably, delete_store, set_aside_stores};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use crate::door::{Answer, Question};
+use crate::admin::{Answer, Question};
 use crate::protocol::types::NodeId;
 use crate::util::sync::lock;
 

@@ -45,7 +45,7 @@ use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
 
-use crate::door::Answer;
+use crate::admin::Answer;
 use crate::error::names;
 use crate::log::{info, warn};
 use crate::protocol::types::{NodeId, NodeName};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::door::Answer;
+use crate::admin::Answer;
 use crate::protocol::engine::{Engine, RefreshedRecord, SLOT_BYTES, SlotInfo};
 use crate::protocol::types::{Key, NodeName};
 

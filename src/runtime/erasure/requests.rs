@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::door::protocol::encode;
-use crate::door::{Answer, Question};
+use crate::admin::protocol::encode;
+use crate::admin::{Answer, Question};
 use crate::protocol::engine::RefreshedRecord;
 use crate::protocol::types::{NodeId, NodeName};
 use crate::transfer;

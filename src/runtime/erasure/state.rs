@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::door::Answer;
+use crate::admin::Answer;
 use crate::protocol::dedup::REMEMBERED_MS;
 use crate::util::clock::Utc;
 

@@ -4,7 +4,7 @@
 use std::sync::OnceLock;
 
 use nix::sys::signal::{Signal, raise};
-use statekeeper::door::{Answer, Attached, Question};
+use statekeeper::admin::{Answer, Attached, Question};
 use statekeeper::{Node, NodeName};
 
 use crate::app::internal::{RestartMethod, Switches, child_control, for_sh, program};

@@ -6,7 +6,7 @@ mod render;
 mod tests;
 mod verbs;
 
-use statekeeper::door::Answer;
+use statekeeper::admin::Answer;
 use statekeeper::{Node, NodeName};
 
 use crate::app::internal::render::error;

@@ -1,6 +1,6 @@
 //! Formats the results of the commands about players. The functions are pure.
 
-use statekeeper::door::Answer;
+use statekeeper::admin::Answer;
 use statekeeper::{CallError, LocalServer, NodeName, Whereis};
 
 use crate::app::internal::quoted;
