@@ -83,6 +83,12 @@ pub(crate) fn is_unknown_variant(reason: &str) -> bool {
 /// The variant name of a serialized call that is an enum. Nothing else is read: the contents might
 /// be what crashed the node, and the log must not show what clients send.
 pub(crate) fn variant_name(call: &[u8]) -> Option<&str> {
+    str::from_utf8(variant_bytes(call)?).ok()
+}
+
+/// Like [`variant_name`], without the check for UTF-8.
+#[inline]
+pub(crate) fn variant_bytes(call: &[u8]) -> Option<&[u8]> {
     // MessagePack serializes a variant as its name, or as a map from its name to its contents.
     let name = call.strip_prefix(&[0x81]).unwrap_or(call);
     let (len, tail) = match name {
@@ -90,7 +96,7 @@ pub(crate) fn variant_name(call: &[u8]) -> Option<&str> {
         [0xd9, len, tail @ ..] => (*len, tail),
         _ => return None,
     };
-    str::from_utf8(tail.get(..usize::from(len))?).ok()
+    tail.get(..usize::from(len))
 }
 
 /// The most characters of a value that are shown.

@@ -22,7 +22,7 @@ enum Gone {
 impl statekeeper::Refusal for Gone {}
 
 /// Getting, counting and listing sessions needs no method: the HTTP API does that for every type.
-#[statekeeper::actor(name = "session")]
+#[statekeeper::actor(name = "session", secret_keys)]
 impl Session {
     #[public(backend)]
     fn set(&mut self, cx: &Context<Self>, data: Value, ttl_ms: u32) -> Result<(), BoxError> {

@@ -6,7 +6,7 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::error::{CallError, Outcome};
 use crate::protocol::types::ActorKind;
@@ -16,7 +16,7 @@ use crate::vitals::CallCounts;
 const TYPES_MAX: usize = 256;
 
 /// The number of counter stripes. Further threads share the stripes of the first ones.
-const STRIPES: usize = 16;
+pub(super) const STRIPES: usize = 16;
 
 /// Latency sampling: one in this many calls is timed.
 const TIMED_EVERY: u64 = 8;
@@ -81,9 +81,7 @@ impl Meters {
 impl Meter {
     /// Counts a call that begins now.
     pub(crate) fn begin(&self) -> Reading<'_> {
-        static THREADS: AtomicUsize = AtomicUsize::new(0);
-        thread_local!(static STRIPE: usize = THREADS.fetch_add(1, Relaxed) % STRIPES);
-        let stripe = &self.stripes[STRIPE.with(|it| *it)];
+        let stripe = &self.stripes[own_stripe()];
         let is_timed = stripe
             .calls
             .fetch_add(1, Relaxed)
@@ -124,11 +122,27 @@ impl Reading<'_> {
             failures.fetch_add(1, Relaxed);
         }
         if let Some(time) = began.map(|began| began.elapsed()) {
-            let at = CallCounts::TIMES.partition_point(|bound| *bound < time);
-            stripe.timed[at].fetch_add(1, Relaxed);
+            stripe.timed[bucket_of(time)].fetch_add(1, Relaxed);
             stripe.timed_us.fetch_add(time.as_micros() as u64, Relaxed);
         }
     }
+}
+
+/// The stripe of this thread.
+#[inline]
+pub(super) fn own_stripe() -> usize {
+    static THREADS: AtomicUsize = AtomicUsize::new(0);
+    thread_local!(static STRIPE: usize = THREADS.fetch_add(1, Relaxed) % STRIPES);
+    STRIPE.with(|stripe| *stripe)
+}
+
+/// The histogram bucket of a time. The search is linear, since most times are short.
+#[inline]
+pub(super) fn bucket_of(time: Duration) -> usize {
+    CallCounts::TIMES
+        .iter()
+        .take_while(|bound| **bound < time)
+        .count()
 }
 
 #[cfg(test)]

@@ -17,11 +17,13 @@
 //! | `reads.rs` | the limit on the memory of reads in progress |
 //! | `unreadable.rs` | the registry of what this release cannot read |
 //! | `meter.rs` | call counts and latency histograms |
+//! | `method_meter.rs` | the counts, times and errors of each method |
 
 pub(crate) mod feeds;
 mod handler;
 mod id;
 pub(crate) mod meter;
+pub(crate) mod method_meter;
 pub(crate) mod mode;
 mod outcome;
 mod payload;
@@ -36,7 +38,7 @@ mod version;
 pub(crate) use handler::Handler;
 pub use id::CallId;
 pub(crate) use outcome::{
-    CallFailure, REASON_MAX, Transient, answered, failed, failure, is_refusal, is_unit,
+    CallFailure, REASON_MAX, Transient, answered, error_of, failed, failure, is_refusal, is_unit,
     of_first_use, read_history_slice, read_outcome, read_send_reply, refused, reused, with_json,
 };
 #[cfg(any(feature = "erlang", feature = "http-parts"))]

@@ -240,7 +240,8 @@ pub(crate) fn read_history_slice(outcome: &[u8]) -> Result<HistorySlice, CallErr
     codec::read(&slice).map_err(|_| CallError::Codec("another release answered".to_owned()))
 }
 
-fn error_of(failure: CallFailure) -> CallError {
+/// The error that the client gets.
+pub(crate) fn error_of(failure: CallFailure) -> CallError {
     match failure {
         CallFailure::Crashed(crash) => CallError::Crashed(crash),
         CallFailure::Failed(reason) => CallError::Failed(reason),

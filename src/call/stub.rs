@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::feeds::Feeds;
 use super::meter::Meter;
+use super::method_meter::MissedCall;
 use super::transport::{Calls, Changes, Commits, Confirmation, Executor, StartedCall};
 use super::unreadable::UnreadableItems;
 use super::version::Version;
@@ -58,6 +59,8 @@ impl Calls for StubTransport {
     fn is_leaving(&self) -> bool {
         true
     }
+
+    fn record_missed(&self, _: MissedCall<'_>) {}
 
     fn meter(&self, _: ActorKind, _: &'static str) -> Option<&Meter> {
         None

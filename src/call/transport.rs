@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::feeds::Feeds;
 use super::meter::Meter;
+use super::method_meter::MissedCall;
 use super::reads::PendingPermit;
 use super::unreadable::UnreadableItems;
 use super::version::Version;
@@ -55,6 +56,9 @@ pub(crate) trait Calls {
 
     /// The call metrics of that actor type. None if calls are not counted.
     fn meter(&self, kind: ActorKind, name: &'static str) -> Option<&Meter>;
+
+    /// Counts and logs a call that has timed out, or was refused for overload.
+    fn record_missed(&self, missed: MissedCall<'_>);
 }
 
 /// Follows a committed change until it is replicated and durable, and has its sends delivered.

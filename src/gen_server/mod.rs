@@ -10,6 +10,7 @@
 //! | `retry.rs` | the retries of a call, with backoff |
 //! | `follow.rs` | subscriptions to an actor's changes |
 //! | `filter.rs` | which calls clients outside the cluster may make |
+//! | `methods.rs` | describes the methods of a type to operators |
 //! | `reply.rs`, `method_error.rs` | what a handler returns, and what a method returns |
 //! | `send.rs`, `send_result.rs` | how a handler makes reliable sends, and their results |
 //! | `job.rs`, `job_type.rs` | jobs, and the list of an actor type's job types |
@@ -26,6 +27,7 @@ pub(crate) mod history;
 pub(crate) mod job;
 pub(crate) mod job_type;
 pub(crate) mod method_error;
+pub(crate) mod methods;
 pub(crate) mod raw_handle;
 mod reply;
 pub(crate) mod request;
@@ -47,6 +49,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use smol_str::SmolStr;
 
+use crate::call::method_meter::TypeSpec;
 use crate::call::mode::CallMode;
 use crate::call::{CallChain, CallTransport, Handler, Version};
 use crate::encoding;
@@ -58,6 +61,7 @@ use crate::protocol::sends::QueuedSend;
 use crate::protocol::shard::{Cast, TimerChange};
 use crate::protocol::types::Key;
 use crate::supervisor::Restart;
+use crate::trace::variants;
 use crate::util::clock;
 use crate::util::panics::caught;
 use crate::util::sync::lock;
@@ -161,6 +165,11 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// The former name of [`DURABLE`](Self::DURABLE), and its default.
     #[deprecated(since = "0.2.18", note = "it is called `DURABLE` now")]
     const SURE: bool = false;
+
+    /// Whether the keys are secrets, such as session tokens. Logs, spans, alarms, errors and
+    /// `actor top` then show `<secret>` in their place. The manual has
+    /// [the limits](crate::guide::actors#secret-keys).
+    const SECRET_KEYS: bool = false;
 
     /// The calls that clients may make over [HTTP](crate::guide::http) and from
     /// [Erlang](crate::guide::erlang), if the type is exposed there. By default they may make all,
@@ -296,6 +305,17 @@ pub trait Accepts<C>: GenServer {
 impl<G: GenServer> Accepts<G::Call> for G {
     fn own_call(call: G::Call, _: &str) -> Result<G::Call, CallError> {
         Ok(call)
+    }
+}
+
+/// The constants of an actor type for its meter.
+pub(crate) fn type_spec<G: GenServer>() -> &'static TypeSpec {
+    &const {
+        TypeSpec {
+            name: G::NAME,
+            has_secret_keys: G::SECRET_KEYS,
+            methods: variants::all::<G::Call>,
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use smol_str::SmolStr;
 
 use crate::call::meter::Meter;
+use crate::call::method_meter::{MissedCall, TypeSpec};
 use crate::call::mode::{CallMode, READ_ONLY_REFUSAL};
 use crate::call::{self, CallTransport, Handler};
 use crate::encoding;
@@ -24,13 +25,13 @@ use crate::round_trip;
 use crate::trace::Trace;
 use crate::util::clock;
 
-use super::GenServer;
 use super::retry::{self, InFlightTry, Tries};
+use super::{GenServer, type_spec};
 
 /// A [`Server`](crate::Server) whose actor type is erased.
 #[derive(Clone)]
 pub(crate) struct RawHandle {
-    type_name: &'static str,
+    spec: &'static TypeSpec,
     actor_kind: ActorKind,
     is_on_disk: bool,
     pub(super) transport: Arc<dyn CallTransport>,
@@ -56,7 +57,7 @@ pub(crate) struct RawHandle {
 impl RawHandle {
     pub(super) fn new<G: GenServer>(transport: &Arc<dyn CallTransport>, name: &str) -> Self {
         Self {
-            type_name: G::NAME,
+            spec: type_spec::<G>(),
             actor_kind: ActorKind::of(G::NAME),
             is_on_disk: G::ON_DISK,
             transport: Arc::clone(transport),
@@ -243,7 +244,7 @@ impl RawHandle {
         request: Result<(KeyRef<'_>, Request), CallError>,
     ) -> Result<Blob, CallError> {
         let tries = self.once.as_deref();
-        let meter = self.transport.meter(self.actor_kind, self.type_name);
+        let meter = self.transport.meter(self.actor_kind, self.spec.name);
         let reading = meter.map(Meter::begin);
         let answer = match (request, self.retries) {
             (Ok((key, request)), None) => {
@@ -286,6 +287,7 @@ impl RawHandle {
         let mut refusals = 0;
         let end_ms = self.transport.now_ms() + clock::ms_of(time);
         loop {
+            let operation = request.call();
             let mut request = self.stamped(request.clone(), Some(tries));
             let time_left = Duration::from_millis(end_ms.saturating_sub(self.transport.now_ms()));
             request.timeout_ms = clock::timeout_ms(time_left);
@@ -296,6 +298,7 @@ impl RawHandle {
                 Either::Left((known, _)) => return known,
                 Either::Right(_) => {
                     let timeout_ms = clock::ms_of(time);
+                    self.record_missed(operation, Some(timeout_ms));
                     return Err(tries.failed(CallError::Unknown { timeout_ms }, false, made_ms));
                 }
             };
@@ -337,6 +340,8 @@ impl RawHandle {
     ) -> Result<Blob, CallError> {
         let made_ms = request.made_ms;
         let under_way = tries.map(|tries| tries.begin(made_ms));
+        let payload = request.payload.clone();
+        let operation = &payload[payload.len() - request.call().len()..];
         let mut outcome = self.send(key, request).await;
         if let Some(tries) = tries {
             outcome = outcome.map(|outcome| tries.unmarked(outcome));
@@ -345,10 +350,28 @@ impl RawHandle {
         let by_actor = outcome.is_ok();
         let answered =
             outcome.and_then(|outcome| call::read_outcome(&outcome).map(drop).map(|()| outcome));
+        match answered {
+            Err(CallError::Overloaded) => self.record_missed(operation, None),
+            // A handler that passes on the timeout of its own call has counted as a failure.
+            Err(CallError::Unknown { timeout_ms }) if !by_actor => {
+                self.record_missed(operation, Some(timeout_ms));
+            }
+            _ => {}
+        }
         let Some(tries) = tries else { return answered };
         answered
             .inspect(|_| tries.answered())
             .map_err(|error| tries.failed(error, by_actor, made_ms))
+    }
+
+    #[cold]
+    fn record_missed(&self, operation: &[u8], timeout_ms: Option<u64>) {
+        self.transport.record_missed(MissedCall {
+            spec: self.spec,
+            key: &self.name,
+            operation,
+            timeout_ms,
+        });
     }
 
     async fn send(&self, key: KeyRef<'_>, request: Request) -> Result<Blob, CallError> {
@@ -371,7 +394,7 @@ impl RawHandle {
         if !self.is_on_disk {
             return Err(CallError::Failed(format!(
                 "its answer must be on disk, and the type '{}' stays off the disk (ON_DISK); ask for one of the two",
-                self.type_name
+                self.spec.name
             )));
         }
         let since = self.transport.begin_durable()?;

@@ -18,6 +18,7 @@ use prometheus_client::encoding::{
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use statekeeper::http_stats::CloseReason;
+use statekeeper::inspect::{MethodFigures, MethodStats};
 use statekeeper::{AlarmKind, CallCounts, Node, Vitals};
 
 use super::own_metrics::OwnMetrics;
@@ -89,6 +90,7 @@ impl Collector for NodeCollector {
         let loads = to.encode_descriptor("load_seconds", help, None, MetricType::Histogram)?;
         histogram(loads, &vitals.loads.timed, vitals.loads.timed_us)?;
         http(&self.node, &mut to)?;
+        methods(self.node.method_stats(), &mut to)?;
         calls(&vitals.calls, &mut to)
     }
 }
@@ -104,6 +106,11 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         ),
         ("epoch", "The number of the node's view.", count(it.epoch)),
         ("members", "The members of that view.", count(it.members)),
+        (
+            "members_missing",
+            "Members that were lost, and are not back, replaced or forgotten.",
+            count(it.missing_members.len() as u64),
+        ),
         (
             "lease_seconds",
             "How long the node may keep serving without renewing its lease.",
@@ -169,6 +176,11 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             "disk_behind_seconds",
             "The lag of the disk: it has all changes older than this.",
             seconds(it.disk_behind_ms),
+        ),
+        (
+            "disk_sync_seconds",
+            "The median latency of the latest fsyncs.",
+            seconds(it.disk_sync_ms),
         ),
         (
             "disk_bytes",
@@ -422,6 +434,49 @@ fn calls(types: &[CallCounts], to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         histogram(times.encode_family(&labels)?, &it.timed, it.timed_us)?;
     }
     Ok(())
+}
+
+/// A method has no series until it is used on this node.
+fn methods(mut methods: Vec<MethodStats>, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    methods.retain(|method| method.total != MethodFigures::default());
+    let mut counter = |name, help, count: fn(&MethodFigures) -> u64| {
+        let mut family = to.encode_descriptor(name, help, None, MetricType::Counter)?;
+        methods.iter().try_for_each(|method| {
+            family
+                .encode_family(&labels_of(method))?
+                .encode_counter::<NoLabelSet, _, u64>(&count(&method.total), None)
+        })
+    };
+    let help = "Handlers that have ended on this node.";
+    counter("method_calls", help, |total| total.calls)?;
+    let help = "Handlers that have refused their call.";
+    counter("method_refusals", help, |total| total.refusals)?;
+    let help = "Handlers that have returned an error or panicked.";
+    counter("method_failures", help, |total| total.failures)?;
+    let help = "Calls from this node that were refused for overload.";
+    counter("method_overloads", help, |total| total.overloads)?;
+    let help = "Calls from this node that have timed out.";
+    counter("method_timeouts", help, |total| total.timeouts)?;
+
+    let mut times = |name, help, times: fn(&MethodFigures) -> (&[u64], u64)| {
+        let mut family = to.encode_descriptor(name, help, None, MetricType::Histogram)?;
+        methods.iter().try_for_each(|method| {
+            let (counts, sum_us) = times(&method.total);
+            histogram(family.encode_family(&labels_of(method))?, counts, sum_us)
+        })
+    };
+    let help = "How long a handler occupies its actor.";
+    times("method_handler_seconds", help, |total| {
+        (&total.handler_buckets, total.handler_us)
+    })?;
+    let help = "How long a call waits in the mailbox.";
+    times("method_mailbox_seconds", help, |total| {
+        (&total.mailbox_buckets, total.mailbox_us)
+    })
+}
+
+fn labels_of(method: &MethodStats) -> [(&str, &str); 2] {
+    [("type", &method.actor_type), ("method", &method.method)]
 }
 
 /// Encodes a latency histogram with the buckets of [`CallCounts::TIMES`].

@@ -20,6 +20,9 @@ pub(crate) mod unlinked;
 
 use crate::util::panics::caught;
 
+/// The text in place of a key that may be a secret.
+pub(crate) const SECRET: &str = "<secret>";
+
 /// Passes an event to the application's subscriber, and catches its panics.
 pub(crate) fn pass(event: impl FnOnce()) {
     caught(event);

@@ -4,6 +4,8 @@
 use std::fmt;
 use std::time::{Duration, Instant, SystemTime};
 
+use serde::{Deserialize, Serialize};
+
 use crate::log::{one_line, warn};
 use crate::runtime::actor::suspensions::Suspension;
 use crate::runtime::shared::Shared;
@@ -17,7 +19,7 @@ const LISTED_MAX: usize = 1_000;
 
 /// A handler that has run for a second or more: see
 /// [`Node::slow_handlers`](crate::Node::slow_handlers).
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SlowHandler {
     /// The actor's type.
@@ -26,8 +28,10 @@ pub struct SlowHandler {
     pub key: String,
     /// The name of the call's variant, without its values. None unless the call is an enum with
     /// serde's default representation.
+    #[serde(rename = "method")]
     pub call: Option<String>,
     /// When the handler began to wait.
+    #[serde(rename = "since_ms", with = "crate::inspect::unix_ms")]
     pub since: SystemTime,
 }
 
@@ -66,7 +70,7 @@ impl SlowHandlerLog {
         new.retain(|it| Some(it.since) > self.latest);
         if let Some((oldest, others)) = new.split_first() {
             self.latest = Some(others.last().unwrap_or(oldest).since);
-            let (oldest, suppressed) = (SlowHandler::of(oldest), others.len());
+            let (oldest, suppressed) = (for_log(shared, oldest), others.len());
             warn!(node = %shared.name, suppressed, "a handler is slow, and calls to its actor time out: {oldest}");
         }
     }
@@ -81,10 +85,18 @@ pub(super) fn list(shared: &Shared) -> Vec<SlowHandler> {
 /// The description and the advice for the alarm, if a handler has outlasted the call timeout.
 pub(super) fn overdue(shared: &Shared) -> Option<String> {
     let threshold = threshold(shared);
-    let oldest = SlowHandler::of(older_than(shared, threshold).first()?);
+    let oldest = for_log(shared, older_than(shared, threshold).first()?);
     Some(format!(
-        "handlers have run for {threshold:?} or more, the oldest: {oldest}; put a timeout on what it awaits; 'slow_handlers' lists all"
+        "handlers have run for {threshold:?} or more, the oldest: {oldest}; put a timeout on what it awaits; 'handler list' lists all"
     ))
+}
+
+/// A handler as the log and the alarm may show it.
+fn for_log(shared: &Shared, handler: &Suspension) -> SlowHandler {
+    SlowHandler {
+        key: shared.shown_key(&handler.key).to_owned(),
+        ..SlowHandler::of(handler)
+    }
 }
 
 /// The age at which a handler is logged, and raises the alarm.

@@ -88,7 +88,11 @@ impl Node {
         };
         if is_done {
             let actor_type = name_of(key.kind(), &self.shared.stored_type_names());
-            let (kind, name, key) = (item.kind.name(), one_line(&item.name), one_line(key.name()));
+            let (kind, name, key) = (
+                item.kind.name(),
+                one_line(&item.name),
+                one_line(self.shared.shown_key(&item.key)),
+            );
             warn!(target: TARGET, node = %self.name(), %name, "an operator has discarded the {kind} of {actor_type} '{key}'");
         }
         Ok(is_done)

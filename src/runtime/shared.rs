@@ -7,8 +7,11 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
 use crate::call::CallTransport;
+use crate::call::method_meter::TypeMeters;
 use crate::config::Config;
 use crate::crash_file;
+use crate::gen_server::send::receiver_types;
+use crate::inspect::{TopActor, TopOrder};
 use crate::net::Net;
 use crate::protocol::SHARDS;
 use crate::protocol::defect::Planted;
@@ -74,7 +77,11 @@ impl Shared {
         let waiting_max = (config.waiting_max / SHARDS).max(1);
         let (lifecycle, lease) = (Lifecycle::default(), Arc::new(SharedLease::new()));
         let data = config.data.as_ref().filter(|_| config.crash_files);
+        let meters = types
+            .iter()
+            .map(|(kind, hosted)| (*kind, Arc::clone(hosted.meter())));
         let this_node = Arc::new(ThisNode {
+            meters: TypeMeters::new(meters.collect()),
             crashes: data.map(|data| data.join(crash_file::CRASHES)),
             release: config.release.clone(),
             leave: lifecycle.leave.clone(),
@@ -141,7 +148,30 @@ impl Shared {
 
     /// The name of an actor's type, for messages.
     pub(crate) fn type_name(&self, key: &Key) -> &'static str {
-        self.types.get(&key.kind()).map_or("actor", |it| it.name())
+        let hosted = self.types.get(&key.kind()).map(|hosted| hosted.name());
+        let of_receiver = || receiver_types().find(|name| ActorKind::of(name) == key.kind());
+        hosted.or_else(of_receiver).unwrap_or("actor")
+    }
+
+    /// A key as logs, alarms and errors may show it.
+    pub(crate) fn shown_key<'a>(&self, key: &'a Key) -> &'a str {
+        self.this_node.meters.shown_key(key)
+    }
+
+    /// The actors of this node that lead in that order.
+    pub(crate) fn top_actors(&self, order: TopOrder, limit: usize) -> Vec<TopActor> {
+        let mut actors = Vec::new();
+        for shard in &self.shards {
+            let leaders = lock(&shard.top).ranking(&shard.residents, order, limit);
+            actors.extend(leaders.into_iter().map(|(key, figures)| TopActor {
+                actor_type: self.type_name(&key).to_owned(),
+                key: self.shown_key(&key).to_owned(),
+                node: self.name.to_string(),
+                ..figures
+            }));
+        }
+        order.rank(&mut actors, limit);
+        actors
     }
 
     /// The names of the actor types that any member hosts, and of the pages.
@@ -156,6 +186,12 @@ impl Shared {
         let stored = self.disk.writer().into_iter().flat_map(|it| it.types());
         let stored = stored.map(|name| (ActorKind::of(&name), name.into()));
         stored.chain(self.type_names()).collect()
+    }
+
+    /// Like [`stored_type_names`](Self::stored_type_names), with those that only a sender knows.
+    pub(crate) fn known_type_names(&self) -> BTreeMap<ActorKind, String> {
+        let receivers = receiver_types().map(|name| (ActorKind::of(name), name.to_owned()));
+        receivers.chain(self.stored_type_names()).collect()
     }
 
     /// How many actors whose home is this node are paused by an import.

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::call::CallTransport;
+use crate::call::method_meter::TypeMeters;
 use crate::call::unreadable::UnreadableItems;
 use crate::error::CallError;
 use crate::log::throttle::Throttle;
@@ -34,6 +35,7 @@ pub(crate) struct ThisNode {
     pub(crate) compute: Arc<ComputePool>,
     pub(crate) attempts: Arc<NodeAttempts>,
     pub(crate) throttles: Throttles,
+    pub(crate) meters: TypeMeters,
     pub(crate) memory: NodeMemory,
     pub(crate) jobs: Arc<NodeJobs>,
     pub(crate) unreadable: Arc<UnreadableItems>,
@@ -53,6 +55,7 @@ impl ThisNode {
             compute: Arc::new(ComputePool::new()),
             attempts: Arc::default(),
             throttles: Throttles::default(),
+            meters: TypeMeters::default(),
             memory: NodeMemory::default(),
             jobs: Arc::default(),
             unreadable: Arc::default(),

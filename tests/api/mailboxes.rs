@@ -406,7 +406,8 @@ async fn methods_that_compute_leave_the_workers_free_and_their_late_calls_are_re
     until("the alarm names the processors", async || {
         assert_eq!(desk(0).compute(0).await, Err(CallError::Overloaded));
         assert_eq!(desk(0).work(2, 0).await, Ok(2));
-        overload_alarm(&node).is_some_and(|text| text.contains("processor"))
+        overload_alarm(&node)
+            .is_some_and(|text| text.contains("processor") && text.contains("compute of desk '"))
     })
     .await;
     gate.open();

@@ -21,6 +21,7 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
         Some(_) => quote!(::core::option::Option<#state>),
         None => quote!(#state),
     };
+    let secret_keys = block.secret_keys;
     let variants = block.calls().map(variant);
     let arms = block.calls().map(|it| arm(block, it));
     let public = block.calls().map(|function| {
@@ -69,6 +70,7 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
         #[allow(unreachable_code, unused_variables, clippy::all)]
         impl ::statekeeper::GenServer for #handlers {
             const NAME: &'static str = #name;
+            const SECRET_KEYS: bool = #secret_keys;
             const JOBS: &'static [::statekeeper::JobType<Self>] = &[#jobs];
             const PUBLIC_CALLS: ::statekeeper::CallFilter<#call> =
                 ::statekeeper::CallFilter::only(|#request| match #request { #(#public,)* })

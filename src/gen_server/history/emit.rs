@@ -12,7 +12,7 @@ use crate::round_trip;
 use crate::util::sync::lock;
 
 use super::super::stored::StoredValue;
-use super::super::{BoxError, Context, GenServer};
+use super::super::{BoxError, Context, GenServer, type_spec};
 
 /// The most bytes of the events that one call emits, and what each counts beside its data. Their
 /// pages must fit into an empty outbox.
@@ -97,7 +97,8 @@ impl<G> Context<G> {
     where
         G: History,
     {
-        let unfit = |reason| CallError::Codec(format!("an event of '{}': {reason}", self.key()));
+        let key = type_spec::<G>().shown_key(self.key());
+        let unfit = |reason| CallError::Codec(format!("an event of '{key}': {reason}"));
         let data = encoding::write_state(G::EVENT_VERSION, event).map_err(unfit)?;
         let len = data.len();
         if len > EVENT_BYTES_MAX {

@@ -76,7 +76,7 @@ impl ApiResponder for TypedResponder {
         };
         let response = response
             .await
-            .map_err(|it| it.concealed_at(request.uri.path()));
+            .map_err(|problem| problem.concealed_at(&self.logged_path(&request)));
         let mut response = response.into_response();
         if let Some(challenge) = &self.challenge
             && response.status() == StatusCode::UNAUTHORIZED
@@ -90,6 +90,20 @@ impl ApiResponder for TypedResponder {
 }
 
 impl TypedResponder {
+    /// The path as the log may show it: without a key that may be a secret.
+    fn logged_path(&self, request: &Parts) -> String {
+        let mut segments = Vec::from_iter(request.uri.path().splitn(4, '/'));
+        if let [_, kind, key, ..] = &mut segments[..]
+            && self
+                .types
+                .get(*kind)
+                .is_none_or(|routes| routes.has_secret_keys)
+        {
+            *key = http_stats::SECRET;
+        }
+        segments.join("/")
+    }
+
     async fn authorize(
         &self,
         endpoint: &Endpoint<'_>,
@@ -151,7 +165,7 @@ impl TypedResponder {
         let decision = timeout(AUTHORIZATION_MAX, decision).await;
         decision.unwrap_or_else(|_| {
             let reason = format!("the authorization function took {AUTHORIZATION_MAX:?}");
-            http_stats::log_failure(request.uri.path(), &reason);
+            http_stats::log_failure(&self.logged_path(request), &reason);
             Err(Denial::Unavailable)
         })
     }
@@ -249,8 +263,11 @@ impl TypedResponder {
             method.format.respond(&reply)?.map(json_response)
         });
         // The problem becomes a response here, so it is concealed first.
-        let path = request.uri.path();
-        let response = response.map_err(|problem| problem.concealed_at(path).with_advice_for(id));
+        let response = response.map_err(|problem| {
+            problem
+                .concealed_at(&self.logged_path(request))
+                .with_advice_for(id)
+        });
         Ok(self.actors.noting_reuse(response, is_reused))
     }
 
@@ -271,7 +288,7 @@ impl TypedResponder {
         let exposed = self.actors.types.get(endpoint.kind)?;
         let replies = exposed.follow(self.address(endpoint, method, grant, None), call)?;
         let format = method.format.clone();
-        let path = request.uri.path().to_owned();
+        let path = self.logged_path(request);
         let values =
             replies.map(
                 move |reply| match reply.and_then(|reply| format.respond(&reply)) {

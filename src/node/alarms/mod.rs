@@ -7,6 +7,8 @@
 pub(super) mod lag;
 mod limits;
 mod loads;
+pub(super) mod members;
+mod overload;
 
 use std::convert::Infallible;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,7 +20,7 @@ use super::slow_handlers::{self, SlowHandlerLog};
 use super::unreadable::{self, UnreadableLog};
 use crate::error::{CallError, waits_for};
 use crate::info::{self, ViewInfo};
-use crate::log::{info, one_line, warn};
+use crate::log::{info, warn};
 use crate::protocol::membership::Status;
 use crate::protocol::types::Millis;
 use crate::runtime::disk_writer::DiskTrouble;
@@ -103,6 +105,8 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::TooMuchWaits
         | AlarmKind::Overloaded
         | AlarmKind::LoadsSlow
+        | AlarmKind::MemberMissing
+        | AlarmKind::DiskSlow
         | AlarmKind::DiskNearLimit
         | AlarmKind::ImportPaused
         | AlarmKind::Unreadable
@@ -158,12 +162,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
                 "the disk of this node is more than 5 s behind, and a power loss would cost as much; see whether it is full, slow or hangs".to_owned()
             })
         }
-        AlarmKind::TooMuchWaits => {
-            let is_crowded = shared.shards.iter().any(|shard| shard.load.is_half_full());
-            is_crowded.then(|| {
-                "the queues of this node are more than half full, and when they are full calls are refused; look for a slow actor or node, or reduce the load".to_owned()
-            })
-        }
+        AlarmKind::TooMuchWaits => overload::too_much_waits(shared),
         AlarmKind::OptionsDiffer => lock(&shared.stats.config_mismatch).clone(),
         AlarmKind::CertificateExpiry => {
             let certificate = shared.stats.http.get()?.certificate()?;
@@ -178,33 +177,13 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::ImportPaused => import_paused(shared),
         AlarmKind::Unreadable => unreadable::cause(shared),
         AlarmKind::WorkBehind => lag::work_behind(shared),
-        AlarmKind::Overloaded => overloaded(shared),
+        AlarmKind::Overloaded => overload::overloaded(shared),
         AlarmKind::LoadsSlow => loads::slow(shared),
         AlarmKind::LoadsFailing => loads::failing(shared),
+        AlarmKind::MemberMissing => members::missing(shared, view),
+        AlarmKind::DiskSlow => loads::slow_syncs(shared),
         AlarmKind::Other => None,
     }
-}
-
-fn overloaded(shared: &Shared) -> Option<String> {
-    if shared.this_node.compute.is_overloaded() {
-        return Some("handlers need more processor time than this node has, so it refuses the calls that would time out; add processors or nodes, or reduce the load".to_owned());
-    }
-    let shards = shared.shards.iter();
-    let keys = Vec::from_iter(shards.flat_map(|shard| lock(&shard.actors).overloaded.clone()));
-    let Some((key, others)) = keys.split_first() else {
-        return shared.stats.http.get()?.is_overloaded().then(|| {
-            "an HTTP API of this node refuses requests, since too many wait in all, for one actor or of one caller; look for a hot actor, or raise --http-requests".to_owned()
-        });
-    };
-    let others = match others.len() {
-        0 => String::new(),
-        count => format!(", like {count} more on this node"),
-    };
-    Some(format!(
-        "{} '{}' gets more calls than it can handle, and refuses the excess{others}; make its handlers faster, split the actor, or reduce the load",
-        shared.type_name(key),
-        one_line(key.name())
-    ))
 }
 
 fn import_paused(shared: &Shared) -> Option<String> {
@@ -240,7 +219,7 @@ fn copy_missing(view: &ViewInfo, backups: u64) -> Option<String> {
             "{members} nodes have no room for an actor and {backups} backups; start another one"
         )),
         Status::Syncing => Some(
-            "copies are still being made, and one more lost node may cost actors; stop no node until 'wait_safe' has ended".to_owned(),
+            "copies are still being made, and one more lost node may cost actors; stop no node until 'node ok-to-stop' allows it".to_owned(),
         ),
         _ => None,
     }

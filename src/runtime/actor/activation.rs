@@ -10,6 +10,7 @@ use crate::protocol::types::{ClusterId, Epoch, Key};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
 
+use super::usage::ActorUsage;
 use crate::runtime::membership::lease::SharedLease;
 use crate::runtime::shard::idle::WheelTime;
 
@@ -41,6 +42,7 @@ pub(crate) struct Instance {
     bytes: AtomicU32,
     /// The [`Callers`]. Only the task that holds the actor writes them.
     callers: AtomicU64,
+    pub(crate) usage: ActorUsage,
     /// Only the driver uses this.
     pub(crate) traffic: Mutex<Traffic>,
 }
@@ -90,6 +92,7 @@ impl Instance {
             unseen: AtomicU32::new(0),
             bytes: AtomicU32::new(0),
             callers: AtomicU64::new(0),
+            usage: ActorUsage::default(),
             traffic: Mutex::new(Traffic::new(0)),
         }
     }
@@ -97,6 +100,20 @@ impl Instance {
     /// The key and the generation, by which the shard identifies the actor.
     pub(crate) fn name(&self) -> (Key, Epoch) {
         (self.key.clone(), self.gen_)
+    }
+
+    /// The key as logs, alarms and errors may show it.
+    pub(crate) fn shown_key(&self) -> &str {
+        let key = self.key.name();
+        self.usage
+            .meter
+            .as_ref()
+            .map_or(key, |meter| meter.spec.shown_key(key))
+    }
+
+    /// A text of the application, without the key if that is a secret.
+    pub(crate) fn shown_text(&self, text: &str) -> String {
+        text.replace(self.key.name(), self.shown_key())
     }
 
     /// The version with this number.

@@ -16,6 +16,7 @@ use crate::trace::CallSpan;
 
 use super::activation::Instance;
 use super::contain::{contained, discard_boxed};
+use super::failures::report_error;
 use super::hosting::{HandlerInput, Hosting};
 use super::live::{Live, made_ms};
 use super::poison::attempt_context::{Announce, AttemptContext};
@@ -105,7 +106,7 @@ impl ActiveActor {
         request: &Request,
         announce: Announce<'_>,
     ) -> Served {
-        let (name, mut attempt) = (instance.key.name(), AttemptContext::new(announce));
+        let (name, mut attempt) = (instance.shown_key(), AttemptContext::new(announce));
         let span = CallSpan::open(self.hosting.variant_of, G::NAME, name, request);
         let ran = {
             let run = pin!(self.run::<G>(instance, this_node, request, &mut attempt));
@@ -168,6 +169,9 @@ impl ActiveActor {
         match self.dispatch(at, request, attempt) {
             Dispatched::Call(live, hosting, input) => {
                 let done = live.handle::<G>(hosting, instance, this_node, input).await;
+                if let Err(failure) = &done {
+                    report_error(instance, this_node, failure);
+                }
                 live.commit(at, request, done)
             }
             Dispatched::Ready(outcome) => outcome,
@@ -182,7 +186,7 @@ impl ActiveActor {
         request: &'a Request,
         attempt: &'a mut AttemptContext<'_>,
     ) -> Dispatched<'a> {
-        let name = instance.key.name();
+        let name = instance.shown_key();
         let hosting = &*self.hosting;
         if let ActorContent::Encoded(data, ver) = &self.content {
             let backup = Backup::read(data, *ver);

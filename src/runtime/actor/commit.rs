@@ -9,6 +9,7 @@ use super::activation::Instance;
 use super::admission::WriteAdmission;
 use super::contain::discard;
 use super::done::Done;
+use super::failures::report_error;
 use super::live::{Live, state_error};
 use crate::runtime::this_node::ThisNode;
 
@@ -61,7 +62,11 @@ impl Live {
         if has_sends {
             this_node.transport.wake_courier(&instance.key, false);
         }
-        let data = data.map_err(|reason| state_error(instance.key.name(), &reason))?;
+        let data = data.map_err(|reason| {
+            let reason = state_error(instance.shown_key(), &reason);
+            report_error(instance, this_node, &CallFailure::Codec(reason.clone()));
+            reason
+        })?;
         Ok(match is_read {
             true => (Ran::Unchanged { reply, data }, done.casts),
             false => self.with_next_timer(instance, request, (reply, data), done.casts),

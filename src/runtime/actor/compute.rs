@@ -24,6 +24,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::protocol::engine::{MailboxQueue, Request, time_limit};
+use crate::protocol::types::Key;
 use crate::util::sync::lock;
 
 /// A poll is stuck after this multiple of its usual cost, and at least this time. It then loses its
@@ -45,6 +46,8 @@ pub(crate) struct ComputePool {
     calls: PoolQueue,
     stored: PoolQueue,
     refused_at: Mutex<Option<Instant>>,
+    /// The actor and the method of the latest refusal, for the alarm.
+    pub(crate) last_refused: Mutex<Option<(Key, &'static str)>>,
 }
 
 #[derive(Default)]
@@ -76,6 +79,7 @@ impl ComputePool {
             calls: PoolQueue::default(),
             stored: PoolQueue::default(),
             refused_at: Mutex::default(),
+            last_refused: Mutex::default(),
         }
     }
 

@@ -63,6 +63,8 @@ pub(super) struct MethodCost {
 
 /// The times of one handler.
 pub(super) struct Stopwatch {
+    /// None for a direct call.
+    queued_at: Option<Instant>,
     began: Option<Instant>,
     /// The time until the end of the last poll.
     pub(super) elapsed: Duration,
@@ -142,13 +144,21 @@ impl MethodCost {
 impl Stopwatch {
     /// For a measured method it starts now, since the wait for a thread occupies the actor too.
     #[inline]
-    pub(super) fn new(is_measured: bool) -> Self {
+    pub(super) fn new(is_measured: bool, queued_at: Option<Instant>) -> Self {
         Self {
+            queued_at,
             began: is_measured.then(Instant::now),
             elapsed: Duration::ZERO,
             on_thread: Duration::ZERO,
             cpu: is_measured.then_some(Duration::ZERO),
         }
+    }
+
+    /// The time in the mailbox.
+    #[inline]
+    pub(super) fn waited(&self) -> Duration {
+        let times = self.queued_at.zip(self.began);
+        times.map_or(Duration::ZERO, |(queued_at, began)| began - queued_at)
     }
 
     /// Runs a handler. The caller pins it, so that it is not stored twice.

@@ -22,6 +22,7 @@ use crate::util::sync::lock;
 use super::activation::Instance;
 use super::active::{ActiveActor, ActorContent, ActorHealth};
 use super::contain::contained;
+use super::failures::report_crash;
 use super::hosting::Hosting;
 use super::live::made_ms;
 use super::poison::attempt_context::DroppedCall;
@@ -41,11 +42,15 @@ impl ActiveActor {
     ) -> (Ran, ActorHealth) {
         let crash = Crash {
             kind: self.hosting.name.to_owned(),
-            key: instance.key.name().to_owned(),
+            key: instance.shown_key().to_owned(),
             node: this_node.name.to_string(),
-            reason: reason.chars().take(REASON_MAX).collect(),
+            reason: instance
+                .shown_text(&reason)
+                .chars()
+                .take(REASON_MAX)
+                .collect(),
         };
-        report(this_node, &crash);
+        report_crash(instance, this_node, &crash);
         let reason = crash.to_string();
         let reply = call::failed(&CallFailure::Crashed(crash));
         let ActorContent::Live(live) = &mut self.content else {
@@ -160,16 +165,6 @@ impl ActiveActor {
             now_ms,
             due: live.backup.overdue(now_ms.unwrap_or_default()),
         })
-    }
-}
-
-/// Logs a crash in one line. Clients can cause crashes at will, so further ones in the same second
-/// are only counted.
-fn report(this_node: &ThisNode, crash: &Crash) {
-    if let Some(suppressed) = this_node.throttles.crashes.pass() {
-        let node = &this_node.name;
-        let (key, text) = (one_line(&crash.key), one_line(&crash.to_string()));
-        warn!(target: "statekeeper::crash", %node, %key, suppressed, "{text}");
     }
 }
 

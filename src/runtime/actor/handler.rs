@@ -61,6 +61,7 @@ impl Live {
             state,
         } = self;
         let handlers: &G = <dyn Any>::downcast_ref(&hosting.handlers).expect(OF_ITS_TYPE);
+        instance.usage.begin(encoded);
         let names = (hosting.name, hosting.variant_of);
         let unread = |reason: String| unreadable::of_call(hosting, instance, &reason);
         let call = match mode.contains(CallMode::OF_CLIENT) {
@@ -93,7 +94,7 @@ impl Live {
                 let init = this_node
                     .suspensions
                     .track(names, &instance.key, encoded, init);
-                let value = Box::new(init.await.map_err(failed(&cx))?);
+                let value = Box::new(init.await.map_err(failed(&cx, instance))?);
                 let written = None;
                 state.insert(DecodedState { value, written })
             }
@@ -127,7 +128,7 @@ impl Live {
             mode.scope(suspensions.track(names, key, encoded, handler))
                 .await
         };
-        let answer = handled.map_err(failed(&cx))?;
+        let answer = handled.map_err(failed(&cx, instance))?;
         let is_unchanged = answer.is_unchanged;
         let reply = answer.into_outcome(mode);
         if counts_before.is_some_and(|before| before != cx.change_counts())
@@ -199,6 +200,7 @@ impl Live {
         let is_read_only = mode.contains(CallMode::READ_ONLY);
         let bad_state = bad_state(instance);
         if call::is_refusal(&reply) {
+            instance.usage.record_refusal();
             // If the handler has changed the state, the next call reloads it from the backup. That
             // is slow, and reorders a `HashMap`, so that the next patch has the whole state.
             let before = written.as_deref().or(backup.state());
@@ -305,10 +307,16 @@ impl Live {
 }
 
 fn bad_state(instance: &Instance) -> impl Fn(String) -> CallFailure + Copy {
-    move |reason| CallFailure::Codec(state_error(instance.key.name(), &reason))
+    move |reason| CallFailure::Codec(state_error(instance.shown_key(), &reason))
 }
 
-/// Converts a handler's error to a failure.
-fn failed<G: GenServer>(cx: &Context<G>) -> impl FnOnce(BoxError) -> CallFailure {
-    |error| CallFailure::of_handler(&*error, cx.last_failure())
+/// Converts a handler's error to a failure. Any caller may log it, so a secret key is removed here.
+fn failed<G: GenServer>(
+    cx: &Context<G>,
+    instance: &Instance,
+) -> impl FnOnce(BoxError) -> CallFailure {
+    |error| match CallFailure::of_handler(&*error, cx.last_failure()) {
+        CallFailure::Failed(reason) => CallFailure::Failed(instance.shown_text(&reason)),
+        failure => failure,
+    }
 }

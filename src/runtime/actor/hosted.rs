@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use ractor::ActorCell;
 
-use crate::gen_server::{GenServer, convert_call};
+use crate::call::method_meter::TypeMeter;
+use crate::gen_server::{GenServer, convert_call, methods, type_spec};
+use crate::inspect::TypeInfo;
 use crate::protocol::blob::Blob;
 use crate::protocol::types::{ActorKind, Schema};
 use crate::supervisor::Restart;
@@ -30,8 +32,14 @@ pub(crate) trait HostedType: Send + Sync {
     fn name(&self) -> &'static str;
     /// The schema that this node announces for the actor type.
     fn schema(&self) -> Schema;
+    /// Its description, without its hosts.
+    fn info(&self) -> TypeInfo;
+    /// The method of a serialized call.
+    fn method_of(&self, call: &[u8]) -> Option<&'static str>;
     /// Converts an imported call if it does not deserialize as it is.
     fn convert_call(&self, call: &Blob) -> Result<Blob, String>;
+    /// The figures of its methods.
+    fn meter(&self) -> &Arc<TypeMeter>;
     /// The restart policy of its actors.
     fn restart(&self) -> Restart;
     /// Whether nodes may persist its actors.
@@ -58,6 +66,7 @@ pub(crate) struct Start {
 /// A registered [`GenServer`].
 pub(crate) struct Hosted<G: GenServer> {
     hosting: Arc<Hosting<G>>,
+    meter: Arc<TypeMeter>,
     /// Read once, at registration, so that the supervisor does not run user code.
     restart: Restart,
     schema: Schema,
@@ -77,6 +86,7 @@ impl<G: GenServer> Hosted<G> {
             schema,
             restart: hosted.restart(),
             hosting: Arc::new(Hosting::new(hosted)),
+            meter: Arc::new(TypeMeter::new(type_spec::<G>())),
             is_shared,
         }
     }
@@ -91,9 +101,27 @@ impl<G: GenServer> HostedType for Hosted<G> {
         self.schema
     }
 
+    fn info(&self) -> TypeInfo {
+        TypeInfo {
+            actor_type: G::NAME.to_owned(),
+            version: G::VERSION,
+            has_secret_keys: G::SECRET_KEYS,
+            hosts: Vec::new(),
+            methods: caught(methods::of::<G>).unwrap_or_default(),
+        }
+    }
+
+    fn method_of(&self, call: &[u8]) -> Option<&'static str> {
+        caught(|| variants::of::<G::Call>(call))?
+    }
+
     fn convert_call(&self, call: &Blob) -> Result<Blob, String> {
         let fitted = caught(|| convert_call::<G>(call));
         fitted.unwrap_or_else(|| Err("its deserialization panics".to_owned()))
+    }
+
+    fn meter(&self) -> &Arc<TypeMeter> {
+        &self.meter
     }
 
     fn restart(&self) -> Restart {

@@ -6,6 +6,7 @@
 use std::any::Any;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 
 use crate::call::mode::CallMode;
@@ -23,6 +24,7 @@ use super::activation::Instance;
 use super::contain::discard;
 use super::costs::MethodCosts;
 use super::done::Done;
+use super::failures::report_error;
 use super::live::{DecodedState, Live};
 use crate::runtime::this_node::ThisNode;
 
@@ -117,7 +119,8 @@ impl<G: GenServer> Hosting<G> {
             is_durable: G::DURABLE,
             variant_of: variants::of::<G::Call>,
             handle: |live, hosting, instance, this_node, input| {
-                Box::pin(live.handle::<G>(hosting, instance, this_node, input))
+                let handler = live.handle::<G>(hosting, instance, this_node, input);
+                Box::pin(handler.inspect_err(|failure| report_error(instance, this_node, failure)))
             },
             costs: MethodCosts::default(),
             states: AtomicU64::new(0),

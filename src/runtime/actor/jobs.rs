@@ -147,16 +147,16 @@ fn report<'a>(
     reply: &JobReply,
 ) -> Option<&'a AtomicU64> {
     let (node, jobs) = (&this_node.name, &this_node.jobs);
-    let (key, name) = (one_line(instance.key.name()), one_line(&job.name));
+    let (key, name) = (one_line(instance.shown_key()), one_line(&job.name));
     match (reply, asked) {
         (JobReply::Dropped(reason), _) => {
-            let reason = one_line(reason);
+            let reason = one_line(&instance.shown_text(reason));
             error!(%node, "the job '{name}' of {actor} '{key}' has failed, and is dropped without telling the actor: {reason}; correct the actor's state");
             Some(&jobs.counts.dropped)
         }
         (_, JobRequest::Fail(attempt, reason)) => {
             if let Some(suppressed) = jobs.throttle.pass() {
-                let (number, reason) = (attempt.number, one_line(reason));
+                let (number, reason) = (attempt.number, one_line(&instance.shown_text(reason)));
                 warn!(%node, suppressed, "attempt {number} of the job '{name}' of {actor} '{key}' has failed: {reason}");
             }
             Some(&jobs.counts.errors)

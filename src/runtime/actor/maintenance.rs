@@ -1,6 +1,6 @@
 //! Carries out an operator's requests: discards what this release cannot read, stores a migrated
-//! state, and evicts stored replies. Each is one version of the actor, like a handler's change.
-//! A client's deletion is here too, since it discards a state without reading it.
+//! state, evicts stored replies, and ends a job's backoff. Each is one version of the actor, like a
+//! handler's change. A client's deletion is here too, since it discards a state without reading it.
 
 use crate::call::unreadable::{UnreadableItem, UnreadableKind};
 use crate::call::{self, CallFailure, Maintenance, Transient};
@@ -17,7 +17,7 @@ use super::done::Done;
 use super::hosting::Hosting;
 use super::live::{Live, state_error};
 use super::unreadable;
-use crate::runtime::jobs::list::runnable;
+use crate::runtime::jobs::list::{end_backoff, runnable};
 use crate::runtime::this_node::ThisNode;
 
 /// Why a discarded send or job has failed.
@@ -46,6 +46,12 @@ impl Live {
             Maintenance::EvictReplies(ids) => {
                 self.backup.evict_replies(&ids);
                 Done::answering(&())
+            }
+            Maintenance::RunJob(name) => {
+                let change = end_backoff(at.1, &at.0.key, self.backup.jobs(), &name);
+                let mut done = Done::answering(&change.as_ref().err())?;
+                done.change.jobs.extend(change);
+                Ok(done)
             }
             Maintenance::Lookup => Err(CallFailure::Transient(Transient::NotHosted)),
         }
@@ -131,7 +137,7 @@ impl Live {
         let checked = hosting.check(&*decoded.value, &migrated, true);
         // The next call reloads the state from the backup.
         contain::discard((decoded.value, self.state.take()));
-        checked.map_err(|reason| CallFailure::Codec(state_error(at.0.key.name(), &reason)))?;
+        checked.map_err(|reason| CallFailure::Codec(state_error(at.0.shown_key(), &reason)))?;
         let reply = Done::answering(&true)?.reply;
         Ok(Done::plain(reply, StateChange::State(migrated)))
     }

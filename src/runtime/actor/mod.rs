@@ -17,6 +17,7 @@
 //! | `hosting.rs` | what the actors of a type share: its type-erased handlers, and the checks of its states |
 //! | `contain.rs` | isolates user code that panics or blocks |
 //! | `costs.rs` | times the handlers, and finds the methods that compute |
+//! | `usage.rs` | counts the handlers of an activation, for the metrics and `actor top` |
 //! | `compute.rs` | runs those methods off the runtime's workers |
 //! | `suspensions.rs` | the handlers that are suspended, and since when |
 //! | `done.rs` | the result of a request before its commit |
@@ -30,6 +31,7 @@
 //! | `jobs.rs` | answers the tasks of the actor's jobs |
 //! | `history.rs` | prepares the changes of the history, and answers its readers |
 //! | `poison/` | runs a possible poison message as an attempt, or quarantines it |
+//! | `failures.rs` | counts and logs the errors and the panics of handlers |
 //! | `crashes.rs` | reports a panic, and writes crash files |
 
 pub(crate) mod activation;
@@ -41,6 +43,7 @@ pub(crate) mod contain;
 mod costs;
 mod crashes;
 mod done;
+mod failures;
 mod handler;
 mod history;
 pub(crate) mod hosted;
@@ -56,6 +59,7 @@ pub(crate) mod suspensions;
 mod timers;
 pub(crate) mod unhosted;
 mod unreadable;
+pub(crate) mod usage;
 
 #[cfg(test)]
 mod tests;

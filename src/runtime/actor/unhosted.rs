@@ -26,6 +26,8 @@ impl<'de> Deserialize<'de> for NoValue {
 
 impl GenServer for Unhosted {
     const NAME: &'static str = "statekeeper.unhosted";
+    /// The missing type may have secret keys.
+    const SECRET_KEYS: bool = true;
     type State = NoValue;
     type Call = NoValue;
 

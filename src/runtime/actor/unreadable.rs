@@ -48,7 +48,7 @@ pub(super) fn of_state(
             (ReadFailure { version, ..seen }, NOT_HOSTED)
         }
         _ => {
-            let failure = CallFailure::Codec(state_error(key.name(), reason));
+            let failure = CallFailure::Codec(state_error(instance.shown_key(), reason));
             (ReadFailure::not_retried(now_ms, reason), failure)
         }
     };
@@ -71,7 +71,8 @@ pub(super) fn record_if_waiting(
     let item = UnreadableItem::new(UnreadableKind::Send, &instance.key, name.unwrap_or(""));
     let waits = !send_state.is_discarded(&item.name, delivery.made_ms);
     if waits {
-        let error = format!("sent by '{}': {reason}", delivery.from.name());
+        let sender = this_node.meters.shown_key(&delivery.from);
+        let error = format!("sent by '{sender}': {reason}");
         let seen = ReadFailure::retried(this_node.transport.now_ms(), &error);
         (this_node.unreadable).record(item, seen.since(delivery.made_ms));
     }
@@ -115,7 +116,7 @@ impl Live {
         let state = self.backup.state().filter(|_| self.state.is_none())?;
         let reason = hosting.handlers.read_state(state).map(discard).err()?;
         of_state(hosting, at, state, &reason);
-        Some(state_error(at.0.key.name(), &reason))
+        Some(state_error(at.0.shown_key(), &reason))
     }
 
     /// Records and returns why a job must wait for another release. None if it can run. The state
@@ -146,5 +147,5 @@ impl Live {
 }
 
 fn call_error(instance: &Instance, reason: &str) -> String {
-    format!("the call of '{}': {reason}", instance.key.name())
+    format!("the call of '{}': {reason}", instance.shown_key())
 }

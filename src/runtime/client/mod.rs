@@ -27,6 +27,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::call::feeds::Feeds;
 use crate::call::meter::Meter;
+use crate::call::method_meter::MissedCall;
 use crate::call::reads::PendingPermit;
 use crate::call::unreadable::UnreadableItems;
 use crate::call::{
@@ -292,6 +293,12 @@ impl Calls for NodeTransport {
 
     fn is_leaving(&self) -> bool {
         self.node().ok().is_none_or(|it| it.lifecycle.is_leaving())
+    }
+
+    fn record_missed(&self, missed: MissedCall<'_>) {
+        if let Ok(node) = self.node() {
+            node.this_node.meters.record_missed(&node.name, missed);
+        }
     }
 
     fn meter(&self, kind: ActorKind, name: &'static str) -> Option<&Meter> {

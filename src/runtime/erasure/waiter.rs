@@ -121,5 +121,5 @@ pub(super) fn check_cluster(shared: &Shared, members: &[NodeId]) -> Result<(), S
 /// Names an actor in a report.
 pub(super) fn describe(shared: &Shared, key: &Key) -> String {
     let actor_type = name_of(key.kind(), &shared.stored_type_names());
-    format!("{actor_type} '{}'", one_line(key.name()))
+    format!("{actor_type} '{}'", one_line(shared.shown_key(key)))
 }

@@ -208,5 +208,9 @@ async fn await_stable(shared: &Shared, since: DurableSince, begin: Instant) -> R
 }
 
 fn label(shared: &Shared, key: &Key) -> String {
-    format!("{} '{}'", shared.type_name(key), one_line(key.name()))
+    format!(
+        "{} '{}'",
+        shared.type_name(key),
+        one_line(shared.shown_key(key))
+    )
 }

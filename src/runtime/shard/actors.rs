@@ -22,6 +22,7 @@ use crate::util::sync::lock;
 use super::handle::{ShardHandle, shard_of};
 use super::idle::IdleWheel;
 use super::residents::Resident;
+use super::top::SMALL_BUCKETS;
 use crate::runtime::actor::activation::{Instance, Traffic};
 use crate::runtime::actor::hosted::Start;
 use crate::runtime::shared::Shared;
@@ -106,7 +107,8 @@ impl ActiveActors {
         }
         let hosted = self.shared.hosted(key.kind());
         self.bytes += hosted.active_bytes() + data.len();
-        let instance = Instance::new(key, gen_, self.idle.now());
+        let mut instance = Instance::new(key, gen_, self.idle.now());
+        instance.usage.meter = Some(Arc::clone(hosted.meter()));
         instance.set_bytes(data.len());
         instance.set_may_be_offloaded(
             data.len() >= OFFLOAD_BYTES_MIN && hosted.is_on_disk() && stub::may_replace(&data),
@@ -173,6 +175,9 @@ impl ActiveActors {
         if let Some(actor) = self.shard.residents.remove(instance) {
             // Even if its ractor actor has ended, a handler may still be suspended.
             actor.stop();
+            let mut top = lock(&self.shard.top);
+            top.sample(instance);
+            top.trim(&self.shard.residents);
             let kind = instance.key.kind();
             self.bytes -= self.shared.hosted(kind).active_bytes() + instance.bytes();
             lock(&instance.traffic).set_busy(false, self.busy.entry(kind).or_default());
@@ -236,7 +241,13 @@ impl ActiveActors {
         mut found: impl FnMut(&Arc<Instance>, Affinity),
     ) {
         let (tick, has_headroom) = (self.ticks, !self.exceed_memory_limit());
+        let is_small = self.buckets() <= SMALL_BUCKETS;
+        let mut top = lock(&self.shard.top);
         self.shard.residents.visit(buckets, |instance| {
+            match is_small {
+                true => top.sample(instance),
+                false => top.sample_if_busy(instance),
+            }
             if has_headroom && instance.drops_state() {
                 instance.set_drops_state(false);
             }

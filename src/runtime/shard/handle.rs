@@ -27,6 +27,7 @@ use crate::protocol::view::View;
 use super::backpressure::ShardLoad;
 use super::idle::WheelTime;
 use super::residents::Residents;
+use super::top::TopCandidates;
 use crate::runtime::actor::contain;
 use crate::runtime::client::pending_replies::{
     CallRejection, CallReply, ClientInfo, ReplyReceiver, ReplySender,
@@ -77,6 +78,7 @@ pub(crate) struct ShardHandle {
     /// The shard's record counts, as of the last tick.
     pub(crate) holdings: Mutex<Holdings>,
     pub(crate) actors: Mutex<ActorCounts>,
+    pub(crate) top: Mutex<TopCandidates>,
     /// The memory of its slots and of its active actors, as of the last round. These counts must
     /// not lag behind the resident size.
     pub(crate) stored_bytes: AtomicUsize,
@@ -110,6 +112,7 @@ impl ShardHandle {
             wheel_time: AtomicU64::new(0),
             holdings: Mutex::default(),
             actors: Mutex::default(),
+            top: Mutex::default(),
             stored_bytes: AtomicUsize::new(0),
             active_bytes: AtomicUsize::new(0),
             durable_casts: Mutex::default(),

@@ -12,6 +12,7 @@
 //! | `net_events.rs`, `links.rs` | frames from and to other nodes |
 //! | `mover.rs` | picks the actors to rebalance |
 //! | `listing.rs`, `sizes.rs` | incremental scans: the shard's actors, and the largest states |
+//! | `top.rs` | the actors with the most calls, handler time, queue and size |
 
 mod actors;
 pub(crate) mod backpressure;
@@ -26,3 +27,4 @@ pub(crate) mod net_events;
 pub(crate) mod residents;
 pub(crate) mod runner;
 mod sizes;
+mod top;

@@ -40,6 +40,8 @@ pub(crate) trait Resident: Send + Sync {
     fn run(self: Arc<Self>);
     /// Whether the actor is running a handler or has queued calls.
     fn has_work(&self) -> bool;
+    /// The number of requests in its mailbox.
+    fn queue_len(&self) -> usize;
     /// The final snapshot of an idle actor, with its version, if its dedup window has requests that
     /// the shard has not seen. The shard takes it before it ends the actor.
     ///

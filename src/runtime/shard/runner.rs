@@ -334,6 +334,10 @@ mod tests {
             (self.run)();
         }
 
+        fn queue_len(&self) -> usize {
+            0
+        }
+
         fn has_work(&self) -> bool {
             false
         }

@@ -7,6 +7,7 @@ use crate::protocol::shard::TICK_MS;
 use crate::protocol::types::{ActorKind, Key};
 use crate::protocol::{snapshot, stub};
 
+use super::top::TopCandidates;
 use crate::runtime::shared::Shared;
 
 /// The scan takes at most five minutes. It is slow because each bucket costs a cache miss or two.
@@ -48,7 +49,12 @@ impl Sizes {
     /// Continues the scan. Only the types of this node count, since only they have names here and
     /// their number is bounded. Returns the records that this node cannot read, each with its
     /// schema version.
-    pub(super) fn scan_next(&mut self, engine: &Engine, shared: &Shared) -> Vec<(Key, u32)> {
+    pub(super) fn scan_next(
+        &mut self,
+        engine: &Engine,
+        shared: &Shared,
+        top: &mut TopCandidates,
+    ) -> Vec<(Key, u32)> {
         let (buckets, mut unreadable) = (engine.buckets(), Vec::new());
         let end = buckets.min(self.next + buckets.div_ceil(SCAN_TICKS).max(BUCKETS_PER_TICK_MIN));
         for bucket in self.next..end {
@@ -58,6 +64,9 @@ impl Sizes {
             let (hosted, version) = (shared.types.get(&kind), stub::schema_version(data));
             if hosted.is_some() {
                 self.record(kind, data);
+                if let Some(key) = engine.key_at(bucket) {
+                    top.record_size(engine, &key);
+                }
             }
             let reads = hosted.is_some_and(|it| it.schema().reads(kind, version));
             if !reads && !snapshot::is_stateless(data) {

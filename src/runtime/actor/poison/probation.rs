@@ -128,7 +128,7 @@ impl Live {
         message: &Candidate,
     ) -> Result<bool, NotRun> {
         let report = |nodes: &str| {
-            let (key, asked) = (instance.key.name(), (nodes, request.call()));
+            let (key, asked) = (instance.shown_key(), (nodes, request.call()));
             crash_report::report(&this_node.name, hosting.name, key, asked)
         };
         let Some((turn, evidence)) = self.await_turn(this_node, message, report).await? else {

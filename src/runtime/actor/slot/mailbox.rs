@@ -11,6 +11,7 @@ use futures_util::FutureExt;
 use crate::gen_server::GenServer;
 use crate::log::{one_line, warn};
 use crate::protocol::engine::{MailboxReport, Request, RequestKind};
+use crate::util::sync::lock;
 
 use super::{ActorSlot, MailboxEntry, Running};
 use crate::runtime::actor::active::{ActiveActor, ActorHealth, Served};
@@ -73,10 +74,16 @@ impl ActorSlot {
             let timeout_ms = self.shard.call_timeout_ms();
             timeout_ms.is_some_and(|ms| pool.refuses(&request, cost, waited, ms))
         });
+        if actor.refuses
+            && let Some(meter) = &self.instance.usage.meter
+            && let Some(index) = meter.index_in(request.call())
+        {
+            *lock(&pool.last_refused) = Some((self.instance.key.clone(), meter.name_of(index)));
+        }
         let pooled = computing.filter(|_| !actor.refuses);
         let queue = request.queue();
         let kind = actor.hosting.name;
-        let stopwatch = Stopwatch::new(cost.is_some());
+        let stopwatch = Stopwatch::new(cost.is_some(), queued_at);
         let mut running = (self.serve)(
             Arc::clone(self),
             actor,
@@ -116,6 +123,9 @@ impl ActorSlot {
                 let serve = pin!(actor.serve::<G>(&self.instance, this_node, &request, &announce));
                 stopwatch.time(serve).await
             };
+            self.instance
+                .usage
+                .end(stopwatch.elapsed, stopwatch.waited());
             // Neither a refusal nor a crash says how long the next handler takes.
             if !actor.refuses && served.health == ActorHealth::Healthy {
                 actor
@@ -133,8 +143,9 @@ impl ActorSlot {
 
     fn log_stuck(&self, kind: &str, time: Duration) {
         let node = &self.shard.this_node.name;
-        let key = one_line(self.instance.key.name());
-        warn!(%node, "a handler of {kind} '{key}' has held its thread for {time:.0?}, far longer than usual, and calls to its actor time out; look for an endless loop");
+        let key = one_line(self.instance.shown_key());
+        let method = self.instance.usage.running();
+        warn!(%node, method, "a handler of {kind} '{key}' has held its thread for {time:.0?}, far longer than usual, and calls to its actor time out; look for an endless loop");
     }
 
     /// The shard reads the report with the next outcome, call or tick.

@@ -424,6 +424,10 @@ impl Resident for ActorSlot {
         self.run_later();
     }
 
+    fn queue_len(&self) -> usize {
+        self.turns.queue_len()
+    }
+
     fn has_work(&self) -> bool {
         self.turns.has_work()
     }

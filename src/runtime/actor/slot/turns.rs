@@ -56,6 +56,10 @@ impl<P, C, W> Turns<P, C, W> {
         state.actor.is_some() && state.queue.len() == 1
     }
 
+    pub(crate) fn queue_len(&self) -> usize {
+        self.state().queue.len()
+    }
+
     /// Whether a matching call is in the queue.
     pub(crate) fn has(&self, is_it: impl FnMut(&C) -> bool) -> bool {
         self.state().queue.iter().any(is_it)

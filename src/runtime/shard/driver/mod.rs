@@ -26,6 +26,7 @@ use ractor::{ActorCell, ActorId};
 use slab::Slab;
 use tokio::sync::oneshot;
 
+use crate::call::method_meter::PERIOD;
 use crate::log::{debug, error, info};
 use crate::protocol::SHARDS;
 use crate::protocol::durability;
@@ -493,6 +494,7 @@ impl Driver {
         });
         self.tick_actors();
         self.tick_readers(now_ms);
+        self.tick_figures();
         self.offload();
         *lock(&self.handle.holdings) = self.shard.engine().holdings();
         *lock(&self.handle.actors) = ActorCounts {
@@ -507,6 +509,18 @@ impl Driver {
             overloaded: self.shard.engine().overloaded().cloned().collect(),
             paused: self.paused.tick(self.shard.engine()),
         };
+    }
+
+    /// Bounds and ages the recent figures. The first shard also does that for the node's methods.
+    fn tick_figures(&self) {
+        let mut top = lock(&self.handle.top);
+        top.trim(&self.handle.residents);
+        if u64::from(self.actors.ticks()).is_multiple_of(clock::ms_of(PERIOD) / TICK_MS) {
+            top.end_period(self.shard.engine());
+            if self.handle.index == 0 {
+                self.shared.this_node.meters.end_period();
+            }
+        }
     }
 
     fn kill(&mut self, key: &Key, reply_tx: oneshot::Sender<bool>) {
@@ -538,7 +552,7 @@ impl Driver {
         let Some(verdict) = self.actors.ended(actor, abnormal) else {
             return;
         };
-        info!(node = %self.shared.name, key = key.name(), "server.exit {verdict:?}");
+        info!(node = %self.shared.name, key = self.shared.shown_key(&key), "server.exit {verdict:?}");
         self.step(Input::Exited {
             key: key.clone(),
             gen_,
@@ -657,9 +671,13 @@ impl Driver {
             }
 
             Effect::Broken(what) => {
+                let what = shared.this_node.meters.shown_diagnostic(&what);
                 error!(node = %shared.name, part = shard, "broken invariant: {what}")
             }
-            Effect::Refused { from, reason } => shared.network.refused(&from, &reason),
+            Effect::Refused { from, reason } => {
+                let reason = shared.this_node.meters.shown_diagnostic(&reason);
+                shared.network.refused(&from, &reason);
+            }
         }
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
 use crate::protocol::types::{ActorKind, Key};
 use crate::protocol::view::View;
+use crate::util::sync::lock;
 
 use super::Driver;
 use crate::runtime::actor::activation::Instance;
@@ -26,7 +27,12 @@ impl Driver {
 
     /// Continues the scan of the records, and moves the next misplaced actors.
     pub(super) fn tick_readers(&mut self, now_ms: u64) {
-        for (key, version) in self.sizes.scan_next(self.shard.engine(), &self.shared) {
+        let unreadable = self.sizes.scan_next(
+            self.shard.engine(),
+            &self.shared,
+            &mut lock(&self.handle.top),
+        );
+        for (key, version) in unreadable {
             let engine = self.shard.engine();
             if !has_reader(engine.view(), key.kind(), version) && engine.is_home(&key) {
                 self.report(&key, version, now_ms);

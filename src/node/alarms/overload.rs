@@ -1,0 +1,88 @@
+//! The causes of the alarms about overload. Each names the actor and the method, if this node has
+//! them.
+
+use crate::inspect::TopOrder;
+use crate::log::one_line;
+use crate::protocol::types::Key;
+use crate::runtime::shared::Shared;
+use crate::util::sync::lock;
+
+pub(super) fn overloaded(shared: &Shared) -> Option<String> {
+    of_processors(shared)
+        .or_else(|| of_mailboxes(shared))
+        .or_else(|| of_http(shared))
+}
+
+pub(super) fn too_much_waits(shared: &Shared) -> Option<String> {
+    let is_crowded = shared.shards.iter().any(|shard| shard.load.is_half_full());
+    is_crowded.then(|| {
+        let longest = longest_queue(shared);
+        format!("the queues of this node are more than half full, and when they are full calls are refused{longest}; look for a slow actor with 'actor top --by queue' or for a slow node, or reduce the load")
+    })
+}
+
+fn of_processors(shared: &Shared) -> Option<String> {
+    let pool = &shared.this_node.compute;
+    let (key, method) = lock(&pool.last_refused).clone()?;
+    pool.is_overloaded().then(|| {
+        let actor = label(shared, &key);
+        format!("handlers need more processor time than this node has, so it refuses the calls that would time out, such as {method} of {actor}; see 'method list', and add processors or nodes, or reduce the load")
+    })
+}
+
+fn of_mailboxes(shared: &Shared) -> Option<String> {
+    let mut overloaded = Vec::new();
+    for shard in &shared.shards {
+        let keys = lock(&shard.actors).overloaded.clone();
+        overloaded.extend(keys.into_iter().map(|key| (shard, key)));
+    }
+    let (shard, key) = overloaded.iter().max_by_key(|(shard, key)| {
+        shard
+            .residents
+            .get(key.borrowed())
+            .map(|actor| actor.queue_len())
+    })?;
+    let others = match overloaded.len() - 1 {
+        0 => String::new(),
+        count => format!(", like {count} more on this node"),
+    };
+    let actor = label(shared, key);
+    let method = busy_with(lock(&shard.top).method_of(key, &shard.residents));
+    Some(format!(
+        "{actor} gets more calls than it can handle, and refuses the excess{others}{method}; make its handlers faster, split the actor, or reduce the load"
+    ))
+}
+
+fn of_http(shared: &Shared) -> Option<String> {
+    shared.stats.http.get()?.is_overloaded().then(|| {
+        let longest = longest_queue(shared);
+        format!("an HTTP API of this node refuses requests, since too many wait in all, for one actor or of one caller{longest}; look for a hot actor with 'actor top --by queue', or raise --http-requests")
+    })
+}
+
+fn longest_queue(shared: &Shared) -> String {
+    match shared.top_actors(TopOrder::Queue, 1).first() {
+        Some(actor) if actor.queue > 0 => format!(
+            "; {} '{}' has the longest queue on this node, with {} requests{}",
+            actor.actor_type,
+            one_line(&actor.key),
+            actor.queue,
+            busy_with(actor.method.as_deref())
+        ),
+        _ => String::new(),
+    }
+}
+
+fn busy_with(method: Option<&str>) -> String {
+    method.map_or(String::new(), |method| {
+        format!("; it is busy with {method}")
+    })
+}
+
+fn label(shared: &Shared, key: &Key) -> String {
+    format!(
+        "{} '{}'",
+        shared.type_name(key),
+        one_line(shared.shown_key(key))
+    )
+}
