@@ -42,6 +42,7 @@ pub(crate) struct HttpListener {
     /// None if the token is that of the data directory.
     token: Option<Token>,
     metrics_token: Option<Token>,
+    read_token: Option<Token>,
     node: Arc<HttpServerNode>,
     /// Empty until the node has started.
     handler: Arc<SetOnce<RequestHandler>>,
@@ -73,11 +74,17 @@ impl HttpListener {
                 options.cert.is_none(),
                 "--http-cert does not start the HTTP API by itself; add --http ADDR:PORT"
             );
+            ensure!(
+                options.read_token_file.is_none(),
+                "--http-read-token-file does not start the HTTP API by itself; add --http ADDR:PORT"
+            );
             return Ok(None);
         }
         let token = options.token_file.as_ref().map(Token::read).transpose()?;
         let metrics_token = options.metrics_token_file.as_ref();
         let metrics_token = metrics_token.map(Token::read).transpose()?;
+        let read_token = options.read_token_file.as_ref();
+        let read_token = read_token.map(Token::read).transpose()?;
         let listener = match options.addr {
             Some(addr)
                 if !addr.ip().to_canonical().is_loopback()
@@ -119,6 +126,7 @@ impl HttpListener {
             addr,
             token,
             metrics_token,
+            read_token,
             node,
             handler,
             stop,
@@ -151,9 +159,16 @@ impl HttpListener {
         ensure!(
             self.metrics_token
                 .as_ref()
-                .is_none_or(|it| !it.is(token.as_str()) && !token.is(it.as_str())),
+                .is_none_or(|metrics_token| !metrics_token.overlaps(&token)),
             "--http-metrics-token-file has the node's main token; make another one: openssl rand -hex 16"
         );
+        if let Some(read_token) = &self.read_token {
+            let mut others = self.metrics_token.iter().chain([&token]);
+            ensure!(
+                !others.any(|other| other.overlaps(read_token)),
+                "--http-read-token-file has the node's main token, or its metrics token; make another one: openssl rand -hex 16"
+            );
+        }
         let has_tls = self.options.cert.is_some();
         let scheme = if has_tls { "https" } else { "http" };
         let site = format!("{scheme}://{}", reachable(self.addr, node));
@@ -173,6 +188,9 @@ impl HttpListener {
         }
         if let Some(token) = &self.metrics_token {
             api = api.metrics_token(token.clone());
+        }
+        if let Some(token) = &self.read_token {
+            api = api.read_token(token.clone());
         }
         if has_tls || self.options.has_proxy {
             api = api.any_host();

@@ -5,25 +5,28 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::{get, post};
+use axum::{Extension, Router};
 use futures_util::future::{BoxFuture, join_all};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use statekeeper::{CallCounts, Node, NodeName, Status};
-use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
+use super::cache::ViewCache;
+use super::exposed::ExposedTypes;
+use super::guard::TokenScope;
 use super::problem::{Problem, answer};
+use super::visibility::{HIDDEN_TEXT, KEYLESS_ALARMS};
 
 /// The timeout for a member to report its vitals. The dashboard must keep updating while one hangs.
 const ASK_MAX: Duration = Duration::from_millis(400);
 
-/// How long the overview is cached, since each one costs a connection to every member.
+/// How long the overview is cached.
 const CACHE_TTL: Duration = Duration::from_millis(200);
 
 /// Lets the dashboard kill, start and populate the other nodes of `--cluster`. Each error gives the
@@ -46,10 +49,11 @@ pub trait Switches: Send + Sync {
 struct ClusterApi {
     node: Node,
     types: Vec<&'static str>,
+    callable_types: Vec<&'static str>,
     switches: Option<Arc<dyn Switches>>,
     start: Instant,
-    /// The cached overview, and when it was made.
-    last: Mutex<Option<(Instant, Value)>>,
+    full: ViewCache<Value>,
+    read_only: ViewCache<Value>,
 }
 
 #[derive(Deserialize)]
@@ -61,15 +65,17 @@ struct NodePath {
 
 pub(super) fn routes(
     node: &Node,
-    types: Vec<&'static str>,
+    types: &ExposedTypes,
     switches: Option<Arc<dyn Switches>>,
 ) -> Router {
     let cluster = ClusterApi {
         node: node.clone(),
-        types,
+        types: types.names(),
+        callable_types: types.callable_names(),
         switches,
         start: Instant::now(),
-        last: Mutex::default(),
+        full: ViewCache::new(CACHE_TTL),
+        read_only: ViewCache::new(CACHE_TTL),
     };
     Router::new()
         .route("/cluster", get(show))
@@ -85,17 +91,15 @@ pub(super) fn routes(
         .with_state(Arc::new(cluster))
 }
 
-async fn show(State(cluster): State<Arc<ClusterApi>>) -> Response {
-    let mut last = cluster.last.lock().await;
-    last.take_if(|(at, _)| at.elapsed() > CACHE_TTL);
-    let (_, overview) = match &mut *last {
-        Some(last) => last,
-        none => {
-            let overview = cluster.overview().await;
-            none.insert((Instant::now(), overview))
-        }
+async fn show(
+    State(cluster): State<Arc<ClusterApi>>,
+    Extension(scope): Extension<TokenScope>,
+) -> Response {
+    let cache = match scope {
+        TokenScope::Full => &cluster.full,
+        TokenScope::ReadOnly | TokenScope::Metrics => &cluster.read_only,
     };
-    answer(overview)
+    answer(&cache.get(cluster.overview(scope)).await)
 }
 
 impl ClusterApi {
@@ -114,23 +118,32 @@ impl ClusterApi {
         })
     }
 
-    async fn overview(&self) -> Value {
+    async fn overview(&self, scope: TokenScope) -> Value {
+        let is_read_only = scope != TokenScope::Full;
         let (view, switched) = (self.node.view(), self.switched());
         let time_ms = self.start.elapsed().as_millis() as u64;
+        let missing = self.node.missing_members().into_iter();
+        let missing = Vec::from_iter(missing.map(|member| NodeName::new(&*member.node)));
         let others = view
             .waiting_for
             .iter()
+            .chain(&missing)
             .chain(switched.iter().map(|(name, _)| name));
         let names: BTreeSet<&NodeName> = view.members.iter().chain(others).collect();
         let describe = async |name: &NodeName| {
             let is_member = view.members.contains(name);
-            let vitals = match is_member {
+            let mut vitals = match is_member {
                 true => timeout(ASK_MAX, self.node.vitals_of(name))
                     .await
                     .ok()
                     .flatten(),
                 false => None,
             };
+            for alarm in vitals.iter_mut().flat_map(|vitals| &mut vitals.alarms) {
+                if is_read_only && !KEYLESS_ALARMS.contains(&alarm.kind) {
+                    HIDDEN_TEXT.clone_into(&mut alarm.text);
+                }
+            }
             let runs = switched
                 .iter()
                 .find(|(it, _)| it == name)
@@ -151,6 +164,8 @@ impl ClusterApi {
             "epoch": view.epoch.0,
             "time_ms": time_ms,
             "types": self.types,
+            "callable_types": if is_read_only { &[] } else { &self.callable_types[..] },
+            "is_read_only": is_read_only,
             "timed_bounds_us": Vec::from_iter(bounds),
             "nodes": join_all(names.into_iter().map(&describe)).await,
         })

@@ -55,6 +55,7 @@ pub(super) enum StateRead {
 
 /// A type-erased actor type.
 pub(super) trait Exposed: Send + Sync {
+    fn exposure(&self) -> Exposure;
     /// The state as one line of JSON.
     fn state<'a>(
         &'a self,
@@ -100,6 +101,12 @@ impl ExposedTypes {
         self.0.keys().copied().collect()
     }
 
+    pub(super) fn callable_names(&self) -> Vec<&'static str> {
+        let mut names = self.names();
+        names.retain(|name| self.0[name].exposure() != Exposure::ReadOnly);
+        names
+    }
+
     pub(super) fn get(&self, name: &str) -> Result<&dyn Exposed, Problem> {
         self.0.get(name).map(AsRef::as_ref).ok_or_else(|| {
             let known = self.names().join(", ");
@@ -141,6 +148,10 @@ impl<G: GenServer> ExposedType<G> {
 }
 
 impl<G: GenServer> Exposed for ExposedType<G> {
+    fn exposure(&self) -> Exposure {
+        self.exposure
+    }
+
     fn state<'a>(
         &'a self,
         at: Address<'a>,

@@ -7,6 +7,7 @@
 //! let such a page read it.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -43,10 +44,18 @@ pub struct Admitted {
     pub caller: Option<ShareHolder>,
 }
 
+/// The rights of a token, in ascending order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum TokenScope {
+    Metrics,
+    ReadOnly,
+    Full,
+}
+
 /// Checks all requests except the health checks.
 pub(super) struct Guard {
-    token: ReloadingToken,
-    metrics_token: Option<ReloadingToken>,
+    /// The narrowest scope comes first, and applies if two tokens are equal.
+    tokens: Vec<(TokenScope, ReloadingToken)>,
     takes_any_host: bool,
     limits: RequestLimits,
     scrapes: SharedLimit,
@@ -61,14 +70,13 @@ pub(super) struct RequestLimits {
 
 impl Guard {
     pub(super) fn new(
-        token: Token,
-        metrics_token: Option<Token>,
+        tokens: BTreeMap<TokenScope, Token>,
         takes_any_host: bool,
         limits: RequestLimits,
     ) -> Self {
+        let reloading = |(scope, token)| (scope, ReloadingToken::new(token));
         Self {
-            token: ReloadingToken::new(token),
-            metrics_token: metrics_token.map(ReloadingToken::new),
+            tokens: tokens.into_iter().map(reloading).collect(),
             takes_any_host,
             limits,
             scrapes: SharedLimit::new(SCRAPES_MAX),
@@ -76,7 +84,7 @@ impl Guard {
     }
 
     /// Checks the host, the origin and the token.
-    async fn authorize(&self, request: &Parts) -> Result<(), Problem> {
+    async fn authorize(&self, request: &Parts) -> Result<TokenScope, Problem> {
         // HTTP/2 has the host in the URI.
         let in_uri = request.uri.authority().map(Authority::as_str);
         let host = in_uri.or(header(request, &HOST)).unwrap_or_default();
@@ -90,19 +98,13 @@ impl Guard {
             return Err(Problem::new(StatusCode::FORBIDDEN, "other_origin", detail));
         }
         let presented = presented_token(request).unwrap_or_default();
-        // If both tokens are equal, the one with fewer rights applies.
-        if let Some(token) = &self.metrics_token
-            && token.is(&presented).await
-        {
-            if request.uri.path() != metrics::PATH {
-                let detail = "this token can only read /metrics; use the node's other token, and keep that one out of the file of the metrics token";
-                return Err(Problem::forbidden(detail));
+        for (scope, token) in &self.tokens {
+            if token.is(&presented).await {
+                return scope.check(request).map(|()| *scope);
             }
-        } else if !self.token.is(&presented).await {
-            let detail = "the token is missing or wrong; send 'Authorization: Bearer TOKEN', with the contents of the node's token file";
-            return Err(Problem::new(StatusCode::UNAUTHORIZED, "no_token", detail));
         }
-        Ok(())
+        let detail = "the token is missing or wrong; send 'Authorization: Bearer TOKEN', with the contents of the node's token file";
+        Err(Problem::new(StatusCode::UNAUTHORIZED, "no_token", detail))
     }
 
     /// Checks the limits. The request holds the permit until its response begins.
@@ -112,6 +114,23 @@ impl Guard {
             return permit.ok_or_else(|| Problem::busy("scrapes at a time"));
         }
         self.limits.permit(actor_of(request), None)
+    }
+}
+
+impl TokenScope {
+    fn check(self, request: &Parts) -> Result<(), Problem> {
+        let path = request.uri.path();
+        match (self, &request.method) {
+            (Self::Full, _) | (Self::ReadOnly, &Method::GET | &Method::HEAD) => Ok(()),
+            (Self::ReadOnly, &Method::POST) if path.starts_with("/places/") => Ok(()),
+            (Self::ReadOnly, _) => Err(Problem::forbidden(
+                "this token can only read; use the node's main token, and keep that one out of the file of the read-only token",
+            )),
+            (Self::Metrics, _) if path == metrics::PATH => Ok(()),
+            (Self::Metrics, _) => Err(Problem::forbidden(
+                "this token can only read /metrics; use the node's other token, and keep that one out of the file of the metrics token",
+            )),
+        }
     }
 }
 
@@ -148,13 +167,13 @@ impl RequestLimits {
 pub(super) async fn check<F: Future<Output = Response>>(
     guard: &Guard,
     request: Request,
-    next: impl FnOnce(Request) -> F,
+    next: impl FnOnce(Request, TokenScope) -> F,
 ) -> Response {
     let (head, body) = request.into_parts();
     let authorized = guard.authorize(&head).await;
     let admitted = authorized.is_ok().then_some(Admitted { caller: None });
-    let response = match authorized.and_then(|()| guard.permit(&head)) {
-        Ok(_permit) => next(Request::from_parts(head, body)).await,
+    let response = match authorized.and_then(|scope| Ok((scope, guard.permit(&head)?))) {
+        Ok((scope, _permit)) => next(Request::from_parts(head, body), scope).await,
         Err(problem) => problem.into_response(),
     };
     protected(response, admitted)

@@ -40,15 +40,19 @@
 // | `typed/` | the typed API, with its authorization and its OpenAPI document |
 // | `health.rs` | the liveness and readiness probes |
 // | `metrics.rs`, `own_metrics.rs` | `/metrics`: the node's, and the application's |
-// | `dashboard.rs`, `cluster.rs` | the dashboard, and its backend |
+// | `dashboard/` | the dashboard |
+// | `cluster.rs`, `activity.rs`, `cache.rs` | its backend: the nodes, and the actors' work |
+// | `visibility.rs` | the keys and the errors that a token sees there |
 
 // The binary compiles these files as a module of its own, so they use only the public API. If the
 // binary enabled the feature, every application with the default features would link `serde_json`
 // and `http`, whose impls break type inference.
 
+mod activity;
 mod actors;
 mod body;
 mod boxed;
+mod cache;
 mod cluster;
 mod dashboard;
 mod events;
@@ -70,7 +74,9 @@ mod shares;
 pub mod text;
 mod token;
 mod typed;
+mod visibility;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -78,8 +84,9 @@ use axum::Router;
 use statekeeper::{ActorType, BoxError, GenServer, Node};
 
 use self::actors::ActorsApi;
+use self::dashboard::Dashboard;
 use self::exposed::{ExposedTypes, Exposure};
-use self::guard::{Guard, RequestLimits};
+use self::guard::{Guard, RequestLimits, TokenScope};
 use self::own_metrics::{OwnMetrics, Source};
 use self::service::Routes;
 
@@ -107,8 +114,7 @@ pub use typed::interface::{HasInterface, Interface, PublicMethod};
 /// A builder for the HTTP API: which actor types it exposes, and to which clients.
 pub struct Http {
     node: Node,
-    token: Token,
-    metrics_token: Option<Token>,
+    tokens: BTreeMap<TokenScope, Token>,
     types: ExposedTypes,
     metrics: Vec<Source>,
     takes_any_host: bool,
@@ -125,8 +131,7 @@ impl Http {
         node.count_calls();
         Self {
             node: node.clone(),
-            token,
-            metrics_token: None,
+            tokens: BTreeMap::from([(TokenScope::Full, token)]),
             types: ExposedTypes::default(),
             metrics: Vec::new(),
             takes_any_host: false,
@@ -174,7 +179,17 @@ impl Http {
     /// the status 403. The health checks need no token.
     #[must_use]
     pub fn metrics_token(mut self, token: Token) -> Self {
-        self.metrics_token = Some(token);
+        self.tokens.insert(TokenScope::Metrics, token);
+        self
+    }
+
+    /// Adds a read-only token, for people who watch the dashboard. It reads the exposed types and
+    /// the metrics. It sees no keys of other types, and no errors of handlers, jobs or sends.
+    /// Calls, casts and deletions get the status 403. Of two equal tokens, the one with fewer
+    /// rights applies.
+    #[must_use]
+    pub fn read_token(mut self, token: Token) -> Self {
+        self.tokens.insert(TokenScope::ReadOnly, token);
         self
     }
 
@@ -272,13 +287,11 @@ impl Http {
 
     /// Builds the service. Like any handle, it keeps the node running.
     pub fn service(self) -> Service {
-        let guard = Guard::new(
-            self.token,
-            self.metrics_token,
-            self.takes_any_host,
-            RequestLimits::new(&self.node, &self.limits),
-        );
-        let types = self.types.names();
+        let limits = RequestLimits::new(&self.node, &self.limits);
+        let guard = Guard::new(self.tokens, self.takes_any_host, limits);
+        let dashboard = Dashboard {
+            has_demo: self.has_demo,
+        };
         let actors = ActorsApi::new(
             &self.node,
             self.types,
@@ -286,9 +299,10 @@ impl Http {
             self.refuses_reused_keys,
         );
         let guarded = Router::new()
-            .merge(dashboard::routes(self.has_demo))
+            .merge(dashboard.routes())
             .merge(metrics::routes(&self.node, OwnMetrics::new(self.metrics)))
-            .merge(cluster::routes(&self.node, types, self.switches))
+            .merge(cluster::routes(&self.node, &actors.types, self.switches))
+            .merge(activity::routes(&self.node, actors.types.names()))
             .merge(actors::routes(Arc::clone(&actors)))
             .fallback(problem::no_route)
             .method_not_allowed_fallback(problem::no_method);
@@ -298,6 +312,7 @@ impl Http {
             guard,
             guarded,
             actors,
+            dashboard,
         })
     }
 }

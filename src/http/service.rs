@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::Router;
-use axum::http::{Request, Response};
+use axum::http::{Request, Response, StatusCode};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use statekeeper::{BoxError, Node, NodeName};
 
 use super::actors::ActorsApi;
 use super::boxed::{Body, boxed};
-use super::guard::{self, Guard};
+use super::dashboard::Dashboard;
+use super::guard::{self, Guard, TokenScope};
 use super::{health, keep_alive, problem};
 
 /// The HTTP API or a typed API as a `tower` service. Clones share its limits. Connection limits are
@@ -70,6 +71,7 @@ pub(super) struct Routes {
     /// All other routes.
     pub(super) guarded: Router,
     pub(super) actors: Arc<ActorsApi>,
+    pub(super) dashboard: Dashboard,
 }
 
 impl ApiResponder for Routes {
@@ -81,11 +83,20 @@ impl ApiResponder for Routes {
         if health::PATHS.contains(&request.uri().path()) {
             return route(&self.health, request).await;
         }
-        let admitted = async |request| match self.actors.respond_if_plain(request).await {
-            Ok(response) => response,
-            Err(request) => route(&self.guarded, request).await,
-        };
-        guard::check(&self.guard, request, admitted).await
+        let admitted =
+            async |request, scope: TokenScope| match self.actors.respond_if_plain(request).await {
+                Ok(response) => response,
+                Err(mut request) => {
+                    request.extensions_mut().insert(scope);
+                    route(&self.guarded, request).await
+                }
+            };
+        let opens_dashboard = Dashboard::is_opened_by(&request);
+        let response = guard::check(&self.guard, request, admitted).await;
+        match opens_dashboard && response.status() == StatusCode::UNAUTHORIZED {
+            true => self.dashboard.replace_body(response),
+            false => response,
+        }
     }
 }
 

@@ -95,8 +95,14 @@ impl Token {
         &self.secrets[0]
     }
 
+    /// Whether the two files have a line in common.
+    #[doc(hidden)]
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.secrets.iter().any(|secret| other.is(secret))
+    }
+
     /// The comparison takes constant time, and leaks only the length.
-    pub(crate) fn is(&self, presented: &str) -> bool {
+    fn is(&self, presented: &str) -> bool {
         let is = |secret: &String| secret.as_bytes().ct_eq(presented.as_bytes()).into();
         self.secrets.iter().any(is)
     }

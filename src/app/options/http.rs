@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use clap::builder::FalseyValueParser;
 
-use super::values::number;
+use super::usage::HTTP_LIMITS;
+use super::values::{milliseconds, number};
 use crate::http::{ApiLimits, RATE_MAX};
 
 /// The default drain period of a graceful shutdown. A load balancer that polls every second notices
@@ -51,6 +52,16 @@ pub(crate) struct HttpOptions {
     )]
     pub(crate) metrics_token_file: Option<PathBuf>,
 
+    /// The file with a read-only token, for the dashboard. It sees keys only of exposed types
+    #[arg(
+        id = "statekeeper-http-read-token-file",
+        long = "http-read-token-file",
+        value_name = "FILE",
+        env = "STATEKEEPER_HTTP_READ_TOKEN_FILE",
+        hide_env_values = true
+    )]
+    pub(crate) read_token_file: Option<PathBuf>,
+
     /// Serve TLS, with the certificate chain in this PEM file
     #[arg(
         id = "http-cert",
@@ -79,13 +90,13 @@ pub(crate) struct HttpOptions {
     pub(crate) has_proxy: bool,
 
     /// At a shutdown, /readyz fails at once, and the node keeps serving for this long, until load
-    /// balancers have noticed [default: 3000; 0 with --cluster]
-    #[arg(id = "http-drain", long, value_name = "MS", env = "STATEKEEPER_HTTP_DRAIN", hide_env_values = true,
-          value_parser = |text: &str| number::<u64>(text, 0..=600_000))]
+    /// balancers have noticed [default: 3s; 0 with --cluster]
+    #[arg(id = "http-drain", long, value_name = "DURATION", env = "STATEKEEPER_HTTP_DRAIN", hide_env_values = true,
+          value_parser = |text: &str| milliseconds(text, 0..=600_000))]
     drain_ms: Option<u64>,
 
     /// The rate limit of the JSON API, in requests per second; further requests get the status 429
-    #[arg(id = "http-rate", long, value_name = "N", env = "STATEKEEPER_HTTP_RATE", hide_env_values = true, default_value_t = RATE_MAX,
+    #[arg(help_heading = HTTP_LIMITS, id = "http-rate", long, value_name = "N", env = "STATEKEEPER_HTTP_RATE", hide_env_values = true, default_value_t = RATE_MAX,
           value_parser = |text: &str| number::<u32>(text, 1..=100_000_000))]
     pub(crate) rate_max: u32,
 
@@ -97,19 +108,19 @@ pub(crate) struct HttpOptions {
     /// The limit on open connections, WebSockets included; at most half of the limit on open files
     /// applies [default: one for each 80 KiB of the memory budget that the records leave, and at
     /// least 2048]
-    #[arg(id = "http-connections", long, value_name = "N", env = "STATEKEEPER_HTTP_CONNECTIONS", hide_env_values = true,
+    #[arg(help_heading = HTTP_LIMITS, id = "http-connections", long, value_name = "N", env = "STATEKEEPER_HTTP_CONNECTIONS", hide_env_values = true,
           value_parser = |text: &str| number::<usize>(text, 8..=1_000_000))]
     pub(crate) connections_max: Option<usize>,
 
     /// The limit on concurrent requests, of which one user may take half [default: one for each
     /// 256 KiB of the memory budget, and at least 1024]
-    #[arg(id = "http-requests", long, value_name = "N", env = "STATEKEEPER_HTTP_REQUESTS", hide_env_values = true,
+    #[arg(help_heading = HTTP_LIMITS, id = "statekeeper-http-requests", long = "http-requests", value_name = "N", env = "STATEKEEPER_HTTP_REQUESTS", hide_env_values = true,
           value_parser = |text: &str| number::<usize>(text, 1..=1_000_000))]
     pub(crate) requests_max: Option<usize>,
 
     /// The limit on open streams, of which one user may take half [default: one for each 80 KiB of
     /// the memory budget, and at least 22000]
-    #[arg(id = "http-streams", long, value_name = "N", env = "STATEKEEPER_HTTP_STREAMS", hide_env_values = true,
+    #[arg(help_heading = HTTP_LIMITS, id = "statekeeper-http-streams", long = "http-streams", value_name = "N", env = "STATEKEEPER_HTTP_STREAMS", hide_env_values = true,
           value_parser = |text: &str| number::<usize>(text, 1..=1_000_000))]
     pub(crate) streams_max: Option<usize>,
 }

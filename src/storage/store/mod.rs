@@ -325,6 +325,11 @@ impl Store {
         self.log_bytes() + self.values.bytes()
     }
 
+    /// The size that the store can reach, within its limit and the free space of its disk.
+    pub(crate) fn capacity(&self) -> u64 {
+        self.limit.capacity(self.store_dir.dir(), self.bytes())
+    }
+
     /// The size of the log files.
     pub(crate) fn log_bytes(&self) -> u64 {
         self.files.lens.values().sum()

@@ -256,11 +256,13 @@ fn the_dashboard_shows_the_latest_events_of_the_selected_actor() -> Res {
     }
     let ((runtime, api), dir) = (solo(), tempfile::tempdir()?);
     emit(&api, &[1, 2]);
-    let url = format!("http://{}{MOUNT}?token={TOKEN}", api.0);
+    let url = format!(
+        "http://{}{MOUNT}?token={TOKEN}#actor?type=feed&key=a",
+        api.0
+    );
     let mut browser = runtime.block_on(Browser::open(dir.path(), &url))?;
-    runtime.block_on(browser.until("$('#type').options.length === 2"))?;
-    runtime.block_on(browser.run("$('#type').value = 'feed', takeType(), choose('a')"))?;
-    let shown = "[...document.querySelectorAll('#events code')].map(it => it.innerText).join()";
+    let shown =
+        "[...document.querySelectorAll('#events td:first-child')].map(it => it.innerText).join()";
     runtime.block_on(browser.until(&format!("{shown} === '2,1'")))?;
     emit(&api, &[u64::MAX]);
     runtime.block_on(browser.until(&format!("{shown} === '{},2,1'", u64::MAX)))

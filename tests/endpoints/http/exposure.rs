@@ -1,4 +1,4 @@
-//! What clients may do: public calls, read-only types, and the token for metrics.
+//! What clients may do: public calls, read-only types, and the tokens with fewer rights.
 
 use std::fs;
 
@@ -105,6 +105,42 @@ fn a_read_only_type_can_be_read_and_listed_but_not_changed() {
     }
     assert_eq!(api.ask("GET /servers/account/ann").1["total"], 5);
     assert_eq!(api.ask("GET /servers/account").1["keys"], json!(["ann"]));
+    assert_eq!(api.ask("GET /cluster").1["callable_types"], json!([]));
+}
+
+#[test]
+fn the_read_only_token_reads_and_changes_nothing() {
+    const SECRET: &str = "the-token-that-only-reads";
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("token");
+    write_token(&file);
+    fs::write(&file, SECRET).expect("a file");
+    let (_runtime, _node, api) = solo(|http| http.read_token(Token::read(&file).expect("a token")));
+    let reader = |line| Request::new(line).header("authorization", &format!("Bearer {SECRET}"));
+    assert_eq!(api.call("ann", r#"{"Add": 5}"#).0, 200);
+    assert_eq!(api.call("ann", r#""Fail""#).0, 500);
+    for line in [
+        "POST /servers/account/ann",
+        "POST /servers/account/-?key=ann",
+        "POST /servers/account/ann/cast",
+        "DELETE /servers/account/ann",
+        "POST /nodes/solo/kill",
+    ] {
+        let refused = api.answer(&reader(line).json(r#"{"Add": 1}"#));
+        problem(refused, (403, "forbidden", "not_done"));
+    }
+    for request in [
+        reader("POST /places/account").json(r#"["ann"]"#),
+        reader("GET /cluster/activity"),
+        reader("GET /cluster/top?by=calls"),
+        reader("GET /cluster/actor?type=account&key=ann"),
+    ] {
+        assert_eq!(api.answer(&request).0, 200, "{request:?}");
+    }
+    assert_eq!(
+        api.answer(&reader("GET /servers/account/ann")).1["total"],
+        5
+    );
 }
 
 #[test]

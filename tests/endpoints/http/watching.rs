@@ -249,7 +249,7 @@ fn too_few_nodes_for_the_backups_are_an_alarm() {
     let node = cluster.node(0);
     runtime.block_on(cluster.kill(2));
     wait_until("a copy is missing", || {
-        alarms(&node) == [AlarmKind::CopyMissing]
+        alarms(&node) == [AlarmKind::CopyMissing, AlarmKind::MemberMissing]
     });
     assert!(node.alarms()[0].text.contains("start another one"));
     wait_until("wait_safe names the cause", || {
@@ -274,4 +274,15 @@ fn too_much_that_waits_is_an_alarm_until_it_has_gone() {
     assert_eq!(node.vitals().waiting_calls, 1);
     client.abort();
     wait_until("the alarm ends", || alarms(&node).is_empty());
+}
+
+#[test]
+fn the_disk_gauge_ends_at_the_free_space() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut config = statekeeper::config::Config::new("solo");
+    config.data = Some(dir.path().to_owned());
+    let builder = Node::builder(config).disk();
+    let (_runtime, node) = start_solo(builder.disk_max(1 << 62));
+    let capacity = node.vitals().disk_capacity.expect("a disk");
+    assert!((1..1 << 62).contains(&capacity), "{capacity}");
 }

@@ -175,7 +175,7 @@ fn a_wrong_http_option_ends_the_program_before_its_node_starts() {
 
 #[test]
 #[ignore = "slow"]
-fn the_file_of_the_metrics_token_may_have_the_main_token_on_no_line() {
+fn the_file_of_a_further_token_may_have_the_main_token_on_no_line() {
     let sandbox = Sandbox::new();
     let [main, metrics] = ["main", "metrics"].map(|name| {
         let file = sandbox.path(name);
@@ -183,14 +183,13 @@ fn the_file_of_the_metrics_token_may_have_the_main_token_on_no_line() {
         file.to_string_lossy().into_owned()
     });
     fs::write(&metrics, format!("the-token-of-the-metrics\n{TOKEN}\n")).expect("a file");
-    let files = [
-        "--http-token-file",
-        &main,
-        "--http-metrics-token-file",
-        &metrics,
-    ];
-    let ended = sandbox.run(&[&["a", "--http", "127.0.0.1:0"], &files[..]].concat(), "");
-    ended.assert_stderr(1, "has the node's main token");
+    for option in ["--http-metrics-token-file", "--http-read-token-file"] {
+        let files = ["--http-token-file", &main, option, &metrics];
+        let ended = sandbox.run(&[&["a", "--http", "127.0.0.1:0"], &files[..]].concat(), "");
+        ended.assert_stderr(1, &format!("{option} has the node's main token"));
+    }
+    let ended = sandbox.run(&["a", "--http-read-token-file", &main], "");
+    ended.assert_stderr(1, "add --http");
 }
 
 #[test]
@@ -361,6 +360,8 @@ fn alarms_begin_and_end_in_the_shell_and_in_a_log_of_json() {
     });
     fs::remove_file(fault).expect("a file");
     cluster.kill9("c");
+    wait_until("only c is missing", || kinds() == ["member_missing"]);
+    assert_eq!(a.ask("forget c"), "ok");
     wait_until("the alarms end", || kinds().is_empty());
 
     logged(sandbox, "a", "alarm disk_behind has ended");

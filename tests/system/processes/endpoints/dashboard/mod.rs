@@ -1,6 +1,8 @@
 //! The dashboard of a `--cluster`, in a real browser and by keyboard. It shows the nodes and the
 //! players, kills and starts a node, and makes calls.
 
+mod troubles;
+
 use std::fs;
 use std::net::TcpStream;
 use std::process::Stdio;
@@ -143,14 +145,17 @@ fn lose_nodes_under_load(browser: &mut Browser, sandbox: &Sandbox) {
 }
 
 fn call_an_odd_player(browser: &mut Browser, sandbox: &Sandbox, address: &str) {
-    // A JavaScript number cannot represent 2^53 + 1, nor three times that.
+    browser.tab_to("[href='#actor']");
+    browser.press(Key::ENTER);
     browser.fill("#key", ODD_KEY);
+    browser.press(Key::ENTER);
+    // A JavaScript number cannot represent 2^53 + 1, nor three times that.
     browser.fill("#body", r#"{"Reward": [9007199254740993]}"#);
     browser.tab_to("#send");
     browser.press(Key::ENTER);
     browser.wait_text("#reply", "9007199254740993");
     browser.wait_text("#state", r#""points": 9007199254740993"#);
-    browser.wait_text(".actor:has(:checked) .key", ODD_KEY);
+    browser.wait_text("#actor-title", ODD_KEY);
     browser.wait_text("#reply", ODD_KEY);
     assert_eq!(browser.run("document.images.length"), 0);
 
@@ -164,6 +169,8 @@ fn call_an_odd_player(browser: &mut Browser, sandbox: &Sandbox, address: &str) {
         assert!(ended.stdout.contains(total), "{line}: {ended:?}");
         browser.wait_text("#state", total);
     }
+    browser.run("location.hash = '#overview'");
+    browser.wait_text("#actors", ODD_KEY);
 }
 
 fn show_the_capacity(browser: &mut Browser) {
@@ -173,11 +180,13 @@ fn show_the_capacity(browser: &mut Browser) {
     browser.wait_text(".usage[data-key=app_node2]", "busy · 0 moved to");
     browser.wait_text(".gauge[data-key=player]", " B of 4 MiB");
 
-    // The next poll undoes this, so it is one expression.
-    let with_an_older_member =
-        "nodes.get([...nodes.keys()][0]).vitals.state_max = null; showCapacity();
-        [...document.querySelectorAll('.usage .name')].map(it => it.textContent)";
-    browser.wait(with_an_older_member, json!(["app_node2", "Largest states"]));
+    // The first member now looks like an older one, which reports no limits.
+    browser.run(
+        r#"const parse = JSON.parse;
+        JSON.parse = text => parse(text.replace(/"state_max":\d+/, '"state_max":0'))"#,
+    );
+    let names = "[...document.querySelectorAll('.usage .name')].map(name => name.textContent)";
+    browser.wait(names, json!(["app_node2", "Largest states"]));
 }
 
 fn fit_a_phone(browser: &mut Browser) {

@@ -1,0 +1,114 @@
+// Shows the page of one actor. No request waits in its mailbox. The state and the events come from
+// the routes of the exposed types, so other types show none.
+// @ts-check
+
+import { activity, JOB_COLUMNS, SEND_COLUMNS, showListing, unansweredInWords } from './activity.js';
+import { actorPath, now, request, requestView, route } from './api.js';
+import { $, input, setOptions, setOrHide, setText, showTable } from './dom.js';
+import { counted, duration, indented, moment, size, truncated, whole } from './format.js';
+import { cluster, isReachable } from './nodes.js';
+import { placeInWords } from './places.js';
+
+/** How many events the page shows, and how many characters of each. */
+const EVENTS_SHOWN = 10;
+const EVENT_MAX = 200;
+/** After this time the same version is read again, since it may not have been committed. */
+const REREAD_MS = 3000;
+
+/** @type {Column<ActorTimer>[]} */
+const TIMER_COLUMNS = [
+  { title: 'Timer', of: timer => timer.name || '–' },
+  { title: 'Method', of: timer => timer.method ?? '–' },
+  { title: 'Period', isFigure: true, of: timer => timer.every_ms ? duration(1000 * timer.every_ms) : '–' },
+  { title: 'Due', isFigure: true, of: timer => moment(timer.due_ms) },
+];
+
+/** @type {Column<Record<'event' | 'number' | 'time_ms', unknown>>[]} */
+const EVENT_COLUMNS = [
+  { title: 'Latest events', of: ({ event }) => truncated(JSON.stringify(event), EVENT_MAX) },
+  { title: 'Number', isFigure: true, of: ({ number }) => JSON.stringify(number) },
+  { title: 'Time', isFigure: true, of: ({ time_ms }) => moment(Number(JSON.stringify(time_ms))) },
+];
+
+/** The actor that the address names. Its key is empty in the other views. @type {ChosenActor} */
+export let chosen = { type: '', key: '' };
+
+export function openActor() {
+  const { parameters } = route();
+  chosen = { type: parameters.get('type') ?? '', key: parameters.get('key') ?? '' };
+  showActorTypes();
+  if (chosen.type) input('#actor-type').value = chosen.type;
+  input('#key').value = chosen.key;
+  $('#details').hidden = true;
+  setOrHide($('#actor-error'), '');
+  clearState('');
+}
+
+export function showActorTypes() {
+  const hosted = cluster.is_read_only ? [] : activity?.types.items.map(type => type.actor_type) ?? [];
+  setOptions('#actor-type', [...new Set([...cluster.types, ...hosted, chosen.type])].filter(Boolean));
+}
+
+export async function pollActor() {
+  if (!isReachable() || !chosen.key) return;
+  const actor = chosen;
+  const { text, problem } = await requestView(`actor?${new URLSearchParams({ type: actor.type, key: actor.key })}`);
+  if (actor !== chosen) return;
+  if (problem) return setOrHide($('#actor-error'), `Could not inspect the actor: ${problem}.`);
+  const details = /** @type {ActorDetails} */ (JSON.parse(text));
+  showDetails(details);
+  if (details.residency === 'absent') clearState('');
+  else if (!cluster.types.includes(actor.type)) clearState('This type is not exposed, so its state and events are hidden.');
+  else if (details.version !== actor.version || now() > (actor.freshUntil ?? 0)) await readState(actor, details.version);
+}
+
+/** @type {(details: ActorDetails) => void} */
+function showDetails(details) {
+  const { running, timers, jobs, sends, sends_omitted } = details;
+  const sentences = details.residency === 'absent' ? ['No node that answered has this actor.'] : [
+    placeInWords(details),
+    `Version ${whole(details.version)} takes ${size(details.size_bytes)}, with a state of ${size(details.state_bytes)}.`,
+    `Its queue has ${counted(details.queue, 'request', 'requests')}.`,
+    running && `It has been running ${running.method ?? 'a handler'} since ${moment(running.since_ms)}.`,
+  ];
+  $('#details').hidden = false;
+  setOrHide($('#actor-error'), unansweredInWords(details.unanswered));
+  setText($('#actor-title'), `${chosen.type} ${chosen.key}`);
+  setText($('#location'), sentences.filter(Boolean).join(' '));
+  showListing('#actor-timers', TIMER_COLUMNS, { items: timers }, 'No timers.');
+  showListing('#actor-jobs', JOB_COLUMNS.slice(1), { items: jobs }, 'No jobs.');
+  showListing('#actor-sends', SEND_COLUMNS.slice(1), { items: sends, omitted: sends_omitted }, 'No waiting sends.');
+}
+
+/** @type {(note: string) => void} */
+function clearState(note) {
+  chosen.version = undefined;
+  setOrHide($('#state-note'), note);
+  setOrHide($('#state'), '');
+  showTable('#events', EVENT_COLUMNS, [], '');
+}
+
+/** @type {(actor: ChosenActor, version: number) => Promise<void>} */
+async function readState(actor, version) {
+  const [state, history] = await Promise.all([
+    request(actorPath(actor, '', { committed: 'true' }), { timeoutMs: 3000 }),
+    request(actorPath(actor, '/history', { limit: String(EVENTS_SHOWN) }), { timeoutMs: 3000 }),
+  ]);
+  if (actor !== chosen) return;
+  if (state.problem) return clearState(`Could not read the state: ${state.problem}.`);
+  actor.freshUntil = now() + REREAD_MS;
+  actor.version = version;
+  setOrHide($('#state-note'), '');
+  setOrHide($('#state'), indented(state.text));
+  const events = history.problem ? [] : JSON.parse(history.text, withExactNumbers).events.reverse();
+  const nothing = history.problem ? `Could not read the events: ${history.problem}.` : 'No events.';
+  showListing('#events', EVENT_COLUMNS, { items: events }, nothing);
+}
+
+/**
+ * A number keeps its digits where the browser allows it, since parsing rounds beyond 2^53.
+ * @type {(key: string, value: unknown, context?: { source: string }) => unknown}
+ */
+function withExactNumbers(_, value, context) {
+  return typeof value === 'number' && context && JSON.rawJSON ? JSON.rawJSON(context.source) : value;
+}
