@@ -73,8 +73,8 @@ mod tests {
         assert_eq!(
             Vec::from_iter(lines.into_iter().flatten()),
             [
-                "exported 3 servers with 3 MiB so far, in 5 s",
-                "exported 5 servers with 5 MiB so far, in 21 s"
+                "exported 3 actors with 3 MiB so far, in 5 s",
+                "exported 5 actors with 5 MiB so far, in 21 s"
             ]
         );
     }
