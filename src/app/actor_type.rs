@@ -6,15 +6,17 @@ use std::path::Path;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use rmpv::Value;
 use statekeeper::untyped::{self, Privilege, Unanswered};
-use statekeeper::{BoxError, CallError, GenServer, Node, NodeBuilder, testing};
+use statekeeper::{BoxError, CallError, Events, GenServer, Node, NodeBuilder, testing};
 
 use crate::http::json;
 
 /// The actor that a shell command addresses, and how.
+#[derive(Clone, Copy)]
 pub(crate) struct ActorAddress<'a> {
     pub(crate) node: &'a Node,
     pub(crate) key: &'a str,
     pub(crate) id: Option<u128>,
+    pub(crate) caller: Option<&'a str>,
     pub(crate) is_durable: bool,
 }
 
@@ -25,6 +27,9 @@ type OperationFuture<'a, T, E = CallError> = BoxFuture<'a, Result<T, E>>;
 pub(crate) struct TypeOperations {
     pub(crate) call: fn(ActorAddress<'_>, Value) -> OperationFuture<'_, Value, Unanswered>,
     pub(crate) state: fn(ActorAddress<'_>) -> OperationFuture<'_, Option<Value>>,
+    pub(crate) committed_state: fn(ActorAddress<'_>) -> OperationFuture<'_, Option<Value>>,
+    /// The history, with each event as it was stored.
+    pub(crate) events: fn(ActorAddress<'_>) -> Events<Value>,
     pub(crate) delete: fn(ActorAddress<'_>) -> OperationFuture<'_, bool>,
     /// The keys of the actors that are active on that node.
     pub(crate) local: fn(&Node) -> OperationFuture<'_, Vec<String>>,
@@ -46,6 +51,14 @@ impl TypeOperations {
                     state.transpose().map_err(CallError::Codec)
                 })
             },
+            committed_state: |at| {
+                Box::pin(async move {
+                    let state = at.node.actor::<G>(at.key).committed_state().await?;
+                    let state = state.as_ref().map(json::of_value);
+                    state.transpose().map_err(CallError::Codec)
+                })
+            },
+            events: |at| at.node.actor::<G>(at.key).events_as(u32::MAX),
             delete: |at| Box::pin(async move { at.actor::<G>().delete().await }),
             local: |node| {
                 Box::pin(async move {
@@ -63,6 +76,9 @@ impl ActorAddress<'_> {
         let mut actor = self.node.actor::<G>(self.key);
         if let Some(id) = self.id {
             actor = actor.with_id(id);
+        }
+        if let Some(caller) = self.caller {
+            actor = actor.with_caller(caller);
         }
         if self.is_durable {
             actor.durable()

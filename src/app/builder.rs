@@ -168,7 +168,8 @@ impl App {
     ///
     /// # Panics
     /// If `usage` has an option such as `[--all]`, or the name is that of a command that release
-    /// 0.2.17 has built in. A later built-in command, such as `migrate`, is replaced by yours.
+    /// 0.2.17 has built in. A later built-in command, such as `migrate`, is replaced by yours. So
+    /// are all commands of two words that begin with its name, such as `job list` for `job`.
     pub fn command<F>(
         self,
         usage: &'static str,

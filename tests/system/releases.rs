@@ -63,6 +63,20 @@ fn nodes_of_two_releases_keep_backups_for_each_other() {
             cluster.node(other).lines("players")
         );
     }
+    // The views name the old node, and a new shell gives it the old name of a command.
+    let sandbox = &cluster.sandbox;
+    let jobs = sandbox.eval("b", "job list");
+    let notice = "did not answer: it runs an earlier release";
+    assert!(jobs.stdout.contains(notice), "{jobs:?}");
+    sandbox
+        .eval("a", "job list")
+        .assert_stderr(1, "lacks the command 'job list'");
+    let export = sandbox.eval("a", "cluster export -");
+    assert!(
+        export.code == Some(0) && export.stdout.contains("player"),
+        "{export:?}"
+    );
+    sandbox.eval("a", "node leave").assert_stdout(0, "left\n");
 }
 
 #[test]

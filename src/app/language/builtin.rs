@@ -2,6 +2,7 @@
 //! `shell/execute.rs` executes them.
 
 use super::verb::Argument::{Command, Key, Member, Neighbour, Type};
+use super::verb::CommandGroup::{Actors, Data, Diagnosis, Nodes, Shell, Superseded, Upgrades};
 use super::verb::Verb;
 
 /// The option that gives a request id, for deduplication.
@@ -12,45 +13,115 @@ pub const AFTER: &str = "--after";
 pub(crate) const REPLACE: &str = "--replace";
 /// The option that lets an import accept an incomplete export.
 pub(crate) const ALLOW_INCOMPLETE: &str = "--allow-incomplete";
+/// The option that prints a view as one JSON document.
+pub(crate) const AS_JSON: &str = "--json";
+
+/// The command with which a shell fetches the warning of `wait_safe`, for standard error.
+pub(crate) const STOP_WARNING: &str = "stop_warning";
 
 /// The built-in commands that release 0.2.17 did not have. An application may have had a command of
-/// such a name first, so its own one replaces ours. Each new command belongs here.
-pub(crate) const REPLACEABLE: [&str; 7] = [
+/// such a name first, so its own one replaces ours. Each new name of one word belongs here.
+pub(crate) const REPLACEABLE: [&str; 9] = [
     "actors",
     "discard",
     "erase",
     "migrate",
     "resume_imported",
+    STOP_WARNING,
+    "top",
     "unreadable",
     "versions",
 ];
 
+/// The defaults of a command that only reads.
+const VIEW: Verb = Verb {
+    group: Diagnosis,
+    is_read_only: true,
+    ..Verb::EMPTY
+};
+
 /// In the order of `help`.
 pub(crate) const BUILT_IN: &[Verb] = &[
     Verb {
-        name: "call",
-        arguments: "TYPE KEY JSON [--id N]",
-        example: r#"call account ann {"deposit": {"amount": 5}}"#,
-        about: "calls an actor, and shows its reply",
-        details: "Makes any call of an actor, and creates the actor if it does not exist. The call is JSON, as in the HTTP API; one without arguments is just its name. A retry with the same --id, on any node, counts only once.",
-        completes: &[Type, Key],
-        ..Verb::EMPTY
+        name: "cluster status",
+        arguments: "[--json]",
+        about: "shows the nodes and all problems; begin here",
+        details: "Says how many nodes serve, shows each node, and lists each problem with what to \
+                  do next. It also works without a quorum.",
+        synonyms: &["status", "state", "members", "info", "health"],
+        ..VIEW
     },
     Verb {
-        name: "read",
-        arguments: "TYPE KEY",
-        example: "read account ann",
-        about: "shows an actor's state as JSON",
-        details: "Shows the state of an actor, wherever it is. This creates no actor.",
-        is_read_only: true,
-        synonyms: &["get", "show"],
-        completes: &[Type, Key],
-        ..Verb::EMPTY
+        name: "alarm list",
+        arguments: "[--json]",
+        about: "lists what needs an operator",
+        details: "Lists the alarms of all nodes, each with its age and what to do. An alarm ends \
+                  by itself when its cause does.",
+        ..VIEW
     },
     Verb {
-        name: "keys",
-        arguments: "TYPE [PREFIX] [--after KEY]",
-        example: "keys account a",
+        name: "actor top",
+        alias: "top",
+        arguments: "[--by calls|time|queue|size] [--limit N] [--json]",
+        example: "actor top --by queue --limit 5",
+        about: "lists the busiest or the largest actors",
+        details: "Lists the actors of the cluster with the most calls or handler time in about the \
+                  last minute, the longest queue, or the largest size. METHOD has taken most of \
+                  the time. The default is 10 actors by time, and the limit is at most 100.",
+        ..VIEW
+    },
+    Verb {
+        name: "method list",
+        arguments: "[TYPE] [--json]",
+        example: "method list account",
+        about: "shows the calls, failures and times of each method",
+        details: "Lists the methods of all types, or of one, with the counts of about the last \
+                  minute in the whole cluster. REFUSED counts the method's own refusals, FAILED \
+                  its errors and panics, and OVERLOAD the calls that were refused for overload. \
+                  HANDLER and MAILBOX are mean times. --json also has totals and histograms.",
+        completes: &[Type],
+        ..VIEW
+    },
+    Verb {
+        name: "job list",
+        arguments: "[--json]",
+        about: "lists the jobs, and why they wait",
+        details: "Lists the jobs of all nodes, failing ones first, with their attempts and errors. \
+                  'job run' runs a waiting one now.",
+        synonyms: &["tasks"],
+        ..VIEW
+    },
+    Verb {
+        name: "send list",
+        arguments: "[--json]",
+        about: "lists the sends that wait, and why",
+        details: "Lists the sends that wait in the outboxes of all nodes, the oldest first.",
+        synonyms: &["outbox", "outboxes"],
+        ..VIEW
+    },
+    Verb {
+        name: "handler list",
+        arguments: "[--json]",
+        about: "lists the handlers that have run for a second or more",
+        details: "Lists the slow handlers that are running on any node, the oldest first.",
+        synonyms: &["busy", "slow"],
+        ..VIEW
+    },
+    Verb {
+        name: "type list",
+        group: Actors,
+        arguments: "[--json]",
+        about: "lists the actor types",
+        details: "Lists the actor types of the cluster, with their nodes and methods.",
+        synonyms: &["types"],
+        ..VIEW
+    },
+    Verb {
+        name: "actor list",
+        alias: "keys",
+        group: Actors,
+        arguments: "TYPE [PREFIX] [--after KEY] [--json]",
+        example: "actor list account a",
         about: "lists the actors of the whole cluster",
         details: "Lists the keys of all actors of that type, or those that begin with PREFIX. An interactive shell shows the first 100 and the command for the next page; a script gets all.",
         is_read_only: true,
@@ -59,7 +130,283 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         ..Verb::EMPTY
     },
     Verb {
+        name: "actor show",
+        group: Actors,
+        arguments: "TYPE KEY [--json]",
+        example: "actor show account ann",
+        about: "shows all about an actor, even a busy one",
+        details: "Shows the nodes, size, committed state, queue, timers, jobs, sends and latest \
+                  events of an actor. It does not wait in the actor's mailbox, and creates no \
+                  actor. Long values are cut short, except with --json.",
+        completes: &[Type, Key],
+        ..VIEW
+    },
+    Verb {
+        name: "actor read",
+        alias: "read",
+        group: Actors,
+        arguments: "TYPE KEY",
+        example: "actor read account ann",
+        about: "shows an actor's state as JSON",
+        details: "Shows the state of an actor, wherever it is. This creates no actor.",
+        is_read_only: true,
+        synonyms: &["get", "show"],
+        completes: &[Type, Key],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "actor call",
+        alias: "call",
+        group: Actors,
+        arguments: "TYPE KEY JSON [--as USER] [--id N]",
+        example: r#"actor call account ann {"deposit": {"amount": 5}}"#,
+        about: "calls an actor, and shows its reply",
+        details: "Makes any call of an actor, and creates the actor if it does not exist. The call is JSON, as in the HTTP API; one without arguments is just its name. With --as, the handler sees USER as its caller. A retry with the same --id, on any node, counts only once.",
+        completes: &[Type, Key],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "actor delete",
+        alias: "delete",
+        group: Actors,
+        arguments: "TYPE KEY",
+        example: "actor delete account ann",
+        about: "deletes an actor and its state for good",
+        details: "Deletes an actor with its state, its timers and its backups, wherever it is, even if no node hosts its type.",
+        completes: &[Type, Key],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "job run",
+        group: Actors,
+        arguments: "TYPE KEY NAME",
+        example: "job run order ann receipt",
+        about: "runs a waiting job now",
+        details: "Ends the backoff of a job, so that its next attempt begins now. 'job list' \
+                  shows the names.",
+        completes: &[Type, Key],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "node connect",
+        alias: "connect",
+        group: Nodes,
+        arguments: "NAME[@HOST[:PORT]]",
+        erlang: "net_kernel:connect_node('node2@host').",
+        example: "node connect node2",
+        about: "joins this node and another",
+        details: "Joins this node and another into one cluster. One connect to any member suffices.",
+        completes: &[Neighbour],
+        is_about_one_node: true,
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "node ok-to-stop",
+        group: Nodes,
+        arguments: "[NODE] [--wait DURATION]",
+        example: "node ok-to-stop node2 --wait 2m",
+        about: "checks whether a node may stop now",
+        details: "Prints 'ok' if both the data and the service are safe without that node, by \
+                  default the one that is asked. Otherwise it fails with the reason. With --wait, \
+                  it waits that long for the reason to end. Stop only one node after each check.",
+        is_about_one_node: true,
+        completes: &[Member],
+        ..VIEW
+    },
+    Verb {
+        name: "node leave",
+        alias: "leave",
+        group: Nodes,
+        erlang: "leave().",
+        example: "node leave",
+        about: "decommissions this node for good",
+        details: "Hands everything over to the other nodes, leaves the cluster for good, sets the \
+                  store aside, and ends the node, also from an attached shell. For a restart, \
+                  send SIGTERM instead: the others then expect the node back.",
+        is_about_one_node: true,
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "node forget",
+        alias: "forget",
+        group: Nodes,
+        arguments: "NAME...",
+        erlang: "forget('node3@host').",
+        example: "node forget node3",
+        about: "vouches that nodes are gone for good",
+        details: "Vouches that nodes are gone for good, so that no node waits for them or for their stores. Data that only they had is lost.",
+        completes: &[Member],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "cluster rebalance",
+        alias: "rebalance",
+        group: Nodes,
+        erlang: "rebalance().",
+        example: "cluster rebalance",
+        about: "spreads the busy actors now, and waits",
+        details: "Makes all members move busy actors now, to their callers or to nodes with less load, and reports how many \
+                  have moved. It also works with --rebalance-after never. After five minutes it fails, and says what to do.",
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "cluster stop",
+        alias: "stop_all",
+        group: Nodes,
+        erlang: "stop_all().",
+        example: "cluster stop",
+        about: "stops the whole cluster, losing nothing",
+        details: "A full shutdown: all members write everything to their disks, and exit. When all are restarted, they restore it. \
+                  If a member has no disk, or one that accepts no writes, no node stops. \
+                  A member that is frozen or cut off may miss the order, so check that each process has ended.",
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "cluster export",
+        alias: "export",
+        group: Data,
+        arguments: "FILE",
+        erlang: "export(\"all.jsonl\").",
+        example: "cluster export all.jsonl",
+        about: "writes all actors into a new file",
+        details: "Writes each actor of the cluster as one line of JSON, while the cluster keeps serving. The file must not exist yet, and is on the machine of this shell; '-' is standard output. A name with spaces stands in double quotes.",
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "cluster import",
+        alias: "import",
+        group: Data,
+        arguments: "FILE [--replace]",
+        erlang: "import(\"all.jsonl\").",
+        example: "cluster import all.jsonl",
+        about: "restores the actors of an export",
+        details: "Creates the actors of a file that 'cluster export' has written, in this cluster or another one. An existing actor stays as it is; with --replace it gets the state and the timers of the file. A truncated or incomplete export is an error; --allow-incomplete imports what it has.",
+        unlisted: "[--allow-incomplete]",
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "cluster resume-import",
+        alias: "resume_imported",
+        group: Data,
+        erlang: "resume_imported().",
+        example: "cluster resume-import",
+        about: "starts the work of a failed import",
+        details: "Starts the timers, sends and jobs that failed imports have left paused, in the whole cluster. It needs no file. An actor that was not imported starts afresh when they reach it, so repeat the import if you can.",
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "cluster accept-loss",
+        alias: "accept_loss",
+        group: Data,
+        erlang: "accept_loss().",
+        example: "cluster accept-loss",
+        about: "continues although data may be lost",
+        details: "Resumes service if the nodes refuse requests because data may be lost (--on-possible-loss refuse), or wait for the disks of missing nodes: actors stored only there start afresh. If the nodes are already serving, it clears their notice POSSIBLE LOSS.",
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "cluster erase",
+        alias: "erase",
+        group: Data,
+        arguments: "[--wait] [--status]",
+        erlang: "erase().",
+        example: "cluster erase --wait",
+        about: "removes deleted data from all disks",
+        details: "Rewrites, on all nodes, every file that has deleted or overwritten data. It changes no actor's state, and calls go on. It runs in the background for a quarter of an hour or more; --status shows what it waits for, or its result, and --wait waits for that. It lists crash files and the stores that were set aside; --delete-old deletes them for good.",
+        unlisted: "[--delete-old]",
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "type versions",
+        alias: "versions",
+        group: Upgrades,
+        example: "type versions",
+        about: "counts the states of each version",
+        details: "Counts the states of the whole cluster by actor type and schema version (VERSION). It reads all states, as an export does.",
+        is_read_only: true,
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "type migrate",
+        alias: "migrate",
+        group: Upgrades,
+        arguments: "TYPE",
+        example: "type migrate account",
+        about: "stores states in the current version",
+        details: "Rewrites each state of that type that has an earlier schema version, while the cluster keeps serving. All members must run the same release. Earlier releases cannot read the result.",
+        completes: &[Type],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "unreadable list",
+        group: Upgrades,
+        arguments: "[--json]",
+        about: "lists what a release cannot read",
+        details: "Lists the stored items that any node has failed to read. Each is kept, and \
+                  continues under a release that can read it; 'unreadable discard' discards it.",
+        synonyms: &["stuck"],
+        ..VIEW
+    },
+    Verb {
+        name: "unreadable discard",
+        alias: "discard",
+        group: Upgrades,
+        arguments: "TYPE KEY KIND [NAME]",
+        example: "unreadable discard order ann job receipt",
+        about: "discards such an item for good",
+        details: "Discards an item of 'unreadable list' for good. Run it on the node that lists the item. A timer is cancelled. The receiver refuses the waiting sends of that name, so their senders get the 'or_else' calls. A job is removed. If its input can be read, it is stopped instead, even if it is healthy, and its actor gets the 'failed' call. For a state or a type, the actor is deleted. A damaged state is first read once more on every node that has it, and stays unless all those reads find damage. Events stay stored, and are no longer reported.",
+        completes: &[Type, Key],
+        is_about_one_node: true,
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "view",
+        group: Shell,
+        erlang: "view().",
+        example: "view",
+        about: "shows the cluster and this node's state",
+        details: "Shows the id, the epoch and the members of the cluster, and what this node is doing.",
+        is_read_only: true,
+        synonyms: &["self"],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "counters",
+        group: Shell,
+        erlang: "counters().",
+        example: "counters",
+        about: "shows actors, memory, queues and refusals",
+        details: "Shows how many actors this node has, including backups and passivated ones (--actors-max limits them), how many bytes of requests are queued on it, the bytes of memory that it uses, may use (--memory-max) and would need after a failover, how many writes it has refused at a limit, how many of its actors are busy and how many it has moved away, what its network counted since it started, and how far its disk lags and how much it holds. In a healthy cluster, of the network counters only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
+        is_read_only: true,
+        synonyms: &["stats", "metrics", "count"],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "help",
+        group: Shell,
+        arguments: "[COMMAND] [ACTION]",
+        erlang: "help().",
+        example: "help actor call",
+        about: "explains a command and its options",
+        details: "Lists all commands, or those that begin with a word, or explains one.",
+        is_read_only: true,
+        synonyms: &["man", "commands", "usage"],
+        completes: &[Command],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "quit",
+        group: Shell,
+        erlang: "q().",
+        example: "quit",
+        about: "ends this shell",
+        synonyms: &["stop"],
+        details: "Ends this shell; so do exit, Ctrl-D and the end of the input. A node that was started with the shell leaves. A node that the shell is attached to (--remsh) keeps running.",
+        ..Verb::EMPTY
+    },
+    Verb {
         name: "actors",
+        group: Superseded,
         arguments: "TYPE",
         example: "actors account",
         about: "lists the actors of this node",
@@ -70,6 +417,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
     },
     Verb {
         name: "servers",
+        group: Superseded,
         arguments: "TYPE",
         about: "is the deprecated name of 'actors'",
         is_read_only: true,
@@ -78,6 +426,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
     },
     Verb {
         name: "whereis",
+        group: Superseded,
         arguments: "TYPE KEY",
         example: "whereis account ann",
         about: "shows the nodes of an actor and its keeper",
@@ -89,6 +438,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
     },
     Verb {
         name: "timers",
+        group: Superseded,
         arguments: "TYPE KEY",
         example: "timers account ann",
         about: "lists the timers of an actor",
@@ -99,90 +449,46 @@ pub(crate) const BUILT_IN: &[Verb] = &[
     },
     Verb {
         name: "sends",
+        group: Superseded,
         example: "sends",
         about: "lists the sends that wait on this node",
-        details: "Lists the sends that wait in the outboxes of this node's active actors, the oldest first. Each line has a sender, a receiver, the number of sends, the time of the oldest, and why they wait. Run it on each node to see all.",
+        details: "Lists the sends that wait in the outboxes of this node's active actors, the oldest first. Each line has a sender, a receiver, the number of sends, the time of the oldest, and why they wait. 'send list' covers all nodes.",
         is_read_only: true,
-        synonyms: &["outbox", "outboxes"],
         ..Verb::EMPTY
     },
     Verb {
         name: "jobs",
+        group: Superseded,
         example: "jobs",
         about: "lists the jobs of this node",
-        details: "Lists the jobs of this node's active actors, the oldest first. Each line has the actor, the job's name and type, when it was started, its attempt, and whether it runs or why it waits. Run it on each node to see all.",
+        details: "Lists the jobs of this node's active actors, the oldest first. Each line has the actor, the job's name and type, when it was started, its attempt, and whether it runs or why it waits. 'job list' covers all nodes.",
         is_read_only: true,
-        synonyms: &["tasks"],
         ..Verb::EMPTY
     },
     Verb {
         name: "slow_handlers",
+        group: Superseded,
         example: "slow_handlers",
         about: "lists the slow handlers on this node",
-        details: "Lists the handlers on this node that have run for a second or more, the oldest first. Each line has an actor, the name of its call, and since when it is busy. Run it on each node to see all.",
+        details: "Lists the handlers on this node that have run for a second or more, the oldest first. Each line has an actor, the name of its call, and since when it is busy. 'handler list' covers all nodes.",
         is_read_only: true,
-        synonyms: &["busy", "slow"],
         ..Verb::EMPTY
     },
     Verb {
         name: "unreadable",
+        group: Superseded,
         example: "unreadable",
         about: "lists what this release cannot read",
-        details: "Lists the stored items that this node has failed to read, the oldest first: a state, a timer, a send, a job, events, or an actor whose type no node hosts. Each line has the actor, the kind, the name, since when, and the error. Each item is kept, and continues under a release that can read it; 'discard' discards it. Run it on each node to see all.",
+        details: "Lists the stored items that this node has failed to read, the oldest first: a state, a timer, a send, a job, events, or an actor whose type no node hosts. Each line has the actor, the kind, the name, since when, and the error. Each item is kept, and continues under a release that can read it; 'discard' discards it. 'unreadable list' covers all nodes.",
         is_read_only: true,
-        synonyms: &["stuck"],
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "discard",
-        arguments: "TYPE KEY KIND [NAME]",
-        example: "discard order ann job receipt",
-        about: "discards an unreadable send, job or timer",
-        details: "Discards an item of 'unreadable' for good. Run it on the node that lists the item. A timer is cancelled. The receiver refuses the waiting sends of that name, so their senders get the 'or_else' calls. A job is removed. If its input can be read, it is stopped instead, even if it is healthy, and its actor gets the 'failed' call. For a state or a type, the actor is deleted. A damaged state is first read once more on every node that has it, and stays unless all those reads find damage. Events stay stored, and are no longer reported.",
-        completes: &[Type, Key],
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "versions",
-        example: "versions",
-        about: "counts the states of each type and version",
-        details: "Counts the states of the whole cluster by actor type and schema version (VERSION). It reads all states, as an export does.",
-        is_read_only: true,
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "migrate",
-        arguments: "TYPE",
-        example: "migrate account",
-        about: "stores all states in the current version",
-        details: "Rewrites each state of that type that has an earlier schema version, while the cluster keeps serving. All members must run the same release. Earlier releases cannot read the result.",
-        completes: &[Type],
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "delete",
-        arguments: "TYPE KEY",
-        example: "delete account ann",
-        about: "deletes an actor and its state for good",
-        details: "Deletes an actor with its state, its timers and its backups, wherever it is, even if no node hosts its type.",
-        completes: &[Type, Key],
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "connect",
-        arguments: "NAME[@HOST[:PORT]]",
-        erlang: "net_kernel:connect_node('app_node2@host').",
-        example: "connect app_node2",
-        about: "joins this node and another",
-        details: "Joins this node and another into one cluster. One connect to any member suffices.",
-        completes: &[Neighbour],
         ..Verb::EMPTY
     },
     Verb {
         name: "ping",
+        group: Superseded,
         arguments: "NAME[@HOST[:PORT]]",
-        erlang: "net_adm:ping('app_node2@host').",
-        example: "ping app_node2",
+        erlang: "net_adm:ping('node2@host').",
+        example: "ping node2",
         about: "connects, and answers pong or pang",
         details: "Connects as 'connect' does, and answers pong, or pang if that failed. 'connect' tells why.",
         completes: &[Neighbour],
@@ -190,6 +496,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
     },
     Verb {
         name: "nodes",
+        group: Superseded,
         erlang: "nodes().",
         example: "nodes",
         about: "lists the other nodes that are connected",
@@ -198,29 +505,8 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         ..Verb::EMPTY
     },
     Verb {
-        name: "view",
-        erlang: "view().",
-        example: "view",
-        about: "shows the cluster and this node's state",
-        details: "Shows the id, the epoch and the members of the cluster, and what this node is doing.",
-        is_read_only: true,
-        synonyms: &[
-            "self", "node", "status", "state", "cluster", "members", "info", "health",
-        ],
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "counters",
-        erlang: "counters().",
-        example: "counters",
-        about: "shows actors, memory, queues and refusals",
-        details: "Shows how many actors this node has, including backups and passivated ones (--actors-max limits them), how many bytes of requests are queued on it, the bytes of memory that it uses, may use (--memory-max) and would need after a failover, how many writes it has refused at a limit, how many of its actors are busy and how many it has moved away, what its network counted since it started, and how far its disk lags and how much it holds. In a healthy cluster, of the network counters only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
-        is_read_only: true,
-        synonyms: &["stats", "metrics", "count"],
-        ..Verb::EMPTY
-    },
-    Verb {
         name: "alarms",
+        group: Superseded,
         erlang: "alarms().",
         example: "alarms",
         about: "lists what needs an operator",
@@ -229,62 +515,8 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         ..Verb::EMPTY
     },
     Verb {
-        name: "export",
-        arguments: "FILE",
-        erlang: "export(\"all.jsonl\").",
-        example: "export all.jsonl",
-        about: "writes all actors into a new file",
-        details: "Writes each actor of the cluster as one line of JSON, while the cluster keeps serving. The file must not exist yet, and is on the machine of this shell; '-' is standard output. A name with spaces stands in double quotes.",
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "import",
-        arguments: "FILE [--replace]",
-        erlang: "import(\"all.jsonl\").",
-        example: "import all.jsonl",
-        about: "reads what 'export' has written",
-        details: "Creates the actors of a file that 'export' has written, in this cluster or another one. An existing actor stays as it is; with --replace it gets the state and the timers of the file. A truncated or incomplete export is an error; --allow-incomplete imports what it has.",
-        unlisted: "[--allow-incomplete]",
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "resume_imported",
-        erlang: "resume_imported().",
-        example: "resume_imported",
-        about: "starts the work of a failed import",
-        details: "Starts the timers, sends and jobs that failed imports have left paused, in the whole cluster. It needs no file. An actor that was not imported starts afresh when they reach it, so repeat the import if you can.",
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "erase",
-        arguments: "[--wait] [--status]",
-        erlang: "erase().",
-        example: "erase --wait",
-        about: "removes deleted data from all disks",
-        details: "Rewrites, on all nodes, every file that has deleted or overwritten data. It changes no actor's state, and calls go on. It runs in the background for a quarter of an hour or more; --status shows what it waits for, or its result, and --wait waits for that. It lists crash files and the stores that were set aside; --delete-old deletes them for good.",
-        unlisted: "[--delete-old]",
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "forget",
-        arguments: "NAME...",
-        erlang: "forget('app_node3@host').",
-        example: "forget app_node3",
-        about: "vouches that nodes are gone for good",
-        details: "Vouches that nodes are gone for good, so that no node waits for them or for their stores. Data that only they had is lost.",
-        completes: &[Member],
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "accept_loss",
-        erlang: "accept_loss().",
-        example: "accept_loss",
-        about: "continues although data may be lost",
-        details: "Resumes service if the nodes refuse requests because data may be lost (--on-possible-loss refuse), or wait for the disks of missing nodes: actors stored only there start afresh. If the nodes are already serving, it clears their notice POSSIBLE LOSS.",
-        ..Verb::EMPTY
-    },
-    Verb {
         name: "wait_safe",
+        group: Superseded,
         erlang: "wait_safe().",
         example: "wait_safe",
         about: "waits until the next node may stop",
@@ -293,50 +525,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         ..Verb::EMPTY
     },
     Verb {
-        name: "rebalance",
-        erlang: "rebalance().",
-        example: "rebalance",
-        about: "spreads the busy actors now, and waits",
-        details: "Makes all members move busy actors now, to their callers or to nodes with less load, and reports how many \
-                  have moved. It also works with --rebalance-after never. After five minutes it fails, and says what to do.",
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "stop_all",
-        erlang: "stop_all().",
-        example: "stop_all",
-        about: "stops the whole cluster, losing nothing",
-        details: "A full shutdown: all members write everything to their disks, and exit. When all are restarted, they restore it. \
-                  If a member has no disk, or one that accepts no writes, no node stops. \
-                  A member that is frozen or cut off may miss the order, so check that each process has ended.",
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "leave",
-        erlang: "leave().",
-        example: "leave",
-        about: "hands everything over, leaves and ends",
-        details: "Hands everything over to the other nodes, leaves the cluster for good, and ends the node. In an attached shell as well. After any other end ('quit', a signal) the others expect the node back.",
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "help",
-        arguments: "[COMMAND]",
-        erlang: "help().",
-        example: "help call",
-        about: "lists the commands, or explains one",
-        details: "Lists all commands, or explains one.",
-        is_read_only: true,
-        synonyms: &["man", "commands", "usage"],
-        completes: &[Command],
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "quit",
-        erlang: "q().",
-        example: "quit",
-        about: "ends this shell",
-        details: "Ends this shell; so do exit, Ctrl-D and the end of the input. A node that was started with the shell leaves. A node that the shell is attached to (--remsh) keeps running.",
+        name: STOP_WARNING,
         ..Verb::EMPTY
     },
 ];

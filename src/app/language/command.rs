@@ -8,13 +8,14 @@
 //! ```
 
 use std::fmt;
+use std::time::Duration;
 
 use serde::de::IgnoredAny;
 
 use super::builtin::ID;
 use super::pasted::is_typographic_quote;
 use super::syntax::{self, Word};
-use super::verb::Verb;
+use super::verb::{Verb, needs_json_parser};
 use super::vocabulary::Vocabulary;
 
 /// A parsed command, whose arguments fit its usage line.
@@ -22,6 +23,8 @@ use super::vocabulary::Vocabulary;
 pub struct ShellCommand {
     /// The name of its [`Verb`].
     pub name: &'static str,
+    /// The name under which it is executed: see [`Verb::action`].
+    pub action: &'static str,
     /// The positional arguments.
     pub words: Vec<Word>,
     /// Each option with its value, which is empty for a flag.
@@ -38,6 +41,11 @@ impl ShellCommand {
     pub fn option(&self, name: &str) -> Option<&str> {
         let given = self.options.iter().find(|(option, _)| *option == name);
         given.map(|(_, value)| &**value)
+    }
+
+    /// The value of an option that is a `DURATION`, if it was given.
+    pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
+        duration(self.option(name)?)
     }
 
     /// The names of the given options.
@@ -63,6 +71,13 @@ pub enum ParseError {
         name: String,
         /// The command that was probably meant.
         nearest: Option<&'static str>,
+    },
+    /// A noun lacks its action, or has an unknown one.
+    NoAction {
+        /// The noun, and the word after it.
+        typed: String,
+        /// The commands that begin with the noun.
+        known: Vec<&'static str>,
     },
     /// The command takes other arguments.
     Usage(Box<Verb>),
@@ -101,6 +116,10 @@ impl fmt::Display for ParseError {
                     None => write!(f, "unknown command '{name}': 'help' lists all"),
                 }
             }
+            Self::NoAction { typed, known } => {
+                let known = known.join(", ");
+                write!(f, "'{typed:.40}' is not a command; there are: {known}")
+            }
             Self::Usage(verb) => match (verb.usage(), verb.arguments, verb.example) {
                 (usage, "", _) => write!(f, "usage: {usage}, and nothing after it"),
                 (usage, _, "") => write!(f, "usage: {usage}"),
@@ -117,26 +136,29 @@ impl Vocabulary {
     pub fn parse(&self, line: &str) -> Result<Option<ShellCommand>, ParseError> {
         let quoted = self.with_json_quoted(line);
         let words = syntax::words(quoted.as_deref().unwrap_or(line)).map_err(ParseError::Syntax)?;
-        let Some((name, arguments)) = words.split_first() else {
+        if words.is_empty() {
             return Ok(None);
+        }
+        let texts = Vec::from_iter(words.iter().map(|word| &*word.text));
+        let leading = self.leading(&texts);
+        let (name, arguments) = words.split_at(leading.map_or(1, |(_, count)| count));
+        if matches!(arguments, [option] if option.bare && option.text == "--help") {
+            let topic = leading.map_or(&*name[0].text, |(verb, _)| verb.name);
+            return self.parse(&format!("help {}", syntax::in_quotes(topic)));
+        }
+        let Some((verb, _)) = leading else {
+            return Err(self.unknown(&texts));
         };
-        let unknown = |name: &Word| ParseError::Unknown {
-            name: name.text.clone(),
-            nearest: self.guess(&name.text),
-        };
-        let Some(verb) = self.named(&name.text) else {
-            if arguments.first().is_some_and(|word| word.text == "=") {
-                let why = "there are no variables: write the value where it is needed";
-                return Err(ParseError::Syntax(why.to_owned()));
+        if verb.name == "help" && !arguments.is_empty() {
+            let topic = texts[1..].join(" ");
+            if self.named(&topic).is_none() && self.of_noun(&topic).is_empty() {
+                let is_name = arguments.len() == 1
+                    || arguments.len() == 2 && !self.of_noun(texts[1]).is_empty();
+                return Err(match is_name {
+                    true => self.unknown(&texts[1..]),
+                    false => ParseError::Usage(Box::new(*verb)),
+                });
             }
-            return Err(unknown(name));
-        };
-        match (verb.name, arguments) {
-            ("help", [topic]) if self.named(&topic.text).is_none() => return Err(unknown(topic)),
-            (_, [option]) if option.bare && option.text == "--help" => {
-                return self.parse(&format!("help {}", verb.name));
-            }
-            _ => {}
         }
         if !verb.takes_any_word && arguments.iter().any(Word::is_half_erlang) {
             return Err(self.half_erlang(verb, arguments));
@@ -151,12 +173,31 @@ impl Vocabulary {
             .ok_or_else(|| ParseError::Usage(Box::new(*verb)))
     }
 
+    /// The error for words that begin with no command.
+    fn unknown(&self, words: &[&str]) -> ParseError {
+        let known = Vec::from_iter(self.of_noun(words[0]).iter().map(|verb| verb.name));
+        if !known.is_empty() {
+            let typed = words[..words.len().min(2)].join(" ");
+            return ParseError::NoAction { typed, known };
+        }
+        if words.get(1) == Some(&"=") {
+            let why = "there are no variables: write the value where it is needed";
+            return ParseError::Syntax(why.to_owned());
+        }
+        ParseError::Unknown {
+            name: words[0].to_owned(),
+            nearest: self.guess(words[0]),
+        }
+    }
+
     /// Quotes the JSON argument of a line, so that the tokenizer leaves it as it is. None if the
     /// line has none. Malformed JSON extends to the end of the line, and the command reports it.
     fn with_json_quoted(&self, line: &str) -> Option<String> {
         let line = syntax::without_prompt(line.trim());
-        let mut words = syntax::spans(line).into_iter();
-        let verb = self.named(&line[words.next()?])?;
+        let spans = syntax::spans(line);
+        let texts = Vec::from_iter(spans.iter().map(|span| &line[span.clone()]));
+        let (verb, count) = self.leading(&texts)?;
+        let mut words = spans.into_iter().skip(count);
         let signature = verb.signature();
         let mut before = signature.json_at?;
         let start = loop {
@@ -172,7 +213,7 @@ impl Vocabulary {
             }
         };
         let (before, json) = line.split_at(start);
-        if !json.starts_with(['{', '[', '"']) {
+        if !needs_json_parser(json) {
             return None;
         }
         let mut values = serde_json::Deserializer::from_str(json).into_iter::<IgnoredAny>();
@@ -216,30 +257,43 @@ fn bind(verb: &Verb, arguments: &[Word]) -> Option<ShellCommand> {
     while let Some(word) = arguments.next() {
         // In quotes, the name of an option is a value, if one is still expected.
         let may_be_option = word.bare || words.len() >= signature.most;
+        // After the first argument of a one-word command, an unknown option is a value.
+        let refuses_options = words.is_empty() || verb.noun().is_some();
         let mut known = signature.options.iter();
         match known.find(|(name, _)| may_be_option && *name == word.text) {
             Some((name, None)) => options.push((*name, String::new())),
             Some((name, Some(placeholder))) => {
                 let value = &arguments.next()?.text;
-                if *placeholder == "N" {
-                    value.parse::<u128>().ok()?;
-                }
-                if options.iter().any(|(given, _)| given == name) {
+                if !is_valid(placeholder, value) || options.iter().any(|(given, _)| given == name) {
                     return None;
                 }
                 options.push((*name, value.clone()));
             }
-            // An unknown option in the place of the first name was meant as an option.
-            None if words.is_empty() && word.bare && word.text.starts_with("--") => return None,
+            None if refuses_options && word.bare && word.text.starts_with("--") => return None,
             None => words.push(word.clone()),
         }
     }
     let fits = (signature.least..=signature.most).contains(&words.len());
     fits.then_some(ShellCommand {
         name: verb.name,
+        action: verb.action(),
         words,
         options,
     })
+}
+
+/// Whether an option with this placeholder may have this value.
+fn is_valid(placeholder: &str, value: &str) -> bool {
+    match placeholder {
+        "N" => value.parse::<u128>().is_ok(),
+        "DURATION" => duration(value).is_some(),
+        choices if choices.contains('|') => choices.split('|').any(|choice| choice == value),
+        _ => true,
+    }
+}
+
+fn duration(text: &str) -> Option<Duration> {
+    statekeeper::parse_duration(text, Duration::from_secs(1)).ok()
 }
 
 #[cfg(test)]
@@ -300,7 +354,58 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_wrong_action_or_option_shows_the_right_ones() {
+        for line in ["job", "job lst", "help job lst"] {
+            let error = parse(line).unwrap_err().to_string();
+            assert!(error.ends_with("there are: job list, job run"), "{error}");
+        }
+        for line in [
+            "top --by age",
+            "actor list room --jsn",
+            "node ok-to-stop --wait soon",
+        ] {
+            assert!(matches!(parse(line), Err(ParseError::Usage(_))), "{line}");
+        }
+        for topic in ["job", "job list"] {
+            let help = parse(&format!("{topic} --help")).unwrap().unwrap();
+            assert_eq!((help.name, help.arguments()), ("help", vec![topic]));
+        }
+    }
+
+    #[test]
+    fn an_own_command_replaces_a_noun_or_an_alias_and_leaves_the_other_name() {
+        let own = ["node", "top"].map(|name| Verb {
+            name,
+            arguments: "[WORD]",
+            ..Verb::EMPTY
+        });
+        let vocabulary = Vocabulary::new(&own);
+        for (line, name) in [
+            ("node leave", "node"),
+            ("leave", "leave"),
+            ("top ten", "top"),
+            ("actor top", "actor top"),
+        ] {
+            assert_eq!(vocabulary.parse(line).unwrap().unwrap().name, name);
+        }
+    }
+
     proptest! {
+        #[test]
+        fn the_arguments_of_a_process_arrive_unchanged(
+            key in "(--id|--)?[ \"'#“\\\\]?.{0,6}",
+            user in "(--id)?.{0,6}",
+        ) {
+            let json = format!("{:#}", serde_json::json!({ "say": key }));
+            let words = ["--as", &user, "--id=7", "room", "--", &key, &json].map(String::from);
+            let line = Vocabulary::new(&[]).named("actor call").unwrap().line(&words);
+            let command = parse(&line).unwrap().unwrap();
+            prop_assert_eq!(command.arguments(), ["room", &key, &json]);
+            prop_assert_eq!(command.option("--as"), Some(&*user));
+            prop_assert_eq!(command.id(false), Some(7));
+        }
+
         #[test]
         fn no_call_panics(line in "call [a\"] ?[k\"\\\\ ]* [\"{}\\[\\]:,5é\\\\ #]*") {
             let _ = parse(&line);

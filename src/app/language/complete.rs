@@ -27,7 +27,7 @@ impl Vocabulary {
     /// Determines what can complete the last word of `line`.
     pub fn candidates<'a>(&self, line: &'a str) -> Candidates<'a> {
         let (before, start) = split(line);
-        let Some((verb, arguments)) = before.split_first() else {
+        if before.is_empty() {
             // Offers Erlang's forms (`interface:` and `net_kernel:`) only if no name fits.
             let fits = self
                 .listed()
@@ -37,9 +37,16 @@ impl Vocabulary {
             } else {
                 self.erlang_forms()
             });
-        };
-        match self.named(verb) {
-            Some(verb) => self.argument_of(verb, arguments),
+        }
+        if let [noun] | ["help", noun] = before[..] {
+            let verbs = self.of_noun(noun);
+            if !verbs.is_empty() {
+                let action = |verb: &Verb| verb.name[noun.len()..].trim_start().to_owned();
+                return Candidates::Words(verbs.into_iter().map(action).collect());
+            }
+        }
+        match self.leading(&before) {
+            Some((verb, count)) => self.argument_of(verb, &before[count..]),
             None => Candidates::Words(Vec::new()),
         }
     }
@@ -47,6 +54,12 @@ impl Vocabulary {
     /// The candidates for the next argument of `verb`.
     fn argument_of<'a>(&self, verb: &Verb, before: &[&'a str]) -> Candidates<'a> {
         let signature = verb.signature();
+        let mut options = signature.options.iter();
+        if let Some((_, Some(choices))) = options.find(|(name, _)| before.last() == Some(name))
+            && choices.contains('|')
+        {
+            return Candidates::Words(choices.split('|').map(str::to_owned).collect());
+        }
         let repeats = signature.most == usize::MAX || before.last() == Some(&AFTER);
         let argument = match repeats {
             true => verb.completes.last(),
@@ -67,8 +80,10 @@ impl Vocabulary {
         }
     }
 
+    /// The first word of each command.
     fn names(&self) -> Vec<String> {
-        self.listed().map(|verb| verb.name.to_owned()).collect()
+        let first = |verb: &Verb| verb.noun().unwrap_or(verb.name).to_owned();
+        self.listed().map(first).collect()
     }
 
     /// The calls in Erlang's syntax, up to where their arguments begin.
@@ -139,8 +154,19 @@ mod tests {
                     .into()
             )
         );
-        assert_eq!(offered("").1.len(), Vocabulary::new(&[]).listed().count());
+        let all = offered("").1;
+        for verb in Vocabulary::new(&[]).listed() {
+            assert!(all.contains(&verb.noun().unwrap_or(verb.name).into()));
+        }
         assert_eq!(offered("xyz "), (4, vec![]));
+    }
+
+    #[test]
+    fn a_noun_is_followed_by_its_actions_and_their_arguments() {
+        assert_eq!(offered("job ").1, ["list", "run"]);
+        assert_eq!(offered("help job r").1, ["run"]);
+        assert_eq!(offered("actor show room h").1, ["hall1", "hall2"]);
+        assert_eq!(offered("actor top --by q").1, ["queue"]);
     }
 
     #[test]
@@ -164,7 +190,10 @@ mod tests {
         );
         assert_eq!(offered("keys room h --after hall2").1, ["hall2"]);
         assert_eq!(offered("call room hall1 "), (16, vec![]));
-        assert_eq!(offered("call room hall1 Look -"), (21, vec!["--id".into()]));
+        assert_eq!(
+            offered("call room hall1 Look -"),
+            (21, vec!["--as".into(), "--id".into()])
+        );
         assert_eq!(offered("import f --replace ").1, ["--allow-incomplete"]);
         assert_eq!(offered("help vi"), (5, vec!["view".into()]));
     }

@@ -4,11 +4,12 @@
 //! `** CRASH …`. An error is an `Err`, which scripts receive on standard error. No line contains
 //! control characters, whatever the actors' keys.
 
+use serde::Serialize;
 use statekeeper::admin::Answer;
 use statekeeper::{CallError, Counters, Failure, NodeName, Status, ViewInfo};
 
 use super::syntax::{is_escaped, quoted};
-use super::verb::{Argument, Verb};
+use super::verb::{Argument, CommandGroup, Verb};
 use super::vocabulary::Vocabulary;
 
 /// The minimum width of a terminal, in columns.
@@ -21,9 +22,20 @@ pub fn error(error: &impl ToString) -> String {
     one_line(&format!("error: {}", error.to_string()))
 }
 
+/// The error for an actor that does not exist.
+pub(crate) fn no_actor(actor_type: &str, key: &str) -> String {
+    error(&format!("there is no {actor_type} '{key}'"))
+}
+
+/// The error for a type that is not among the `known` ones.
+pub(crate) fn unknown_type<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> String {
+    let known = Vec::from_iter(known).join(", ");
+    error(&format!("no actor type '{name}'; there are: {known}"))
+}
+
 /// A number of actors, with the noun.
 pub(crate) fn actors(count: u64) -> String {
-    format!("{count} server{}", if count == 1 { "" } else { "s" })
+    format!("{count} actor{}", if count == 1 { "" } else { "s" })
 }
 
 /// Why a call has no reply, in one line.
@@ -37,8 +49,8 @@ pub fn call_error(failure: &CallError) -> String {
     }
 }
 
-/// A state or a reply, as one line of JSON.
-pub(crate) fn json(value: &rmpv::Value) -> String {
+/// A state, a reply or a view, as one line of JSON.
+pub(crate) fn json(value: &impl Serialize) -> String {
     let text = serde_json::to_string(value).expect("the value has only what JSON has");
     let mut line = String::with_capacity(text.len());
     for c in text.chars() {
@@ -103,18 +115,46 @@ pub(crate) fn numbered(number: u64, answer: &Answer) -> Vec<String> {
         .collect()
 }
 
-/// All commands, one line each. The built-in ones fit into a terminal of `WIDTH`.
+/// The current commands, by task. The built-in ones fit into a terminal of `WIDTH`.
 pub fn help(vocabulary: &Vocabulary) -> Vec<String> {
-    let widths = vocabulary.listed().map(|verb| verb.usage().len());
-    let width = widths.max().unwrap_or(0);
-    let line = |verb: &Verb| format!("{:<width$}  {}", verb.usage(), verb.about);
-    vocabulary.listed().map(line).collect()
+    grouped(vocabulary.listed())
+}
+
+/// One line for each command, without its options, under the title of its group.
+pub(crate) fn grouped<'a>(verbs: impl IntoIterator<Item = &'a Verb>) -> Vec<String> {
+    let verbs = Vec::from_iter(verbs);
+    let usage = |verb: &Verb| {
+        let usage = verb.usage();
+        usage.split(" [--").next().unwrap_or_default().to_owned()
+    };
+    let mut sections = Vec::new();
+    for group in CommandGroup::LISTED {
+        let members = verbs.iter().filter(|verb| verb.group == group);
+        let Some(width) = members.clone().map(|verb| usage(verb).len()).max() else {
+            continue;
+        };
+        let mut lines = vec![format!("{}:", group.title())];
+        lines.extend(members.map(|verb| format!("  {:<width$}  {}", usage(verb), verb.about)));
+        sections.push(lines);
+    }
+    sections.join(&String::new())
+}
+
+/// Explains a command, or lists the commands of a noun. None if `topic` is neither.
+pub(crate) fn help_about(vocabulary: &Vocabulary, topic: &str) -> Option<Vec<String>> {
+    let mut lines = vocabulary.named(topic).map(help_on).unwrap_or_default();
+    lines.extend(grouped(vocabulary.of_noun(topic)));
+    (!lines.is_empty()).then_some(lines)
 }
 
 /// One command: how it is typed in either syntax, an example, and what it does.
 pub fn help_on(verb: &Verb) -> Vec<String> {
     let mut lines = vec![format!("usage:   {}", verb.usage())];
-    for (label, text) in [("Erlang: ", verb.erlang), ("example:", verb.example)] {
+    let other_form = match verb.noun() {
+        Some(_) => ("alias:  ", verb.alias),
+        None => ("Erlang: ", verb.erlang),
+    };
+    for (label, text) in [other_form, ("example:", verb.example)] {
         if !text.is_empty() {
             lines.push(format!("{label} {text}"));
         }
@@ -222,7 +262,7 @@ mod tests {
     #[test]
     fn json_cannot_control_the_terminal_and_stays_json() {
         let text = "\u{202e}5\u{9b}\n";
-        let line = json(&text.into());
+        let line = json(&text);
         assert!(line.is_ascii(), "{line}");
         assert_eq!(serde_json::from_str::<String>(&line).unwrap(), text);
     }
@@ -244,7 +284,7 @@ mod tests {
                 "members: a@h b@h (leaving) c@h",
                 "state: suspended",
                 "waiting for: c@h",
-                "POSSIBLE LOSS: since epoch 3: d@h,e@h vanished at once; what only they held is lost; 'accept_loss' ends this notice",
+                "POSSIBLE LOSS: since epoch 3: d@h,e@h vanished at once or had unusable stores; what only they held is lost; 'accept_loss' ends this notice",
             ]
         );
     }

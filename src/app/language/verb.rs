@@ -1,16 +1,22 @@
 //! The definition of a shell command: its name, its arguments and its `help` text. The usage line
 //! is also the grammar of the arguments.
 
+use super::syntax::quoted;
+
 /// The placeholder of an argument that is one JSON value. Its spaces and quotes are not syntax.
 const JSON: &str = "JSON";
 
 /// The definition of a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Verb {
-    /// Its name.
+    /// Its name: one word, or a noun and an action, as in `job list`.
     pub name: &'static str,
+    /// A name of one word for a command of two words, or empty.
+    pub alias: &'static str,
+    /// The section of `help` that lists it.
+    pub group: CommandGroup,
     /// Its arguments: `REQUIRED`, `[OPTIONAL]`, `SEVERAL...`, `[--flag]` and `[--option VALUE]`.
-    /// The value `N` must be a number.
+    /// The value `N` must be a number, `DURATION` a duration, and `a|b` one of these words.
     pub arguments: &'static str,
     /// More options, which only the details mention.
     pub unlisted: &'static str,
@@ -24,6 +30,8 @@ pub struct Verb {
     pub details: &'static str,
     /// Whether the command changes no actor, nor the cluster, nor the shell.
     pub is_read_only: bool,
+    /// Whether the choice of the node that runs the command changes its meaning.
+    pub is_about_one_node: bool,
     /// Whether an argument may look like a piece of Erlang, such as `a.` or `<b>`. Otherwise that
     /// is refused as a mistake.
     pub takes_any_word: bool,
@@ -31,6 +39,53 @@ pub struct Verb {
     pub synonyms: &'static [&'static str],
     /// What completes its first arguments.
     pub completes: &'static [Argument],
+}
+
+/// The task that a command serves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CommandGroup {
+    /// The commands of the application.
+    Own,
+    /// The views of the whole cluster.
+    Diagnosis,
+    /// The commands about single actors.
+    Actors,
+    /// The commands about membership.
+    Nodes,
+    /// The commands about all stored data.
+    Data,
+    /// The commands that follow a change of a stored type.
+    Upgrades,
+    /// The commands about the shell and its node.
+    Shell,
+    /// Old commands and aliases. `help` explains them only on request.
+    Superseded,
+}
+
+impl CommandGroup {
+    /// The groups that `help` shows, in its order.
+    pub(crate) const LISTED: [Self; 7] = [
+        Self::Own,
+        Self::Diagnosis,
+        Self::Actors,
+        Self::Nodes,
+        Self::Data,
+        Self::Upgrades,
+        Self::Shell,
+    ];
+
+    pub(crate) fn title(self) -> &'static str {
+        match self {
+            Self::Own => "This program",
+            Self::Diagnosis => "Find what is wrong",
+            Self::Actors => "Work with actors",
+            Self::Nodes => "Add and stop nodes",
+            Self::Data => "Back up, restore and erase",
+            Self::Upgrades => "Upgrade stored types",
+            Self::Shell => "This shell and its node",
+            Self::Superseded => "Old names",
+        }
+    }
 }
 
 /// What an argument names, for tab completion.
@@ -52,12 +107,12 @@ pub enum Argument {
 
 /// The grammar of a command's arguments.
 #[derive(Default, Debug)]
-pub(super) struct Signature {
+pub(crate) struct Signature {
     /// How many positional arguments it needs, and how many it takes.
-    pub(super) least: usize,
-    pub(super) most: usize,
+    pub(crate) least: usize,
+    pub(crate) most: usize,
     /// Each option, with the placeholder of its value.
-    pub(super) options: Vec<(&'static str, Option<&'static str>)>,
+    pub(crate) options: Vec<(&'static str, Option<&'static str>)>,
     /// The position of an argument that is JSON.
     pub(super) json_at: Option<usize>,
 }
@@ -66,6 +121,8 @@ impl Verb {
     /// The defaults of the fields.
     pub const EMPTY: Self = Self {
         name: "",
+        alias: "",
+        group: CommandGroup::Own,
         arguments: "",
         unlisted: "",
         erlang: "",
@@ -73,6 +130,7 @@ impl Verb {
         about: "",
         details: "",
         is_read_only: false,
+        is_about_one_node: false,
         takes_any_word: false,
         synonyms: &[],
         completes: &[],
@@ -84,7 +142,60 @@ impl Verb {
         usage.trim_end().to_owned()
     }
 
-    pub(super) fn signature(&self) -> Signature {
+    /// The first word of a name of two words.
+    pub(crate) fn noun(&self) -> Option<&'static str> {
+        self.name.split_once(' ').map(|(noun, _)| noun)
+    }
+
+    /// The name under which the command is executed, however it was typed.
+    pub fn action(&self) -> &'static str {
+        match self.alias {
+            "" => self.name,
+            alias => alias,
+        }
+    }
+
+    /// The line that runs this command with exactly these arguments of a process. The word `--`
+    /// ends the options.
+    pub(crate) fn line(&self, arguments: &[String]) -> String {
+        let signature = self.signature();
+        let takes_value = |name: &str| {
+            let mut known = signature.options.iter();
+            known.any(|(option, value)| *option == name && value.is_some())
+        };
+        let mut values = Vec::new();
+        let mut options = Vec::new();
+        let mut arguments = arguments.iter();
+        while let Some(word) = arguments.next() {
+            if word == "--" {
+                values.extend(arguments.by_ref());
+            } else if !word.starts_with("--") {
+                values.push(word);
+            } else if let Some((name, value)) = word.split_once('=')
+                && takes_value(name)
+            {
+                options.extend([name.to_owned(), quoted(value)]);
+            } else {
+                options.push(word.clone());
+                if takes_value(word) {
+                    options.extend(arguments.next().map(|value| quoted(value)));
+                }
+            }
+        }
+        let mut line = vec![self.name.to_owned()];
+        for (at, value) in values.into_iter().enumerate() {
+            let is_json = signature.json_at == Some(at) && needs_json_parser(value.trim_start());
+            line.push(if is_json {
+                value.clone()
+            } else {
+                quoted(value)
+            });
+        }
+        line.extend(options);
+        line.join(" ")
+    }
+
+    pub(crate) fn signature(&self) -> Signature {
         let mut signature = Signature::default();
         let words = [self.arguments, self.unlisted].into_iter();
         let mut words = words.flat_map(str::split_whitespace);
@@ -112,4 +223,9 @@ impl Verb {
         }
         signature
     }
+}
+
+/// Whether a JSON value begins here that may contain spaces.
+pub(super) fn needs_json_parser(text: &str) -> bool {
+    text.starts_with(['{', '[', '"'])
 }

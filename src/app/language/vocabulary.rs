@@ -1,23 +1,72 @@
 //! The commands of one application, and "did you mean" suggestions for unknown names.
 
 use super::builtin::BUILT_IN;
-use super::verb::Verb;
+use super::syntax;
+use super::verb::{CommandGroup, Verb};
 
-/// The commands of a shell: those of the application, and the built-in ones.
+/// The commands of a shell: those of the application, and the built-in ones. A command with an
+/// alias appears under both names.
 #[derive(Clone, Debug)]
 pub struct Vocabulary(Vec<Verb>);
 
 impl Vocabulary {
-    /// The application's `own` commands replace built-in ones of the same name.
+    /// Each of the application's `own` commands replaces the built-in ones that begin with its
+    /// name.
     pub fn new(own: &[Verb]) -> Self {
-        let is_kept = |verb: &&Verb| own.iter().all(|it| it.name != verb.name);
-        let all = own.iter().chain(BUILT_IN.iter().filter(is_kept));
-        Self(all.copied().collect())
+        let is_free = |word: &str| own.iter().all(|verb| verb.name != word);
+        let mut all = own.to_vec();
+        for verb in BUILT_IN {
+            let mut alias = Verb {
+                name: verb.alias,
+                ..*verb
+            };
+            if is_free(verb.noun().unwrap_or(verb.name)) {
+                all.push(*verb);
+                alias.group = CommandGroup::Superseded;
+            } else {
+                alias.example = "";
+            }
+            if !alias.name.is_empty() && is_free(alias.name) {
+                all.push(alias);
+            }
+        }
+        Self(all)
     }
 
-    /// The commands that `help` lists, in its order.
+    /// The commands that `help` explains, including the superseded ones.
     pub fn listed(&self) -> impl Iterator<Item = &Verb> {
         self.0.iter().filter(|verb| !verb.about.is_empty())
+    }
+
+    /// The commands of two words.
+    pub(crate) fn subcommands(&self) -> impl Iterator<Item = &Verb> {
+        self.listed().filter(|verb| verb.noun().is_some())
+    }
+
+    /// The commands of two words that begin with `noun`.
+    pub(crate) fn of_noun(&self, noun: &str) -> Vec<&Verb> {
+        let verbs = self.subcommands();
+        verbs.filter(|verb| verb.noun() == Some(noun)).collect()
+    }
+
+    /// The command with which `words` begin, and the number of words in its name.
+    pub(super) fn leading(&self, words: &[&str]) -> Option<(&Verb, usize)> {
+        let named = |count| Some((self.named(&words.get(..count)?.join(" "))?, count));
+        named(2).or_else(|| named(1))
+    }
+
+    /// The line with the alias in place of a name of two words, if its command has one.
+    pub(crate) fn with_alias(&self, line: &str) -> Option<String> {
+        let line = syntax::without_prompt(line);
+        let [noun, action, ..] = &syntax::spans(line)[..] else {
+            return None;
+        };
+        let verb = self.named(&format!(
+            "{} {}",
+            &line[noun.clone()],
+            &line[action.clone()]
+        ))?;
+        (!verb.alias.is_empty()).then(|| format!("{}{}", verb.alias, &line[action.end..]))
     }
 
     /// The command of that name, in either syntax.

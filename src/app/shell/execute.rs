@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use statekeeper::admin::{Answer, Question};
+use statekeeper::inspect::Listing;
 use statekeeper::untyped::{self, Unanswered};
 use statekeeper::{Node, NodeName, Outcome, transfer};
 
@@ -17,10 +18,15 @@ use crate::app::language::render;
 use crate::app::language::syntax::quoted;
 use crate::app::language::verb::Verb;
 use crate::app::language::vocabulary::Vocabulary;
+use crate::app::shell::views::{self, ViewFormat};
 use crate::http::json;
 
 /// The page size of a listing in an interactive shell.
 pub const SHOWN_MAX: usize = 100;
+
+/// The answer to `node leave`. The shell then runs `leave`, since it must end with the node. Only a
+/// shell of release 0.2.18 shows this text.
+pub(super) const USE_LEAVE: &str = "error: nothing was done; in this shell, type 'leave'";
 
 /// Executes a command of the application. The last argument is whether the shell is interactive.
 pub(crate) type OwnCommand =
@@ -87,32 +93,48 @@ impl Interpreter {
         if let Some((_, handler)) = self.own.iter().find(|(verb, _)| verb.name == command.name) {
             return handler(node, command, is_interactive).await;
         }
+        if let Some(view) = Box::pin(views::execute(&node, &command)).await {
+            return view;
+        }
         let at = |key| ActorAddress {
             node: &node,
             key,
             id: command.id(is_interactive),
+            caller: command.option("--as"),
             is_durable: self.is_durable,
         };
         let call_error = |failure| render::call_error(&failure);
-        let missing = |name: &str, key: &str| render::error(&format!("there is no {name} '{key}'"));
-        let line = match (command.name, &command.arguments()[..]) {
+        let line = match (command.action, &command.arguments()[..]) {
             ("call", [name, key, text]) => call(self.actors(name)?, at(key), text).await?,
             ("read", [name, key]) => {
                 let state = (self.actors(name)?.state)(at(key))
                     .await
                     .map_err(call_error)?;
-                render::json(&state.ok_or_else(|| missing(name, key))?)
+                render::json(&state.ok_or_else(|| render::no_actor(name, key))?)
             }
             ("delete", [name, key]) if self.types.contains_key(name) => {
                 match (self.actors(name)?.delete)(at(key)).await {
                     Ok(true) => "deleted".to_owned(),
-                    Ok(false) => return Err(missing(name, key)),
+                    Ok(false) => return Err(render::no_actor(name, key)),
                     Err(failure) => return Err(call_error(failure)),
                 }
             }
             ("keys", [name, prefix @ ..]) => {
-                let (prefix, after) = (prefix.concat(), command.option(AFTER));
-                return self.keys(&node, name, &prefix, after, is_interactive).await;
+                let prefix = prefix.concat();
+                return self
+                    .keys(&node, name, &prefix, &command, is_interactive)
+                    .await;
+            }
+            ("actor show", [name, key]) => {
+                let format = ViewFormat::of(&command);
+                let view = views::actor::show(name, at(key), self.types.get(name), format);
+                return Box::pin(view).await;
+            }
+            ("job run", [name, key, job]) => done(node.inspect().run_job(name, key, job).await)?,
+            ("node ok-to-stop", names) => {
+                let name = names.first().copied().unwrap_or(node.name().as_str());
+                let max_wait = command.duration("--wait").unwrap_or_default();
+                done(node.ok_to_stop(name, max_wait).await)?
             }
             ("connect", [peer]) => match node.connect(peer).await {
                 Ok(()) => "true".to_owned(),
@@ -139,13 +161,10 @@ impl Interpreter {
             }
             ("help", topic) => {
                 let vocabulary = self.vocabulary();
-                return Ok(
-                    match topic.first().and_then(|name| vocabulary.named(name)) {
-                        Some(verb) => render::help_on(verb),
-                        None => render::help(&vocabulary),
-                    },
-                );
+                let about = render::help_about(&vocabulary, &topic.join(" "));
+                return Ok(about.unwrap_or_else(|| render::help(&vocabulary)));
             }
+            ("leave", _) if command.name != command.action => return Err(USE_LEAVE.to_owned()),
             ("leave", _) => render::left(node.leave_for_good().await)?,
             // The shell handles this command itself.
             ("quit", _) => return Ok(Vec::new()),
@@ -154,7 +173,7 @@ impl Interpreter {
                 let words = [&[name], arguments, &command.option_names()].concat();
                 let answer = node.run_command(&words).await;
                 let lines = answer.map_err(|error| match arguments {
-                    [name, key] if error.ends_with("no such server") => missing(name, key),
+                    [name, key] if error.ends_with("no such actor") => render::no_actor(name, key),
                     _ => render::one_line(&error),
                 })?;
                 return Ok(lines.iter().map(|line| render::one_line(line)).collect());
@@ -168,10 +187,12 @@ impl Interpreter {
         node: &Node,
         name: &str,
         prefix: &str,
-        after: Option<&str>,
+        command: &ShellCommand,
         is_interactive: bool,
     ) -> Answer {
-        let most = if is_interactive {
+        let after = command.option(AFTER);
+        let format = ViewFormat::of(command);
+        let most = if is_interactive && format == ViewFormat::Text {
             SHOWN_MAX
         } else {
             u32::MAX as usize
@@ -185,22 +206,35 @@ impl Interpreter {
         if keys.is_empty() && after.is_none() {
             self.actors(name)?;
         }
+        if format == ViewFormat::Json {
+            // A listing of keys is complete, or it fails.
+            return Ok(vec![render::json(&Listing {
+                items: keys,
+                omitted: 0,
+                unanswered: Vec::new(),
+            })]);
+        }
         let mut lines = render::names(&keys[..keys.len().min(most)]);
         if keys.len() > most {
             let [name, prefix, last] = [name, prefix, &keys[most - 1]].map(quoted);
             lines.push(format!(
-                "(more: 'keys {name} {prefix} {AFTER} {last}' goes on)"
+                "(more: '{} {name} {prefix} {AFTER} {last}' goes on)",
+                command.name
             ));
         }
         Ok(lines)
     }
 
     fn actors(&self, name: &str) -> Result<&TypeOperations, String> {
-        self.types.get(name).ok_or_else(|| {
-            let known = Vec::from_iter(self.types.keys().copied()).join(", ");
-            render::error(&format!("no actor type '{name}'; there are: {known}"))
-        })
+        let unknown = || render::unknown_type(name, self.types.keys().copied());
+        self.types.get(name).ok_or_else(unknown)
     }
+}
+
+/// The answer of a command that has no result.
+fn done(result: Result<(), impl ToString>) -> Result<String, String> {
+    result.map_err(|why| render::error(&why))?;
+    Ok("ok".to_owned())
 }
 
 /// Makes a call that is given as JSON, and returns the reply as JSON. Any other word is the name of

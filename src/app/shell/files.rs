@@ -201,6 +201,6 @@ fn path(name: &str) -> PathBuf {
 }
 
 /// Writes a warning to standard error, since scripts read the answer on standard output.
-fn warn(text: &str) {
+pub(super) fn warn(text: &str) {
     let _ = writeln!(io::stderr(), "warning: {}", render::one_line(text));
 }

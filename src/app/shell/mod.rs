@@ -11,6 +11,7 @@
 //! | `editor.rs` | line editing in a terminal |
 //! | `input.rs` | reads a script from standard input |
 //! | `execute.rs` | executes a command, on the node's side |
+//! | `views/` | the commands that show the whole cluster |
 //! | `files.rs` | `export` and `import`, whose file is on the shell's side |
 
 pub(crate) mod editor;
@@ -18,6 +19,7 @@ pub(crate) mod execute;
 mod files;
 mod input;
 mod screen;
+mod views;
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
@@ -31,7 +33,7 @@ use statekeeper::admin::{Answer, Question};
 use statekeeper::transfer::FOR_THE_SHELL;
 use tokio::sync::RwLock;
 
-use crate::app::language::builtin::{ALLOW_INCOMPLETE, REPLACE};
+use crate::app::language::builtin::{ALLOW_INCOMPLETE, REPLACE, REPLACEABLE, STOP_WARNING};
 use crate::app::language::command::{ParseError, ShellCommand};
 use crate::app::language::pasted::is_blank;
 use crate::app::language::render;
@@ -44,8 +46,7 @@ use crate::app::shell::input::{Input, lines};
 use crate::app::target::ShellTarget;
 
 /// The text for a user who has stopped waiting for an answer.
-const INTERRUPTED: &str =
-    "no longer waited for: the outcome is unknown; 'read' and 'whereis' tell more";
+const INTERRUPTED: &str = "no longer waited for: the outcome is unknown; 'actor show' tells more";
 /// The concurrency limit of `--concurrent`.
 const IN_FLIGHT_MAX: usize = 64;
 
@@ -169,7 +170,7 @@ async fn stopped(target: &ShellTarget) {
 /// Executes one line, as in a script. Returns whether it failed.
 pub(crate) async fn run_one(target: &ShellTarget, line: &str) -> bool {
     // An export must remove its partial file. Any other command just ends with the process.
-    let is_export = name_of(&parse(line)) == "export";
+    let is_export = action_of(&parse(line)) == "export";
     let signal = async {
         match is_export.then(Signals::new) {
             Some(Ok(mut signals)) => signals.any().await,
@@ -365,9 +366,10 @@ fn report_interrupt() -> io::Result<()> {
 async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOutcome {
     let person = typed == LineSource::ByPerson;
     let command = parse(line);
-    let last = match name_of(&command) {
-        "quit" => Some(ExitCommand::Quit),
-        "leave" => Some(ExitCommand::Leave),
+    // Only the node knows whether `node leave` is a command of its application.
+    let last = match &command {
+        Ok(Some(command)) if command.name == "quit" => Some(ExitCommand::Quit),
+        Ok(Some(command)) if command.name == "leave" => Some(ExitCommand::Leave),
         _ => None,
     };
     if last == Some(ExitCommand::Quit) || last.is_some() && matches!(target, ShellTarget::Local(..))
@@ -375,17 +377,41 @@ async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOut
         let answer = Ok(Vec::new());
         return LineOutcome { answer, last };
     }
-    let _unanswered = match name_of(&command) {
+    let unanswered = match action_of(&command) {
         "stop_all" => Some(STOP_ALL.read().await),
         _ => None,
     };
     // The node may belong to another application, whose parser does not skip a byte-order mark.
-    let line = line.trim_matches(is_blank).to_owned();
-    let answer = target.ask(Question::Run { line, person }).await;
+    let line = line.trim_matches(is_blank);
+    let ask = |line: &str| {
+        let line = line.to_owned();
+        target.ask(Question::Run { line, person })
+    };
+    let answer = ask(line).await;
+    drop(unanswered);
+    if let (Ok(Some(command)), Err(error)) = (&command, &answer)
+        && needs_alias(command, error)
+    {
+        // The application may have a command of its own under a replaceable name.
+        if let Some(line) = Vocabulary::new(&[]).with_alias(line)
+            && !REPLACEABLE.contains(&command.action)
+        {
+            return Box::pin(outcome(target, &line, typed)).await;
+        }
+        let answer = Err(lacks(target, command));
+        return LineOutcome { answer, last };
+    }
+    // The node logs this warning, and its own shell shares standard error with that log.
+    let is_attached = matches!(target, ShellTarget::Remote(_));
+    if is_attached && action_of(&command) == "wait_safe" && answer.is_ok() {
+        for warning in ask(STOP_WARNING).await.unwrap_or_default() {
+            files::warn(&warning);
+        }
+    }
     if !answer.as_ref().is_err_and(|error| error == FOR_THE_SHELL) {
         return LineOutcome { answer, last };
     }
-    let is_import = name_of(&command) == "import";
+    let is_import = action_of(&command) == "import";
     let answer = match command {
         Ok(Some(command)) if is_import => {
             let has = |flag| command.option(flag).is_some();
@@ -399,7 +425,7 @@ async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOut
             )
             .await
         }
-        Ok(Some(command)) if command.name == "export" => {
+        Ok(Some(command)) if command.action == "export" => {
             files::export(target, &command.words[0].text).await
         }
         Err(failure) => Err(render::error(&failure)),
@@ -408,11 +434,45 @@ async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOut
     LineOutcome { answer, last }
 }
 
+/// Whether the node has not executed a command of two words because of that name. The texts are
+/// those of release 0.2.18, and of [`Node::reply`](statekeeper::Node::reply).
+fn needs_alias(command: &ShellCommand, error: &str) -> bool {
+    let Some((noun, _)) = command.name.split_once(' ') else {
+        return false;
+    };
+    error == execute::USE_LEAVE
+        || error.starts_with(&format!("error: unknown command '{noun}'"))
+        || error.starts_with(&format!("error: no command is '{noun}'"))
+}
+
+/// The error for a command that a node lacks, with the nearest one that every node has.
+fn lacks(target: &ShellTarget, command: &ShellCommand) -> String {
+    let nearest = match command.action {
+        "cluster status" => "view",
+        "alarm list" => "alarms",
+        "job list" => "jobs",
+        "send list" => "sends",
+        "handler list" => "slow_handlers",
+        "node ok-to-stop" => "wait_safe",
+        _ => "help",
+    };
+    let node = target.name();
+    render::error(&format!(
+        "{node} lacks the command '{}': it runs an earlier release, or has a main of its own; \
+         try '{nearest}' in its shell (--remsh {node})",
+        command.name
+    ))
+}
+
 /// Parses a line as far as the shell itself acts on it. Only the node knows all its commands.
 fn parse(line: &str) -> Result<Option<ShellCommand>, ParseError> {
     Vocabulary::new(&[]).parse(line)
 }
 
-fn name_of(command: &Result<Option<ShellCommand>, ParseError>) -> &'static str {
-    command.iter().flatten().next().map_or("", |it| it.name)
+fn action_of(command: &Result<Option<ShellCommand>, ParseError>) -> &'static str {
+    command
+        .iter()
+        .flatten()
+        .next()
+        .map_or("", |command| command.action)
 }

@@ -9,7 +9,7 @@ use super::{Facts, Row, assert_same, help, names, parse, plain, rows_under, run}
 
 const PAGE: &str = "docs/commands.md";
 
-/// The commands that `help` lists, each with its arguments.
+/// The commands that `help` lists, each with its arguments and its alias.
 #[derive(Default)]
 struct Verbs(Facts);
 
@@ -26,16 +26,29 @@ impl Visit<'_> for Verbs {
             })
         };
         if let Some((name, _)) = text("name").zip(text("about")) {
-            self.0.insert(name, text("arguments").unwrap_or_default());
+            let facts = ["arguments", "alias"].map(|field| text(field).unwrap_or_default());
+            self.0.insert(name, facts.join(" "));
         }
     }
 }
 
-/// The name and the arguments in the first column.
+/// The one or two words with which a usage begins.
+fn name_in(usage: &str) -> String {
+    let words = usage.split(' ');
+    Vec::from_iter(words.take_while(|word| word.starts_with(char::is_lowercase))).join(" ")
+}
+
+/// The alias in a row. The demo's table has no such column.
+fn alias(row: &Row) -> String {
+    row.get(2).map(|cell| plain(cell)).unwrap_or_default()
+}
+
+/// The name in a row, with the arguments and the alias.
 fn usage(row: &Row) -> (String, String) {
     let usage = plain(&row[0]);
-    let (name, arguments) = usage.split_once(' ').unwrap_or((&usage, ""));
-    (name.to_owned(), arguments.to_owned())
+    let name = name_in(&usage);
+    let facts = format!("{} {}", usage[name.len()..].trim(), alias(row));
+    (name, facts)
 }
 
 #[test]
@@ -45,7 +58,14 @@ fn each_usage_in_the_help_of_the_binary_has_a_row() {
     let usages = usages.lines().take_while(|line| !line.is_empty());
     let table = rows_under(PAGE, "Command line");
     let table = names(table.iter().map(|row| plain(&row[0])));
-    assert_same(PAGE, &table, &names(usages.map(str::trim)));
+    let mut code = names(usages.map(str::trim));
+    for task in ["status", "replay", "completions", "help"] {
+        let help = String::from_utf8(run(&[task, "--help"]).stdout).expect("text");
+        code.extend(names(
+            help.lines().filter_map(|line| line.strip_prefix("Usage: ")),
+        ));
+    }
+    assert_same(PAGE, &table, &code);
 }
 
 #[test]
@@ -57,7 +77,9 @@ fn each_command_of_the_shell_has_a_row_with_its_arguments() {
     ] {
         let mut code = Verbs::default();
         code.visit_file(&parse(file));
-        let table = rows_under(PAGE, heading).iter().map(usage).collect();
+        let rows = rows_under(PAGE, heading);
+        all.extend(rows.iter().map(alias).filter(|alias| !alias.is_empty()));
+        let table = rows.iter().map(usage).collect();
         assert_same(PAGE, &table, &code.0);
         all.extend(table.into_keys());
     }
@@ -73,10 +95,13 @@ async fn the_commands_that_are_built_into_the_library_are_marked() {
     let help = node.reply(Question::Run { line, person }).await;
     let help = help.expect("the commands");
     let commands = help.iter().filter(|it| it.starts_with(char::is_lowercase));
-    let code = commands.filter_map(|line| line.split(' ').next());
-    let mut code: Facts = code.map(|name| (name.into(), "yes".into())).collect();
+    let code = commands.map(|line| name_in(line));
+    let mut code: Facts = code.map(|name| (name, "yes".into())).collect();
     let table = rows_under(PAGE, "The admin shell");
-    let table = table.iter().map(|row| (usage(row).0, row[2].clone()));
+    let table = table.iter().map(|row| match alias(row) {
+        alias if alias.is_empty() => (usage(row).0, row[3].clone()),
+        alias => (alias, row[3].clone()),
+    });
     let table: Facts = table.collect();
     for name in table.keys() {
         code.entry(name.clone()).or_insert_with(|| "no".into());

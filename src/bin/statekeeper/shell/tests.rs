@@ -182,9 +182,10 @@ fn every_command_understands_its_own_help() {
             .into_iter()
             .filter(|it| !it.is_empty())
         {
-            assert_eq!(command(line).name, verb.name, "{line}");
+            assert_eq!(command(line).action, verb.action(), "{line}");
         }
-        assert_eq!(ok(&format!("help {}", verb.name)), ["help", verb.name]);
+        let help = format!("help {}", verb.name);
+        assert_eq!(ok(&help).join(" "), help);
     }
 }
 

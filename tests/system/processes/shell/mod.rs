@@ -1,6 +1,7 @@
 //! The shell of the binary, local and remote.
 
 mod attached;
+mod command_line;
 mod files;
 mod refusals;
 mod remote;
@@ -9,3 +10,4 @@ mod subcommands;
 mod terminal;
 mod transcript;
 mod typed;
+mod views;

@@ -1,0 +1,58 @@
+//! Prints a view as text or as JSON, and says what it lacks.
+
+use serde::Serialize;
+use statekeeper::inspect::{Listing, UnansweredNode};
+
+use super::table::{Column, table};
+use crate::app::language::builtin::AS_JSON;
+use crate::app::language::command::ShellCommand;
+use crate::app::language::render;
+
+/// The form in which a view is printed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ViewFormat {
+    Text,
+    Json,
+}
+
+impl ViewFormat {
+    pub(crate) fn of(command: &ShellCommand) -> Self {
+        command.option(AS_JSON).map_or(Self::Text, |_| Self::Json)
+    }
+
+    /// The lines of a view. None of them has a control character.
+    pub(super) fn render<T: Serialize>(
+        self,
+        view: &T,
+        text: impl FnOnce(&T) -> Vec<String>,
+    ) -> Vec<String> {
+        match self {
+            Self::Json => vec![render::json(view)],
+            Self::Text => Vec::from_iter(text(view).iter().map(|line| render::one_line(line))),
+        }
+    }
+
+    pub(super) fn list<T: Serialize>(
+        self,
+        listing: &Listing<T>,
+        columns: &[Column<T>],
+    ) -> Vec<String> {
+        self.render(listing, |listing| {
+            let mut lines = table(&listing.items, columns);
+            if lines.is_empty() {
+                lines.push(render::NONE.to_owned());
+            }
+            lines.extend(omitted(listing.omitted));
+            lines.extend(listing.unanswered.iter().map(unanswered));
+            lines
+        })
+    }
+}
+
+pub(super) fn omitted(count: usize) -> Option<String> {
+    (count > 0).then(|| format!("({count} more are not shown)"))
+}
+
+pub(super) fn unanswered(absent: &UnansweredNode) -> String {
+    format!("{} did not answer: {}", absent.node, absent.reason)
+}

@@ -1,0 +1,62 @@
+//! The commands that show the whole cluster, as text for people or as one JSON document.
+//! [`Node::inspect`] collects the data. Each view names the nodes that did not answer.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `status.rs` | `cluster status` |
+//! | `actor.rs` | `actor show` |
+//! | `columns.rs` | the columns of each list |
+//! | `format.rs` | chooses between text and JSON |
+//! | `table.rs` | aligns tables, and gives figures their units |
+
+pub(super) mod actor;
+mod columns;
+mod format;
+mod status;
+mod table;
+
+use statekeeper::Node;
+use statekeeper::admin::Answer;
+
+pub(super) use self::format::ViewFormat;
+use crate::app::language::command::ShellCommand;
+use crate::app::language::render;
+
+/// The length of `actor top` without `--limit`.
+const TOP_LIMIT: usize = 10;
+
+/// Executes a view of the cluster. None if the command is another one.
+pub(super) async fn execute(node: &Node, command: &ShellCommand) -> Option<Answer> {
+    let cluster = node.inspect();
+    let format = ViewFormat::of(command);
+    let lines = match command.action {
+        "cluster status" => format.render(&cluster.status().await, status::text),
+        "alarm list" => format.list(&cluster.alarms().await, columns::ALARMS),
+        "job list" => format.list(&cluster.jobs().await, columns::JOBS),
+        "send list" => format.list(&cluster.sends().await, columns::SENDS),
+        "handler list" => format.list(&cluster.slow_handlers().await, columns::HANDLERS),
+        "unreadable list" => format.list(&cluster.unreadable().await, columns::UNREADABLE),
+        "type list" => format.list(&cluster.types().await, columns::TYPES),
+        "method list" => {
+            let mut methods = cluster.methods().await;
+            if let [name] = command.arguments()[..] {
+                methods.items.retain(|method| method.actor_type == name);
+                let hosts = node.view().hosts;
+                if methods.items.is_empty() && !hosts.contains_key(name) {
+                    let known = hosts.keys().map(String::as_str);
+                    return Some(Err(render::unknown_type(name, known)));
+                }
+            }
+            format.list(&methods, columns::METHODS)
+        }
+        "top" => {
+            let order = command.option("--by").and_then(|name| name.parse().ok());
+            let limit = command.option("--limit");
+            let limit = limit.map_or(TOP_LIMIT, |limit| limit.parse().unwrap_or(usize::MAX));
+            let top = cluster.top(order.unwrap_or_default(), limit).await;
+            format.list(&top, columns::TOP)
+        }
+        _ => return None,
+    };
+    Some(Ok(lines))
+}
