@@ -8,12 +8,9 @@ usage() {
     echo "Usage: start.sh NODE_NAME [OPTIONS]"
     echo "       start.sh --cluster N [OPTIONS]"
     echo "       start.sh --remsh NODE_NAME [--eval COMMAND]"
-    echo "       start.sh status [NODE_NAME]"
-    echo "       start.sh replay FILE"
-    echo "       start.sh completions SHELL"
-    echo "       start.sh help [COMMAND]"
+    echo "       start.sh COMMAND [ARGUMENTS]"
     echo "       start.sh --build"
-    echo "'start.sh --help' explains the options."
+    echo "'start.sh --help' explains the options and the commands, such as 'cluster status'."
 }
 
 fail() {
@@ -41,6 +38,25 @@ is_service() {
     else
         [ -c /dev/stdin ] # a character device that is not a terminal: /dev/null
     fi
+}
+
+# Whether the arguments are a command for a running node: `status`, or two words such as `job list`.
+asks_a_node() {
+    for word; do
+        case $word in --help | -h) return 1 ;; esac
+    done
+    while [ $# -ge 2 ]; do
+        case $1 in
+        --data | --node) shift 2 ;;
+        --data=* | --node=*) shift ;;
+        *) break ;;
+        esac
+    done
+    case ${1:-} in
+    status) return 0 ;;
+    help | replay | completions | [!a-z]*) return 1 ;;
+    esac
+    case ${2:-} in [a-z]*) ;; *) return 1 ;; esac
 }
 
 # Whether the terminal belongs to another job, as after `./start.sh a &`.
@@ -133,9 +149,9 @@ if [ "$*" = --build ]; then
     exit
 fi
 if [ ! -x "$program" ]; then
-    [ "$1" != status ] || fail "no node runs here: the program is not built yet"
+    ! asks_a_node "$@" || fail "no node runs here: the program is not built yet"
     build
-elif [ "$1" = status ] || [ "$1" = completions ]; then
+elif asks_a_node "$@" || [ "$1" = completions ]; then
     : # The callers of these commands cannot wait for a build.
 elif is_stale; then
     if is_service "$@"; then

@@ -52,6 +52,11 @@ enum LeaveMode {
 /// Runs one node: startup, shell, graceful shutdown. Returns whether it succeeded.
 pub(crate) async fn run(app: App, line: &CommandLine, log: &Log, has_shell: bool) -> Result<bool> {
     let options = &app.options.clone();
+    if let Some(name) = &options.name
+        && let Some(warning) = usage::name_warning(name, &app.interpreter.vocabulary())
+    {
+        log.line(&warning);
+    }
     let mut signals = Signals::new().context("cannot install signal handlers")?;
     let RunningApp {
         node,

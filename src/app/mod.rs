@@ -26,7 +26,8 @@
 // | `builder.rs`, `actor_type.rs` | the description of an application, and its actor types |
 // | `options/` | the command line |
 // | `start.rs`, `lifecycle.rs` | starts a node; runs it and shuts it down |
-// | `subcommands.rs` | `status`, `replay`, `--remsh` and the like, which start no node |
+// | `subcommands.rs` | `help`, `replay` and the like, which need no node |
+// | `remote.rs` | `status`, `--remsh` and the two-word commands, which ask a running node |
 // | `cluster.rs` | `--cluster`: more nodes, as child processes |
 // | `shell/`, `target.rs` | reads and executes commands, on this node or on another |
 // | `language/` | parses commands, and formats their results |
@@ -53,6 +54,7 @@ mod log;
 mod node_functions;
 mod options;
 mod process;
+mod remote;
 mod shell;
 mod start;
 mod subcommands;

@@ -6,11 +6,17 @@
 //! | `node.rs`, `http.rs` | the options of the node, and of its HTTP server |
 //! | `values.rs` | the parsers of their values |
 //! | `parser.rs` | parses the command line, together with the application's own flags |
-//! | `usage.rs` | the usage lines and the examples of `--help` |
+//! | `names.rs` | the old names of variables, and names that the application has taken |
+//! | `admin.rs` | the shell's two-word commands, as subcommands |
+//! | `usage.rs` | the usage lines, and the texts of `-h` and `--help` |
 
+pub(crate) mod admin;
 pub(crate) mod http;
+mod names;
 pub(crate) mod node;
 pub(crate) mod parser;
+#[cfg(test)]
+mod tests;
 pub(crate) mod usage;
 mod values;
 
@@ -21,8 +27,11 @@ use clap::{Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use statekeeper::NodeBuilder;
 
+use self::admin::AdminCommand;
 use self::http::HttpOptions;
+use self::names::variable;
 use self::node::NodeOptions;
+use self::usage::{DISKS, LOAD, LOCAL_CLUSTER, PROCESS, TOOLS};
 use self::values::number;
 use crate::app::erlang::ErlangOptions;
 use crate::app::process::init;
@@ -33,7 +42,7 @@ use crate::app::process::init;
 /// Use it as the argument of your setup function, or flatten it into a struct with flags of your
 /// own: see [`main`](crate::app::main).
 #[derive(Clone, Debug, Parser)]
-#[command(about = None, long_about = None, next_help_heading = "Process")]
+#[command(about = None, long_about = None)]
 #[group(skip)]
 pub struct Options {
     /// What to do instead of starting a node.
@@ -50,73 +59,82 @@ pub struct Options {
     )]
     pub(crate) name: Option<String>,
 
+    #[command(flatten)]
+    pub(crate) node: NodeOptions,
+
+    #[command(flatten)]
+    pub(crate) http: HttpOptions,
+
+    #[command(flatten)]
+    pub(crate) erlang: ErlangOptions,
+
     /// Attach a shell to a running node instead of starting one: to a node of yours on this
     /// machine, or through that node to any other of its cluster. 'quit' detaches, and the node
     /// keeps running
-    #[arg(long, value_name = "NODE_NAME", conflicts_with = "cluster")]
+    #[arg(help_heading = TOOLS, long, value_name = "NODE_NAME", conflicts_with = "cluster")]
     pub(crate) remsh: Option<String>,
 
     /// With --remsh: run one command on that node, print its result, and exit; the exit code is 0
     /// if it succeeded
-    #[arg(long, value_name = "COMMAND")]
+    #[arg(help_heading = TOOLS, long, value_name = "COMMAND")]
     pub(crate) eval: Option<String>,
 
     /// Export the stores of stopped nodes to standard output, instead of starting a node. Each DIR
     /// is a data directory, a NAME.disk in it, or one directory of records. No file is changed
-    #[arg(long, value_name = "DIR", num_args = 1.., conflicts_with_all = ["node-name", "cluster", "remsh", "eval"])]
+    #[arg(help_heading = TOOLS, long, value_name = "DIR", num_args = 1.., conflicts_with_all = ["node-name", "cluster", "remsh", "eval"])]
     pub(crate) export_stores: Vec<PathBuf>,
 
     /// Print the OpenAPI document of the application's typed API, instead of starting a node
-    #[arg(long, conflicts_with_all = ["node-name", "cluster", "remsh", "eval", "export_stores"])]
+    #[arg(help_heading = TOOLS, long, conflicts_with_all = ["node-name", "cluster", "remsh", "eval", "export_stores"])]
     pub(crate) print_openapi: bool,
 
     /// Start N nodes, app_node1 to app_nodeN, on this machine, join them, and run app_node1's
     /// shell; leaving the shell stops them all
-    #[arg(long, value_name = "N", value_parser = |text: &str| number::<u8>(text, 2..=9))]
+    #[arg(help_heading = LOCAL_CLUSTER, long, value_name = "N", value_parser = |text: &str| number::<u8>(text, 2..=9))]
     pub(crate) cluster: Option<u8>,
 
     /// No shell: run until SIGTERM or SIGINT, then shut down gracefully. Implied if standard input
     /// is closed or /dev/null, or if the node is started in the background of a terminal; --remsh
     /// attaches a shell
-    #[arg(long, env = "STATEKEEPER_NO_SHELL", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    #[arg(help_heading = PROCESS, long, env = "STATEKEEPER_NO_SHELL", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_shell: bool,
 
     /// If standard input is not a terminal, run its lines concurrently, up to 64 at once. Each line
     /// of a result or an error starts with the number of its input line and '-', the last one with
     /// the number and ':'. A failed command does not change the exit code
-    #[arg(long, env = "STATEKEEPER_CONCURRENT", hide_env_values = true, conflicts_with = "no_shell", value_parser = clap::builder::FalseyValueParser::new())]
+    #[arg(help_heading = PROCESS, long, env = "STATEKEEPER_CONCURRENT", hide_env_values = true, conflicts_with = "no_shell", value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) concurrent: bool,
 
     /// With --cluster: persist the actors for the next run, and restore those of the last run.
     /// Without this flag, such a cluster starts empty and has no disks
-    #[arg(long, conflicts_with = "remsh")]
+    #[arg(help_heading = LOCAL_CLUSTER, long, conflicts_with = "remsh")]
     pub(crate) keep: bool,
 
     /// Make the changes that come through the shell, the HTTP APIs and Erlang durable: reply only
     /// after an fsync on the owner and its keepers, so that no power loss undoes them
-    #[arg(long = "durable", visible_alias = "sure", env = "STATEKEEPER_SURE", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    #[arg(help_heading = DISKS, long = "durable", alias = "sure", env = variable("STATEKEEPER_DURABLE"), hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) sure: bool,
 
     /// Actors share a few ractor actors instead of having one each. They need a fraction of the
     /// memory, and ractor does not show them. Nodes may differ in this flag
-    #[arg(long, env = "STATEKEEPER_SHARE_ACTORS", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    #[arg(help_heading = LOAD, long, env = "STATEKEEPER_SHARE_ACTORS", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) share_actors: bool,
 
     /// Host no actors: forward all requests to the nodes that do. This node keeps backups and
     /// votes like any other
-    #[arg(long, visible_alias = "no-actors", env = "STATEKEEPER_NO_PLAYERS", hide_env_values = true, conflicts_with = "cluster", value_parser = clap::builder::FalseyValueParser::new())]
+    #[arg(help_heading = LOAD, long = "no-actors", alias = "no-players", env = variable("STATEKEEPER_NO_ACTORS"), hide_env_values = true, conflicts_with = "cluster", value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_players: bool,
 
     /// The number of worker threads [default: the number of processors of the machine or its
     /// container]. If several equally loaded nodes share a machine, give each its share; but with
     /// one thread, a handler that blocks it stops the whole node
-    #[arg(long, value_name = "N", env = "STATEKEEPER_THREADS", hide_env_values = true,
+    #[arg(help_heading = PROCESS, long, value_name = "N", env = "STATEKEEPER_THREADS", hide_env_values = true,
           value_parser = |text: &str| number::<usize>(text, 1..=1024))]
     pub(crate) threads: Option<usize>,
 
     /// The level of the log on stderr [default: warn, or RUST_LOG; a service also logs cluster
     /// events]
-    #[arg(
+    #[arg(help_heading = PROCESS,
         long,
         value_name = "LEVEL",
         env = "STATEKEEPER_LOG",
@@ -125,7 +143,7 @@ pub struct Options {
     pub(crate) log: Option<Level>,
 
     /// The format of the log: text, or one JSON object per line
-    #[arg(
+    #[arg(help_heading = PROCESS,
         long,
         value_name = "FORMAT",
         env = "STATEKEEPER_LOG_FORMAT",
@@ -138,15 +156,6 @@ pub struct Options {
     /// parent
     #[arg(long, hide = true)]
     pub(crate) tied: bool,
-
-    #[command(flatten)]
-    pub(crate) node: NodeOptions,
-
-    #[command(flatten)]
-    pub(crate) http: HttpOptions,
-
-    #[command(flatten)]
-    pub(crate) erlang: ErlangOptions,
 
     #[command(flatten)]
     _end: EndOfOptions,
@@ -164,15 +173,19 @@ pub(crate) enum Task {
     /// Explain the options, or a command of the shell
     Help {
         /// A command of the shell
-        #[arg(value_name = "COMMAND")]
-        command: Option<String>,
+        #[arg(value_name = "COMMAND", num_args = 0..=2)]
+        command: Vec<String>,
     },
-    /// Report in one line whether a node of yours on this machine serves; the exit code is 0 only
-    /// if it does. Without a name, report on all nodes that run here
+    /// Report whether your nodes on this machine serve
+    ///
+    /// The exit code is 0 only if all do. With a name, report on that node alone
     Status {
         /// The node's name
         #[arg(value_name = "NODE_NAME")]
         node: Option<String>,
+        /// Print JSON
+        #[arg(id = "statekeeper-json", long = "json")]
+        is_json: bool,
     },
     /// Print a completion script for a shell; source it there
     Completions {
@@ -186,6 +199,9 @@ pub(crate) enum Task {
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
+    // clap must not know these commands, since their first word alone is the name of a node.
+    #[command(skip)]
+    Admin(AdminCommand),
 }
 
 /// The log level.

@@ -10,6 +10,8 @@ use clap::ValueEnum;
 use statekeeper::config::{Config, Millis, OnPossibleLoss, Timings, WAITING_BYTES_MIN};
 use statekeeper::{Node, NodeBuilder};
 
+use super::names::variable;
+use super::usage::{DISKS, FAILURES, LOAD};
 use super::values::{Delay, address, bytes, milliseconds, number};
 use crate::app::language::pasted::is_blank;
 use crate::app::process::executable;
@@ -18,7 +20,7 @@ use crate::app::process::executable;
 pub(crate) const GUARDIAN: &str = "--guardian";
 
 #[derive(Clone, Debug, clap::Args)]
-#[command(next_help_heading = "Node")]
+#[command(next_help_heading = "Network")]
 #[group(skip)]
 pub(crate) struct NodeOptions {
     /// Where to listen, an IP address and a port [default: 127.0.0.1 and the first free port of
@@ -49,7 +51,7 @@ pub(crate) struct NodeOptions {
     /// Bootstrap a cluster once N nodes are present, this one included, whatever their names: for
     /// replicas behind one name, which come and go. Give each replica the total number of replicas
     /// [default: all nodes of --connect bootstrap it]
-    #[arg(long, visible_alias = "bootstrap-expect", value_name = "N", env = "STATEKEEPER_BEGIN_WITH", hide_env_values = true,
+    #[arg(long = "bootstrap-expect", visible_alias = "begin-with", value_name = "N", env = variable("STATEKEEPER_BOOTSTRAP_EXPECT"), hide_env_values = true,
           conflicts_with = "cluster", requires = "connect", value_parser = |text: &str| number::<usize>(text, 2..=1000))]
     pub(crate) begin_with: Option<usize>,
 
@@ -77,7 +79,7 @@ pub(crate) struct NodeOptions {
 
     /// The data directory, through which this user's nodes on this machine find each other, and
     /// each finds its cluster after a restart [default: ~/.local/state/statekeeper]
-    #[arg(
+    #[arg(help_heading = DISKS,
         long,
         value_name = "DIR",
         env = "STATEKEEPER_DATA",
@@ -98,7 +100,7 @@ pub(crate) struct NodeOptions {
 
     /// How many backups each actor has, each on another node: 1 to 7; takes effect once all nodes
     /// were started with it
-    #[arg(
+    #[arg(help_heading = FAILURES,
         long,
         value_name = "N",
         env = "STATEKEEPER_BACKUPS", hide_env_values = true,
@@ -110,7 +112,7 @@ pub(crate) struct NodeOptions {
     /// What to do when more nodes fail at once than the backups cover: continue with the remaining
     /// data (with disks, the actors of the missing nodes wait for them), or refuse all requests
     /// until 'accept_loss'; takes effect once all nodes were started with it
-    #[arg(
+    #[arg(help_heading = FAILURES,
         long,
         value_name = "POLICY",
         env = "STATEKEEPER_ON_POSSIBLE_LOSS",
@@ -119,73 +121,70 @@ pub(crate) struct NodeOptions {
     )]
     pub(crate) on_possible_loss: LossPolicy,
 
-    /// Give up on the disks of missing nodes after this many milliseconds, so that actors stored
-    /// only there start afresh; for caches and sessions [default: wait for the nodes, or for
-    /// 'forget']
-    #[arg(long, value_name = "MS", env = "STATEKEEPER_GIVE_UP_AFTER", hide_env_values = true,
-        value_parser = |text: &str| number::<u64>(text, 0..=u64::MAX))]
+    /// Give up on the disks of missing nodes after this time, so that actors stored only there
+    /// start afresh; for caches and sessions [default: wait for the nodes, or for 'forget']
+    #[arg(help_heading = DISKS, long, value_name = "DURATION", env = "STATEKEEPER_GIVE_UP_AFTER", hide_env_values = true,
+        value_parser = |text: &str| milliseconds(text, 0..=u64::MAX))]
     pub(crate) give_up_after: Option<u64>,
 
     /// No guardian process beside the node: if the node crashes, the others wait until its lease
     /// has expired
-    #[arg(long, env = "STATEKEEPER_NO_GUARDIAN", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    #[arg(help_heading = FAILURES, long, env = "STATEKEEPER_NO_GUARDIAN", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_guardian: bool,
 
     /// No persistence: when all nodes have stopped, all actors are gone. Without this flag, each
     /// node writes its records to its data directory, at most a second late
-    #[arg(long, env = "STATEKEEPER_NO_DISK", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    #[arg(help_heading = DISKS, long, env = "STATEKEEPER_NO_DISK", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_disk: bool,
 
     /// How many bytes the records on disk may take, such as 10GiB, at least 1 MiB; at this limit
     /// the node continues without its disk, and reports that [default: 32 times the memory budget,
     /// and at least 32 GiB]
-    #[arg(long, value_name = "BYTES", env = "STATEKEEPER_DISK_MAX", hide_env_values = true,
+    #[arg(help_heading = DISKS, long, value_name = "BYTES", env = "STATEKEEPER_DISK_MAX", hide_env_values = true,
         value_parser = |text: &str| bytes::<u64>(text, 1))]
     pub(crate) disk_max: Option<u64>,
 
     /// Do not save the state and the request of a crash to a file; 'replay' needs that file to
     /// reproduce the crash
-    #[arg(long, env = "STATEKEEPER_NO_CRASH_FILES", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    #[arg(help_heading = DISKS, long, env = "STATEKEEPER_NO_CRASH_FILES", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_crash_files: bool,
 
-    /// How often every member is pinged, in milliseconds
-    #[arg(long, value_name = "MS", env = "STATEKEEPER_HEARTBEAT", hide_env_values = true, default_value_t = Timings::default().heartbeat.0,
-          value_parser = |text: &str| milliseconds(text, 1))]
+    /// How often every member is pinged
+    #[arg(help_heading = FAILURES, long, value_name = "DURATION", env = "STATEKEEPER_HEARTBEAT", hide_env_values = true, default_value = "200ms",
+          value_parser = |text: &str| milliseconds(text, 1..=u64::MAX))]
     pub(crate) heartbeat: u64,
 
-    /// How long the reply to a ping is valid, in milliseconds: without valid replies from a
-    /// majority, a node stops serving. A new lease or promise takes effect once all nodes were
-    /// started with it
-    #[arg(long, value_name = "MS", env = "STATEKEEPER_LEASE", hide_env_values = true, default_value_t = Timings::default().lease.0,
-          value_parser = |text: &str| milliseconds(text, 1))]
+    /// How long the reply to a ping is valid: without valid replies from a majority, a node stops
+    /// serving. A new lease or promise takes effect once all nodes were started with it
+    #[arg(help_heading = FAILURES, long, value_name = "DURATION", env = "STATEKEEPER_LEASE", hide_env_values = true, default_value = "1s",
+          value_parser = |text: &str| milliseconds(text, 1..=u64::MAX))]
     pub(crate) lease: u64,
 
-    /// How long a node promises not to evict another one, in milliseconds; longer than the lease,
-    /// to allow for clock drift [default: lease and a quarter]
-    #[arg(long, value_name = "MS", env = "STATEKEEPER_PROMISE", hide_env_values = true, value_parser = |text: &str| milliseconds(text, 1))]
+    /// How long a node promises not to evict another one; longer than the lease, to allow for clock
+    /// drift [default: lease and a quarter]
+    #[arg(help_heading = FAILURES, long, value_name = "DURATION", env = "STATEKEEPER_PROMISE", hide_env_values = true, value_parser = |text: &str| milliseconds(text, 1..=u64::MAX))]
     pub(crate) promise: Option<u64>,
 
-    /// The failure detector's timeout: how long a member may be silent before it counts as lost, in
-    /// milliseconds
-    #[arg(long, value_name = "MS", env = "STATEKEEPER_SUSPICION", hide_env_values = true, default_value_t = Timings::default().suspicion.0,
-          value_parser = |text: &str| milliseconds(text, 1))]
+    /// The failure detector's timeout: how long a member may be silent before it counts as lost
+    #[arg(help_heading = FAILURES, long, value_name = "DURATION", env = "STATEKEEPER_SUSPICION", hide_env_values = true, default_value = "2s",
+          value_parser = |text: &str| milliseconds(text, 1..=u64::MAX))]
     pub(crate) suspicion: u64,
 
     /// How long a request waits, for example for a failover, before it times out with an unknown
-    /// outcome, in milliseconds
-    #[arg(long, value_name = "MS", env = "STATEKEEPER_CALL_TIMEOUT", hide_env_values = true, default_value_t = Config::new("").call_timeout.as_millis() as u64,
-          value_parser = |text: &str| milliseconds(text, 1))]
+    /// outcome
+    #[arg(help_heading = FAILURES, long, value_name = "DURATION", env = "STATEKEEPER_CALL_TIMEOUT", hide_env_values = true, default_value = "10s",
+          value_parser = |text: &str| milliseconds(text, 1..=u64::MAX))]
     pub(crate) call_timeout: u64,
 
-    /// After how many milliseconds without a request an actor is passivated: it remains as records
-    /// on its keepers' nodes until the next request activates it; 0: never
-    #[arg(
+    /// After how long without a request an actor is passivated: it remains as records on its
+    /// keepers' nodes until the next request activates it; 0: never
+    #[arg(help_heading = LOAD,
         long,
-        value_name = "MS",
+        value_name = "DURATION",
         env = "STATEKEEPER_IDLE",
         hide_env_values = true,
-        default_value_t = Config::new("").idle.as_millis() as u64,
-        value_parser = |text: &str| milliseconds(text, 0)
+        default_value = "10m",
+        value_parser = |text: &str| milliseconds(text, 0..=u64::MAX)
     )]
     pub(crate) idle: u64,
 
@@ -193,22 +192,22 @@ pub(crate) struct NodeOptions {
     /// passivated and offloaded to the disk, and then writes that create or grow a state are
     /// refused. With --cluster it is the budget of each node [default: the limit of its container,
     /// or else the machine's memory]
-    #[arg(long, value_name = "SIZE", env = "STATEKEEPER_MEMORY_MAX", hide_env_values = true,
+    #[arg(help_heading = LOAD, long, value_name = "SIZE", env = "STATEKEEPER_MEMORY_MAX", hide_env_values = true,
           value_parser = |text: &str| bytes::<u64>(text, 64))]
     pub(crate) memory_max: Option<u64>,
 
     /// Refuse writes that create or grow a state as soon as the other nodes would lack the memory
     /// to take over from a lost one; without this flag, that only raises an alarm. Takes effect if
     /// any node was started with it
-    #[arg(long, env = "STATEKEEPER_RESERVE_FOR_FAILOVER", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    #[arg(help_heading = LOAD, long, env = "STATEKEEPER_RESERVE_FOR_FAILOVER", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) reserve_for_failover: bool,
 
-    /// For how many seconds the membership must be stable before busy actors move, to their
-    /// callers or to nodes with less load; never: they move only on the command 'rebalance', and
-    /// this takes effect if any node was started with it [default: 30]
-    #[arg(
+    /// How long the membership must be stable before busy actors move, to their callers or to nodes
+    /// with less load; never: they move only on the command 'rebalance', and this takes effect if
+    /// any node was started with it. A bare number is seconds [default: 30s]
+    #[arg(help_heading = LOAD,
         long,
-        value_name = "SECONDS|never",
+        value_name = "DURATION|never",
         env = "STATEKEEPER_REBALANCE_AFTER",
         hide_env_values = true
     )]
@@ -217,27 +216,27 @@ pub(crate) struct NodeOptions {
     /// At this many actors and replicas, the node refuses new actors whose keys hash to it;
     /// existing ones keep working. A node that gets all calls can hold several times as many, so
     /// limit memory with --memory-max. In a container, the default is sized for half of its memory
-    #[arg(long, visible_alias = "actors-max", value_name = "N", env = "STATEKEEPER_PLAYERS_MAX", hide_env_values = true,
+    #[arg(help_heading = LOAD, long = "actors-max", alias = "players-max", value_name = "N", env = variable("STATEKEEPER_ACTORS_MAX"), hide_env_values = true,
           default_value_t = Config::new("").actors_max,
           value_parser = |text: &str| number::<usize>(text, 4..=u64::MAX))]
     pub(crate) players_max: usize,
 
     /// The limit on this node's active actors. Beyond it some are passivated early. In a
     /// container, the default uses at most a quarter of its memory
-    #[arg(long, visible_alias = "active-max", value_name = "N", env = "STATEKEEPER_AWAKE_MAX", hide_env_values = true,
+    #[arg(help_heading = LOAD, long = "active-max", alias = "awake-max", value_name = "N", env = variable("STATEKEEPER_ACTIVE_MAX"), hide_env_values = true,
           default_value_t = Config::new("").awake_max,
           value_parser = |text: &str| number::<usize>(text, 4..=u64::MAX))]
     pub(crate) awake_max: usize,
 
     /// How many jobs this node runs at a time; further ones wait [default: 10000]
-    #[arg(long, value_name = "N", env = "STATEKEEPER_JOBS_MAX", hide_env_values = true,
+    #[arg(help_heading = LOAD, long, value_name = "N", env = "STATEKEEPER_JOBS_MAX", hide_env_values = true,
           value_parser = |text: &str| number::<usize>(text, 1..=u64::MAX))]
     pub(crate) jobs_max: Option<usize>,
 
     /// How many bytes of requests, replies and messages may be queued on this node, at least 64
     /// MiB; the excess is refused with 'overloaded, try again'. In a container, the default is at
     /// most an eighth of its memory
-    #[arg(long, value_name = "BYTES", env = "STATEKEEPER_WAITING_BYTES", hide_env_values = true,
+    #[arg(help_heading = LOAD, long, value_name = "BYTES", env = "STATEKEEPER_WAITING_BYTES", hide_env_values = true,
           default_value_t = Config::new("").waiting_bytes_max,
           value_parser = |text: &str| bytes::<usize>(text, WAITING_BYTES_MIN as u64 >> 20))]
     pub(crate) waiting_bytes: usize,
@@ -277,9 +276,7 @@ impl NodeOptions {
             builder = builder.jobs_max(count);
         }
         match self.rebalance_after {
-            Some(Delay::Seconds(seconds)) => {
-                builder.rebalance_after(Duration::from_secs(seconds.into()))
-            }
+            Some(Delay::After(delay)) => builder.rebalance_after(delay),
             Some(Delay::Never) => builder.never_rebalance(),
             None => builder,
         }

@@ -1,7 +1,14 @@
 //! Usage texts and examples for `--help` and argument errors. They name the binary as the user
 //! invoked it, so that their advice can be typed as is.
 
+use clap::Command;
 use clap::error::{ContextKind, ErrorKind};
+
+use super::admin::{actions, nouns};
+use crate::app::language::builtin::BUILT_IN;
+use crate::app::language::render;
+use crate::app::language::verb::Verb;
+use crate::app::language::vocabulary::Vocabulary;
 
 /// The exit code for bad arguments, as in the Erlang original (EX_DATAERR of sysexits.h).
 pub(crate) const BAD_ARGUMENTS: u8 = 65;
@@ -10,16 +17,46 @@ pub(crate) const BAD_ARGUMENTS: u8 = 65;
 const PROGRAM: &str = "STATEKEEPER_PROGRAM";
 
 /// The ways to invoke the binary.
-pub(crate) const USAGES: [&str; 8] = [
+const USAGES: [&str; 4] = [
     "NODE_NAME [OPTIONS]",
     "--cluster N [OPTIONS]",
     "--remsh NODE_NAME [--eval COMMAND]",
-    "--export-stores DIR...",
-    "status [NODE_NAME]",
+    "COMMAND [ARGUMENTS]",
+];
+
+/// The usages of the commands that clap parses.
+pub(super) const TASK_USAGES: [&str; 4] = [
+    "status [NODE_NAME] [--json]",
     "replay FILE",
     "completions SHELL",
     "help [COMMAND]",
 ];
+
+// The headings under which `--help` groups options by task.
+pub(super) const DISKS: &str = "Disks";
+pub(super) const FAILURES: &str = "Failures and timeouts";
+pub(super) const LOAD: &str = "Memory and load";
+pub(super) const HTTP_LIMITS: &str = "HTTP limits";
+pub(super) const TOOLS: &str = "Tools that start no node";
+pub(super) const LOCAL_CLUSTER: &str = "A local cluster for development";
+pub(super) const PROCESS: &str = "Process and log";
+
+/// The only options of ours that `-h` shows.
+const COMMON_OPTIONS: &str = "\
+Common options of a node ('--help' explains all):
+  --connect NAME[@HOST]  Form a cluster with these nodes
+  --listen ADDR:PORT     Listen for other nodes at this address
+  --http ADDR:PORT       Serve the HTTP API, the metrics and the dashboard
+  --data DIR             The data directory";
+
+/// The options that each two-word command has on the command line.
+pub(crate) const ADMIN_OPTIONS: &str = "\
+The node to ask:
+  --node NODE_NAME  any member [default: a node that runs on this machine]
+  --data DIR        the data directory of the nodes on this machine";
+
+/// The width of the texts of `-h`.
+const COLUMNS: usize = 80;
 
 /// The option that `start.sh` itself takes.
 const BUILD: &str = "--build";
@@ -44,10 +81,10 @@ const EXAMPLES: [(&str, &str); 11] = [
         "{} --remsh app_node1",
         "a shell in a running node, also in a service",
     ),
-    ("{} --remsh app_node1 --eval view", "one command there"),
+    ("{} cluster status", "the members, and what is wrong"),
     (
-        "{} --remsh app_node1 --eval 'export all.jsonl'",
-        "a backup; 'import' restores it",
+        "{} cluster export all.jsonl",
+        "a backup; 'cluster import' restores it",
     ),
     (
         "{} --remsh app_node2@host2",
@@ -65,8 +102,9 @@ const EXAMPLES: [(&str, &str); 11] = [
 
 const AFTER_HELP: &str = "\
 The shell's commands: type 'help' in it. Without --log, RUST_LOG filters the log, for example RUST_LOG=statekeeper=debug.
-A node that is named like one of the commands above needs its host: help@HOST.
-Exit codes: 0 done; 1 the node could not start or hand over, does not serve, or a command of a script failed; 65 bad arguments.";
+A DURATION has a unit, as in 500ms, 3s, 2m or 1h. A bare number is milliseconds, unless noted.
+A single word names a node, except for help, status, completions and replay. NAME@HOST always does.
+Exit codes: 0 done; 1 the node could not start or hand over, does not serve, or a command failed; 65 bad arguments.";
 
 /// The binary's name as the user invoked it.
 pub fn program() -> String {
@@ -97,10 +135,63 @@ pub(crate) fn usage() -> String {
     usages.join("\n       ")
 }
 
-/// What follows the options in `--help`. The application's `own` text comes first.
-pub(crate) fn after_help(own: Option<String>) -> String {
-    let own = own.map_or_else(String::new, |text| text + "\n\n");
-    format!("{own}Examples:\n{}\n\n{AFTER_HELP}", examples())
+/// Sets the texts that follow the options in `-h` and in `--help`. The application's come first.
+pub(super) fn with_after_help(command: Command) -> Command {
+    let short = command.get_after_help();
+    let long = command.get_after_long_help().or(short);
+    let [short, long] =
+        [short, long].map(|own| own.map_or_else(String::new, |own| format!("{own}\n\n")));
+    let nouns = nouns(&command);
+    let verbs = BUILT_IN.iter();
+    let verbs = verbs.filter(|verb| verb.noun().is_some_and(|noun| nouns.contains(&noun)));
+    let commands = render::grouped(verbs).join("\n");
+    let title = "Commands for a running cluster ('COMMAND --help' explains one):";
+    let summary = summary(&nouns);
+    let examples = examples();
+    command
+        .after_help(format!("{short}{COMMON_OPTIONS}\n\n{title}\n{summary}"))
+        .after_long_help(format!(
+            "{long}{title}\n\n{commands}\n\n{ADMIN_OPTIONS}\n\nExamples:\n{examples}\n\n{AFTER_HELP}"
+        ))
+}
+
+/// The names of the commands in few lines, as in `job list|run`.
+fn summary(nouns: &[&str]) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for noun in nouns {
+        let actions = Vec::from_iter(actions(noun).map(|(action, _)| action));
+        let entry = format!("{noun} {}", actions.join("|"));
+        match lines.last_mut() {
+            Some(line) if line.len() + entry.len() + 2 <= COLUMNS => *line += &format!(", {entry}"),
+            _ => lines.push(format!("  {entry}")),
+        }
+    }
+    lines.join("\n")
+}
+
+/// The warning for a node whose name looks like a command.
+pub(crate) fn name_warning(name: &str, vocabulary: &Vocabulary) -> Option<String> {
+    let mut verbs = vocabulary.subcommands().chain(vocabulary.listed());
+    let is_meant = |verb: &&Verb| verb.action() == name || verb.synonyms.contains(&name);
+    let meant = match name {
+        "version" => "--version".to_owned(),
+        "serve" | "start" | "run" => "NODE_NAME".to_owned(),
+        "dev" => "--cluster 3".to_owned(),
+        "shell" | "attach" | "remsh" => "--remsh NODE_NAME".to_owned(),
+        "backup" => "cluster export FILE".to_owned(),
+        "restore" => "cluster import FILE".to_owned(),
+        "view" | "nodes" => "cluster status".to_owned(),
+        "alarms" | "jobs" | "sends" => format!("{} list", name.trim_end_matches('s')),
+        noun if !vocabulary.of_noun(noun).is_empty() => format!("{noun} --help"),
+        _ => match verbs.find(is_meant)? {
+            verb if verb.noun().is_some() => verb.name.to_owned(),
+            verb => format!("--remsh NODE_NAME --eval {}", verb.name),
+        },
+    };
+    Some(format!(
+        "warning: this starts a node called '{name}'; did you mean '{} {meant}'? The name {name}@HOST avoids this warning",
+        program()
+    ))
 }
 
 /// The examples, with their descriptions in an aligned column.

@@ -1,35 +1,29 @@
-//! Parsers for option values: delays, addresses, numbers and sizes. An error says what to give
+//! Parsers for option values: durations, addresses, numbers and sizes. An error says what to give
 //! instead.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
+use std::time::Duration;
 
-/// A delay in seconds, or `never`.
+use statekeeper::parse_duration;
+
+/// A duration, or `never`. A bare number is seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Delay {
-    Seconds(u32),
+    After(Duration),
     Never,
 }
 
 impl FromStr for Delay {
-    type Err = &'static str;
+    type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text.parse() {
-            Ok(seconds) => Ok(Self::Seconds(seconds)),
+        match parse_duration(text, Duration::from_secs(1)) {
+            Ok(delay) if delay.as_secs() > u32::MAX.into() => Err("give less, or 'never'".into()),
+            Ok(delay) => Ok(Self::After(delay)),
             Err(_) if text == "never" => Ok(Self::Never),
-            Err(_) => Err("give a whole number of seconds, or 'never'"),
-        }
-    }
-}
-
-impl fmt::Display for Delay {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Seconds(seconds) => seconds.fmt(f),
-            Self::Never => f.write_str("never"),
+            Err(wanted) => Err(format!("{wanted}, or 'never'")),
         }
     }
 }
@@ -39,9 +33,14 @@ pub(crate) fn address(text: &str) -> Result<SocketAddr, &'static str> {
     text.parse().map_err(|_| wanted)
 }
 
-pub(crate) fn milliseconds(text: &str, least: u64) -> Result<u64, String> {
-    let number = text.parse().ok().filter(|number| *number >= least);
-    number.ok_or_else(|| format!("give a number of milliseconds, at least {least}"))
+/// Parses a duration into milliseconds, which are also the unit of a bare number.
+pub(crate) fn milliseconds(text: &str, range: RangeInclusive<u64>) -> Result<u64, String> {
+    let ms = parse_duration(text, Duration::from_millis(1))?.as_millis() as u64;
+    match range.into_inner() {
+        (least, _) if ms < least => Err(format!("give at least {least}ms")),
+        (_, most) if ms > most => Err(format!("give at most {:?}", Duration::from_millis(most))),
+        _ => Ok(ms),
+    }
 }
 
 pub(crate) fn number<N: TryFrom<u64>>(text: &str, range: RangeInclusive<u64>) -> Result<N, String> {
@@ -83,6 +82,33 @@ pub(crate) fn bytes<N: TryFrom<u64>>(text: &str, least_mib: u64) -> Result<N, St
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_duration_may_have_units() {
+        let parse = |text| parse_duration(text, Duration::from_secs(1));
+        for (text, ms) in [
+            ("7", 7_000),
+            ("500ms", 500),
+            ("1.5s", 1_500),
+            ("1m30s", 90_000),
+            ("1d1h", 90_000_000),
+        ] {
+            assert_eq!(parse(text), Ok(Duration::from_millis(ms)), "{text}");
+        }
+        for text in [
+            "",
+            "s",
+            "1.5",
+            "-1s",
+            "1m30",
+            "0.1ms",
+            "1mo",
+            "1é",
+            "999999999999d",
+        ] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn a_size_may_have_a_unit() {

@@ -105,7 +105,7 @@ fn platform_options(platform: &Platform) -> impl Iterator<Item = (&'static str, 
     let zone = Some(&platform.zone).filter(|zone| !zone.is_empty());
     let limit = platform.disk.limit;
     let rebalancing = platform.rebalancing.map(|it| match it {
-        Rebalancing::After(time) => time.as_secs().to_string(),
+        Rebalancing::After(time) => format!("{time:?}"),
         Rebalancing::OnRequest => "never".to_owned(),
     });
     let options = [
@@ -138,8 +138,8 @@ fn own(config: &Config) -> [(&'static str, String); 10] {
         ("--suspicion", config.timings.suspicion.0.to_string()),
         ("--call-timeout", ms(config.call_timeout)),
         ("--idle", ms(config.idle)),
-        ("--players-max", config.actors_max.to_string()),
-        ("--awake-max", config.awake_max.to_string()),
+        ("--actors-max", config.actors_max.to_string()),
+        ("--active-max", config.awake_max.to_string()),
         ("--waiting-bytes", config.waiting_bytes_max.to_string()),
     ]
 }
@@ -173,6 +173,6 @@ mod tests {
             )
         );
         let small = in_force(&Config::within(1 << 30, "a"), &Platform::default());
-        assert!(small.contains("--awake-max 21845"), "{small}");
+        assert!(small.contains("--active-max 21845"), "{small}");
     }
 }

@@ -12,7 +12,7 @@ use super::{source, spans};
 const PAGE: &str = "docs/configuration.md";
 
 /// The flags whose defaults depend on the container that runs the test.
-const SCALED: [&str; 3] = ["players-max", "awake-max", "waiting-bytes"];
+const SCALED: [&str; 3] = ["actors-max", "active-max", "waiting-bytes"];
 
 /// The rows with the columns flag, variable, in code, default and meaning.
 fn options() -> impl Iterator<Item = Row> {
@@ -40,9 +40,16 @@ fn default(row: &Row) -> String {
     first.unwrap_or_default().to_owned()
 }
 
+/// A number, or a duration in milliseconds.
+fn number(text: &str) -> Option<u64> {
+    let mut units = [("", 1), ("ms", 1), ("s", 1_000), ("m", 60_000)].into_iter();
+    units.find_map(|(unit, ms)| Some(text.strip_suffix(unit)?.parse::<u64>().ok()? * ms))
+}
+
 #[test]
 fn each_flag_in_the_help_of_the_binary_has_a_row() {
     let help = help();
+    let (help, _) = help.split_once("\nCommands for").expect("the commands");
     let lines = help.lines().filter(|line| !line.starts_with("       "));
     let lines = lines.filter(|line| line.trim_start().starts_with('-'));
     let flags = lines.filter_map(|line| line.split_once("--")?.1.split(' ').next());
@@ -118,8 +125,7 @@ fn each_number_in_config_has_its_default() {
     ];
     let code = code.map(|(field, n)| (field.to_owned(), n.to_string()));
     let table = items("Config").into_iter().chain(items("Timings"));
-    let table = table.map(|(field, row)| (field, default(&row)));
-    let table = table.filter(|(_, default)| default.parse::<u64>().is_ok());
+    let table = table.filter_map(|(field, row)| Some((field, number(&default(&row))?.to_string())));
     assert_same(PAGE, &table.collect(), &code.into());
 }
 

@@ -94,13 +94,15 @@ fn the_pods_stop_by_sigterm_alone() {
 #[ignore = "slow"]
 fn each_platform_lets_a_node_drain_and_leave_before_it_kills() {
     let help = Sandbox::new().run(&["--help"], "").stdout;
-    let (_, option) = help.split_once("--http-drain <MS>").expect("the option");
+    let (_, option) = help
+        .split_once("--http-drain <DURATION>")
+        .expect("the option");
     let (_, default) = option.split_once("[default:").expect("its default");
-    let drain_ms = default
-        .split(';')
+    let drain_s = default
+        .split("s;")
         .next()
         .and_then(|it| it.trim().parse().ok());
-    let needed = Duration::from_millis(drain_ms.expect("a number")) + LEAVE_MAX;
+    let needed = Duration::from_secs(drain_s.expect("a number")) + LEAVE_MAX;
     for (platform, time) in files::stop_times() {
         assert!(
             time > needed,

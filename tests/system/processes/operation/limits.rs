@@ -31,8 +31,8 @@ fn the_defaults_fit_into_a_container_and_options_still_win() {
     let ended = run(node, "");
     let first = ended.stderr.lines().next().unwrap_or_default();
     for option in [
-        "--players-max 5000000",
-        "--awake-max 21845",
+        "--actors-max 5000000",
+        "--active-max 21845",
         "--waiting-bytes 134217728",
     ] {
         assert!(first.contains(option), "no {option}: {ended:?}");

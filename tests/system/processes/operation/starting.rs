@@ -271,7 +271,13 @@ fn who_waits_for_an_answer_gets_it_from_a_stale_program_without_a_word() {
     let starter = Starter::new(&Arc::new(Sandbox::new()), "");
     starter.replace_program("started");
     starter.make_stale();
-    for arguments in [&["status"][..], &["status", "a"], &["completions", "bash"]] {
+    for arguments in [
+        &["status"][..],
+        &["status", "a"],
+        &["completions", "bash"],
+        &["job", "list"],
+        &["--node", "a", "cluster", "status"],
+    ] {
         let mut command = starter.command(start_sh());
         command.args(arguments);
         let ended = run(command, "");

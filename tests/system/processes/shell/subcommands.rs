@@ -102,11 +102,17 @@ fn a_shell_that_sources_the_completions_knows_the_options() {
         COMP_WORDS=(statekeeper --conn) COMP_CWORD=1
         _statekeeper statekeeper --conn statekeeper
         echo "${COMPREPLY[@]}"
+        COMP_WORDS=(statekeeper job l) COMP_CWORD=2
+        _statekeeper statekeeper l job
+        echo "${COMPREPLY[@]}"
+        COMP_WORDS=(statekeeper job list --j) COMP_CWORD=3
+        _statekeeper statekeeper --j list
+        echo "${COMPREPLY[@]}"
     "#;
     let mut bash = sandbox.command("bash");
     bash.args(["-c", &format!("{}\n{complete}", script.stdout)]);
     let completed = run(bash, "");
-    assert_eq!(completed.stdout, "--connect\n", "{completed:?}");
+    assert_eq!(completed.stdout, "--connect\nlist\n--json\n", "{completed:?}");
     for shell in ["zsh", "fish"] {
         let script = sandbox.run(&["completions", shell], "");
         assert!(script.stdout.contains("cookie-file"), "{shell}");

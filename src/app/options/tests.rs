@@ -1,0 +1,285 @@
+//! Command lines, with and without the flags of an application.
+
+use std::ffi::OsString;
+
+use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches, Parser};
+use statekeeper::config::{Config, Millis};
+
+use super::admin::{AdminCommand, with_completions};
+use super::names::NEW_FLAG;
+use super::parser::CommandLine;
+use super::usage::error_text;
+use super::{Options, Task};
+
+fn parse(line: &str) -> Result<Options, clap::Error> {
+    read::<Options>(line).map(|(options, _)| options)
+}
+
+fn read<A: Parser>(line: &str) -> Result<(Options, ArgMatches), clap::Error> {
+    let words = std::iter::once("start.sh").chain(line.split_whitespace());
+    CommandLine::new(A::command(), words.map(OsString::from)).parse()
+}
+
+/// The flags of an application. Their names are also those of fields of ours.
+#[derive(Parser, Debug)]
+struct Own {
+    #[command(flatten)]
+    node: Options,
+    #[arg(long)]
+    key: String,
+    #[arg(long, short)]
+    name: Option<String>,
+}
+
+#[test]
+fn the_definition_is_consistent() {
+    for command in [Options::command(), Own::command()] {
+        CommandLine::new(command, []).definition.debug_assert();
+    }
+}
+
+#[test]
+fn a_command_in_the_place_of_a_name_starts_no_node() {
+    let status = |node: Option<&str>| Task::Status {
+        node: node.map(Into::into),
+        is_json: false,
+    };
+    let task = |line| parse(line).unwrap().task;
+    assert_eq!(task("status"), Some(status(None)));
+    assert_eq!(task("status a"), Some(status(Some("a"))));
+    assert_eq!(task("status help"), Some(status(Some("help"))));
+    assert_eq!(task("help"), Some(Task::Help { command: vec![] }));
+    let data_dir = |line| parse(line).unwrap().node.data;
+    assert_eq!(data_dir("status --data /x"), Some("/x".into()));
+    assert_eq!(data_dir("--data /x status a"), Some("/x".into()));
+    assert!(error_text(parse("replay").unwrap_err()).contains("FILE"));
+    assert_eq!(task("help@host"), None);
+    assert_eq!(task("a --connect help,status"), None);
+}
+
+#[test]
+fn the_defaults_are_the_librarys() {
+    let config = parse("a").unwrap().node.config("a", "");
+    let default = Config::new("a");
+    assert_eq!(config.timings, default.timings);
+    assert_eq!(config.backups, default.backups);
+    assert_eq!(config.call_timeout, default.call_timeout);
+    assert_eq!(config.idle, default.idle);
+    assert_eq!(config.actors_max, default.actors_max);
+    assert_eq!(config.awake_max, default.awake_max);
+    assert_eq!(config.waiting_bytes_max, default.waiting_bytes_max);
+}
+
+#[test]
+fn an_alias_parses_like_its_flag() {
+    let parsed = |option: &str| {
+        let args = parse(&format!("a --connect b {option}")).unwrap();
+        format!("{args:?}")
+    };
+    for (alias, flag) in [
+        ("--durable", "--sure"),
+        ("--active-max 40", "--awake-max 40"),
+        ("--actors-max 40", "--players-max 40"),
+        ("--no-actors", "--no-players"),
+        ("--bootstrap-expect 3", "--begin-with 3"),
+    ] {
+        assert_eq!(parsed(alias), parsed(flag));
+        assert_ne!(parsed(alias), parsed(""), "{alias} has no effect");
+    }
+}
+
+#[test]
+fn a_promise_follows_its_lease() {
+    assert_eq!(
+        parse("a --lease 2000")
+            .unwrap()
+            .node
+            .config("a", "")
+            .timings
+            .promise,
+        Millis(2500)
+    );
+    assert_eq!(
+        parse("a --lease 2000 --promise 2100")
+            .unwrap()
+            .node
+            .config("a", "")
+            .timings
+            .promise,
+        Millis(2100)
+    );
+}
+
+#[test]
+fn a_node_name_or_a_cluster_but_not_both() {
+    assert!(parse("").is_err());
+    assert!(parse("--cluster 3").is_ok());
+    assert!(parse("a --cluster 3").is_err());
+    assert!(parse("--cluster 1").is_err());
+    assert!(parse("--cluster 10").is_err());
+}
+
+#[test]
+fn bad_arguments_always_show_the_usage() {
+    for line in [
+        "",
+        "a b",
+        "a --bogus",
+        "a --listen x",
+        "a --log loud",
+        "a --backups 0",
+        "a --waiting-bytes 1000",
+        "a --idle soon",
+        "a --threads 0",
+        "--cluster 3 --listen 127.0.0.1:1",
+        "--eval view",
+        "a --eval view",
+        "a --remsh b",
+        "a status",
+        "--export-stores",
+        "a --export-stores x",
+        "--export-stores x --remsh a",
+        "--remsh a status b",
+        "--cluster 3 replay x",
+    ] {
+        let text = error_text(parse(line).unwrap_err());
+        assert!(text.contains(" NODE_NAME [OPTIONS]"), "{line}: {text}");
+    }
+}
+
+#[test]
+fn a_bad_number_is_answered_with_the_good_ones() {
+    let text = |line| error_text(parse(line).unwrap_err());
+    for (line, wanted) in [
+        ("a --backups two", "give a number from 1 to 7"),
+        ("a --threads 1.", "give a number from 1 to 1024"),
+        ("a --disk-max 500kB", "give at least 1MiB"),
+        ("a --waiting-bytes 63M", "give at least 64MiB"),
+        ("a --memory-max 63M", "give at least 64MiB"),
+        ("a --memory-max 1.5G", "a whole number of bytes, MiB, GiB"),
+        ("a --rebalance-after soon", "2m or 1h, or 'never'"),
+        ("a --awake-max 3", "give a number, at least 4"),
+        ("a --idle 5x", "give a duration, such as 500ms"),
+        ("a --http-drain 1h", "give at most 600s"),
+        ("a --lease 0", "give at least 1ms"),
+        ("--cluster 300", "give a number from 2 to 9"),
+    ] {
+        assert!(text(line).contains(wanted), "{}", text(line));
+    }
+}
+
+#[test]
+fn an_unknown_option_is_no_value_but_may_be_misspelt() {
+    let text = |line| error_text(parse(line).unwrap_err());
+    assert!(
+        !text("--status").contains("as a value"),
+        "{}",
+        text("--status")
+    );
+    assert!(text("a --backup 2").contains("'--backups'"));
+}
+
+#[test]
+fn a_required_flag_of_the_application_is_required_only_to_start_a_node() {
+    for line in ["a", "--cluster 3"] {
+        let text = error_text(read::<Own>(line).unwrap_err());
+        assert!(text.contains("--key <KEY>"), "{text}");
+    }
+    for line in ["status", "--remsh a --eval view", "--export-stores x"] {
+        assert!(read::<Own>(line).is_ok(), "{line}");
+    }
+    for line in ["replay file --key k", "--key k replay file"] {
+        let own = Own::from_arg_matches(&read::<Own>(line).unwrap().1).unwrap();
+        assert!(own.key == "k" && own.node.task.is_some(), "{line}");
+    }
+}
+
+#[test]
+fn the_flags_of_the_application_are_separate_from_ours() {
+    let (options, matches) = read::<Own>("a --key k -nann -connect b").unwrap();
+    let own = Own::from_arg_matches(&matches).unwrap();
+    assert_eq!((&*own.key, own.name.as_deref()), ("k", Some("ann")));
+    assert_eq!(
+        (options.name.as_deref(), options.http.key),
+        (Some("a"), None)
+    );
+    assert_eq!(own.node.node.connect, ["b"]);
+    let own = Own::command();
+    let key = own.get_arguments().find(|arg| arg.get_id() == "key");
+    assert_eq!(key.unwrap().get_help_heading(), None);
+}
+
+#[test]
+fn a_duration_with_a_unit_equals_the_bare_number() {
+    let parsed = |flag, value| format!("{:?}", parse(&format!("a --{flag} {value}")).unwrap());
+    let flags = "heartbeat lease promise suspicion call-timeout idle give-up-after http-drain";
+    for flag in flags.split(' ') {
+        assert_eq!(parsed(flag, "2m"), parsed(flag, "120000"));
+    }
+    assert_eq!(
+        parsed("rebalance-after", "2m"),
+        parsed("rebalance-after", "120")
+    );
+}
+
+#[test]
+fn a_two_word_command_takes_its_node_and_data_anywhere() {
+    let wanted = Task::Admin(AdminCommand {
+        name: "job list".into(),
+        arguments: vec!["--json".into()],
+        node: Some("node".into()),
+    });
+    for line in [
+        "job list --json --node node --data job",
+        "--data job --node=node job list --json",
+        "--zone node job --data=job list --node node --json",
+    ] {
+        let (options, _) = read::<Own>(line).unwrap();
+        assert_eq!(options.task.as_ref(), Some(&wanted), "{line}");
+        assert_eq!(options.node.data, Some("job".into()));
+    }
+    for line in ["job", "job --connect list", "--zone node job"] {
+        assert_eq!(parse(line).unwrap().name.unwrap(), "job");
+    }
+    for line in ["a job list", "--remsh a job list", "status job list"] {
+        assert!(parse(line).is_err(), "{line}");
+    }
+}
+
+#[test]
+fn the_names_of_the_application_win_over_new_ones() {
+    let flag = |name: &'static str| Arg::new(name).long(name);
+    let command = Options::command()
+        .arg(flag("http-requests"))
+        .arg(flag("token").alias("http-read-token-file"))
+        .arg(flag("streams").env("STATEKEEPER_HTTP_STREAMS"))
+        .arg(flag("sync").env("STATEKEEPER_DURABLE"))
+        .args(["json", "node"].map(|name| flag(name).global(true)))
+        .arg(Arg::new("world"))
+        .subcommand(Command::new("job").subcommand(Command::new("list")));
+    let line = |words: &str| CommandLine::new(command.clone(), words.split(' ').map(Into::into));
+    let definition = line("app").definition;
+    with_completions(definition.clone()).debug_assert();
+    let variable = |id: &str| {
+        let mut args = definition.get_arguments();
+        args.find(|arg| arg.get_id() == id).unwrap().get_env()
+    };
+    assert_eq!(variable("statekeeper-http-streams"), None);
+    assert_eq!(variable("sure").unwrap(), "STATEKEEPER_SURE");
+
+    let parse = |words| line(words).parse().unwrap();
+    let (options, own) = parse("app a --http-requests x --statekeeper-http-requests 7");
+    assert_eq!(own.get_one::<String>("http-requests").unwrap(), "x");
+    assert_eq!(options.http.requests_max, Some(7));
+    assert_eq!(parse("app actor top").0.name.unwrap(), "actor");
+    assert_eq!(parse("app job list").1.subcommand_name(), Some("job"));
+    assert!(line("app job run a b c").parse().is_err());
+}
+
+#[test]
+fn each_flag_since_0_2_18_yields_to_the_application() {
+    let command = Options::command();
+    let ids = command.get_arguments().map(|arg| arg.get_id().as_str());
+    let released = ids.filter(|id| !id.starts_with(NEW_FLAG));
+    assert_eq!(released.count(), 56, "begin a new id with '{NEW_FLAG}'");
+}

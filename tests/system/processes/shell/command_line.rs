@@ -1,0 +1,169 @@
+//! The command line of a user's program: two-word commands, help, durations and variables.
+
+use std::process::Command;
+
+use serde_json::Value;
+use statekeeper_harness::cluster::Cluster;
+use statekeeper_harness::programs::{bank, previous_release};
+use statekeeper_harness::sandbox::{Ended, Sandbox, run};
+
+fn command(sandbox: &Sandbox, line: &str) -> Command {
+    let mut command = sandbox.command(bank());
+    command.args(line.split(' ')).env("COLUMNS", "80");
+    command
+}
+
+fn typed(sandbox: &Sandbox, line: &str) -> Ended {
+    run(command(sandbox, line), "")
+}
+
+#[track_caller]
+fn json(ended: &Ended) -> Value {
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    serde_json::from_str(&ended.stdout).expect("JSON")
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_command_chooses_a_node_unless_the_choice_matters() {
+    let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| spec.program(bank()));
+    let sandbox = &cluster.sandbox;
+    let typed = |line| typed(sandbox, line);
+    assert!(json(&typed("cluster status --json")).is_object());
+    assert_eq!(
+        json(&typed("status --json"))["items"][2]["status"],
+        "serving"
+    );
+    typed(r#"actor call account “ann” {"deposit":[5]}"#).assert_stdout(0, "5\n");
+    assert_eq!(
+        cluster.node("b").ask("accounts ann"),
+        "0",
+        "a key keeps its quotes"
+    );
+    typed("actor read account “ann” --node c").assert_stdout(0, "5\n");
+    typed("actor read account -- --node").assert_stderr(1, "no account '--node'");
+    typed("node leave").assert_stderr(1, "add --node with one of: a@");
+    typed("node ok-to-stop").assert_stderr(1, "add --node");
+    typed("node ok-to-stop b --wait 1m").assert_stdout(0, "ok\n");
+
+    let mut in_container = command(sandbox, "job list --json --data");
+    in_container.arg(sandbox.path("run")).envs([
+        ("STATEKEEPER_CONNECT", "app"),
+        ("STATEKEEPER_BEGIN_WITH", "3"),
+        ("STATEKEEPER_NO_SHELL", "1"),
+    ]);
+    in_container.env("STATEKEEPER_DATA", sandbox.path("elsewhere"));
+    assert!(json(&run(in_container, ""))["items"].is_array());
+
+    cluster.add("other");
+    typed("job list").assert_stderr(1, "different clusters");
+    cluster.stop("other");
+    typed("cluster stop").assert_stderr(1, "its cluster is unknown; nothing was done");
+    cluster.kill9("other");
+
+    cluster.stop("a");
+    let jobs = json(&typed("job list --json"));
+    let silent = jobs["unanswered"][0]["node"].as_str();
+    assert!(silent.is_some_and(|node| node.starts_with("a@")), "{jobs}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_lacks_a_command_is_named_as_an_earlier_release() {
+    let cluster = Cluster::empty(Sandbox::new());
+    cluster.add_as(cluster.spec("a").program(previous_release()));
+    typed(&cluster.sandbox, "actor top").assert_stderr(1, "earlier release");
+}
+
+#[test]
+fn bad_arguments_of_a_command_exit_with_65_before_a_node_is_asked() {
+    let sandbox = Sandbox::new();
+    for line in [
+        "job lst",
+        "help job lst",
+        "actor show account",
+        "actor list account --jsno",
+        "actor list account --node",
+        "actor top --by colour",
+        "node ok-to-stop --wait soon",
+    ] {
+        typed(&sandbox, line).assert_stderr(65, "error: ");
+    }
+    typed(&sandbox, "job list").assert_stderr(1, "no node runs here");
+}
+
+#[test]
+fn the_help_is_short_or_grouped_and_shows_nothing_of_the_demo() {
+    let sandbox = Sandbox::new();
+    let help = |line| typed(&sandbox, line).stdout;
+    let short = help("-h");
+    assert!(short.lines().count() <= 40, "{short}");
+    assert!(short.lines().all(|line| line.len() <= 80), "{short}");
+    let long = help("--help");
+    for text in [&short, &long] {
+        assert!(
+            text.contains("--bonus") && text.contains("job list"),
+            "{text}"
+        );
+    }
+    for group in long.split(":\n      --") {
+        assert!(group.matches("\n      --").count() < 12, "{group}");
+        assert_eq!(
+            group.contains("  --durable\n"),
+            group.contains("  --no-disk\n")
+        );
+    }
+    for text in [short, long, help("completions zsh")] {
+        assert!(!text.to_lowercase().contains("player"), "{text}");
+    }
+    assert!(help("job --help").contains("job run TYPE KEY NAME"));
+    assert!(help("job list --help").contains("--node NODE_NAME"));
+    assert_eq!(help("help job list"), help("job list -h"));
+}
+
+#[test]
+fn a_single_word_starts_a_node_and_first_names_the_command_that_it_resembles() {
+    let sandbox = Sandbox::new();
+    for (name, meant) in [
+        ("version", "--version"),
+        ("top", "actor top"),
+        ("cluster", "cluster --help"),
+        ("accounts", "--remsh NODE_NAME --eval accounts"),
+    ] {
+        let ended = run(command(&sandbox, &format!("{name} --no-disk")), "view\n");
+        assert!(
+            ended.stdout.contains(&format!("members: {name}@")),
+            "{ended:?}"
+        );
+        let first = ended.stderr.lines().next().unwrap_or_default();
+        assert!(first.contains(&format!(" {meant}'?")), "{ended:?}");
+    }
+}
+
+#[test]
+fn a_variable_has_its_standard_name_and_its_old_one() {
+    let sandbox = Sandbox::new();
+    for (names, error) in [
+        (["DURABLE", "SURE"], "--durable need a disk"),
+        (["NO_ACTORS", "NO_PLAYERS"], "'--no-actors'"),
+        (["ACTORS_MAX", "PLAYERS_MAX"], "'--actors-max"),
+        (["ACTIVE_MAX", "AWAKE_MAX"], "'--active-max"),
+        (["BOOTSTRAP_EXPECT", "BEGIN_WITH"], "'--bootstrap-expect"),
+    ] {
+        for values in [["1", "0"], ["", "1"]] {
+            let variables = names.map(|name| format!("STATEKEEPER_{name}"));
+            let mut refused = command(&sandbox, "--cluster 2");
+            refused.envs(variables.into_iter().zip(values));
+            run(refused, "").assert_stderr(65, error);
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_local_cluster_starts_with_durations_that_have_units() {
+    let line = "--cluster 2 --no-http --log info --idle 1m30s --call-timeout 20000";
+    let ended = typed(&Sandbox::new(), line);
+    ended.assert_stderr(0, "--call-timeout 20000 --idle 90000");
+    ended.assert_stderr(0, "serve as one cluster");
+}
