@@ -17,7 +17,7 @@ use crate::util::clock::{self, Utc};
 pub struct ViewInfo {
     /// The cluster's id, which all its views share.
     pub cluster: ClusterId,
-    /// The view's number in the cluster.
+    /// The view's number in the cluster. It jumps far ahead at a cold start, and after a loss.
     pub epoch: Epoch,
     /// All members, sorted by name.
     pub members: Vec<NodeName>,
@@ -262,7 +262,10 @@ pub(crate) fn vanished(nodes: &[NodeName], separator: &str) -> String {
     let names = Vec::from_iter(nodes.iter().map(NodeName::as_str));
     match nodes {
         [] => "unknown nodes vanished at once".to_owned(),
-        _ => format!("{} vanished at once", names.join(separator)),
+        _ => format!(
+            "{} vanished at once or had unusable stores",
+            names.join(separator)
+        ),
     }
 }
 

@@ -42,6 +42,7 @@ pub struct Vitals {
     #[doc(alias = "replicas")]
     pub kept: u64,
     /// How many of all these are known to be under-replicated: they lack a copy on another node.
+    /// Zero unless a change of the membership is being repaired.
     #[doc(alias = "under-replicated")]
     pub copies_missing: u64,
     /// The calls of its clients that wait for an answer.
@@ -136,6 +137,34 @@ pub struct Vitals {
     /// memory, of a send, or of a job that waits for its turn.
     #[doc(alias = "lag")]
     pub work_behind_ms: u64,
+    /// See [`Node::missing_members`](crate::Node::missing_members).
+    pub missing_members: Vec<MissingMember>,
+    /// The median latency of its last five fsyncs, or the age of the running one if that is more.
+    /// Zero after an idle minute. None if it has no disk.
+    pub disk_sync_ms: Option<u64>,
+    /// How many bytes its records can reach: [`disk_max`](Self::disk_max), or less if the disk
+    /// lacks the space. None if it has no disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk_capacity: Option<u64>,
+}
+
+/// A former member that the cluster lacks: see
+/// [`Node::missing_members`](crate::Node::missing_members).
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MissingMember {
+    /// Its full name.
+    pub node: String,
+    /// When the cluster went on without it, in milliseconds since 1970.
+    pub since_ms: u64,
+}
+
+/// One line, as shells show it.
+impl fmt::Display for MissingMember {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "missing: {} since {}", self.node, Utc(self.since_ms))
+    }
 }
 
 /// The reads of offloaded copies on one node: for calls, repairs, exports and the scrub.
@@ -304,6 +333,10 @@ pub enum AlarmKind {
     LoadsSlow,
     /// This node fails to load offloaded actors, with an error that is no sign of damage.
     LoadsFailing,
+    /// A member was lost, and is still [missing](crate::Node::missing_members).
+    MemberMissing,
+    /// The fsyncs of this node keep taking a second or more.
+    DiskSlow,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -336,6 +369,8 @@ impl AlarmKind {
         Self::Overloaded,
         Self::LoadsSlow,
         Self::LoadsFailing,
+        Self::MemberMissing,
+        Self::DiskSlow,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -364,6 +399,8 @@ impl AlarmKind {
             Self::Overloaded => "overloaded",
             Self::LoadsSlow => "loads_slow",
             Self::LoadsFailing => "loads_failing",
+            Self::MemberMissing => "member_missing",
+            Self::DiskSlow => "disk_slow",
             Self::Other => "other",
         }
     }

@@ -22,7 +22,7 @@ const RETRIED_TTL_MS: u64 = 30_000;
 const NOT_RETRIED_TTL_MS: u64 = 3_600_000;
 
 /// The error of a lost actor, with advice.
-pub(crate) const LOST: &str = "no node can read its copy from the disk; start a stopped node that has one, put the value file back, import the actor with --replace, or discard it";
+pub(crate) const LOST: &str = "no node can read its copy from the disk; start a stopped node that has one, put a value file back if the node's log names one, import the actor with --replace, or discard it";
 
 /// The kind of an [unreadable](crate::Unreadable) item.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]

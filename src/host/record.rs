@@ -3,10 +3,12 @@
 //! ```text
 //! PID ADDRESS INCARNATION CLUSTER EPOCH end BOOT end   others read it too; '-' for no cluster
 //! NAME@HOST INCARNATION ADDRESS                        the contacts for rejoining, one per line
+//! lost: REVISION SIZE NAME@HOST SINCE ...              the lost members, if there ever was one
 //! end
 //! runs                                                 or 'left', after a clean shutdown
 //! ```
 //! Release 0.1.0 writes no boot, and ignores what follows the first 'end'.
+//! Release 0.2.18 ignores the lost members.
 //!
 //! A disk, an editor or a copy can leave anything in such a file. Only complete, valid lines count,
 //! and none counts unless the first line is valid.
@@ -15,8 +17,9 @@ use std::net::SocketAddr;
 
 use super::boot::Boot;
 use super::names;
+use crate::protocol::load::LostMembers;
 use crate::protocol::membership::MembershipRecord;
-use crate::protocol::types::{ClusterId, Epoch, Member, NodeId, ViewId};
+use crate::protocol::types::{ClusterId, Epoch, Member, NodeId, NodeName, ViewId};
 
 /// The extension of a node's file.
 pub(super) const SUFFIX: &str = ".node";
@@ -39,7 +42,12 @@ pub(crate) struct RegistryRecord {
 }
 
 /// Serializes the file of a node that runs in this process.
-pub(super) fn encode(addr: SocketAddr, incarnation: u64, memory: &MembershipRecord) -> String {
+pub(super) fn encode(
+    addr: SocketAddr,
+    incarnation: u64,
+    memory: &MembershipRecord,
+    lost: &LostMembers,
+) -> String {
     let (cluster, epoch) = match memory.latest {
         Some(ViewId { epoch, cluster }) => (cluster.to_string(), epoch.0),
         None => ("-".to_owned(), 0),
@@ -49,6 +57,13 @@ pub(super) fn encode(addr: SocketAddr, incarnation: u64, memory: &MembershipReco
     let mut text = format!("{pid} {addr} {incarnation} {cluster} {epoch} end {boot} end\n");
     for Member { id, addr, .. } in &memory.known {
         text.push_str(&format!("{} {} {addr}\n", id.name, id.incarnation));
+    }
+    if memory.latest.is_some() && lost.revision > 0 {
+        text.push_str(&format!("lost: {} {}", lost.revision, lost.full_size));
+        for (name, since_ms) in &lost.nodes {
+            text.push_str(&format!(" {name} {since_ms}"));
+        }
+        text.push('\n');
     }
     text.push_str("end\n");
     text.push_str(RUNS);
@@ -86,15 +101,33 @@ pub(super) fn memory(text: &str) -> MembershipRecord {
     let Some(record) = first_line(text) else {
         return MembershipRecord::default();
     };
-    let lines = text.split_inclusive('\n').skip(1);
-    let whole = lines.map_while(|line| line.strip_suffix('\n'));
     MembershipRecord {
         latest: record.latest,
-        known: whole
-            .take_while(|line| *line != "end")
-            .filter_map(member)
-            .collect(),
+        known: body(text).filter_map(member).collect(),
     }
+}
+
+/// Parses the lost members. None if their line is absent or damaged.
+pub(super) fn lost(text: &str) -> Option<LostMembers> {
+    let line = body(text).find_map(|line| line.strip_prefix("lost: "))?;
+    let mut words = line.split(' ');
+    let mut lost = LostMembers {
+        revision: words.next()?.parse().ok()?,
+        full_size: words.next()?.parse().ok()?,
+        nodes: Vec::new(),
+    };
+    while let Some(name) = words.next() {
+        let name = names::valid(name).then(|| NodeName::new(name))?;
+        lost.nodes.push((name, words.next()?.parse().ok()?));
+    }
+    Some(lost)
+}
+
+/// The complete lines between the first one and 'end'.
+fn body(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.split_inclusive('\n').skip(1);
+    let whole = lines.map_while(|line| line.strip_suffix('\n'));
+    whole.take_while(|line| *line != "end")
 }
 
 /// Parses a contact for rejoining the cluster. Its address may be empty.
@@ -119,7 +152,7 @@ mod tests {
             latest: None,
             known,
         };
-        let text = encode(loopback(21_500), 7, &whole);
+        let text = encode(loopback(21_500), 7, &whole, &LostMembers::default());
         assert_eq!(memory(&text), whole);
         let names = |text: &str| -> Vec<String> {
             let known = memory(text).known.into_iter();

@@ -12,6 +12,7 @@ use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use rustix::process::geteuid;
@@ -21,10 +22,12 @@ use super::names;
 use super::permissions;
 use super::record::{self, LEFT, RUNS, RegistryRecord, SUFFIX, boot_of, first_line};
 use crate::error::StartError;
+use crate::protocol::load::LostMembers;
 use crate::protocol::membership::MembershipRecord;
 use crate::protocol::types::NodeName;
 use crate::util::advice::{for_io_error, move_aside};
 use crate::util::file_lock::LockFile;
+use crate::util::sync::lock;
 
 /// The environment variable that sets the data directory, for tests and for several clusters of one
 /// user.
@@ -56,6 +59,7 @@ pub(crate) struct NameClaim {
     path: PathBuf,
     before: Option<RegistryRecord>,
     memory: MembershipRecord,
+    lost: Mutex<LostMembers>,
     ended_uncleanly: bool,
 }
 
@@ -220,6 +224,7 @@ impl Registry {
                         path,
                         before,
                         memory: record::memory(&text),
+                        lost: Mutex::new(record::lost(&text).unwrap_or_default()),
                         ended_uncleanly: before.is_some() && text.ends_with(RUNS),
                     });
                 }
@@ -304,6 +309,21 @@ impl NameClaim {
         &self.memory
     }
 
+    /// The lost members. At first, they are those that the previous process knew.
+    pub(crate) fn lost(&self) -> LostMembers {
+        lock(&self.lost).clone()
+    }
+
+    /// Sets the lost members for the next [`record`](Self::record). Returns whether they differ.
+    pub(crate) fn set_lost(&self, lost: &LostMembers) -> bool {
+        let mut known = lock(&self.lost);
+        let differs = *known != *lost;
+        if differs {
+            known.clone_from(lost);
+        }
+        differs
+    }
+
     /// Whether the previous process of that name was killed or crashed before its node had shut
     /// down.
     pub(crate) fn ended_uncleanly(&self) -> bool {
@@ -332,7 +352,7 @@ impl NameClaim {
         incarnation: u64,
         memory: &MembershipRecord,
     ) -> Result<(), StartError> {
-        let text = record::encode(addr, incarnation, memory);
+        let text = record::encode(addr, incarnation, memory, &lock(&self.lost));
         // Write first, and then truncate. A concurrent reader ignores what follows 'end'.
         self.file
             .write_all_at(text.as_bytes(), 0)

@@ -21,8 +21,6 @@ pub(crate) struct MissingLink {
     pub(crate) newcomer_addr: String,
     pub(crate) member: String,
     pub(crate) member_addr: String,
-    /// Whether the link is missing for longer than in an ordinary join.
-    pub(crate) has_lasted: bool,
 }
 
 impl fmt::Display for MissingLink {
@@ -52,9 +50,8 @@ pub(super) fn of(member: &str) -> Option<MissingLink> {
     links.find(|link| link.member == member).cloned()
 }
 
-/// Explains the lasting missing links of these members.
+/// Explains the missing links of these members.
 pub(crate) fn lines<'a>(members: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let links = members.into_iter().filter_map(of);
-    let lasting = links.filter(|link| link.has_lasted);
-    lasting.map(|link| link.to_string()).collect()
+    links.map(|link| link.to_string()).collect()
 }

@@ -356,6 +356,15 @@ pub(crate) fn waits_for<'a>(names: impl IntoIterator<Item = &'a str>) -> String 
     }
 }
 
+/// One `forget` command for all of these nodes that may be gone for good.
+pub(crate) fn forget_advice<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<String> {
+    let gone = groups(names).into_iter().filter(Group::may_be_gone);
+    let gone = Vec::from_iter(gone.flat_map(|group| group.names)).join(" ");
+    (!gone.is_empty()).then(|| {
+        format!("advice: start the awaited nodes with their data directories; if they are gone for good, 'forget {gone}' goes on without what only they had")
+    })
+}
+
 /// Nodes that are not linked for the same reason.
 struct Group<'a> {
     /// None if no dial to them has failed yet.
@@ -367,6 +376,11 @@ struct Group<'a> {
 }
 
 impl Group<'_> {
+    fn may_be_gone(&self) -> bool {
+        let why = self.why.as_ref();
+        why.map_or(self.missing_link.is_none(), Why::may_be_gone)
+    }
+
     fn text(&self) -> String {
         let names = self.names.join(", ");
         let (it, runs, is) = match self.names.len() {
@@ -374,22 +388,15 @@ impl Group<'_> {
             _ => ("them", "they run", "they are"),
         };
         let at = self.addrs.join(", ");
-        let (what, may_be_gone) = match (&self.why, &self.missing_link) {
-            (Some(why), None) => {
-                let fact = why.fact(&at);
-                (format!("{fact}; {}", why.advice(it)), why.may_be_gone())
-            }
+        let what = match (&self.why, &self.missing_link) {
+            (Some(why), None) => format!("{}; {}", why.fact(&at), why.advice(it)),
             (Some(why), Some(link)) => {
-                let fact = why.fact(&at);
-                (
-                    format!("{fact}; {link}; if the member is down, start it"),
-                    true,
-                )
+                format!("{}; {link}; if the member is down, start it", why.fact(&at))
             }
-            (None, Some(link)) => (link.to_string(), false),
-            (None, None) => (format!("see whether {runs} and can be reached"), true),
+            (None, Some(link)) => link.to_string(),
+            (None, None) => format!("see whether {runs} and can be reached"),
         };
-        if !may_be_gone {
+        if !self.may_be_gone() {
             return format!("{names}: {what}");
         }
         let gone = self.names.join(" ");

@@ -9,16 +9,18 @@ use tokio::time::timeout;
 
 use crate::admin::{Answer, Question};
 use crate::call::{self, ListedTimer};
+use crate::error::{Failure, waits_for};
 use crate::info::{DiskInfo, Whereis};
+use crate::inspect::work::{JobInfo, WaitingSends};
+use crate::log::unlinked;
 use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName};
 use crate::runtime::erasure;
 use crate::runtime::shard::listing::ListedActor;
 use crate::transfer;
-use crate::vitals::Alarm;
+use crate::util::duration::parse_duration;
+use crate::vitals::{Alarm, MissingMember};
 
 use super::Node;
-use super::jobs::JobInfo;
-use super::sends::WaitingSends;
 use super::slow_handlers::SlowHandler;
 use super::upgrades::{item_of, why_not_discarded};
 
@@ -29,7 +31,7 @@ const SAFE_MAX: Duration = Duration::from_secs(60);
 const ERASE_WAIT: Duration = Duration::from_secs(5);
 
 /// The text of `help`: each command with its arguments, and what it does.
-const COMMANDS: [(&str, &str); 28] = [
+const COMMANDS: [(&str, &str); 29] = [
     ("help", "lists these commands"),
     (
         "view",
@@ -95,11 +97,15 @@ const COMMANDS: [(&str, &str); 28] = [
         "waits until all copies are in place, and on disk",
     ),
     (
+        "node ok-to-stop [NODE]",
+        "says whether it may stop; --wait DURATION waits for that",
+    ),
+    (
         "rebalance",
         "spreads the busy actors now, and waits for that",
     ),
     ("stop_all", "stops all members; their disks keep everything"),
-    ("leave", "hands everything over and leaves the cluster"),
+    ("leave", "decommissions this node for good"),
 ];
 
 impl Node {
@@ -138,12 +144,22 @@ impl Node {
                 Ok(COMMANDS.map(line).into_iter().chain([quotes]).collect())
             }
             ["view"] => {
-                let mut lines = lines(&self.view())?;
+                let view = self.view();
+                let mut lines = lines(&view)?;
                 // Insert before the state line: scripts treat that line, and all that follow it, as
                 // the description of what is wrong.
                 let state = lines.iter().position(|line| line.starts_with("state: "));
                 let at = state.unwrap_or_default();
                 lines.splice(at..at, self.disks().iter().map(DiskInfo::to_string));
+                lines.splice(
+                    at..at,
+                    self.missing_members().iter().map(MissingMember::to_string),
+                );
+                if !view.status.answers() {
+                    lines.extend(unlinked::forget_advice(
+                        view.waiting_for.iter().map(NodeName::as_str),
+                    ));
+                }
                 Ok(lines)
             }
             ["alarms"] => Ok(self.alarms().iter().map(Alarm::to_string).collect()),
@@ -194,14 +210,14 @@ impl Node {
                 let key = KeyRef::new(self.kind(actor_type)?, key);
                 match self.locate(key).await.map_err(failed)? {
                     Some(found) => lines(&found),
-                    None => Err(failed("there is no such server")),
+                    None => Err(failed("there is no such actor")),
                 }
             }
             ["timers", actor_type, key] => {
                 Key::check(key).map_err(failed)?;
                 let key = KeyRef::new(self.kind(actor_type)?, key);
                 if self.locate(key).await.map_err(failed)?.is_none() {
-                    return Err(failed("there is no such server"));
+                    return Err(failed("there is no such actor"));
                 }
                 let timers: Vec<ListedTimer> =
                     self.ask(key, call::timers()).await.map_err(failed)?;
@@ -212,7 +228,7 @@ impl Node {
                 let (existed, missing) = match self.kind(actor_type) {
                     Ok(_) => {
                         let existed = self.ask(item.key.borrowed(), call::delete()).await;
-                        (existed, failed("there is no such server"))
+                        (existed, failed("there is no such actor"))
                     }
                     Err(unhosted) => (Box::pin(self.discard(item)).await, unhosted),
                 };
@@ -249,9 +265,14 @@ impl Node {
                 ))),
             },
             ["connect", peer] => done(self.connect(peer).await),
-            ["forget", names @ ..] if !names.is_empty() => done(self.forget(names).await),
+            ["forget", names @ ..] if !names.is_empty() => {
+                forgotten(names, self.forget(names).await)
+            }
             ["accept_loss"] => done(self.accept_loss().await),
             ["wait_safe"] => done(self.wait_safe(SAFE_MAX).await),
+            // Shells ask this after `wait_safe`, whose output scripts compare with `ok`.
+            ["stop_warning"] => Ok(Vec::from_iter(self.stop_warning())),
+            ["node", "ok-to-stop", arguments @ ..] => self.ok_to_stop_command(arguments).await,
             ["rebalance"] => {
                 let rebalanced = Box::pin(self.rebalance()).await.map_err(failed)?;
                 Ok(vec![format!("moved: {}", rebalanced.moved)])
@@ -261,11 +282,27 @@ impl Node {
             [name, ..] => {
                 let is_it = |(usage, _): &&(&str, &str)| usage.split(' ').next() == Some(name);
                 Err(match COMMANDS.iter().find(is_it) {
-                    Some((usage, _)) => failed(format!("usage: {usage}")),
-                    None => failed(format!("no command is '{name}': 'help' lists all")),
+                    // After the other error, a shell repeats `node forget` under its one-word name.
+                    Some((usage, _)) if *name != "node" => failed(format!("usage: {usage}")),
+                    _ => failed(format!("no command is '{name}': 'help' lists all")),
                 })
             }
         }
+    }
+
+    async fn ok_to_stop_command(&self, arguments: &[&str]) -> Answer {
+        let words = Vec::from_iter(arguments.iter().flat_map(|word| word.split('=')));
+        let (nodes, wait) = match &words[..] {
+            [nodes @ .., "--wait", wait] | ["--wait", wait, nodes @ ..] => (nodes, *wait),
+            nodes => (nodes, "0"),
+        };
+        let node = match nodes {
+            [] => self.name().as_str(),
+            [node] if !node.starts_with("--") => node,
+            _ => return Err(failed("usage: node ok-to-stop [NODE] [--wait DURATION]")),
+        };
+        let wait = parse_duration(wait, Duration::from_secs(1)).map_err(failed)?;
+        done(self.ok_to_stop(node, wait).await)
     }
 
     /// Begins an erasure, or with `--status` reports the last one.
@@ -347,6 +384,24 @@ fn words(line: &str) -> Vec<&str> {
         rest = after.trim_start();
     }
     words
+}
+
+/// The answer to `forget`. The command has also worked if only other nodes are still awaited.
+fn forgotten(names: &[&str], result: Result<(), Failure>) -> Answer {
+    let is_named = |node: &NodeName| {
+        names
+            .iter()
+            .any(|name| node.is_called(name) || node.short() == *name)
+    };
+    match result {
+        Err(Failure::Waits(awaited)) if !awaited.is_empty() && !awaited.iter().any(is_named) => {
+            Ok(vec![
+                "ok".to_owned(),
+                format!("still {}", waits_for(&awaited)),
+            ])
+        }
+        result => done(result),
+    }
 }
 
 fn lines(answer: &impl Display) -> Answer {

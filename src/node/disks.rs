@@ -9,8 +9,10 @@ use tokio::time::timeout;
 use super::Node;
 use crate::error::{DiskError, Stopped, waits_for};
 use crate::info::{self, DiskInfo};
+use crate::log::warn;
 use crate::protocol::durability::{DiskStatus, FAILED_AFTER, Input};
 use crate::protocol::membership::Status;
+use crate::protocol::types::NodeName;
 use crate::runtime::client::durable;
 use crate::runtime::inbox::messages::{ToDisks, ToMembers};
 
@@ -41,10 +43,12 @@ impl Node {
         self.disks().into_iter().find(|it| it.node == *self.name())
     }
 
-    /// Waits until it is safe to stop the next node: this node serves all actors, all copies are in
-    /// place, and each member with a disk has its copies on that disk. If all members have disks,
-    /// every change from before this call is durable, too. In a rolling restart, call this on the
-    /// node that was started last.
+    /// Waits until the data would outlive the stop of a node: this node serves all actors, all
+    /// copies are in place, and each member with a disk has its copies on that disk. If all members
+    /// have disks, every change from before this call is durable, too.
+    ///
+    /// If a member is missing, or a stop could end the service, this only logs a warning. So call
+    /// [`ok_to_stop`](Self::ok_to_stop) before you stop a node.
     ///
     /// # Errors
     /// [`DiskError::NotSafe`] if the timeout expires first, or this node leaves.
@@ -53,9 +57,9 @@ impl Node {
         let (mut info, mut statuses) = (self.shared.members.watch(), self.shared.disk.watch());
         let safe = async {
             while !self.is_leaving() {
-                if self.unsafe_reason().is_none()
+                if self.unsafe_reason(None).is_none()
                     && self.flush(max_wait).await
-                    && self.unsafe_reason().is_none()
+                    && self.unsafe_reason(None).is_none()
                 {
                     return true;
                 }
@@ -67,17 +71,20 @@ impl Node {
             false
         };
         if timeout(max_wait, safe).await == Ok(true) {
+            if let Some(warning) = self.stop_warning() {
+                warn!(node = %self.name(), "{warning}");
+            }
             return Ok(());
         }
         let slow = || "the disks lack the latest changes".to_owned();
-        let unsafe_reason = self.unsafe_reason().unwrap_or_else(slow);
+        let unsafe_reason = self.unsafe_reason(None).unwrap_or_else(slow);
         Err(DiskError::NotSafe(format!(
             "{unsafe_reason}; do not stop the next node, and ask again"
         )))
     }
 
     /// Makes all changes so far durable, if all members have working disks. False if that failed.
-    async fn flush(&self, max_wait: Duration) -> bool {
+    pub(super) async fn flush(&self, max_wait: Duration) -> bool {
         match durable::begin_sync_round(&self.shared) {
             Ok(epoch) => durable::sync_round(&self.shared, epoch, max_wait)
                 .await
@@ -122,12 +129,15 @@ impl Node {
         }
     }
 
-    /// Why it is not safe to stop the next node now, if it is not.
-    fn unsafe_reason(&self) -> Option<String> {
+    /// Why it is not safe to stop the next node now, if it is not. If that node is known to be
+    /// `stopping`, its own disk may have failed.
+    pub(super) fn unsafe_reason(&self, stopping: Option<&NodeName>) -> Option<String> {
         let (view, epoch) = (self.view(), self.shared.disk.progress().0);
         let (disks, backups) = (self.disks(), self.shared.stats.backups.load(Relaxed));
-        let lacks =
-            |disk: &&DiskInfo| disk.behind.is_some() && (disk.is_given_up || !disk.has_all_copies);
+        let lacks = |disk: &&DiskInfo| match disk.is_given_up {
+            true => Some(&disk.node) != stopping,
+            false => disk.behind.is_some() && !disk.has_all_copies,
+        };
         let missing = view.missing_nodes();
         Some(match view.status {
             _ if !missing.is_empty() => info::outage(&missing),

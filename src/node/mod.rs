@@ -7,6 +7,7 @@
 //! | `start.rs`, `store.rs` | the startup, and the opening of the store |
 //! | `shutdown/` | the shutdown, graceful or after a failure |
 //! | `disks.rs` | disk status, safe rolling restarts, and the full shutdown |
+//! | `stop_check.rs` | checks whether a given member may stop |
 //! | `names.rs` | key scans |
 //! | `rebalance.rs` | rebalancing on request |
 //! | `sends.rs` | the list of waiting sends, and the cause of their alarm |
@@ -15,6 +16,7 @@
 //! | `unreadable.rs` | the list of what this release cannot read, and the cause of its alarm |
 //! | `upgrades.rs` | discards unreadable items, and migrates states |
 //! | `vitals.rs`, `alarms/` | metrics and alarms |
+//! | `inspect/` | the views of the whole cluster, for the shell and the dashboard |
 //! | `admin.rs`, `commands.rs` | the admin socket, and its built-in commands |
 //! | `transfer.rs` | the node's side of `export` and `import` |
 //! | `faults.rs` | fault injection for tests |
@@ -25,14 +27,16 @@ pub(crate) mod builder;
 mod commands;
 mod disks;
 mod faults;
-pub(crate) mod jobs;
+pub(crate) mod inspect;
+mod jobs;
 pub(crate) mod names;
 mod platform;
 pub(crate) mod rebalance;
-pub(crate) mod sends;
+mod sends;
 mod shutdown;
 pub(crate) mod slow_handlers;
 mod start;
+pub(crate) mod stop_check;
 mod store;
 mod transfer;
 pub(crate) mod unreadable;
@@ -72,6 +76,7 @@ use crate::runtime::inbox::messages::{ToMembers, ToShard};
 use crate::runtime::shard::handle::shard_of;
 use crate::runtime::shard::listing::ListedActor;
 use crate::runtime::shared::Shared;
+use crate::vitals::MissingMember;
 
 /// A running node; clones are handles to the same one.
 ///
@@ -168,6 +173,14 @@ impl Node {
         let mut nodes = self.shared.members.info().members.clone();
         nodes.retain(|name| name != self.name());
         nodes
+    }
+
+    /// The members that were lost, and have not returned, been replaced or been
+    /// [forgotten](Self::forget), the oldest first: see [the
+    /// guide](crate::guide::operation#missing-members). Unlike the
+    /// [missing nodes](ViewInfo::missing_nodes) of an outage, they usually keep no actor waiting.
+    pub fn missing_members(&self) -> Vec<MissingMember> {
+        self.shared.members.missing()
     }
 
     /// Other running nodes of this user on this machine.
@@ -370,31 +383,39 @@ impl Node {
     /// stops waiting for them and for their stores. A node that runs without its store can be
     /// forgotten, too: it continues as a newcomer. When all [missing
     /// nodes](ViewInfo::missing_nodes) are forgotten, the actors that only they had start from
-    /// scratch.
+    /// scratch. No member reports a forgotten node as [missing](Self::missing_members).
     ///
     /// # Errors
-    /// See [`Failure`].
+    /// See [`Failure`]. If [`Failure::Waits`] names only other nodes, these ones are forgotten.
     #[doc(alias = "evict", alias = "down")]
     pub async fn forget(&self, names: &[&str]) -> Result<(), Failure> {
-        let info = self.shared.members.info().clone();
-        let known: BTreeSet<&NodeName> = info.waiting_for.iter().chain(&info.members).collect();
-        let whole = |name: &&str| {
-            let name = NodeName::new(*name);
-            let mut meant = name.meant(name.as_str(), known.iter().copied());
-            // A node that has lost its store may be back on another host.
-            if meant.iter().any(|it| info.waiting_for.contains(it)) {
-                meant.retain(|it| info.waiting_for.contains(it));
-            }
-            match meant[..] {
-                [] => Ok(name),
-                [whole] => Ok(whole.clone()),
-                [..] => Err(Failure::Ambiguous(name)),
-            }
-        };
-        let names = names.iter().map(whole).collect::<Result<_, _>>()?;
+        // A node that has lost its store may be back on another host.
+        let awaited = self.view().waiting_for;
+        let names = names.iter().map(|name| self.full_name(name, &awaited));
+        let names = names.collect::<Result<_, _>>()?;
         let forget = |reply_tx| ToMembers::Forget { names, reply_tx };
         let answer = self.shared.members.ask(forget);
         answer.await.unwrap_or(Err(Failure::NotMember))
+    }
+
+    /// Expands the short name of a member, or of an awaited or a missing node. An unknown name
+    /// stays as it is. If several nodes have the name, the `preferred` ones count.
+    fn full_name(&self, name: &str, preferred: &[NodeName]) -> Result<NodeName, Failure> {
+        let info = self.view();
+        let missing = self.missing_members().into_iter();
+        let mut known =
+            BTreeSet::from_iter(missing.map(|member| NodeName::new(member.node.as_str())));
+        known.extend(info.waiting_for.iter().chain(&info.members).cloned());
+        let name = NodeName::new(name);
+        let mut meant = name.meant(name.as_str(), &known);
+        if meant.iter().any(|node| preferred.contains(node)) {
+            meant.retain(|node| preferred.contains(node));
+        }
+        match meant[..] {
+            [] => Ok(name),
+            [whole] => Ok(whole.clone()),
+            [..] => Err(Failure::Ambiguous(name)),
+        }
     }
 
     /// Accepts the loss of the data that only the vanished nodes had. This node, and the nodes that

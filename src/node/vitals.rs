@@ -1,18 +1,14 @@
-//! Collects the metrics (vitals) of a node on request, locally or from another node.
+//! Collects the metrics (vitals) of a node on request.
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
-
-use crate::admin::protocol::encode;
-use crate::admin::{Answer, Question};
 use crate::call::meter::Meters;
 use crate::encoding;
 use crate::error::CallError;
 use crate::http_stats::HttpStats;
+use crate::inspect::MethodStats;
+use crate::inspect::work::{JobInfo, WaitingSends};
 use crate::protocol::engine::Holdings;
-use crate::protocol::types::NodeName;
 use crate::runtime::disk_writer::DiskWriter;
 use crate::util::clock;
 use crate::util::sync::lock;
@@ -20,13 +16,8 @@ use crate::vitals::{Alarm, Vitals};
 
 use super::Node;
 use super::alarms::lag;
-use super::jobs::{self, JobInfo};
-use super::sends::{self, WaitingSends};
 use super::slow_handlers::{self, SlowHandler};
-
-/// The command with which one node requests another's vitals. An application's command function
-/// never sees it.
-const QUESTION: &str = "statekeeper:vitals";
+use super::{jobs, sends};
 
 /// A state of at most this size is read without a limit on memory.
 const SMALL_STATE_BYTES: usize = 4 * 1024;
@@ -43,6 +34,7 @@ impl Node {
         let (memory, activity) = (shared.memory(), lock(&shared.rebalancer).own().clone());
         let report = sends::report(shared, 1);
         let (jobs, job_counts) = (jobs::summary(shared), &shared.jobs().counts);
+        let sync_latency = shared.disk.writer().map(DiskWriter::sync_latency);
         let ledger = memory.ledger();
         let (usage, offload) = (ledger.own(), shared.offload_counts());
         Vitals {
@@ -56,7 +48,10 @@ impl Node {
             awake: holdings.owned as u64,
             at_rest: holdings.loose as u64,
             kept: holdings.kept as u64,
-            copies_missing: holdings.under_replicated as u64,
+            copies_missing: match stats.may_lack_copies.load(Relaxed) {
+                true => holdings.under_replicated as u64,
+                false => 0,
+            },
             waiting_calls: shared
                 .shards
                 .iter()
@@ -77,6 +72,7 @@ impl Node {
             writes_refused: memory.refused(),
             actors_max: shared.config.actors_max as u64,
             disk_max: shared.disk.writer().map(DiskWriter::bytes_max),
+            disk_capacity: shared.disk.writer().map(DiskWriter::capacity),
             state_max: encoding::VALUE_BYTES_MAX as u64,
             largest_states: shared.largest_states(),
             busy: activity.busy.iter().map(|(_, count)| count).sum(),
@@ -102,6 +98,8 @@ impl Node {
             offloaded_bytes: offload.bytes,
             offloaded_damaged: offload.damaged,
             work_behind_ms: lag::behind_ms(shared),
+            missing_members: self.missing_members(),
+            disk_sync_ms: sync_latency.map(clock::ms_of),
             loads: shared
                 .disk
                 .writer()
@@ -110,26 +108,16 @@ impl Node {
         }
     }
 
-    /// The [`vitals`](Self::vitals) of any member. None if it cannot be reached. Each request
-    /// opens a connection of its own, and blocks if the member hangs, so use a timeout.
-    pub async fn vitals_of(&self, member: &NodeName) -> Option<Vitals> {
-        if member == self.name() {
-            return Some(self.vitals());
-        }
-        let (line, person) = (QUESTION.to_owned(), false);
-        let (question, mut answer) = (encode(&Question::Run { line, person }), Vec::new());
-        let net = self.shared.net()?;
-        Box::pin(net.ask(member, &question, &mut answer))
-            .await
-            .ok()?;
-        let lines = postcard::from_bytes::<Answer>(&answer).ok()?.ok()?;
-        encoding::read(&BASE64_STANDARD.decode(lines.first()?).ok()?).ok()
-    }
-
     /// Enables counts and latency histograms for the calls of this node's clients, for
     /// [`Vitals::calls`].
     pub fn count_calls(&self) {
         self.shared.stats.meters.get_or_init(Meters::new);
+    }
+
+    /// The figures of each method on this node.
+    #[doc(hidden)]
+    pub fn method_stats(&self) -> Vec<MethodStats> {
+        self.shared.this_node.meters.stats()
     }
 
     /// How many bytes the bodies of HTTP requests may take. So may the responses that are not read.
@@ -207,16 +195,6 @@ impl Node {
         slow_handlers::list(&self.shared)
     }
 
-    /// The answer to [`QUESTION`]. None for any other question.
-    pub(super) fn answer_vitals(&self, question: &Question) -> Option<Answer> {
-        if !matches!(question, Question::Run { line, .. } if line == QUESTION) {
-            return None;
-        }
-        let mut bytes = Vec::new();
-        encoding::append(&self.vitals(), &mut bytes).expect("vitals are serializable");
-        Some(Ok(vec![BASE64_STANDARD.encode(bytes)]))
-    }
-
     /// Sums the record counts of all shards.
     pub(super) fn holdings(&self) -> Holdings {
         let shards = self
@@ -236,7 +214,7 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::vitals::{AlarmKind, CallCounts, LargestState};
+    use crate::vitals::{AlarmKind, CallCounts, LargestState, MissingMember};
     use crate::wire::tests::recorded::check;
 
     #[test]
@@ -334,6 +312,15 @@ mod tests {
             work_behind_ms: 60,
             ..with_unreadable.clone()
         };
+        let with_missing = Vitals {
+            alarms: vec![alarm(&AlarmKind::MemberMissing)],
+            missing_members: vec![MissingMember {
+                node: "c@h".to_owned(),
+                since_ms: 61,
+            }],
+            disk_sync_ms: Some(62),
+            ..with_lag.clone()
+        };
         let write = |vitals: &Vitals| {
             let mut bytes = Vec::new();
             encoding::append(vitals, &mut bytes).unwrap();
@@ -345,6 +332,7 @@ mod tests {
                 (.., 0) => "jobs_running",
                 _ if vitals.unreadable == 0 => "unreadable",
                 _ if vitals.work_behind_ms == 0 => "work_behind_ms",
+                _ if vitals.missing_members.is_empty() => "missing_members",
                 _ => return bytes,
             };
             if let rmpv::Value::Map(fields) = encoding::read(&bytes).unwrap() {
@@ -360,13 +348,14 @@ mod tests {
         check(
             "vitals",
             &[
-                (QUESTION, vitals),
+                (crate::node::inspect::query::VITALS, vitals),
                 ("with memory", with_memory),
                 ("with a certificate", with_certificate),
                 ("with sends", with_sends),
                 ("with jobs", with_jobs),
                 ("with unreadable items", with_unreadable),
                 ("with work behind", with_lag),
+                ("with a missing member", with_missing),
             ],
             write,
             |bytes| encoding::read(bytes).ok(),

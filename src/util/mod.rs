@@ -4,12 +4,14 @@
 //! | --- | --- |
 //! | `advice.rs` | the commands and remedies in messages about files |
 //! | `clock.rs` | the wall clock |
+//! | `duration.rs` | parses durations with units |
 //! | `file_lock.rs` | a file lock that ends when it is dropped |
 //! | `panics.rs` | isolates the panics of application code |
 //! | `sync.rs` | locks and atomics, which the interleaving tests replace |
 
 pub(crate) mod advice;
 pub(crate) mod clock;
+pub(crate) mod duration;
 pub(crate) mod file_lock;
 pub(crate) mod panics;
 pub(crate) mod sync;

@@ -1,5 +1,5 @@
-//! The load that a member reports in each ping, for admission control, rebalancing, exports and
-//! imports. No membership rule reads it.
+//! The load that a member reports in each ping, for admission control, rebalancing, exports,
+//! imports and alarms. No membership rule reads it.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -7,7 +7,7 @@ use smol_str::SmolStr;
 use super::codec::is_default;
 use super::memory::Usage;
 use super::sends::pause::PauseReport;
-use super::types::ActorKind;
+use super::types::{ActorKind, NodeName};
 
 /// The load of one member.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
@@ -25,6 +25,20 @@ pub struct NodeLoad {
     /// The latest rebalance request for which its moves keep timing out; 0 if there is none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stalled_rebalance: u64,
+    /// The members that its cluster has lost. None if it knows of no loss.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lost: Option<LostMembers>,
+}
+
+/// The former members that vanished without leaving. Of two reports, the greater one is in force.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct LostMembers {
+    /// Counts the changes of this report.
+    pub revision: u64,
+    /// How many members the cluster has when none is missing.
+    pub full_size: usize,
+    /// Each name, with the Unix time of the loss in milliseconds. The oldest comes first.
+    pub nodes: Vec<(NodeName, u64)>,
 }
 
 /// The inputs that one member gives to rebalancing.

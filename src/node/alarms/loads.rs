@@ -1,13 +1,24 @@
-//! The causes of the alarms about the loads of offloaded actors.
+//! The causes of the alarms about fsyncs, and about the loads of offloaded actors.
 
 use std::time::Instant;
 
 use rustix::io::Errno;
 
 use crate::runtime::disk_writer::read_stats::SLOW_LOAD;
+use crate::runtime::disk_writer::sync_times::SLOW_SYNC;
 use crate::runtime::shared::Shared;
 use crate::storage::Error;
 use crate::util::advice::for_io_error;
+
+pub(super) fn slow_syncs(shared: &Shared) -> Option<String> {
+    let latency = shared.disk.writer()?.sync_latency();
+    (latency >= SLOW_SYNC).then(|| {
+        format!(
+            "the disk of this node is slow: an fsync takes {:.1} s, so durable calls, sends and jobs wait, and a power loss would cost more than the last second; see what else uses the disk, give its volume more operations and bytes a second, or replace it",
+            latency.as_secs_f64()
+        )
+    })
+}
 
 pub(super) fn slow(shared: &Shared) -> Option<String> {
     let is_slow = shared.disk.writer()?.read_stats().is_slow(Instant::now());

@@ -1,5 +1,6 @@
 //! Fault injection for tests: the file `fault` in a store directory makes the disk `full` or
-//! `slow`, or lets reads find `no descriptors`. Only builds with debug assertions look for it.
+//! `slow`, gives it a `slow fsync`, or lets reads find `no descriptors`. Only builds with debug
+//! assertions look for it.
 
 use std::path::Path;
 
@@ -18,6 +19,13 @@ pub(super) fn before_write(dir: &Path) -> Result<(), Error> {
     match has_fault(dir, "full") {
         true => Err(Error::LowSpace(0)),
         false => Ok(()),
+    }
+}
+
+/// Delays an fsync by a second if fsyncs are slow.
+pub(super) fn before_sync(dir: &Path) {
+    if has_fault(dir, "slow fsync") {
+        std::thread::sleep(std::time::Duration::from_secs(1));
     }
 }
 

@@ -10,6 +10,7 @@
 //! has one batch. `checkpoint_job.rs` fills it, and `load.rs` reads the stores for a cold start.
 //! `offload.rs` writes value files, and `reader.rs` reads them. `state.rs` has what the other tasks
 //! know about disks, and `faults.rs` the faults of tests. `rewrites.rs` serves erasures.
+//! `sync_times.rs` measures the fsyncs.
 
 pub(crate) mod checkpoint_job;
 mod faults;
@@ -19,6 +20,7 @@ pub(crate) mod read_stats;
 mod reader;
 pub(crate) mod rewrites;
 pub(crate) mod state;
+pub(crate) mod sync_times;
 #[cfg(test)]
 mod tests;
 
@@ -52,6 +54,7 @@ use self::checkpoint_job::{CheckpointJob, JobOutcome};
 use self::read_stats::ReadStats;
 use self::reader::{ReaderPool, ValueReader};
 use self::rewrites::{RewriteProgress, Rewrites};
+use self::sync_times::SyncTimes;
 use super::inbox::Inbox;
 use super::inbox::messages::{ToDisks, ToMembers, ToShard, ValueWrite};
 use super::report::cluster_log::TARGET;
@@ -133,11 +136,13 @@ pub(crate) struct ValueStatus {
 #[derive(Debug, Default)]
 struct Gauges {
     bytes: AtomicU64,
+    capacity: AtomicU64,
     /// Why the last checkpoint failed.
     trouble: Mutex<Option<DiskTrouble>>,
     /// See [`Manifest::types`].
     types: Mutex<Vec<SmolStr>>,
     values: Mutex<ValueStatus>,
+    sync_times: Mutex<SyncTimes>,
     /// How often the store was replaced. A cache of an earlier store is void.
     replacements: AtomicU64,
     /// Whether a test has simulated a power loss.
@@ -164,6 +169,7 @@ impl DiskWriter {
         let gauges = Arc::new(Gauges {
             bytes: store.bytes().into(),
             types: manifest.types.clone().into(),
+            capacity: store.capacity().into(),
             ..Gauges::default()
         });
         let (refused_marker, disk) = (store.refused_marker(), store.store_dir().dir().to_owned());
@@ -235,6 +241,11 @@ impl DiskWriter {
         self.read_stats().counts.clone()
     }
 
+    /// See [`SyncTimes::latency`].
+    pub(crate) fn sync_latency(&self) -> Duration {
+        lock(&self.gauges.sync_times).latency(Instant::now())
+    }
+
     pub(crate) fn values(&self) -> ValueStatus {
         lock(&self.gauges.values).clone()
     }
@@ -264,6 +275,11 @@ impl DiskWriter {
     /// The size of the store in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.gauges.bytes.load(Relaxed)
+    }
+
+    /// The size that the store can reach, as of the last checkpoint.
+    pub(crate) fn capacity(&self) -> u64 {
+        self.gauges.capacity.load(Relaxed)
     }
 
     /// The size limit of the store in bytes.
@@ -578,7 +594,11 @@ impl WriterThread {
     fn write_manifest(&mut self, manifest: &Manifest) -> Result<(), Error> {
         self.store.write(&mut WriteBatch::of_manifest(manifest))?;
         if !self.gauges.is_off.load(Relaxed) {
-            self.store.sync()?;
+            lock(&self.gauges.sync_times).begin(Instant::now());
+            faults::before_sync(self.store.store_dir().dir());
+            let synced = self.store.sync();
+            lock(&self.gauges.sync_times).end(Instant::now());
+            synced?;
         }
         self.on_durable(manifest);
         self.manifest_written = Some(Instant::now());
@@ -618,6 +638,7 @@ impl WriterThread {
     /// Updates the gauges, and logs when writes start or stop failing.
     fn report<T>(&mut self, result: Result<T, Error>) -> Option<T> {
         self.gauges.bytes.store(self.store.bytes(), Relaxed);
+        self.gauges.capacity.store(self.store.capacity(), Relaxed);
         let trouble = result.as_ref().err().map(|error| DiskTrouble {
             cause: error.to_string(),
             remedy: self.remedy(error),
@@ -648,7 +669,7 @@ impl WriterThread {
             }
             // Compaction needs space before it frees any. A node that rejoins starts with an empty
             // log.
-            Error::AtLimit(_) => "restart this node, with a higher limit if its actors take more than half of this one".into(),
+            Error::AtLimit(_) => "restart this node, with a higher limit if its actors take more than a third of this one".into(),
             Error::Replaced(dir) => format!(
                 "run '{}', and this node writes its own again; to restore a backup, stop all nodes first",
                 move_aside(dir)

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use crate::error::DiskError;
 use crate::protocol::codec::is_default;
 use crate::protocol::engine::OffloadCounts;
-use crate::protocol::load::NodeLoad;
+use crate::protocol::load::{LostMembers, NodeLoad};
 use crate::protocol::membership::Status;
 use crate::protocol::types::{ActorKind, NodeId};
 use crate::protocol::view::View;
@@ -136,7 +136,7 @@ impl Shared {
     }
 
     /// The load that this node reports in a ping.
-    pub(crate) fn load(&self) -> NodeLoad {
+    pub(crate) fn load(&self, lost: &LostMembers) -> NodeLoad {
         let stalled_rebalance = lock(&self.rebalancer).stalled_request();
         NodeLoad {
             memory: self.memory().usage(),
@@ -145,6 +145,7 @@ impl Shared {
                 .filter(|it| !is_default(it)),
             import_ms: self.stats.imports.report_ms(self.lease.now()),
             stalled_rebalance,
+            lost: (lost.revision > 0).then(|| lost.clone()),
         }
     }
 

@@ -1,12 +1,12 @@
-//! Tracks the missing links that keep a newcomer out, records them for error messages, and warns of
-//! those that last.
+//! Tracks the missing links that keep a newcomer out. Those that last are logged, and recorded for
+//! error messages.
 
 use std::collections::BTreeMap;
 
 use crate::log::missing_links::{self, MissingLink};
 use crate::log::repeats::Repeats;
 use crate::log::warn;
-use crate::protocol::membership::Members;
+use crate::protocol::membership::{Hello, Members};
 use crate::protocol::types::{Millis, NodeId, NodeName};
 
 use crate::runtime::report::cluster_log;
@@ -22,13 +22,24 @@ const LASTING_HEARTBEATS: u64 = 20;
 pub(super) struct BlockedJoins {
     /// The last member that has sent a hello, and when.
     announcer: Option<(NodeId, Millis)>,
+    /// How many members the view in the last hello had.
+    cluster_size: usize,
     /// Since when each link has been missing, by newcomer and member.
     since: BTreeMap<(NodeName, NodeName), Millis>,
     warnings: Repeats,
 }
 
 impl BlockedJoins {
-    pub(super) fn on_hello(&mut self, machine: &Members, from: &NodeId, now: Millis) {
+    pub(super) fn on_hello(
+        &mut self,
+        machine: &Members,
+        from: &NodeId,
+        hello: &Hello,
+        now: Millis,
+    ) {
+        if let Some(view) = &hello.view {
+            self.cluster_size = view.members.len();
+        }
         if machine.view().contains(from) {
             self.announcer = Some((from.clone(), now));
         }
@@ -38,7 +49,15 @@ impl BlockedJoins {
         let has_passed = |since: Millis, heartbeats| (now - since).0 >= heartbeats * heartbeat.0;
         self.announcer
             .take_if(|(_, at)| has_passed(*at, ANNOUNCED_HEARTBEATS));
-        let pairs = machine.missing_links(self.announcer.as_ref().map(|(id, _)| id));
+        let mut pairs = machine.missing_links(self.announcer.as_ref().map(|(id, _)| id));
+        // If this node reaches no majority, the cluster is probably down. If not, its members
+        // report the links.
+        let own = pairs
+            .iter()
+            .filter(|(newcomer, _)| newcomer.id == machine.me().id);
+        if 2 * own.count() > self.cluster_size {
+            pairs.clear();
+        }
         if pairs.is_empty() && self.since.is_empty() {
             return;
         }
@@ -48,14 +67,16 @@ impl BlockedJoins {
             let names = (newcomer.id.name.clone(), member.id.name.clone());
             let since = before.get(&names).copied().unwrap_or(now);
             self.since.insert(names, since);
+            if !has_passed(since, LASTING_HEARTBEATS) {
+                continue;
+            }
             let link = MissingLink {
                 newcomer: newcomer.id.name.to_string(),
                 newcomer_addr: newcomer.addr.to_string(),
                 member: member.id.name.to_string(),
                 member_addr: member.addr.to_string(),
-                has_lasted: has_passed(since, LASTING_HEARTBEATS),
             };
-            if link.has_lasted && self.warnings.pass(&link.to_string()).is_some() {
+            if self.warnings.pass(&link.to_string()).is_some() {
                 warn!(target: cluster_log::TARGET, %node, "{link}");
             }
             links.push(link);

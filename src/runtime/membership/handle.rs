@@ -11,6 +11,7 @@ use crate::protocol::types::{ClusterId, Member, NodeId};
 use crate::protocol::view::View;
 use crate::util::clock;
 use crate::util::sync::lock;
+use crate::vitals::MissingMember;
 
 use crate::runtime::inbox::Inbox;
 use crate::runtime::inbox::messages::ToMembers;
@@ -22,6 +23,7 @@ pub(crate) struct MembershipHandle {
     pub(crate) tick_interval: watch::Sender<Option<Duration>>,
     pub(super) info: watch::Sender<ViewInfo>,
     conditions: Mutex<Arc<ClusterConditions>>,
+    missing: Mutex<Vec<MissingMember>>,
     me: RwLock<NodeId>,
 }
 
@@ -34,6 +36,7 @@ impl MembershipHandle {
             tick_interval: watch::Sender::new(None),
             info: watch::Sender::new(ViewInfo::of(&view)),
             conditions: Mutex::default(),
+            missing: Mutex::default(),
             me: RwLock::new(me),
         }
     }
@@ -60,6 +63,15 @@ impl MembershipHandle {
     /// Subscribes to the changes of [`info`](Self::info).
     pub(crate) fn watch(&self) -> watch::Receiver<ViewInfo> {
         self.info.subscribe()
+    }
+
+    /// The missing members, the oldest first.
+    pub(crate) fn missing(&self) -> Vec<MissingMember> {
+        lock(&self.missing).clone()
+    }
+
+    pub(super) fn set_missing(&self, missing: Vec<MissingMember>) {
+        *lock(&self.missing) = missing;
     }
 
     /// The facts about the cluster that the rules for sends and jobs depend on.

@@ -8,6 +8,7 @@
 //! | `address_book.rs` | peer discovery |
 //! | `dial.rs` | dials the nodes that the state machine asks for |
 //! | `status.rs` | publishes the status, and logs what the node waits for |
+//! | `missing.rs` | publishes, persists and forgets the missing members |
 //! | `blocked_joins.rs` | reports the missing links that keep a newcomer out |
 //! | `storage_driver.rs` | executes the effects of the durability rules |
 //! | `solo.rs` | replaces this ractor actor on a solo node |
@@ -17,29 +18,36 @@ mod blocked_joins;
 mod dial;
 pub(crate) mod handle;
 pub(crate) mod lease;
+mod missing;
 pub(crate) mod solo;
 mod status;
 mod storage_driver;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::error::Failure;
+use crate::host::names;
 use crate::host::registry::NameClaim;
 use crate::info::ViewInfo;
 use crate::log::repeats::Repeats;
-use crate::log::{error, info, unlinked, warn};
+use crate::log::{info, unlinked, warn};
 use crate::net::auth::incarnation::{self, is_credible};
 use crate::protocol::durability;
 use crate::protocol::engine::BarrierProgress;
-use crate::protocol::membership::{Effect, Input, JoinRefusal, Members, Msg, Neighbour, Status};
+use crate::protocol::load::NodeLoad;
+use crate::protocol::membership::{
+    Effect, Input, JoinRefusal, Members, MembershipRecord, Msg, Neighbour, Status,
+};
 use crate::protocol::shard::NodeBarrier;
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::storage::rescue_from_earlier_cluster;
+use crate::util::clock;
 use crate::wire::{self, DecodeError};
 
 use self::address_book::AddressBook;
@@ -49,6 +57,7 @@ use super::disk_writer::WriterCommand;
 use super::inbox::Wake;
 use super::inbox::messages::{CommandReplySender, ToMembers, ToShard};
 use super::report::cluster_log::{self, ClusterState, Departure};
+use super::report::missing::MissingTracker;
 use super::shared::Shared;
 
 /// The membership's ractor actor.
@@ -82,6 +91,9 @@ pub(crate) struct MembersState {
     /// Suppresses repeated log lines about whom this node waits for.
     waits: Repeats,
     blocked_joins: BlockedJoins,
+    missing: MissingTracker,
+    /// The latest membership record of this process.
+    record: Option<MembershipRecord>,
 }
 
 impl Drop for MembersActor {
@@ -106,6 +118,7 @@ impl Actor for MembersActor {
             view: machine.view().clone(),
             info: self.shared.members.info().clone(),
         };
+        let former_cluster = self.claim.memory().latest.map(|view| view.cluster);
         let mut state = MembersState {
             machine,
             address_book,
@@ -121,6 +134,8 @@ impl Actor for MembersActor {
             ends: BTreeMap::new(),
             waits: Repeats::default(),
             blocked_joins: BlockedJoins::default(),
+            missing: MissingTracker::new(former_cluster, self.claim.lost()),
+            record: None,
         };
         // The first tick discovers the neighbours. It must come first, since a node that does not
         // know its neighbours might bootstrap a second cluster beside theirs.
@@ -220,14 +235,14 @@ impl MembersActor {
                 }
                 Ok(mut msg) => {
                     match &mut msg {
-                        Msg::Ping { load, .. } => {
-                            load.take()
-                                .into_iter()
-                                .for_each(|it| self.shared.record_peer_load(&from, *it));
+                        Msg::Ping { epoch, load, .. } => {
+                            if let Some(load) = load.take() {
+                                self.on_load(s, &from, *epoch, *load);
+                            }
                         }
-                        Msg::Hello(_) => {
+                        Msg::Hello(hello) => {
                             let now = self.shared.lease.now();
-                            s.blocked_joins.on_hello(&s.machine, &from, now);
+                            s.blocked_joins.on_hello(&s.machine, &from, hello, now);
                         }
                         Msg::Farewell { handed_over, .. } => match handed_over {
                             true => ended(s, &from, Departure::Left),
@@ -269,14 +284,15 @@ impl MembersActor {
                 }
             }
             ToMembers::Connect { peer, reply_tx } => {
-                self.command(s, reply_tx, None, |token| Input::Connect { peer, token });
+                self.command(s, reply_tx, None, |s, token| {
+                    self.effects(s, Input::Connect { peer, token })
+                });
             }
             ToMembers::Forget { names, reply_tx } => {
                 let whom = crate::error::names(&names);
                 let message = format!("an operator says that {whom} will not come back");
-                self.command(s, reply_tx, Some(message), |token| Input::Forget {
-                    names,
-                    token,
+                self.command(s, reply_tx, Some(message), |s, token| {
+                    self.forget(s, &names, token)
                 });
             }
             ToMembers::Farewell { for_good, reply_tx } => {
@@ -285,14 +301,27 @@ impl MembersActor {
             }
             ToMembers::AcceptLoss { reply_tx } => {
                 let message = "an operator accepts the loss".to_owned();
-                self.command(s, reply_tx, Some(message), |token| Input::AcceptLoss {
-                    token,
+                self.command(s, reply_tx, Some(message), |s, token| {
+                    self.effects(s, Input::AcceptLoss { token })
                 });
             }
             ToMembers::Leave { for_good, reply_tx } => {
-                self.command(s, reply_tx, None, |token| Input::Leave { for_good, token });
+                self.command(s, reply_tx, None, |s, token| {
+                    self.effects(s, Input::Leave { for_good, token })
+                });
             }
         }
+    }
+
+    /// Records the load in a ping of that epoch.
+    fn on_load(&self, s: &mut MembersState, from: &NodeId, epoch: Epoch, mut load: NodeLoad) {
+        if epoch == s.machine.view().epoch {
+            // The names go into messages, and into the node's file.
+            let is_valid = |(name, _): &(NodeName, u64)| names::valid(name.as_str());
+            let lost = load.lost.take_if(|lost| lost.nodes.iter().all(is_valid));
+            s.missing.on_ping(&from.name, lost);
+        }
+        self.shared.record_peer_load(from, load);
     }
 
     /// Executes an operator's command. Logs `message`, unless the command is refused.
@@ -301,13 +330,13 @@ impl MembersActor {
         s: &mut MembersState,
         reply_tx: CommandReplySender,
         message: Option<String>,
-        input: impl FnOnce(u64) -> Input,
+        submit: impl FnOnce(&mut MembersState, u64) -> Vec<Effect>,
     ) {
         s.tokens += 1;
         let token = s.tokens;
         s.reply_txs.retain(|_, reply_tx| !reply_tx.is_closed());
         s.reply_txs.insert(token, reply_tx);
-        let effects = self.effects(s, input(token));
+        let effects = submit(s, token);
         if let Some(message) = message.filter(|_| !is_refused(&effects, token)) {
             info!(target: cluster_log::TARGET, node = %self.shared.name, "{message}");
         }
@@ -339,6 +368,9 @@ impl MembersActor {
             self.shared.shards[0].inbox.push(ToShard::Synced(epoch));
             self.shared.memory().on_synced();
             self.shared.members.set_repaired();
+            if epoch == s.epoch {
+                self.shared.stats.may_lack_copies.store(false, Relaxed);
+            }
             unlinked::end_wait(self.shared.name.as_str(), self.shared.name.as_str());
             self.step(s, synced(true));
         }
@@ -354,7 +386,12 @@ impl MembersActor {
     fn effects(&self, s: &mut MembersState, input: Input) -> Vec<Effect> {
         let mut effects = std::mem::take(&mut s.effects);
         let now = self.shared.lease.now();
+        let before = s.machine.view().id();
         s.machine.handle(now, input, &mut effects);
+        if s.machine.view().id() != before {
+            s.missing
+                .on_view(s.machine.view(), &s.ends, clock::now_ms());
+        }
         effects
     }
 
@@ -366,7 +403,7 @@ impl MembersActor {
             match effect {
                 Effect::Send { to, mut msg } => {
                     if let Msg::Ping { load, .. } = &mut msg {
-                        *load = Some(Box::new(self.shared.load()));
+                        *load = Some(Box::new(self.shared.load(s.missing.report())));
                     }
                     self.shared.network.send_control(&to, &msg);
                 }
@@ -387,14 +424,9 @@ impl MembersActor {
                 }
                 Effect::Dial { name, addr } => self.dial(s, name, &addr),
                 Effect::Identify { name, addr } => self.identify(name, addr),
-                Effect::Remember(memory) => {
-                    let (me, net) = (self.shared.me(), self.shared.net());
-                    let written = net.map_or(Ok(()), |net| {
-                        self.claim.record(net.local_addr(), me.incarnation, &memory)
-                    });
-                    if let Err(error) = written {
-                        error!(node = %self.shared.name, "{error}; after a restart this node may not find its cluster");
-                    }
+                Effect::Remember(record) => {
+                    s.record = Some(record);
+                    self.write_record(s);
                 }
                 Effect::Hangup(peer) => {
                     if let Some(net) = self.shared.net() {
@@ -485,6 +517,10 @@ impl MembersActor {
     fn install(&self, s: &mut MembersState, view: View) {
         let names: Vec<&str> = view.ids().map(|id| id.name.as_str()).collect();
         info!(node = %self.shared.name, epoch = view.epoch.0, members = ?names, "view.install");
+        let before = &s.seen.view;
+        if view.ranking() != before.ranking() || view.restored() != before.restored() {
+            self.shared.stats.may_lack_copies.store(true, Relaxed);
+        }
         s.epoch = view.epoch;
         s.barrier = NodeBarrier::default();
         let (me, network) = (self.shared.me(), &self.shared.network);

@@ -59,6 +59,7 @@ impl MembersActor {
         let mut now = info_of(&s.machine, status);
         let disk_progress = s.machine.disk_progress(self.shared.lease.now());
         storage_driver::publish(&self.shared, now.epoch, disk_progress);
+        self.publish_missing(s, status);
         self.record_waits(s, status);
         let (time, timings) = (self.shared.lease.now(), &self.shared.config.timings);
         s.blocked_joins.update(&s.machine, time, timings.heartbeat);

@@ -5,9 +5,11 @@
 //! | `cluster_log.rs` | one line for each membership or availability event |
 //! | `config_log.rs` | the lines about the cluster config |
 //! | `stats.rs` | statistics for the vitals, the alarms and `wait_safe` |
+//! | `missing.rs` | tracks which members are missing |
 //! | `imports.rs` | tracks whether an import runs, for its alarm |
 
 pub(crate) mod cluster_log;
 pub(crate) mod config_log;
 pub(crate) mod imports;
+pub(crate) mod missing;
 pub(crate) mod stats;

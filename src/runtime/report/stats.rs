@@ -1,7 +1,7 @@
 //! Node statistics for the vitals, the alarms and `wait_safe`. No protocol rule reads them.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, OnceLock};
 
 use crate::call::meter::Meters;
@@ -28,6 +28,9 @@ pub(crate) struct NodeStats {
     pub(crate) backups: AtomicU64,
     /// Describes the members of that view that were started with a different cluster config.
     pub(crate) config_mismatch: Mutex<Option<String>>,
+    /// Whether the members have changed since the last complete barrier. At other times, an
+    /// unacknowledged copy belongs to a passivation or a renewed view, and its state is replicated.
+    pub(crate) may_lack_copies: AtomicBool,
     pub(crate) imports: RunningImports,
     /// The active alarms.
     pub(crate) alarms: Mutex<Vec<Alarm>>,

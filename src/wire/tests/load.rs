@@ -3,7 +3,7 @@
 use super::super::*;
 use super::recorded::check;
 use super::samples::{id, somewhere};
-use crate::protocol::load::{Activity, JobLoad, NodeLoad};
+use crate::protocol::load::{Activity, JobLoad, LostMembers, NodeLoad};
 use crate::protocol::memory::Usage;
 use crate::protocol::sends::pause::PauseReport;
 use crate::protocol::types::{Member, Millis};
@@ -49,6 +49,7 @@ fn load() -> NodeLoad {
         pause: None,
         import_ms: 0,
         stalled_rebalance: 0,
+        lost: None,
     }
 }
 
@@ -83,6 +84,12 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
     };
     let mut stalled = load();
     stalled.stalled_rebalance = 16;
+    let mut with_lost = load();
+    with_lost.lost = Some(LostMembers {
+        revision: 17,
+        full_size: 18,
+        nodes: vec![(id("c@h").name, 19)],
+    });
     let (view, asked) = (degraded_view(), epoch);
     let samples = [
         ("Ping: load", ping(load())),
@@ -91,6 +98,7 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
         ("Ping: import", ping(importing)),
         ("Ping: jobs", ping(with_jobs)),
         ("Ping: stalled rebalance", ping(stalled)),
+        ("Ping: lost members", ping(with_lost)),
     ];
     check("load", &samples, control, |bytes| read_control(bytes).ok());
 }

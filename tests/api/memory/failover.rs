@@ -29,6 +29,8 @@ async fn survive(builder: fn(Config) -> NodeBuilder, added: usize) -> Res {
         survivors.iter().all(says_why)
     })
     .await;
+    let lacks_copies = |node: &Node| node.vitals().copies_missing > 0;
+    assert!(survivors.iter().any(lacks_copies));
     for number in &stored {
         let (node, name) = (&survivors[number % 2], number.to_string());
         assert!(node.whereis::<Text>(&name).await?.is_some(), "{name}");

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
@@ -15,6 +16,7 @@ use statekeeper::{AlarmKind, CallError, Node, NodeBuilder, Outcome, Server};
 use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use super::disks::{files_in, start_with_data};
+use crate::actors::exports::command;
 use crate::actors::text::{Call, Text, set, try_set};
 use crate::actors::{Res, STEADY, number_of};
 
@@ -99,6 +101,14 @@ async fn a_full_cluster_refuses_growth_and_nothing_else() -> Res {
     ];
     let has_all = |node: &Node| alarms.iter().all(|it| has_alarm(node, *it));
     until("all alarms rise", async || nodes.iter().any(has_all)).await;
+    until("a node without headroom forbids a stop", async || {
+        let checks = nodes[..2]
+            .iter()
+            .map(|node| command(node, "node ok-to-stop"));
+        let mut refusals = join_all(checks).await.into_iter().filter_map(Result::err);
+        refusals.any(|refusal| refusal.contains("has the alarm"))
+    })
+    .await;
     let vitals = nodes[0].vitals();
     assert!(
         vitals.awake < stored.len() as u64 / 10,

@@ -94,9 +94,9 @@ async fn check_fault_tolerance(node: &Node) -> Result<u64, String> {
     Ok(view.epoch.0)
 }
 
-/// The size of a single state does not affect a failover. Every other alarm does.
+/// Neither the size of a single state nor a former member affects a failover. Other alarms do.
 fn forbids_a_drill(alarm: AlarmKind) -> bool {
-    alarm != AlarmKind::StateNearLimit
+    !matches!(alarm, AlarmKind::StateNearLimit | AlarmKind::MemberMissing)
 }
 
 async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, String> {

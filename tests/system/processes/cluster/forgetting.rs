@@ -54,3 +54,24 @@ fn only_a_lost_node_can_be_forgotten() {
     }
     assert_eq!(a.reward("player1", 5), "5");
 }
+
+#[test]
+#[ignore = "slow"]
+fn view_advises_forget_in_an_outage_and_each_forget_succeeds() {
+    let cluster = Cluster::unguarded(3);
+    let a = cluster.node("a");
+    // Nothing proves that a stopped process is dead.
+    cluster.stop("b");
+    cluster.stop("c");
+    wait_until("the view has the command", || {
+        let advice = a.value("view", "advice: ").unwrap_or_default();
+        ["'forget ", " b@", " c@"]
+            .iter()
+            .all(|word| advice.contains(word))
+    });
+    let first = a.lines("forget b");
+    assert_eq!(first[0], "ok");
+    assert!(first[1].starts_with("still waiting for c@"), "{first:?}");
+    assert_eq!(a.ask("forget c"), "ok");
+    assert_eq!(a.value("view", "missing: "), None);
+}

@@ -15,6 +15,7 @@ mod advice;
 mod directories;
 mod faults;
 mod hosts;
+mod missing;
 mod options;
 mod outages;
 mod power_losses;
