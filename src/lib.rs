@@ -82,6 +82,8 @@ mod http_call_error;
 #[doc(hidden)]
 pub mod http_stats;
 mod info;
+#[doc(hidden)]
+pub mod inspect;
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
 mod lenient;
 mod log;
@@ -134,14 +136,17 @@ pub use gen_server::{Accepts, Answer, BoxError, CallFilter, Context, GenServer, 
 #[doc(hidden)]
 pub use host::secret_file;
 pub use info::{DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};
+#[doc(inline)]
+pub use inspect::work::{JobInfo, WaitingSends};
 pub use net::Counters;
 pub use node::Node;
 pub use node::builder::NodeBuilder;
-pub use node::jobs::JobInfo;
+#[doc(hidden)]
+pub use node::inspect::Inspector;
 pub use node::names::Names;
 pub use node::rebalance::{RebalanceError, Rebalanced};
-pub use node::sends::WaitingSends;
 pub use node::slow_handlers::SlowHandler;
+pub use node::stop_check::StopCheckError;
 pub use node::unreadable::Unreadable;
 pub use protocol::history::{EVENT_BYTES_MAX, Position, PositionError, Retention};
 pub use protocol::jobs::JOBS_MAX;
@@ -159,7 +164,9 @@ pub use supervisor::{Restart, RestartKind};
 pub use trace::CallLayer;
 #[doc(hidden)]
 pub use util::advice::{set_program, shell_word};
-pub use vitals::{Alarm, AlarmKind, CallCounts, LargestState, LoadCounts, Vitals};
+#[doc(hidden)]
+pub use util::duration::parse_duration;
+pub use vitals::{Alarm, AlarmKind, CallCounts, LargestState, LoadCounts, MissingMember, Vitals};
 
 /// Keeps the items for the module `http` that the attribute `actor` has generated, if that module
 /// exists. The attribute cannot see the features of this crate.

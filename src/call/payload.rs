@@ -192,6 +192,8 @@ pub(crate) enum Maintenance {
     DiscardLost(u64),
     /// Evict the stored replies to these requests, and keep their ids. This needs level 2.
     EvictReplies(Vec<RequestId>),
+    /// End the backoff of the job with this name, or answer why not. This needs level 2.
+    RunJob(String),
 }
 
 impl Maintenance {

@@ -8,7 +8,6 @@ use std::fmt;
 pub struct CallFilter<C> {
     pub(crate) is_public: Option<fn(&C) -> bool>,
     /// The variants whose existence and arguments are no secret.
-    #[cfg_attr(not(any(feature = "erlang", feature = "http-parts")), allow(dead_code))]
     pub(crate) variants: &'static [&'static str],
 }
 

@@ -1,7 +1,7 @@
 //! The API with which a handler makes reliable sends. `protocol/src/sends/` has their rules.
 
 use std::fmt;
-use std::sync::PoisonError;
+use std::sync::{OnceLock, PoisonError};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -15,6 +15,10 @@ use crate::util::sync::lock;
 
 use super::send_result::{SendResult, placeholder_in};
 use super::{Accepts, Context, GenServer, ReplyTo};
+
+/// The names of the types to which this process has sent. A send stores only a hash, and no member
+/// may host the type. Any further type stays unnamed.
+static RECEIVER_TYPES: [OnceLock<&str>; 256] = [const { OnceLock::new() }; 256];
 
 /// A send that the running handler has made: see [`Context::send`].
 pub struct Sent<'a, G> {
@@ -109,6 +113,7 @@ impl<G: GenServer> Context<G> {
 
     fn queued<H: GenServer>(&self, key: &str, call: &H::Call) -> Result<QueuedSend, CallError> {
         Key::check(key).map_err(CallError::Key)?;
+        record_receiver_type(H::NAME);
         Ok(QueuedSend {
             to: Key::new(ActorKind::of(H::NAME), key),
             number: 0,
@@ -149,6 +154,19 @@ impl<G: GenServer> Sent<'_, G> {
 impl<G> fmt::Debug for Sent<'_, G> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Sent").finish_non_exhaustive()
+    }
+}
+
+/// The names of the types to which this process has sent.
+pub(crate) fn receiver_types() -> impl Iterator<Item = &'static str> {
+    RECEIVER_TYPES.iter().map_while(OnceLock::get).copied()
+}
+
+fn record_receiver_type(name: &'static str) {
+    for slot in &RECEIVER_TYPES {
+        if *slot.get_or_init(|| name) == name {
+            return;
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use super::Node;
+use super::inspect::query::NodeQuery;
 use crate::admin::{AdminSocket, Answer, Question};
 use crate::log::warn;
 use crate::runtime::erasure;
@@ -51,8 +52,8 @@ impl Node {
                     admin_socket: Arc::clone(&shared_admin_socket),
                     shutdown,
                 };
-                match node.answer_vitals(&question) {
-                    Some(answer) => Box::pin(std::future::ready(answer)),
+                match NodeQuery::of(&question) {
+                    Some(query) => Box::pin(async move { query?.answer(&node).await }),
                     None => commands(node, question),
                 }
             };

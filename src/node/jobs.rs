@@ -2,7 +2,6 @@
 //! it leaves, and lists them for operators.
 
 use std::convert::Infallible;
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime};
@@ -10,13 +9,14 @@ use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::call;
-use crate::log::{one_line, warn};
+use crate::inspect::work::JobInfo;
+use crate::log::warn;
 use crate::protocol::jobs::JobRequest;
 use crate::protocol::load::Activity;
 use crate::runtime::client::pending_replies::TICK;
 use crate::runtime::jobs::tasks::JobTask;
 use crate::runtime::shared::Shared;
-use crate::util::clock::{self, Utc};
+use crate::util::clock;
 use crate::util::sync::lock;
 
 /// How long jobs outlast the lease. Each view change interrupts the lease for a moment.
@@ -35,44 +35,6 @@ const FINISH_POLL: Duration = Duration::from_millis(10);
 /// How long a node that stops waits for the releases of its attempts. It must not miss the window
 /// of a full shutdown.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(400);
-
-/// A job of an active actor: see [`Node::jobs`](crate::Node::jobs).
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct JobInfo {
-    /// The type of its actor.
-    pub actor_type: String,
-    /// The key of its actor.
-    pub key: String,
-    /// The name that the handler gave it.
-    pub name: String,
-    /// The [`NAME`](crate::Job::NAME) of its type.
-    pub job_type: String,
-    /// When the handler started it.
-    pub since: SystemTime,
-    /// The number of its latest attempt. 0 before the first.
-    pub attempt: u32,
-    /// Why it waits. None while an attempt runs. The text is for people, and may change.
-    pub waits_for: Option<String>,
-}
-
-/// One line, as shells show it.
-impl fmt::Display for JobInfo {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (key, name, kind) = (
-            one_line(&self.key),
-            one_line(&self.name),
-            one_line(&self.job_type),
-        );
-        let (since, attempt) = (Utc(clock::to_ms(self.since)), self.attempt);
-        write!(f, "{} '{key}', job '{name}' ({kind}): ", self.actor_type)?;
-        write!(f, "since {since}, attempt {attempt}, ")?;
-        match &self.waits_for {
-            Some(reason) => write!(f, "waits: {}", one_line(reason)),
-            None => f.write_str("runs"),
-        }
-    }
-}
 
 /// The figures about a node's current jobs.
 #[derive(Default)]
@@ -94,12 +56,19 @@ pub(super) fn list(shared: &Shared) -> Vec<JobInfo> {
             job_type: task.kind.to_string(),
             since: clock::from_ms(task.started_ms),
             attempt: status.attempt,
+            next_attempt_ms: status.next_attempt_ms(),
             waits_for: status.waits_for.map(Into::into),
+            last_error: status.last_error.map(Into::into),
         }
     };
     let mut jobs = Vec::from_iter(shared.jobs().all().iter().map(|it| describe(it)));
     jobs.sort_by_key(|it| it.since);
     jobs
+}
+
+/// The sort key that puts the jobs with a failed attempt first, and then the oldest.
+pub(super) fn urgency(job: &JobInfo) -> (bool, SystemTime) {
+    (job.last_error.is_none(), job.since)
 }
 
 pub(super) fn summary(shared: &Shared) -> JobSummary {

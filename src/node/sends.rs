@@ -1,54 +1,19 @@
 //! Shows the sends that wait on a node: the list for operators, and the cause of their alarm. It
 //! only reads the courier's report.
 
-use std::fmt;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use crate::error::names;
-use crate::log::one_line;
+use crate::inspect::work::WaitingSends;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::sends::{CourierReport, WaitingPair};
 use crate::protocol::types::{Key, NodeName};
 use crate::runtime::client::durable;
 use crate::runtime::shared::Shared;
-use crate::util::clock::{self, Utc};
+use crate::util::clock;
 
 /// The alarm threshold for the age of a send.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
-
-/// The sends that wait in one actor's outbox for one receiver: see
-/// [`Node::waiting_sends`](crate::Node::waiting_sends).
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct WaitingSends {
-    /// The sender's actor type.
-    pub sender_type: String,
-    /// The sender's key.
-    pub sender: String,
-    /// The receiver's actor type. None if no member hosts it, since a send stores only its hash.
-    pub receiver_type: Option<String>,
-    /// The receiver's key.
-    pub receiver: String,
-    /// How many sends there were at the last try.
-    pub count: u64,
-    /// When the oldest was made.
-    pub since: SystemTime,
-    /// What pauses all sends, or else why the last try has failed. None if no try has failed: the
-    /// sends are under way, or wait for a handler. The text is for people, and may change.
-    pub reason: Option<String>,
-}
-
-/// One line, as shells show it.
-impl fmt::Display for WaitingSends {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (from, to) = (one_line(&self.sender), one_line(&self.receiver));
-        let to_type = self.receiver_type.as_deref().unwrap_or("actor");
-        let (count, since) = (self.count, Utc(clock::to_ms(self.since)));
-        let reason = one_line(self.reason.as_deref().unwrap_or("under way"));
-        write!(f, "{} '{from}' to {to_type} '{to}': ", self.sender_type)?;
-        write!(f, "{count} since {since}: {reason}")
-    }
-}
 
 /// Lists the waiting sends, the oldest first.
 pub(super) fn waiting(shared: &Shared) -> Vec<WaitingSends> {
@@ -74,8 +39,10 @@ pub(super) fn oldest_ms(report: &CourierReport, now_ms: u64) -> u64 {
 
 /// The description and the advice for the alarm, if a send has waited too long.
 pub(super) fn stuck(shared: &Shared) -> Option<String> {
-    stuck_in(&report(shared, 1), clock::now_ms(), |pair| {
-        describer(shared)(pair)
+    stuck_in(&report(shared, 1), clock::now_ms(), |pair| WaitingSends {
+        sender: shared.shown_key(&pair.from).to_owned(),
+        receiver: shared.shown_key(&pair.to).to_owned(),
+        ..describer(shared)(pair)
     })
 }
 
@@ -93,13 +60,13 @@ fn stuck_in(
         }
     };
     Some(format!(
-        "sends have waited for {STUCK_AFTER:?} or more, the oldest from {oldest}; {advice}; 'sends' lists all"
+        "sends have waited for {STUCK_AFTER:?} or more, the oldest from {oldest}; {advice}; 'send list' lists all"
     ))
 }
 
 /// A function that adds the current type names and the current pause to a pair.
-fn describer(shared: &Shared) -> impl Fn(&WaitingPair) -> WaitingSends + use<> {
-    let types = shared.type_names();
+pub(super) fn describer(shared: &Shared) -> impl Fn(&WaitingPair) -> WaitingSends + use<> {
+    let types = shared.known_type_names();
     // A failed disk pauses all sends only while they need sync rounds.
     let mut failed = shared.disk.failed();
     failed.retain(|_| !durable::since(shared).is_by_copies);

@@ -4,16 +4,19 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::SystemTime;
 
+use serde::{Deserialize, Serialize};
+
 use crate::call::unreadable::{LOST, UnreadableKind};
 use crate::log::{one_line, warn};
+use crate::protocol::types::Key;
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shared::Shared;
-use crate::transfer::name_of;
+use crate::transfer::{kind_of, name_of};
 use crate::util::clock::{self, Utc};
 
 /// Something stored that the running release cannot read: see
 /// [`Node::unreadable`](crate::Node::unreadable).
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Unreadable {
     /// The type of its actor. If no member hosts it and the store does not know its name, this is
@@ -22,14 +25,28 @@ pub struct Unreadable {
     /// The key of its actor. For a send, this is the receiver.
     pub key: String,
     /// The kind of the item, such as a state or a timer.
+    #[serde(with = "LowerCaseKind")]
     pub kind: UnreadableKind,
     /// The name of the timer or the job, or the variant of the send's call. Empty if it has none.
     pub name: String,
     /// When the timer became due, or the send or the event was made. Otherwise when this node first
     /// failed to read it.
+    #[serde(rename = "since_ms", with = "crate::inspect::unix_ms")]
     pub since: SystemTime,
     /// Why it cannot be read. The text is for people, and may change.
     pub error: String,
+}
+
+/// Serializes a kind by its name in the shell.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "UnreadableKind", rename_all = "lowercase")]
+enum LowerCaseKind {
+    Type,
+    State,
+    Timer,
+    Send,
+    Job,
+    Event,
 }
 
 /// One line, as shells show it.
@@ -50,7 +67,7 @@ pub(super) fn list(shared: &Shared) -> Vec<Unreadable> {
     if items.is_empty() {
         return Vec::new();
     }
-    let (names, mut list) = (shared.stored_type_names(), Vec::new());
+    let (names, mut list) = (shared.known_type_names(), Vec::new());
     for (item, seen) in items {
         list.push(Unreadable {
             actor_type: name_of(item.key.kind(), &names),
@@ -64,9 +81,19 @@ pub(super) fn list(shared: &Shared) -> Vec<Unreadable> {
     list
 }
 
+/// The items as the log and the alarm may show them.
+fn list_for_log(shared: &Shared) -> Vec<Unreadable> {
+    let mut items = list(shared);
+    for item in &mut items {
+        let key = Key::new(kind_of(&item.actor_type), item.key.as_str());
+        item.key = shared.shown_key(&key).to_owned();
+    }
+    items
+}
+
 /// The description and the advice for the alarm, if something is unreadable.
 pub(super) fn cause(shared: &Shared) -> Option<String> {
-    let list = list(shared);
+    let list = list_for_log(shared);
     let (oldest, count) = (list.first()?, list.len());
     if oldest.error == LOST {
         return Some(format!(
@@ -88,7 +115,7 @@ impl UnreadableLog {
         if !is_raised {
             return self.0.clear();
         }
-        for item in list(shared) {
+        for item in list_for_log(shared) {
             if self.0.insert((item.actor_type.clone(), item.kind)) && self.0.len() > 1 {
                 let reader = if item.error == LOST {
                     "node"

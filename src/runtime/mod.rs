@@ -16,6 +16,7 @@
 //! | `report/` | the cluster log, and statistics |
 //! | `inbox/` | carries messages to the shards and the membership |
 //! | `network.rs` | sends the membership's messages, and instructs the guardian |
+//! | `remote_command.rs` | runs a command on another node |
 //! | `lifecycle.rs` | whether the node accepts requests, and how far its shutdown has come |
 //! | `ticker.rs` | the periodic work of the node |
 //! | `shared.rs`, `this_node.rs` | the state that all tasks share, and the subset that actors see |
@@ -35,6 +36,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod load;
 pub(crate) mod membership;
 pub(crate) mod network;
+pub(crate) mod remote_command;
 pub(crate) mod report;
 pub(crate) mod sends;
 pub(crate) mod shard;

@@ -14,7 +14,7 @@ use syn::visit::Visit;
 
 /// The modules from the bottom to the top. A file may import from its own module and from those
 /// listed before it.
-const LAYERS: [&str; 32] = [
+const LAYERS: [&str; 33] = [
     "allocator",
     "util",
     "log",
@@ -24,6 +24,7 @@ const LAYERS: [&str; 32] = [
     "config",
     "info",
     "vitals",
+    "inspect",
     "http_stats",
     "lenient",
     "encoding",

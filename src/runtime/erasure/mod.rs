@@ -37,7 +37,7 @@ mod replies;
 mod requests;
 pub(crate) mod state;
 mod waiter;
-mod walk;
+pub(crate) mod walk;
 
 use std::collections::BTreeSet;
 use std::iter::repeat_n;

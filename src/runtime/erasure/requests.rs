@@ -6,12 +6,12 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::admin::protocol::encode;
 use crate::admin::{Answer, Question};
 use crate::protocol::engine::RefreshedRecord;
 use crate::protocol::types::{NodeId, NodeName};
 use crate::transfer;
 
+use crate::runtime::remote_command;
 use crate::runtime::shared::Shared;
 
 /// The beginning of the command. The encoded request follows.
@@ -61,19 +61,12 @@ impl ErasureRequest {
 
     /// Sends the request to another member, and waits for its answer.
     pub(super) async fn send_to(&self, shared: &Shared, member: &NodeName) -> Answer {
-        let question = encode(&Question::Run {
-            line: format!("{PREFIX}{}", transfer::encode(self)),
-            person: false,
-        });
-        let net = shared.net().ok_or("this node has no network")?;
+        let line = format!("{PREFIX}{}", transfer::encode(self));
         let mut retries = 0..RETRIES_MAX;
         loop {
-            let mut answer = Vec::new();
-            let asked = Box::pin(net.ask(member, &question, &mut answer)).await;
-            let reason = match (asked, postcard::from_bytes(&answer)) {
-                (Ok(()), Ok(answer)) => return answer,
-                (Ok(()), Err(_)) => "the connection broke".to_owned(),
-                (Err(error), _) => error.to_string(),
+            let reason = match remote_command::run(shared, member, line.clone()).await {
+                Ok(answer) => return answer,
+                Err(reason) => reason,
             };
             if retries.next().is_none() {
                 return Err(format!(

@@ -74,7 +74,7 @@ impl RecordWalk {
 }
 
 /// Has a shard read its engine, after the messages that it has got so far.
-pub(super) async fn query<T: Send + 'static>(
+pub(crate) async fn query<T: Send + 'static>(
     shared: &Shared,
     shard: usize,
     read: impl FnOnce(&Engine) -> T + Send + 'static,
@@ -88,7 +88,7 @@ pub(super) async fn query<T: Send + 'static>(
 }
 
 /// Reads the snapshot of a stub. A pause follows, which leaves clients half of the disk's time.
-pub(super) async fn load(shared: &Shared, stub: &[u8]) -> Result<Blob, String> {
+pub(crate) async fn load(shared: &Shared, stub: &[u8]) -> Result<Blob, String> {
     let place = Stub::read(stub).zip(shared.disk.writer());
     let (stub, writer) = place.ok_or("it is damaged (see 'unreadable')")?;
     let reader = writer.reader();

@@ -149,7 +149,7 @@ pub(crate) enum ToShard {
         kind: ActorKind,
         reply_tx: oneshot::Sender<Vec<ListedActor>>,
     },
-    /// An erasure reads the engine. The function must be quick.
+    /// An erasure or an inspection reads the engine. The function must be quick.
     Query(Box<dyn FnOnce(&Engine) + Send>),
     /// An erasure replaces an outdated record.
     Refresh(Box<RefreshedRecord>),

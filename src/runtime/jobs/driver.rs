@@ -84,7 +84,8 @@ impl JobDriver {
                 return;
             }
             self.guard.task.set_waiting(reason);
-            self.transport.sleep(pause).await;
+            let woken = pin!(self.guard.task.woken.notified());
+            select(self.transport.sleep(pause), woken).await;
         }
     }
 
@@ -133,10 +134,7 @@ impl JobDriver {
         }
         let _turn_ends = turns.map(|it| it.map(|turn| turn.begin(&**transport)));
         let attempt = job.attempt_id();
-        *lock(&task.status) = JobStatus {
-            attempt: attempt.number,
-            waits_for: None,
-        };
+        *lock(&task.status) = JobStatus::of(&job, None);
         let running = pin!((self.run)(AttemptStart {
             transport: Arc::clone(transport),
             key: task.key.clone(),

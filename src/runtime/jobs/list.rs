@@ -7,6 +7,8 @@ use crate::call::CallFailure;
 use crate::gen_server::job_type::{AttemptStart, JobSpec};
 use crate::log::one_line;
 use crate::protocol::jobs::{JobChange, JobTable, StoredJob};
+use crate::protocol::types::Key;
+use crate::util::sync::lock;
 
 use super::driver::{self, RunAttempt};
 use crate::runtime::actor::activation::Instance;
@@ -53,6 +55,36 @@ pub(crate) fn check_changes(table: &JobTable, changes: &[JobChange]) -> Result<(
         .after(changes)
         .check_limits()
         .map_err(CallFailure::Failed)
+}
+
+/// The change that ends the backoff of a job. Its task then asks for an attempt as after any
+/// backoff, so the fencing of attempts is not affected.
+///
+/// # Errors
+/// The reason why the job is not in a backoff, with advice.
+pub(crate) fn end_backoff(
+    this_node: &ThisNode,
+    key: &Key,
+    table: &JobTable,
+    name: &str,
+) -> Result<JobChange, String> {
+    let job = table.0.iter().find(|job| job.name == name);
+    let job = job.ok_or_else(|| format!("the actor has no job '{name}'; see 'job list'"))?;
+    if job.runner.is_none() && !job.is_paused && job.retry_ms > this_node.transport.now_ms() {
+        // The task's request reaches the actor after this change.
+        this_node.jobs.wake(key);
+        let mut due = Box::new(job.clone());
+        due.retry_ms = 0;
+        return Ok(JobChange::Put(due));
+    }
+    let waits_for = match this_node.jobs.task(key, job.id) {
+        Some(task) => lock(&task.status).waits_for.clone(),
+        None => Some("starting".into()),
+    };
+    Err(match waits_for {
+        Some(reason) => format!("the job is not in a backoff, and runs when it can: {reason}"),
+        None => "the job already runs; 'discard TYPE KEY job NAME' makes it fail".to_owned(),
+    })
 }
 
 /// The type of a job, if this release has it.

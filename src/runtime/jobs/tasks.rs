@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use crate::log::throttle::Throttle;
 use crate::protocol::jobs::{JobId, JobTable, StoredJob};
 use crate::protocol::types::Key;
+use crate::util::clock;
 use crate::util::sync::lock;
 
 use super::permits::{JobPermits, JobQueue, QueuePlace};
@@ -73,6 +74,8 @@ pub(crate) struct JobTask {
     pub(crate) place: QueuePlace,
     /// Whether its actor was passivated since its last attempt, so that none is open.
     pub(crate) is_passivated: AtomicBool,
+    /// Ends its pause, so that it asks its actor again.
+    pub(super) woken: Notify,
     is_paused: bool,
     abort: AbortHandle,
 }
@@ -84,6 +87,9 @@ pub(crate) struct JobStatus {
     pub(crate) attempt: u32,
     /// Why the job waits. None while an attempt runs.
     pub(crate) waits_for: Option<SmolStr>,
+    pub(crate) last_error: Option<SmolStr>,
+    /// The end of the latest backoff.
+    retry_ms: u64,
 }
 
 /// An actor with jobs that wait in one queue.
@@ -154,6 +160,19 @@ impl NodeJobs {
             .collect()
     }
 
+    pub(crate) fn task(&self, key: &Key, id: JobId) -> Option<Arc<JobTask>> {
+        let tasks = lock(&self.tasks);
+        let of_actor = tasks.by_actor.get(key)?;
+        of_actor.iter().find(|task| task.id == id).cloned()
+    }
+
+    /// Lets the tasks of an actor ask it again. A job that is still in its backoff keeps waiting.
+    pub(crate) fn wake(&self, key: &Key) {
+        for task in lock(&self.tasks).by_actor.get(key).into_iter().flatten() {
+            task.woken.notify_one();
+        }
+    }
+
     /// Takes the current jobs of an actor, and stops its others. Returns the tasks to spawn.
     pub(crate) fn update(
         self: &Arc<Self>,
@@ -169,7 +188,11 @@ impl NodeJobs {
         let (mut tasks, mut added) = (lock(&self.tasks), Vec::new());
         for job in &table.0 {
             let mut known = tasks.by_actor.get(key).into_iter().flatten();
-            if known.any(|it| it.id == job.id) || tasks.is_closed {
+            if let Some(task) = known.find(|task| task.id == job.id) {
+                lock(&task.status).set_failure(job);
+                continue;
+            }
+            if tasks.is_closed {
                 continue;
             }
             let (name, max) = limit_of(job);
@@ -186,12 +209,10 @@ impl NodeJobs {
                 name: job.name.clone(),
                 kind: job.kind.clone(),
                 started_ms: job.started_ms,
-                status: Mutex::new(JobStatus {
-                    attempt: job.attempt,
-                    waits_for: Some("starting".into()),
-                }),
+                status: Mutex::new(JobStatus::of(job, Some("starting"))),
                 place,
                 is_passivated: AtomicBool::new(false),
+                woken: Notify::new(),
                 is_paused: job.is_paused,
                 abort,
             });
@@ -270,6 +291,28 @@ impl NodeJobs {
         if of_actor.is_empty() {
             tasks.by_actor.remove(key);
         }
+    }
+}
+
+impl JobStatus {
+    pub(crate) fn of(job: &StoredJob, waits_for: Option<&str>) -> Self {
+        let mut status = Self {
+            attempt: job.attempt,
+            waits_for: waits_for.map(Into::into),
+            ..Self::default()
+        };
+        status.set_failure(job);
+        status
+    }
+
+    /// The end of the backoff, while that lasts.
+    pub(crate) fn next_attempt_ms(&self) -> Option<u64> {
+        (self.retry_ms > clock::now_ms()).then_some(self.retry_ms)
+    }
+
+    fn set_failure(&mut self, job: &StoredJob) {
+        self.last_error = (job.failures > 0).then(|| job.error.as_str().into());
+        self.retry_ms = job.retry_ms;
     }
 }
 

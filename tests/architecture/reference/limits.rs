@@ -71,6 +71,8 @@ const LIMITS: &str = "
 | Line in the shell | app/shell/input.rs | LINE_MAX |
 | Replicas of an actor | config/mod.rs | BACKUPS_MAX |
 | Members | protocol/src/membership/validate.rs | VIEW_MAX |
+| Missing members | runtime/report/missing.rs | NAMES_MAX |
+| Rows of a list | inspect/listing.rs | LISTED_MAX |
 | Secrets in the cookie file | net/auth/cookie.rs | SECRETS_MAX |
 | Length of a secret | net/auth/cookie.rs | SECRET_MIN |
 | Request body | http/body.rs | BODY_MAX |
@@ -81,6 +83,8 @@ const LIMITS: &str = "
 | Concurrent streams | http/shares.rs | STREAMS_MIN |
 | Events in a page | http/events.rs | EVENTS_MAX |
 | Concurrent lists | http/actors.rs | LISTS_MAX |
+| Concurrent inspections | http/activity.rs | INSPECTIONS_MAX |
+| Top actors, jobs or sends | http/activity.rs | ROWS_MAX |
 | Keys in a page | http/actors.rs | PAGE_MAX |
 | Keys in a request | http/actors.rs | PLACES_MAX |
 | Length of an Idempotency-Key | http/idempotency.rs | ID_MAX |

@@ -78,7 +78,7 @@ fn sends_to_an_unhosted_type_are_listed_until_a_node_hosts_it() {
     });
     let (node, line) = (cluster.node(owner), listed.to_string());
     assert!(
-        line.starts_with("till 'shop' to actor 'ann': 2 since 2"),
+        line.starts_with("till 'shop' to account 'ann': 2 since 2"),
         "{line}"
     );
     assert!(line.ends_with("no member hosts its type"), "{line}");

@@ -1,0 +1,64 @@
+//! The health of the cluster and its nodes.
+
+use serde::Serialize;
+
+use crate::protocol::types::NodeName;
+use crate::vitals::Alarm;
+
+use super::listing::{OnNode, UnansweredNode};
+
+/// The cluster as a whole.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct ClusterStatus {
+    /// The node that was asked.
+    pub node: NodeName,
+    /// The number of its view.
+    pub epoch: u64,
+    /// Whether all nodes have answered and serve, and there is no alarm and no problem.
+    pub is_healthy: bool,
+    /// How many of the nodes serve.
+    pub serving: usize,
+    /// The members and the missing nodes, sorted by name.
+    pub nodes: Vec<NodeSummary>,
+    /// The alarms of all nodes, the most severe first.
+    pub alarms: Vec<OnNode<Alarm>>,
+    /// Sentences about trouble that may have no alarm. Each names the command that shows more. None
+    /// has a key or the text of an application's error.
+    pub problems: Vec<String>,
+    /// The nodes whose problems are unknown.
+    pub unanswered: Vec<UnansweredNode>,
+}
+
+/// One node of the cluster.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct NodeSummary {
+    /// Its name.
+    pub node: NodeName,
+    /// Its [`Status`](crate::Status) in lower case, `missing`, or `unreachable`. A node of release
+    /// 0.2.18 is `serving` or `unready`.
+    pub state: String,
+    /// None if it has not answered.
+    #[serde(flatten)]
+    pub figures: Option<NodeFigures>,
+}
+
+/// The releases and the load of one node.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct NodeFigures {
+    /// The release of this library. Empty for 0.2.18.
+    pub release: String,
+    /// The release of the application, if it names one.
+    pub application_release: String,
+    /// Its active actors.
+    pub active_actors: u64,
+    /// All actors that it holds, as owner or as keeper.
+    pub actors: u64,
+    /// The memory that it uses.
+    pub memory_bytes: u64,
+    /// Its memory budget, if it has one.
+    pub memory_max_bytes: Option<u64>,
+    /// The lag of its disk, if it has one.
+    pub disk_behind_ms: Option<u64>,
+    /// How long an fsync of that disk takes.
+    pub disk_sync_ms: Option<u64>,
+}

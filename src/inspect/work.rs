@@ -1,0 +1,88 @@
+//! The jobs and the waiting sends, as they are listed.
+
+use std::fmt;
+use std::time::SystemTime;
+
+use serde::{Deserialize, Serialize};
+
+use crate::log::one_line;
+use crate::util::clock::{self, Utc};
+
+/// A job of an actor: see [`Node::jobs`](crate::Node::jobs).
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct JobInfo {
+    /// The type of its actor.
+    pub actor_type: String,
+    /// The key of its actor.
+    pub key: String,
+    /// The name that the handler gave it.
+    pub name: String,
+    /// The [`NAME`](crate::Job::NAME) of its type.
+    pub job_type: String,
+    /// When the handler started it.
+    #[serde(rename = "since_ms", with = "super::unix_ms")]
+    pub since: SystemTime,
+    /// The number of its latest attempt. 0 before the first.
+    pub attempt: u32,
+    /// Why it waits. None while an attempt runs. The text is for people, and may change.
+    pub waits_for: Option<String>,
+    /// Why its latest failed attempt has failed. None if no attempt has.
+    pub last_error: Option<String>,
+    /// When its backoff ends, in milliseconds since 1970. None if it is not in a backoff.
+    pub next_attempt_ms: Option<u64>,
+}
+
+/// One line, as shells show it.
+impl fmt::Display for JobInfo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (key, name, kind) = (
+            one_line(&self.key),
+            one_line(&self.name),
+            one_line(&self.job_type),
+        );
+        let (since, attempt) = (Utc(clock::to_ms(self.since)), self.attempt);
+        write!(f, "{} '{key}', job '{name}' ({kind}): ", self.actor_type)?;
+        write!(f, "since {since}, attempt {attempt}, ")?;
+        match &self.waits_for {
+            Some(reason) => write!(f, "waits: {}", one_line(reason)),
+            None => f.write_str("runs"),
+        }
+    }
+}
+
+/// The sends that wait in one actor's outbox for one receiver: see
+/// [`Node::waiting_sends`](crate::Node::waiting_sends).
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct WaitingSends {
+    /// The sender's actor type.
+    pub sender_type: String,
+    /// The sender's key.
+    pub sender: String,
+    /// The receiver's actor type. A send stores only its hash. So this is None if no member hosts
+    /// the type, and this process has made no send to it.
+    pub receiver_type: Option<String>,
+    /// The receiver's key.
+    pub receiver: String,
+    /// How many sends there were at the last try.
+    pub count: u64,
+    /// When the oldest was made.
+    #[serde(rename = "since_ms", with = "super::unix_ms")]
+    pub since: SystemTime,
+    /// What pauses all sends, or else why the last try has failed. None if no try has failed: the
+    /// sends are under way, or wait for a handler. The text is for people, and may change.
+    pub reason: Option<String>,
+}
+
+/// One line, as shells show it.
+impl fmt::Display for WaitingSends {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (from, to) = (one_line(&self.sender), one_line(&self.receiver));
+        let to_type = self.receiver_type.as_deref().unwrap_or("actor");
+        let (count, since) = (self.count, Utc(clock::to_ms(self.since)));
+        let reason = one_line(self.reason.as_deref().unwrap_or("under way"));
+        write!(f, "{} '{from}' to {to_type} '{to}': ", self.sender_type)?;
+        write!(f, "{count} since {since}: {reason}")
+    }
+}

@@ -1,0 +1,246 @@
+//! Asks all nodes at once, and merges their replies. This needs no quorum, and each node that does
+//! not answer is named.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `query.rs` | the queries between nodes, and one node's replies |
+//! | `status.rs` | finds the problems of the cluster |
+//! | `actor.rs` | describes an actor from its copies |
+
+mod actor;
+pub(super) mod query;
+mod status;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use serde::de::DeserializeOwned;
+
+use self::query::NodeQuery;
+use crate::call::Maintenance;
+use crate::inspect::work::{JobInfo, WaitingSends};
+use crate::inspect::{
+    ActorDetails, ClusterStatus, Listing, MethodStats, OnNode, TopActor, TopOrder, TypeInfo,
+    UnansweredNode,
+};
+use crate::log::one_line;
+use crate::protocol::types::{Key, NodeName};
+use crate::vitals::{Alarm, AlarmKind, Vitals};
+
+use super::slow_handlers::SlowHandler;
+use super::unreadable::Unreadable;
+use super::{Node, jobs};
+
+/// How long a node has for its reply, by default.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The views of the whole cluster: see [`Node::inspect`].
+#[derive(Clone, Copy, Debug)]
+pub struct Inspector<'a> {
+    node: &'a Node,
+    timeout: Duration,
+}
+
+impl Node {
+    /// The views of the whole cluster, for the shell and the dashboard.
+    #[doc(hidden)]
+    pub fn inspect(&self) -> Inspector<'_> {
+        Inspector {
+            node: self,
+            timeout: TIMEOUT,
+        }
+    }
+
+    /// The [`vitals`](Self::vitals) of any member. None if it cannot be reached. Each request
+    /// opens a connection of its own, and blocks if the member hangs, so use a timeout.
+    pub async fn vitals_of(&self, member: &NodeName) -> Option<Vitals> {
+        NodeQuery::Vitals.ask(self, member).await.ok()
+    }
+}
+
+impl Inspector<'_> {
+    /// Sets how long a node has for its reply.
+    #[must_use]
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// The nodes, their alarms, and the problems that may have no alarm.
+    pub async fn status(self) -> ClusterStatus {
+        let vitals = self.ask_all(NodeQuery::Vitals);
+        let (vitals, health) = join(vitals, self.ask_all(NodeQuery::Health)).await;
+        let alarms = alarms_in(&vitals.items);
+        status::merge(self.node, vitals, health, alarms)
+    }
+
+    /// The alarms, the most severe first.
+    pub async fn alarms(self) -> Listing<OnNode<Alarm>> {
+        let vitals = self.ask_all(NodeQuery::Vitals).await;
+        let alarms = alarms_in(&vitals.items);
+        vitals.map(|_| alarms).truncated()
+    }
+
+    /// The figures of each method, summed over the nodes.
+    pub async fn methods(self) -> Listing<MethodStats> {
+        let rows = self.list::<MethodStats>(NodeQuery::Methods).await;
+        rows.map(|rows| MethodStats::merge(rows.into_iter().map(|row| row.item)))
+            .truncated()
+    }
+
+    /// The actors with the most load.
+    pub async fn top(self, order: TopOrder, limit: usize) -> Listing<TopActor> {
+        let rows = self.list::<TopActor>(NodeQuery::Top(order, limit)).await;
+        let mut top = rows.map(|rows| rows.into_iter().map(|row| row.item).collect());
+        order.rank(&mut top.items, limit);
+        top
+    }
+
+    /// The jobs: first those that have failed, and then the oldest.
+    pub async fn jobs(self) -> Listing<OnNode<JobInfo>> {
+        let mut rows = self.list::<JobInfo>(NodeQuery::Jobs).await;
+        // The former owner of a passivated actor keeps its task until the backoff ends.
+        let id = |job: &JobInfo| (job.actor_type.clone(), job.key.clone(), job.name.clone());
+        let mut seen = BTreeSet::new();
+        rows = rows.sorted_by(|job| std::cmp::Reverse((job.since, job.attempt)));
+        rows.items.retain(|row| seen.insert(id(&row.item)));
+        rows.sorted_by(jobs::urgency).truncated()
+    }
+
+    /// The waiting sends: first those whose last try has failed, and then the oldest.
+    pub async fn sends(self) -> Listing<OnNode<WaitingSends>> {
+        let rows = self.list::<WaitingSends>(NodeQuery::Sends).await;
+        rows.sorted_by(|sends| (sends.reason.is_none(), sends.since))
+            .truncated()
+    }
+
+    /// The slow handlers, the oldest first.
+    pub async fn slow_handlers(self) -> Listing<OnNode<SlowHandler>> {
+        let rows = self.list::<SlowHandler>(NodeQuery::SlowHandlers).await;
+        rows.sorted_by(|handler| handler.since).truncated()
+    }
+
+    /// The items that the nodes cannot read, the oldest first.
+    pub async fn unreadable(self) -> Listing<OnNode<Unreadable>> {
+        let rows = self.list::<Unreadable>(NodeQuery::Unreadable).await;
+        rows.sorted_by(|item| item.since).truncated()
+    }
+
+    /// The actor types, sorted by name.
+    pub async fn types(self) -> Listing<TypeInfo> {
+        let rows = self.list::<TypeInfo>(NodeQuery::Types).await;
+        rows.map(|rows| {
+            let mut hosts = BTreeMap::<TypeInfo, Vec<NodeName>>::new();
+            for row in rows {
+                hosts.entry(row.item).or_default().push(row.node);
+            }
+            let with_hosts = |(info, hosts)| TypeInfo { hosts, ..info };
+            hosts.into_iter().map(with_hosts).collect()
+        })
+    }
+
+    /// Describes an actor. This neither activates it nor waits in its mailbox.
+    ///
+    /// # Errors
+    /// The type is unknown, or the key is invalid.
+    pub async fn actor(self, actor_type: &str, key: &str) -> Result<ActorDetails, String> {
+        self.key_of(actor_type, key)?;
+        let query = NodeQuery::Actor(actor_type.to_owned(), key.to_owned());
+        let details = actor::merge(self.ask_all(query).await);
+        Ok(ActorDetails {
+            actor_type: actor_type.to_owned(),
+            key: key.to_owned(),
+            ..details
+        })
+    }
+
+    /// Ends the backoff of a job. The actor stores that, so this waits in its mailbox.
+    ///
+    /// # Errors
+    /// The job is not in a backoff, or its actor has not answered.
+    pub async fn run_job(self, actor_type: &str, key: &str, name: &str) -> Result<(), String> {
+        let actor = self.key_of(actor_type, key)?;
+        let unchanged = |reason: &str| format!("nothing has changed, since {reason}");
+        if !self.node.shared.members.conditions().has_level(2) {
+            let reason = "a member runs an earlier release; finish the upgrade first";
+            return Err(unchanged(reason));
+        }
+        let request = Maintenance::RunJob(name.to_owned()).request();
+        let refusal = self.node.ask::<Option<String>>(actor.borrowed(), request);
+        let refusal = refusal.await.map_err(|error| {
+            format!("{error}; 'actor show' says whether the job waits, and what its actor does")
+        })?;
+        if let Some(reason) = refusal {
+            return Err(unchanged(&one_line(&reason)));
+        }
+        // A task on a former owner ends when it asks the actor.
+        let query = NodeQuery::WakeJobs(actor_type.to_owned(), key.to_owned());
+        self.ask_all::<()>(query).await;
+        Ok(())
+    }
+
+    fn key_of(self, actor_type: &str, key: &str) -> Result<Key, String> {
+        let key = query::key_of(actor_type, key)?;
+        let types = self.node.shared.known_type_names();
+        if types.contains_key(&key.kind()) || actor_type.starts_with('#') {
+            return Ok(key);
+        }
+        let name = one_line(actor_type);
+        Err(format!("there is no actor type '{name}'; see 'type list'"))
+    }
+
+    /// Concatenates the lists of all nodes.
+    async fn list<T: DeserializeOwned>(self, query: NodeQuery) -> Listing<OnNode<T>> {
+        let replies = self.ask_all::<Listing<T>>(query).await;
+        let mut all = Listing::of(Vec::new());
+        all.unanswered = replies.unanswered;
+        for OnNode { node, item: list } in replies.items {
+            all.omitted = all.omitted.saturating_add(list.omitted);
+            all.items.extend(OnNode::each(&node, list.items));
+        }
+        all
+    }
+
+    /// The reply of each member, and of each node that is awaited or missing.
+    async fn ask_all<T: DeserializeOwned>(self, query: NodeQuery) -> Listing<OnNode<T>> {
+        let view = self.node.view();
+        let missing = status::missing(self.node);
+        let mut nodes = BTreeSet::from_iter(view.members.into_iter().chain(view.waiting_for));
+        nodes.insert(self.node.name().clone());
+        nodes.extend(missing.clone());
+        let mut asked = Vec::new();
+        for node in &nodes {
+            asked.push(tokio::time::timeout(
+                self.timeout,
+                query.ask(self.node, node),
+            ));
+        }
+        let replies = join_all(asked).await;
+        let mut all = Listing::of(Vec::new());
+        for (node, reply) in nodes.into_iter().zip(replies) {
+            let reason = match reply {
+                Ok(Ok(item)) => {
+                    all.items.push(OnNode { node, item });
+                    continue;
+                }
+                _ if missing.contains(&node) => "it is missing".to_owned(),
+                Ok(Err(reason)) => reason,
+                Err(_) => format!("it was silent for {:?}", self.timeout),
+            };
+            all.unanswered.push(UnansweredNode { node, reason });
+        }
+        all
+    }
+}
+
+fn alarms_in(vitals: &[OnNode<Vitals>]) -> Vec<OnNode<Alarm>> {
+    let mut alarms = Vec::new();
+    for reply in vitals {
+        alarms.extend(OnNode::each(&reply.node, reply.item.alarms.clone()));
+    }
+    let rank = |alarm: &Alarm| AlarmKind::ALL.iter().position(|kind| *kind == alarm.kind);
+    alarms.sort_by_key(|row| rank(&row.item));
+    alarms
+}

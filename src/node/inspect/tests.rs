@@ -1,0 +1,115 @@
+//! Records the queries and the replies, which nodes of adjacent releases must understand.
+
+use std::fmt::Debug;
+
+use serde::Serialize;
+
+use super::actor::InspectedCopy;
+use super::status::NodeHealth;
+use super::*;
+use crate::admin::Question;
+use crate::call::unreadable::UnreadableKind;
+use crate::encoding;
+use crate::inspect::{ActorTimer, MethodInfo, RunningHandler};
+use crate::util::clock;
+use crate::wire::tests::recorded::check;
+
+#[test]
+fn queries_are_written_as_recorded() {
+    let queries = [
+        ("health", NodeQuery::Health),
+        ("methods", NodeQuery::Methods),
+        ("top", NodeQuery::Top(TopOrder::Queue, 7)),
+        ("jobs", NodeQuery::Jobs),
+        ("sends", NodeQuery::Sends),
+        ("slow handlers", NodeQuery::SlowHandlers),
+        ("unreadable", NodeQuery::Unreadable),
+        ("types", NodeQuery::Types),
+        ("actor", NodeQuery::Actor("till".into(), "ann".into())),
+        (
+            "wake jobs",
+            NodeQuery::WakeJobs("till".into(), "ann".into()),
+        ),
+    ];
+    let read = |bytes: &[u8]| {
+        let line = String::from_utf8(bytes.to_vec()).ok()?;
+        let person = false;
+        NodeQuery::of(&Question::Run { line, person })?.ok()
+    };
+    check(
+        "inspect_queries",
+        &queries,
+        |query| query.line().into(),
+        read,
+    );
+}
+
+#[test]
+fn replies_are_written_as_recorded() {
+    let since = clock::from_ms(1);
+    let mut copy = InspectedCopy::default();
+    copy.details.running = Some(RunningHandler {
+        method: Some("pay".into()),
+        since_ms: 2,
+    });
+    copy.details.timers.push(ActorTimer {
+        name: "reminder".into(),
+        method: None,
+        due_ms: 3,
+        every_ms: Some(4),
+    });
+    copy.details.jobs.push(JobInfo {
+        actor_type: "till".into(),
+        key: "ann".into(),
+        name: "payment".into(),
+        job_type: "charge".into(),
+        since,
+        attempt: 5,
+        waits_for: None,
+        last_error: Some("declined".into()),
+        next_attempt_ms: Some(6),
+    });
+    copy.details.sends.push(WaitingSends {
+        sender_type: "till".into(),
+        sender: "ann".into(),
+        receiver_type: None,
+        receiver: "bob".into(),
+        count: 7,
+        since,
+        reason: None,
+    });
+    let handler = SlowHandler {
+        actor_type: "till".into(),
+        key: "ann".into(),
+        call: Some("pay".into()),
+        since,
+    };
+    let unreadable = Unreadable {
+        actor_type: "till".into(),
+        key: "ann".into(),
+        kind: UnreadableKind::Timer,
+        name: "reminder".into(),
+        since,
+        error: "unknown".into(),
+    };
+    let types = Listing::of(vec![TypeInfo {
+        methods: vec![MethodInfo::default()],
+        ..TypeInfo::default()
+    }]);
+    let figures = (
+        NodeHealth::default(),
+        MethodStats::default(),
+        TopActor::default(),
+    );
+    check_replies((copy, handler, unreadable, types, figures));
+}
+
+fn check_replies<T: Serialize + DeserializeOwned + PartialEq + Debug>(replies: T) {
+    let write = |replies: &T| {
+        let mut bytes = Vec::new();
+        encoding::append(replies, &mut bytes).unwrap();
+        bytes
+    };
+    let read = |bytes: &[u8]| encoding::read(bytes).ok();
+    check("inspect_replies", &[("one of each", replies)], write, read);
+}
