@@ -113,6 +113,18 @@ fn haproxy_starts_with_an_unknown_name_and_follows_its_address() {
     });
 }
 
+#[test]
+#[ignore = "slow"]
+fn in_an_outage_nginx_passes_on_the_dashboard_and_the_errors_of_a_node() {
+    diagnose_outages(Kind::Nginx);
+}
+
+#[test]
+#[ignore = "slow"]
+fn in_an_outage_haproxy_passes_on_the_dashboard_and_the_errors_of_a_node() {
+    diagnose_outages(Kind::Haproxy);
+}
+
 /// Runs a scenario with three nodes that share a token, if that load balancer is installed.
 fn with_nodes(kind: Kind, scenario: fn(Kind, &Cluster)) {
     if !kind.is_installed() {
@@ -223,6 +235,72 @@ fn browse(kind: Kind, cluster: &Cluster) {
     assert!(!sandbox.log("balancer").contains(TOKEN));
 }
 
+/// The last node has no quorum, then waits for the stores of the others, and then refuses because
+/// their data may be lost.
+fn diagnose_outages(kind: Kind) {
+    if !kind.is_installed() {
+        return;
+    }
+    let cluster = Cluster::empty(Sandbox::with_short_leases());
+    let sandbox = &cluster.sandbox;
+    // Without guardians and a shared data directory, a killed node looks like a lost machine.
+    let spec = |name: &str, seeds: &[&str]| {
+        with_http(sandbox, cluster.spec_among(name, seeds))
+            .flag("--http-proxy")
+            .flag("--no-guardian")
+            .option("--call-timeout", "300")
+            .option("--on-possible-loss", "refuse")
+    };
+    cluster.add_all(NODES.map(|name| spec(name, &NODES)));
+    cluster.wait_serving();
+    let balancer = Balancer::start(kind, sandbox, upstreams(&cluster));
+    let error = || balancer.send(&reward("ann")).text().expect("a body");
+    let explains = |advice: &str| {
+        wait_until(&format!("a refused call shows '{advice}'"), || {
+            error().contains(advice)
+        });
+        // Each node is the first attempt once.
+        for _ in NODES {
+            let error = error();
+            assert!(error.contains(advice), "{error}");
+        }
+        for (line, status, text) in [
+            ("GET /", 200, "<title>"),
+            ("GET /cluster", 200, "a@"),
+            ("GET /readyz", 503, "not_serving"),
+        ] {
+            for _ in NODES {
+                let mut response = balancer.send(&Request::new(line));
+                let body = response.text().expect("a body");
+                assert!(
+                    response.status == status && body.contains(text),
+                    "{line}: {body}"
+                );
+            }
+        }
+    };
+    assert_eq!(cluster.node("a").ask("wait_safe"), "ok");
+
+    cluster.kill_at_once(&["b", "c"]);
+    if kind == Kind::Haproxy {
+        sandbox.wait_logged("balancer", "backend nodes has no server available");
+    }
+    explains("forget b@");
+
+    let last = cluster.restart(&cluster.kill9("a"));
+    explains("forget b@");
+
+    wait_until("the command that the error shows has worked", || {
+        let error = error();
+        if let Some(command) = error.split('\'').find(|text| text.contains("forget b@")) {
+            last.lines(command);
+        }
+        error.contains("this node is alone")
+    });
+    cluster.add_as(spec("d", &["a"]));
+    explains("accept_loss");
+}
+
 /// No node listens, or each closes its connections without a response.
 fn follow_without_nodes(kind: Kind) {
     if !kind.is_installed() {
@@ -247,7 +325,7 @@ fn follow_without_nodes(kind: Kind) {
         };
         is_told_to_reconnect();
         if kind == Kind::Haproxy {
-            sandbox.wait_logged("balancer", "has no server available");
+            sandbox.wait_logged("balancer", "backend outage has no server available");
             is_told_to_reconnect();
         }
         // A call that has failed must never look like a success.
