@@ -2,25 +2,18 @@
 #
 #   (umask 077; set -C; printf 'COOKIE=%s\nTOKEN=%s\n' $(openssl rand -hex 32) $(openssl rand -hex 16) >.env)
 #   docker compose up --wait
-#   docker compose exec game statekeeper --remsh app
+#   docker compose exec game statekeeper cluster status
 #
 # Clients call http://127.0.0.1:8080 with the token, or http://balancer:8080 from other services of
 # this file. In your own project, name .env in .gitignore and in .dockerignore.
 #
 # .env may also set NODES, their number; MEMORY and DISK, the limits of each; and PUBLISH, the
-# address of the load balancer. docs/deploy.md has the commands to scale, upgrade, back up and
-# restore.
+# address of the load balancer. docs/deploy.md has the commands to scale, upgrade, rotate the
+# secrets, back up and restore, and the changes for podman-compose.
 #
 # 'docker compose down' and 'up' lose nothing: the actors are in the volume, which only
-# 'down --volumes' deletes. For a full shutdown, use 'docker compose stop'. After 'stop_all', Docker
-# restarts the nodes.
-#
-# podman-compose needs two changes:
-#
-# - Secrets cannot come from the environment. Create 'cookie' and 'token' with
-#   'openssl rand -hex 32 | podman secret create NAME -', and write {external: true} in the last two
-#   lines. Write their modes as "0440", with the quotes.
-# - Set BUILDAH_FORMAT=docker, or the build drops the settings of the health check.
+# 'down --volumes' deletes. For a full shutdown, use 'docker compose stop'. After 'cluster stop',
+# Docker restarts the nodes.
 #
 # Swarm does rolling updates by itself. It needs four changes:
 #
@@ -84,7 +77,7 @@ services:
       # of the machine.
       resources: {limits: {memory: "${MEMORY:-1g}"}}
       # Swarm does not wait until all copies are in place. The delay leaves time for that repair:
-      # raise it if 'wait_safe' takes longer.
+      # raise it if 'node ok-to-stop' still fails after that time.
       update_config: {parallelism: 1, order: start-first, delay: 30s}
 
   balancer:

@@ -14,21 +14,9 @@
 # metadata, in 'serviceName' and in 'args'. '.game' is a public top-level domain, so while a pod is
 # missing, the others look up its name on the internet. A StatefulSet cannot change 'serviceName'.
 #
-# A change of the pods, such as a new image, takes effect when you run rollout.sh. Run it also
-# between the drains of two machines: it returns when all replicas are in place.
-#
-# For a full shutdown, scale to 0, and later back to the same number: the actors are in the
-# volumes. For the same reason the pods have no preStop hook with 'leave', which empties a volume.
-# 'stop_all' does not keep the nodes down, because Kubernetes restarts them.
-#
-# To scale down for good, remove one pod at a time. The others expect it back until you run
-# 'forget'. From five to four:
-#
-#   kubectl scale statefulset app --replicas 4
-#   kubectl wait --for=delete pod/app-4
-#   kubectl exec app-0 -- statekeeper --remsh app --eval 'forget app@app-4.game'
-#   kubectl exec app-0 -- statekeeper --remsh app --eval wait_safe
-#   kubectl delete pvc data-app-4
+# A change of the pods, such as a new image, takes effect when you run rollout.sh.
+# docs/deploy.md has the commands to drain a machine, scale down and shut down. Add no preStop hook
+# with 'node leave': a full shutdown would then empty the volumes.
 
 apiVersion: v1
 kind: Service
@@ -46,6 +34,16 @@ apiVersion: v1
 kind: Service
 metadata: {name: game-http, labels: {app: game, role: clients}}
 spec:
+  selector: {app: game}
+  ports: [{name: http, port: 21580, targetPort: http}]
+---
+# For operators. In an outage no pod is ready, and 'game-http' refuses connections. This service
+# still reaches the dashboard, and the errors in which the nodes say what they wait for.
+apiVersion: v1
+kind: Service
+metadata: {name: game-dashboard, labels: {app: game, role: operators}}
+spec:
+  publishNotReadyAddresses: true
   selector: {app: game}
   ports: [{name: http, port: 21580, targetPort: http}]
 ---

@@ -5,8 +5,9 @@
 #   ./rollout.sh                                   # options such as --namespace go to kubectl
 #
 # It deletes one outdated pod at a time, and Kubernetes creates it again from the new template. A
-# pod is deleted only while all others are ready, and after 'wait_safe' has succeeded. So a broken
-# pod goes first, and a bad release stops at one pod.
+# pod is deleted only while all others are ready, and all replicas are in place. A pod that
+# serves must also pass 'node ok-to-stop'. So a broken pod goes first, and a bad release stops at
+# one pod.
 #
 # It exits with 0 when all pods are up to date and ready, and with 1 if it has waited for TIMEOUT
 # seconds since its last step. You can interrupt it, and run it again. Do not run it twice at once,
@@ -66,7 +67,16 @@ confirm() {
             return 1
         fi
     done
-    # 'wait_safe' can take a minute, and a pod may have failed meanwhile.
+    # A broken pod serves nothing, so the service does not depend on it.
+    if [ -n "$next" ] && [ -z "$broken" ]; then
+        # An earlier release lacks this command, and exits with 65. The checks above then decide.
+        if ! answer=$(kubectl "$@" exec "$next" --container node -- \
+            statekeeper node ok-to-stop --wait 60s 2>&1 || [ $? = 65 ]); then
+            obstacle="$next may not stop: $answer"
+            return 1
+        fi
+    fi
+    # Each check can take a minute, and a pod may have failed meanwhile.
     [ "$(snapshot "$@")" = "$seen" ] || obstacle="the pods have changed"
     [ -z "$obstacle" ]
 }

@@ -28,12 +28,14 @@ spec:
   groups:
     - name: statekeeper
       rules:
+        # This includes 'member_missing', which the other nodes raise for a lost one.
         - alert: StatekeeperAlarm
           expr: statekeeper_alarm == 1
         - alert: StatekeeperNodeDown
           expr: up{job="statekeeper"} == 0
           for: 1m
-        # A node without an address, such as a pending pod, is no target. 3 is your number of nodes.
+        # A node that has stopped gracefully raises no alarm, and a pending pod is no target. 3 is
+        # your number of nodes.
         - alert: StatekeeperNodeMissing
           expr: (count(up{job="statekeeper"}) or vector(0)) < 3
           for: 1m

@@ -130,9 +130,9 @@ pub(super) fn probe_url(probe: &str, address: Ipv4Addr) -> String {
     )
 }
 
-/// The pods' target port of the service for clients.
-pub(super) fn clients_port() -> u64 {
-    pod_port(&resource("Service", "game-http")["spec"]["ports"][0]["targetPort"])
+/// The pods' target port of that service.
+pub(super) fn target_port(service: &str) -> u64 {
+    pod_port(&resource("Service", service)["spec"]["ports"][0]["targetPort"])
 }
 
 /// The URL that Prometheus scrapes on that host, and the secret and the key with its token.

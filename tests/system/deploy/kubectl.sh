@@ -7,10 +7,11 @@
 #   crashed, stuck                  is not ready, without and with a process
 #   lost                            is listed as ready, but its machine is gone
 #
-# The file 'events' gets the deletions and the successful 'wait_safe's. Tests override the hooks.
+# The file 'events' gets the deletions and the successful checks. Tests override the hooks.
 
 wanted_revision=new
 on_wait_safe() { :; }
+on_ok_to_stop() { :; }
 on_get() { :; }
 is_observed() { :; }
 
@@ -54,6 +55,9 @@ kubectl() (
         ;;
     'exec '*' --container node -- statekeeper --remsh app --eval wait_safe')
         grep -q ready "$2" && on_wait_safe && echo "safe $2" >>events
+        ;;
+    'exec '*' --container node -- statekeeper node ok-to-stop --wait 60s')
+        grep -q ready "$2" && on_ok_to_stop && echo "safe to stop $2" >>events
         ;;
     'delete pod '*)
         echo "delete $3" >>events

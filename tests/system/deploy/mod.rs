@@ -35,6 +35,9 @@ use self::machine::Machines;
 use self::pods::Pods;
 use self::systemd::Systemd;
 
+/// The check that the recipes run on a node before they stop it.
+const OK_TO_STOP: &str = "node ok-to-stop --wait 60s";
+
 /// A deployment platform that runs the nodes.
 trait Platform: Sync {
     /// Starts a new node, or one that was stopped or lost: whichever comes next on this platform.
@@ -70,6 +73,7 @@ fn simulate_a_year(platform: &dyn Platform) {
     all_serve(platform);
     Clients::run(platform, |clients| {
         for node in platform.names() {
+            succeeds(platform, &node, OK_TO_STOP);
             platform.stop(&node);
             platform.start();
             all_are_safe(platform);
@@ -152,6 +156,15 @@ fn all_pass(platform: &dyn Platform, arguments: &[&str]) {
             check.status().expect("it starts").success()
         });
     }
+}
+
+/// Runs the binary with these arguments beside that node, and returns its output.
+#[track_caller]
+fn succeeds(platform: &dyn Platform, node: &str, arguments: &str) -> String {
+    let command = platform.beside(node, &Vec::from_iter(arguments.split(' ')));
+    let ended = command.expect("it runs").output().expect("it starts");
+    assert!(ended.status.success(), "{arguments}: {ended:?}");
+    String::from_utf8_lossy(&ended.stdout).into_owned()
 }
 
 /// Returns what a shell attached to that node prints for a command.
@@ -297,9 +310,10 @@ fn pods_that_were_scaled_down_are_not_waited_for() {
     (0..5).for_each(|_| pods.start());
     all_serve(&pods);
     for node in ["app-4", "app-3"] {
+        succeeds(&pods, node, OK_TO_STOP);
         pods.stop(node);
-        let forget = format!("forget app@{node}.game");
-        assert_eq!(answer(&pods, "app-0", &forget), "ok\n");
+        let forget = format!("node forget app@{node}.game");
+        assert_eq!(succeeds(&pods, "app-0", &forget), "ok\n");
         all_are_safe(&pods);
     }
     ["app-1", "app-2"].iter().for_each(|node| pods.lose(node));

@@ -37,6 +37,7 @@ fn the_service_monitor_selects_only_the_service_that_lists_all_pods() {
     };
     assert!(is_selected(&files::resource("Service", "game")));
     assert!(!is_selected(&files::resource("Service", "game-http")));
+    assert!(!is_selected(&files::resource("Service", "game-dashboard")));
 }
 
 #[test]

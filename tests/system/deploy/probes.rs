@@ -61,7 +61,7 @@ fn a_pod_that_waits_for_others_is_alive_but_not_ready() {
     let probes = Probes {
         alive: curl(&files::probe_url("livenessProbe", address)),
         ready: curl(&files::probe_url("readinessProbe", address)),
-        api_url: format!("http://app-0.game:{}", files::clients_port()),
+        api_url: format!("http://app-0.game:{}", files::target_port("game-http")),
     };
     first_node_is_alive_before_it_is_ready(&pods, &probes);
 }
@@ -116,6 +116,23 @@ fn prometheus_reads_the_metrics_of_a_pod_that_is_not_ready_and_nothing_else() {
     wait_until("it is scraped", || reads(&url, &secret));
     let other = url.replace("/metrics", "/openapi.json");
     assert!(reads(&other, "app-token") && !reads(&other, &secret));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_service_reaches_the_dashboard_of_a_pod_that_is_not_ready() {
+    let service = &files::resource("Service", "game-dashboard")["spec"];
+    assert_eq!(service["publishNotReadyAddresses"], true);
+    let Some(pods) = Pods::new().filter(|_| has("curl")) else {
+        return;
+    };
+    pods.start();
+    let port = files::target_port("game-dashboard");
+    let (_, token) = pods::secret("app-token");
+    for path in ["/", "/cluster"] {
+        let request = curl(&format!("http://app-0.game:{port}{path}?token={token}"));
+        wait_until(path, || passes(&pods, "app-0", &request));
+    }
 }
 
 /// Swarm uses the image's health check, and lets a container discover only those that pass it.

@@ -158,6 +158,10 @@ fn prometheus_scrapes_through_a_rotation_and_alerts_on_a_lost_node() {
 
     cluster.kill9("c");
     prometheus.fires(&["StatekeeperNodeDown"]);
+    wait_until("both survivors alert on the missing member", || {
+        let alerts = r#"ALERTS{alertstate="firing",alarm="member_missing"}"#;
+        prometheus.query(alerts).len() == 2
+    });
     prometheus.discover(&["a", "b"]);
     prometheus.fires(&["StatekeeperNodeMissing"]);
 }

@@ -66,8 +66,21 @@ fn each_pod_is_replaced_after_all_have_confirmed_that_it_is_safe() {
     let rollout = Rollout::run("");
     rollout.completes(&["app-2", "app-1", "app-0"]);
     let safe = "safe app-0\nsafe app-1\nsafe app-2\n";
-    let expected = format!("{safe}delete app-2\n{safe}delete app-1\n{safe}delete app-0\n{safe}");
-    assert_eq!(rollout.events, expected);
+    let steps = [2, 1, 0].map(|pod| format!("{safe}safe to stop app-{pod}\ndelete app-{pod}\n"));
+    assert_eq!(rollout.events, steps.concat() + safe);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_pod_that_is_not_ok_to_stop_stays() {
+    let rollout = Rollout::run("on_ok_to_stop() { echo 'no quorum' >&2; false; }");
+    rollout.aborts(&[], "app-2 may not stop: no quorum");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_release_without_ok_to_stop_is_replaced() {
+    Rollout::run("on_ok_to_stop() { return 65; }").completes(&["app-2", "app-1", "app-0"]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use statekeeper_harness::clients::ClientLoop;
 use statekeeper_harness::http::Request;
-use statekeeper_harness::{wait_for, wait_until};
+use statekeeper_harness::{lock, wait_for, wait_until};
 
 /// How many clients there are. With so many, each node owns some of their players.
 const CLIENTS: usize = 12;
@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) struct HttpLedger {
     balancer: SocketAddr,
-    bearer: String,
+    token: Mutex<String>,
     /// The acknowledged rewards of each client.
     rewards: [AtomicU64; CLIENTS],
     /// The requests that have had another response than 200, or none.
@@ -29,10 +29,15 @@ impl HttpLedger {
     pub(super) fn new(balancer: SocketAddr, token: &str) -> Self {
         Self {
             balancer,
-            bearer: format!("Bearer {token}"),
+            token: Mutex::new(token.to_owned()),
             rewards: Default::default(),
             failures: Mutex::default(),
         }
+    }
+
+    /// Gives the clients another token.
+    pub(super) fn use_token(&self, token: &str) {
+        token.clone_into(&mut lock(&self.token));
     }
 
     /// Runs the clients before, during and after `step`, and checks all totals. Returns the
@@ -93,7 +98,8 @@ impl HttpLedger {
 
     /// The body of the response. None if the client should retry.
     fn ask(&self, request: &Request) -> Option<serde_json::Value> {
-        let request = request.clone().header("authorization", &self.bearer);
+        let bearer = format!("Bearer {}", lock(&self.token));
+        let request = request.clone().header("authorization", &bearer);
         let began = Instant::now();
         let response = request.send(self.balancer);
         let failure = match response.and_then(|mut it| Ok((it.status, it.text()?))) {

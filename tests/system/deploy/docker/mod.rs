@@ -5,12 +5,18 @@ mod budget;
 mod engine;
 mod ledger;
 mod project;
+mod secrets;
 
+use serde_json::{Value, json};
+use statekeeper_harness::depth::at_depth;
 use statekeeper_harness::http::sample;
 use statekeeper_harness::wait_until;
 
 use self::ledger::HttpLedger;
 use self::project::Project;
+use self::secrets::Rotation;
+
+const MEMBER_MISSING: &str = "member_missing";
 
 #[test]
 #[ignore = "needs Docker with Compose"]
@@ -27,6 +33,7 @@ fn the_compose_file_loses_and_repeats_nothing() {
         ledger.through(|| {
             step();
             all_are_safe(project);
+            no_member_is_missing(project);
         })
     };
     let without_failure = |what: &str, step: &dyn Fn()| {
@@ -51,11 +58,23 @@ fn the_compose_file_loses_and_repeats_nothing() {
         reconnect(project, &nodes[2], &nodes[0])
     });
     compose("docker compose stop; docker compose start");
+    through("a dead container", &|| replace_dead_container(project));
 
-    without_failure("scaling up", &|| scale(project, 4));
+    let rotation = Rotation::begin(project);
+    // To save time, the other depths leave this replacement to `down` and `up` below.
+    if at_depth(false, false, true) {
+        without_failure("adding the new secrets", &|| upgrade(project, "2"));
+    }
+    without_failure("scaling up", &|| scale(project, "Add", 4));
     compose("docker compose down; docker compose up --wait");
-    without_failure("scaling down", &|| scale(project, 3));
-    without_failure("a rolling upgrade", &|| upgrade(project));
+    without_failure("scaling down", &|| scale(project, "Remove", 3));
+    let logs = project.sh("docker compose logs game");
+    assert!(!logs.contains(MEMBER_MISSING), "{logs}");
+
+    ledger.use_token(secrets::NEW_TOKEN);
+    rotation.remove_old_secrets();
+    without_failure("a rolling upgrade", &|| upgrade(project, "3"));
+    rotation.old_secrets_are_refused();
     // The volume now has more stores than members.
     compose("docker compose stop; docker compose start");
     compose("docker compose up --wait --force-recreate");
@@ -106,23 +125,49 @@ fn reconnect(project: &Project, node: &str, other: &str) {
     assert_ne!(address(), before);
 }
 
-fn scale(project: &Project, count: usize) {
-    project.sh(&format!(
-        "sed -i /^NODES=/d .env; echo NODES={count} >>.env"
-    ));
-    project.follow_manual("Scale");
+fn replace_dead_container(project: &Project) {
+    project.sh(&format!("docker rm --force {}", project.nodes()[0]));
+    let has_alarm = || {
+        let alarms = project.sh("docker compose exec game statekeeper alarm list");
+        alarms.contains(MEMBER_MISSING)
+    };
+    wait_until("the alarm is raised", has_alarm);
+    let logs = project.sh("docker compose logs game");
+    assert!(logs.contains(MEMBER_MISSING), "{logs}");
+    let check = "docker compose exec game statekeeper node ok-to-stop --node app";
+    let refusal = project.try_sh(check).expect_err("the last two must stay");
+    assert!(refusal.contains("do not stop app@"), "{refusal}");
+    project.follow_manual("Add");
+    wait_until("the alarm ends", || !has_alarm());
+}
+
+fn no_member_is_missing(project: &Project) {
+    for node in project.nodes() {
+        let alarms = format!("docker exec {node} statekeeper alarm list --json");
+        // A missing member counts as unanswered, even before its alarm is raised.
+        wait_until(&format!("{node} misses no member"), || {
+            let alarms = project.sh(&alarms);
+            let listing: Value = serde_json::from_str(&alarms).expect("JSON");
+            listing["unanswered"] == json!([]) && !alarms.contains(MEMBER_MISSING)
+        });
+    }
+}
+
+fn scale(project: &Project, recipe: &str, count: usize) {
+    project.set("NODES", &count.to_string());
+    project.follow_manual(recipe);
     assert_eq!(project.nodes().len(), count);
 }
 
-fn upgrade(project: &Project) {
+fn upgrade(project: &Project, release: &str) {
     let old = project.nodes();
-    project.sh("echo RELEASE=2 >>.env");
+    project.set("RELEASE", release);
     project.follow_manual("Replace");
     let new = project.nodes();
     assert!(new.len() == old.len() && new.iter().all(|it| !old.contains(it)));
     for node in new {
-        let release = format!("docker inspect --format '{{{{.Config.Labels.release}}}}' {node}");
-        assert_eq!(project.sh(&release), "2");
+        let label = format!("docker inspect --format '{{{{.Config.Labels.release}}}}' {node}");
+        assert_eq!(project.sh(&label), release);
     }
 }
 

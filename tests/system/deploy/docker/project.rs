@@ -13,7 +13,7 @@ use statekeeper_harness::sandbox::Sandbox;
 
 use super::engine::unique_name;
 
-const MANUAL: &str = include_str!("../../../../docs/deploy.md");
+pub(super) const MANUAL: &str = include_str!("../../../../docs/deploy.md");
 
 /// The base images of the files, and the names of their stand-ins.
 const BASE_IMAGES: [(&str, &str, &str); 4] = [
@@ -128,6 +128,13 @@ impl Project {
             true => Ok(stdout.trim().to_owned()),
             false => Err(format!("{stdout}{stderr}")),
         }
+    }
+
+    /// Sets a variable in `.env`.
+    pub(super) fn set(&self, name: &str, value: &str) {
+        self.sh(&format!(
+            "sed -i /^{name}=/d .env; printf '%s\\n' '{name}={value}' >>.env"
+        ));
     }
 
     /// The ids of the running nodes' containers.
