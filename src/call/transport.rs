@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::feeds::Feeds;
 use super::meter::Meter;
-use super::method_meter::MissedCall;
+use super::method_meter::UnansweredCall;
 use super::reads::PendingPermit;
 use super::unreadable::UnreadableItems;
 use super::version::Version;
@@ -51,6 +51,12 @@ pub(crate) trait Calls {
         None
     }
 
+    /// Whether the node still looks for its cluster, and so does not know the members' releases.
+    #[cfg(any(feature = "erlang", feature = "http-parts"))]
+    fn is_joining(&self) -> bool {
+        false
+    }
+
     /// Whether the node has begun to leave, or has left. Retrying is then useless.
     fn is_leaving(&self) -> bool;
 
@@ -58,7 +64,7 @@ pub(crate) trait Calls {
     fn meter(&self, kind: ActorKind, name: &'static str) -> Option<&Meter>;
 
     /// Counts and logs a call that has timed out, or was refused for overload.
-    fn record_missed(&self, missed: MissedCall<'_>);
+    fn record_unanswered(&self, call: UnansweredCall<'_>);
 }
 
 /// Follows a committed change until it is replicated and durable, and has its sends delivered.

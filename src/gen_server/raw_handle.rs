@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use smol_str::SmolStr;
 
 use crate::call::meter::Meter;
-use crate::call::method_meter::{MissedCall, TypeSpec};
+use crate::call::method_meter::{TypeSpec, UnansweredCall, UnansweredCause};
 use crate::call::mode::{CallMode, READ_ONLY_REFUSAL};
 use crate::call::{self, CallTransport, Handler};
 use crate::encoding;
@@ -298,7 +298,7 @@ impl RawHandle {
                 Either::Left((known, _)) => return known,
                 Either::Right(_) => {
                     let timeout_ms = clock::ms_of(time);
-                    self.record_missed(operation, Some(timeout_ms));
+                    self.record_unanswered(operation, UnansweredCause::TimedOut(timeout_ms));
                     return Err(tries.failed(CallError::Unknown { timeout_ms }, false, made_ms));
                 }
             };
@@ -351,10 +351,12 @@ impl RawHandle {
         let answered =
             outcome.and_then(|outcome| call::read_outcome(&outcome).map(drop).map(|()| outcome));
         match answered {
-            Err(CallError::Overloaded) => self.record_missed(operation, None),
+            Err(CallError::Overloaded) => {
+                self.record_unanswered(operation, UnansweredCause::Overloaded)
+            }
             // A handler that passes on the timeout of its own call has counted as a failure.
             Err(CallError::Unknown { timeout_ms }) if !by_actor => {
-                self.record_missed(operation, Some(timeout_ms));
+                self.record_unanswered(operation, UnansweredCause::TimedOut(timeout_ms));
             }
             _ => {}
         }
@@ -365,12 +367,12 @@ impl RawHandle {
     }
 
     #[cold]
-    fn record_missed(&self, operation: &[u8], timeout_ms: Option<u64>) {
-        self.transport.record_missed(MissedCall {
+    fn record_unanswered(&self, operation: &[u8], cause: UnansweredCause) {
+        self.transport.record_unanswered(UnansweredCall {
             spec: self.spec,
             key: &self.name,
             operation,
-            timeout_ms,
+            cause,
         });
     }
 
@@ -435,6 +437,20 @@ impl RawHandle {
     /// Like [`cast`](crate::Server::cast), for a serialized call.
     pub(crate) fn cast_encoded(&self, call: &[u8]) -> Result<(), CallError> {
         self.cast_request(self.request_of(self.id(), &[], call))
+    }
+
+    pub(crate) fn is_joining(&self) -> bool {
+        self.transport.is_joining()
+    }
+
+    /// Waits until the node has joined its cluster. This makes a read, which waits and fails as any
+    /// request does.
+    pub(crate) async fn joined(&self) -> Result<(), CallError> {
+        let read = self.read_without_handler::<serde::de::IgnoredAny>(call::timers());
+        match read.await {
+            Err(error) if self.is_joining() => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Whether the members have different releases of this actor type.

@@ -15,6 +15,7 @@ mod method;
 mod names;
 mod query;
 
+use futures_util::future::Either;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use rmpv::Value;
@@ -247,12 +248,8 @@ pub async fn call<G: GenServer>(
     call: Value,
     by: Privilege,
 ) -> Result<Value, Unanswered> {
-    let mut actor = actor.clone();
-    let call = encode(&mut actor, UntypedCall::Value(call), by, false);
-    send(&actor.raw, call)
-        .await?
-        .read()
-        .map_err(Unanswered::Call)
+    let (reply, _) = encode_and_send(actor.clone(), UntypedCall::Value(call), by, false).await;
+    reply?.read().map_err(Unanswered::Call)
 }
 
 /// [Casts](Server::cast) a public call.
@@ -298,14 +295,36 @@ async fn unless_executed(actor: &RawHandle, refusal: Unanswered) -> Unanswered {
 }
 
 /// Calls an actor. Also returns whether the outcome is that of another call with the same id.
-/// `call` is dropped at once, since it may be many times as large as the typed call.
 pub fn call_detecting_reuse<G: GenServer>(
-    mut actor: Server<G>,
+    actor: Server<G>,
     call: UntypedCall,
     by: Privilege,
 ) -> impl Future<Output = (Result<EncodedReply, Unanswered>, bool)> {
-    let call = encode(&mut actor, call, by, true);
-    async move { (send(&actor.raw, call).await, actor.raw.is_id_reused()) }
+    encode_and_send(actor, call, by, true)
+}
+
+/// Drops `call` at once, since it may be many times as large as the typed call. Only a node that is
+/// joining keeps it for longer, because the encoding depends on the members' releases.
+fn encode_and_send<G: GenServer>(
+    mut actor: Server<G>,
+    call: UntypedCall,
+    by: Privilege,
+    detects_reuse: bool,
+) -> impl Future<Output = (Result<EncodedReply, Unanswered>, bool)> {
+    let call = match actor.raw.is_joining() {
+        true => Either::Left(call),
+        false => Either::Right(encode(&mut actor, call, by, detects_reuse)),
+    };
+    async move {
+        let call = match call {
+            Either::Left(untyped) => match Box::pin(actor.raw.joined()).await {
+                Ok(()) => encode(&mut actor, untyped, by, detects_reuse),
+                Err(error) => Err(Unanswered::Call(error)),
+            },
+            Either::Right(encoded) => encoded,
+        };
+        (send(&actor.raw, call).await, actor.raw.is_id_reused())
+    }
 }
 
 async fn send(

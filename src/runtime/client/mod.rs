@@ -27,7 +27,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::call::feeds::Feeds;
 use crate::call::meter::Meter;
-use crate::call::method_meter::MissedCall;
+use crate::call::method_meter::UnansweredCall;
 use crate::call::reads::PendingPermit;
 use crate::call::unreadable::UnreadableItems;
 use crate::call::{
@@ -291,13 +291,20 @@ impl Calls for NodeTransport {
         }
     }
 
+    #[cfg(any(feature = "erlang", feature = "http-parts"))]
+    fn is_joining(&self) -> bool {
+        use crate::protocol::membership::Status;
+        self.node()
+            .is_ok_and(|node| node.members.info().status == Status::Joining)
+    }
+
     fn is_leaving(&self) -> bool {
         self.node().ok().is_none_or(|it| it.lifecycle.is_leaving())
     }
 
-    fn record_missed(&self, missed: MissedCall<'_>) {
+    fn record_unanswered(&self, call: UnansweredCall<'_>) {
         if let Ok(node) = self.node() {
-            node.this_node.meters.record_missed(&node.name, missed);
+            node.this_node.meters.record_unanswered(&node.name, call);
         }
     }
 
