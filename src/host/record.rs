@@ -3,12 +3,14 @@
 //! ```text
 //! PID ADDRESS INCARNATION CLUSTER EPOCH end BOOT end   others read it too; '-' for no cluster
 //! NAME@HOST INCARNATION ADDRESS                        the contacts for rejoining, one per line
-//! lost: REVISION SIZE NAME@HOST SINCE ...              the lost members, if there ever was one
+//! lost: REVISION, GROUP, ...                           the lost members, if there ever was one
 //! end
 //! runs                                                 or 'left', after a clean shutdown
 //! ```
+//! A GROUP is `IS_HOST HAS_DISK FULL_SIZE NAME@HOST SINCE ...`.
+//!
 //! Release 0.1.0 writes no boot, and ignores what follows the first 'end'.
-//! Release 0.2.18 ignores the lost members.
+//! Release 0.2.18 skips the line of the lost members, since it is no valid contact.
 //!
 //! A disk, an editor or a copy can leave anything in such a file. Only complete, valid lines count,
 //! and none counts unless the first line is valid.
@@ -17,7 +19,7 @@ use std::net::SocketAddr;
 
 use super::boot::Boot;
 use super::names;
-use crate::protocol::load::LostMembers;
+use crate::protocol::load::{LostGroup, LostMembers, MemberRole};
 use crate::protocol::membership::MembershipRecord;
 use crate::protocol::types::{ClusterId, Epoch, Member, NodeId, NodeName, ViewId};
 
@@ -59,9 +61,12 @@ pub(super) fn encode(
         text.push_str(&format!("{} {} {addr}\n", id.name, id.incarnation));
     }
     if memory.latest.is_some() && lost.revision > 0 {
-        text.push_str(&format!("lost: {} {}", lost.revision, lost.full_size));
-        for (name, since_ms) in &lost.nodes {
-            text.push_str(&format!(" {name} {since_ms}"));
+        text.push_str(&format!("lost: {}", lost.revision));
+        for (MemberRole { is_host, has_disk }, group) in &lost.groups {
+            text.push_str(&format!(", {is_host} {has_disk} {}", group.full_size));
+            for (name, since_ms) in &group.nodes {
+                text.push_str(&format!(" {name} {since_ms}"));
+            }
         }
         text.push('\n');
     }
@@ -110,17 +115,28 @@ pub(super) fn memory(text: &str) -> MembershipRecord {
 /// Parses the lost members. None if their line is absent or damaged.
 pub(super) fn lost(text: &str) -> Option<LostMembers> {
     let line = body(text).find_map(|line| line.strip_prefix("lost: "))?;
-    let mut words = line.split(' ');
-    let mut lost = LostMembers {
-        revision: words.next()?.parse().ok()?,
+    let mut parts = line.split(", ");
+    Some(LostMembers {
+        revision: parts.next()?.parse().ok()?,
+        groups: parts.map(lost_group).collect::<Option<_>>()?,
+    })
+}
+
+fn lost_group(text: &str) -> Option<(MemberRole, LostGroup)> {
+    let mut words = text.split(' ');
+    let role = MemberRole {
+        is_host: words.next()?.parse().ok()?,
+        has_disk: words.next()?.parse().ok()?,
+    };
+    let mut group = LostGroup {
         full_size: words.next()?.parse().ok()?,
         nodes: Vec::new(),
     };
     while let Some(name) = words.next() {
         let name = names::valid(name).then(|| NodeName::new(name))?;
-        lost.nodes.push((name, words.next()?.parse().ok()?));
+        group.nodes.push((name, words.next()?.parse().ok()?));
     }
-    Some(lost)
+    Some((role, group))
 }
 
 /// The complete lines between the first one and 'end'.

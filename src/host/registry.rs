@@ -12,7 +12,6 @@ use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use rustix::process::geteuid;
@@ -27,7 +26,6 @@ use crate::protocol::membership::MembershipRecord;
 use crate::protocol::types::NodeName;
 use crate::util::advice::{for_io_error, move_aside};
 use crate::util::file_lock::LockFile;
-use crate::util::sync::lock;
 
 /// The environment variable that sets the data directory, for tests and for several clusters of one
 /// user.
@@ -59,7 +57,7 @@ pub(crate) struct NameClaim {
     path: PathBuf,
     before: Option<RegistryRecord>,
     memory: MembershipRecord,
-    lost: Mutex<LostMembers>,
+    lost: LostMembers,
     ended_uncleanly: bool,
 }
 
@@ -224,7 +222,7 @@ impl Registry {
                         path,
                         before,
                         memory: record::memory(&text),
-                        lost: Mutex::new(record::lost(&text).unwrap_or_default()),
+                        lost: record::lost(&text).unwrap_or_default(),
                         ended_uncleanly: before.is_some() && text.ends_with(RUNS),
                     });
                 }
@@ -309,19 +307,9 @@ impl NameClaim {
         &self.memory
     }
 
-    /// The lost members. At first, they are those that the previous process knew.
-    pub(crate) fn lost(&self) -> LostMembers {
-        lock(&self.lost).clone()
-    }
-
-    /// Sets the lost members for the next [`record`](Self::record). Returns whether they differ.
-    pub(crate) fn set_lost(&self, lost: &LostMembers) -> bool {
-        let mut known = lock(&self.lost);
-        let differs = *known != *lost;
-        if differs {
-            known.clone_from(lost);
-        }
-        differs
+    /// The lost members that the previous process of that name knew.
+    pub(crate) fn lost(&self) -> &LostMembers {
+        &self.lost
     }
 
     /// Whether the previous process of that name was killed or crashed before its node had shut
@@ -351,8 +339,9 @@ impl NameClaim {
         addr: SocketAddr,
         incarnation: u64,
         memory: &MembershipRecord,
+        lost: &LostMembers,
     ) -> Result<(), StartError> {
-        let text = record::encode(addr, incarnation, memory, &lock(&self.lost));
+        let text = record::encode(addr, incarnation, memory, lost);
         // Write first, and then truncate. A concurrent reader ignores what follows 'end'.
         self.file
             .write_all_at(text.as_bytes(), 0)
@@ -406,7 +395,12 @@ mod tests {
         let bob = NodeName::new("bob@host");
         let claim = registry.claim(&bob).unwrap();
         claim
-            .record(loopback(21_500), 7, &MembershipRecord::default())
+            .record(
+                loopback(21_500),
+                7,
+                &MembershipRecord::default(),
+                &LostMembers::default(),
+            )
             .unwrap();
         let error = registry.claim(&bob).unwrap_err();
         assert!(
@@ -424,7 +418,12 @@ mod tests {
         let claim = || registry.claim(&bob).unwrap();
         let record = |claim: &NameClaim| {
             claim
-                .record(loopback(21_500), 7, &MembershipRecord::default())
+                .record(
+                    loopback(21_500),
+                    7,
+                    &MembershipRecord::default(),
+                    &LostMembers::default(),
+                )
                 .unwrap()
         };
         let first = claim();
@@ -453,10 +452,16 @@ mod tests {
                 "[2001:db8::1]:21999".parse().unwrap(),
                 u64::MAX,
                 &MembershipRecord::default(),
+                &LostMembers::default(),
             )
             .unwrap();
         claim
-            .record(loopback(21_500), 7, &MembershipRecord::default())
+            .record(
+                loopback(21_500),
+                7,
+                &MembershipRecord::default(),
+                &LostMembers::default(),
+            )
             .unwrap();
         drop(claim);
         assert_eq!(registry.lookup(&bob), Some(loopback(21_500)));
@@ -477,7 +482,9 @@ mod tests {
         let memory = MembershipRecord { latest, known };
         for memory in [memory, MembershipRecord::default()] {
             let claim = registry.claim(&bob).unwrap();
-            claim.record(loopback(21_500), 7, &memory).unwrap();
+            claim
+                .record(loopback(21_500), 7, &memory, &LostMembers::default())
+                .unwrap();
             drop(claim);
             assert_eq!(*registry.claim(&bob).unwrap().memory(), memory);
         }
@@ -488,12 +495,22 @@ mod tests {
         let (_dir, registry) = registry();
         let (bob, eve) = (NodeName::new("bob@host"), NodeName::new("eve@host"));
         let bobs = registry.claim(&bob).unwrap();
-        bobs.record(loopback(21_500), 1, &MembershipRecord::default())
-            .unwrap();
+        bobs.record(
+            loopback(21_500),
+            1,
+            &MembershipRecord::default(),
+            &LostMembers::default(),
+        )
+        .unwrap();
         registry
             .claim(&eve)
             .unwrap()
-            .record(loopback(21_501), 1, &MembershipRecord::default())
+            .record(
+                loopback(21_501),
+                1,
+                &MembershipRecord::default(),
+                &LostMembers::default(),
+            )
             .unwrap();
         assert_eq!(registry.running(), [(bob.clone(), loopback(21_500))]);
         assert_eq!(registry.ports_of_others(&bob), [21_501]);
@@ -525,7 +542,12 @@ mod tests {
         // The first release reads the words up to the first 'end', and then whole lines.
         let memory = claim.memory().clone();
         claim
-            .record(before.addr, before.incarnation, &memory)
+            .record(
+                before.addr,
+                before.incarnation,
+                &memory,
+                &LostMembers::default(),
+            )
             .unwrap();
         let written = fs::read_to_string(registry.path(&bob)).unwrap();
         let mut lines = OLD.lines().zip(written.lines());
@@ -543,7 +565,12 @@ mod tests {
         assert_eq!(registry.entries()[0].process, ProcessState::Ended);
         let claim = registry.claim(&bob).unwrap();
         claim
-            .record(loopback(21_500), 7, &MembershipRecord::default())
+            .record(
+                loopback(21_500),
+                7,
+                &MembershipRecord::default(),
+                &LostMembers::default(),
+            )
             .unwrap();
         drop(claim);
         assert_eq!(registry.entries()[0].process, ProcessState::Ended);

@@ -3,25 +3,25 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::Node;
 use super::alarms::members;
 use crate::error::Failure;
 use crate::info::ViewInfo;
+use crate::inspect::UnansweredNode;
 use crate::log::one_line;
 use crate::protocol::types::NodeName;
-use crate::vitals::AlarmKind;
+use crate::vitals::{AlarmKind, Vitals};
 
-/// The timeout for a member's vitals, and the least timeout for the disks.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// The timeout for a member's vitals.
+const VITALS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The disks have at least this long for the latest changes.
+const FLUSH_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 
 /// The pause between two checks.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-
-/// How many members are asked at a time. Each takes a connection.
-const ASKED_MAX: usize = 32;
 
 /// The alarms of a member that cannot take over the share of another.
 const NO_HEADROOM: [AlarmKind; 3] = [
@@ -34,7 +34,7 @@ const NO_HEADROOM: [AlarmKind; 3] = [
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StopCheckError {
-    /// No node has that name, or several have.
+    /// Several nodes have that name, or no member has had it during the wait.
     #[error(transparent)]
     Name(#[from] Failure),
     /// The node must keep running.
@@ -52,14 +52,16 @@ impl Node {
     /// Waits until `node` (a short or full name) may stop without harm to the data or the service.
     /// Any member can answer for any other. These are the conditions:
     ///
-    /// - All copies are in place and on disk, as for [`wait_safe`](Self::wait_safe). Only the disk
-    ///   of `node` itself may have failed.
+    /// - All copies are in place, and on the disks of the members that have one, as for
+    ///   [`wait_safe`](Self::wait_safe). Only the disk of `node` itself may have failed, and it is
+    ///   not the last working one.
     /// - The other members are enough for each actor and its backups, and host all actor types.
     /// - Each of them answers now, is not leaving, and has the memory and the disk space to take
     ///   over.
     ///
     /// The check runs at least once, so it can exceed `max_wait` by some seconds. It reserves
-    /// nothing: stop one node at a time.
+    /// nothing: stop one node at a time. An unknown node may be restarting, so the check waits for
+    /// it too.
     ///
     /// # Errors
     /// See [`StopCheckError`].
@@ -69,20 +71,29 @@ impl Node {
         loop {
             let view = self.view();
             let node = self.full_name(node, &view.members)?;
-            let serves_all = view.status.answers() && view.missing_nodes().is_empty();
-            if serves_all && !view.members.contains(&node) {
-                let mut missing = self.missing_members().into_iter();
-                return match missing.any(|member| member.node == node.as_str()) {
-                    true => Ok(()),
-                    false => Err(Failure::Unknown(node).into()),
+            let error = if view.serves_all() && !view.members.contains(&node) {
+                let missing = self.missing_members();
+                if missing.iter().any(|member| member.node == node) {
+                    return Ok(());
+                }
+                Failure::Unknown(node).into()
+            } else {
+                let remaining = max_wait.saturating_sub(began.elapsed());
+                let check = async {
+                    self.check_without(&node, &view).await?;
+                    if !self.flush(remaining.max(FLUSH_TIMEOUT_MIN)).await {
+                        return Err("the disks lack the latest changes; look for a slow disk in 'cluster status', and ask again".to_owned());
+                    }
+                    // A member may have failed while the disks wrote.
+                    self.check_without(&node, &view).await
                 };
-            }
-            let flush_max = max_wait.saturating_sub(began.elapsed()).max(ANSWER_MAX);
-            let Err(reason) = Box::pin(self.check_stop(&node, &view, flush_max)).await else {
-                return Ok(());
+                let Err(reason) = Box::pin(check).await else {
+                    return Ok(());
+                };
+                StopCheckError::NotSafe { node, reason }
             };
             if began.elapsed() >= max_wait || self.is_leaving() {
-                return Err(StopCheckError::NotSafe { node, reason });
+                return Err(error);
             }
             sleep(RETRY_INTERVAL).await;
         }
@@ -107,66 +118,31 @@ impl Node {
         ))
     }
 
-    async fn check_stop(
-        &self,
-        node: &NodeName,
-        view: &ViewInfo,
-        flush_max: Duration,
-    ) -> Result<(), String> {
-        self.check_others(node, view).await?;
-        if !self.flush(flush_max).await {
-            return Err(
-                "the disks lack the latest changes; look for a slow disk in 'view', and ask again"
-                    .to_owned(),
-            );
-        }
-        // A member may have failed while the disks wrote.
-        self.check_others(node, view).await
-    }
-
     /// Checks that the members of `view` can go on without `node`.
-    async fn check_others(&self, node: &NodeName, view: &ViewInfo) -> Result<(), String> {
+    async fn check_without(&self, node: &NodeName, view: &ViewInfo) -> Result<(), String> {
         if let Some(reason) = self.unsafe_reason(Some(node)) {
-            return Err(format!("{reason}; see 'alarms', and ask again"));
+            return Err(format!("{reason}; see 'alarm list', and ask again"));
         }
         if let Some(reason) = self.too_few(view).or_else(|| last_host(view, node)) {
             return Err(reason);
         }
-        let others = Vec::from_iter(view.members.iter().filter(|member| *member != node));
-        for batch in others.chunks(ASKED_MAX) {
-            let checks = Vec::from_iter(batch.iter().map(|member| self.check_member(member, view)));
-            try_join_all(checks).await?;
+        let mut disks = self.disks();
+        disks.retain(|disk| disk.behind.is_some() && !disk.is_given_up);
+        if disks.iter().map(|disk| &disk.node).eq([node]) {
+            return Err("it has the last working disk; first add a node with a disk".to_owned());
         }
-        Ok(())
-    }
-
-    /// Checks that `member` can take over now. The view still has a member that has just died.
-    async fn check_member(&self, member: &NodeName, view: &ViewInfo) -> Result<(), String> {
-        let Ok(Some(vitals)) = timeout(ANSWER_MAX, self.vitals_of(member)).await else {
+        // The view still has a member that has just died, so each must answer.
+        let others = view.members.iter().filter(|member| *member != node);
+        let others = others.cloned().collect();
+        let inspector = self.inspect().timeout(VITALS_TIMEOUT);
+        let vitals = inspector.vitals_from(others).await;
+        if let Some(UnansweredNode { node, .. }) = vitals.unanswered.first() {
             return Err(format!(
-                "{member} does not answer; see whether it runs and can be reached, and ask again"
-            ));
-        };
-        if !vitals.is_ready {
-            return Err(format!(
-                "{member} is leaving, or does not serve; ask again when it has left or serves"
+                "{node} does not answer; see whether it runs and can be reached, and ask again"
             ));
         }
-        if vitals.epoch != view.epoch.0 {
-            return Err("the view changes; ask again".to_owned());
-        }
-        match vitals
-            .alarms
-            .iter()
-            .find(|alarm| NO_HEADROOM.contains(&alarm.kind))
-        {
-            Some(alarm) => Err(format!(
-                "{member} has the alarm {}: {}",
-                alarm.kind.name(),
-                one_line(&alarm.text)
-            )),
-            None => Ok(()),
-        }
+        let mut replies = vitals.items.iter();
+        replies.try_for_each(|reply| check_member(&reply.node, &reply.item, view))
     }
 
     /// The reason and the advice, if the cluster can spare no member.
@@ -180,6 +156,27 @@ impl Node {
             };
             format!("the cluster needs {needed} nodes to serve with its backups, and a stop would leave {remaining}; first {remedy}")
         })
+    }
+}
+
+/// Checks that `member` can take over now.
+fn check_member(member: &NodeName, vitals: &Vitals, view: &ViewInfo) -> Result<(), String> {
+    if !vitals.is_ready {
+        return Err(format!(
+            "{member} is leaving, or does not serve; ask again when it has left or serves"
+        ));
+    }
+    if vitals.epoch != view.epoch.0 {
+        return Err("the view changes; ask again".to_owned());
+    }
+    let mut alarms = vitals.alarms.iter();
+    match alarms.find(|alarm| NO_HEADROOM.contains(&alarm.kind)) {
+        Some(alarm) => Err(format!(
+            "{member} has the alarm {}: {}",
+            alarm.kind.name(),
+            one_line(&alarm.text)
+        )),
+        None => Ok(()),
     }
 }
 

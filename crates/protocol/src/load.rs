@@ -35,7 +35,23 @@ pub struct NodeLoad {
 pub struct LostMembers {
     /// Counts the changes of this report.
     pub revision: u64,
-    /// How many members the cluster has when none is missing.
+    /// The lost members of each role that has any.
+    pub groups: Vec<(MemberRole, LostGroup)>,
+}
+
+/// The work that a member does for its cluster. Only a node with the same role replaces it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct MemberRole {
+    /// False for a frontend, which hosts no actor type.
+    pub is_host: bool,
+    /// Whether the member has a store.
+    pub has_disk: bool,
+}
+
+/// The lost members of one role.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct LostGroup {
+    /// How many members have the role when none is missing.
     pub full_size: usize,
     /// Each name, with the Unix time of the loss in milliseconds. The oldest comes first.
     pub nodes: Vec<(NodeName, u64)>,

@@ -100,7 +100,12 @@ mod tests {
 
         let claim = registry.claim(&bob.node_name()).unwrap();
         claim
-            .record(loopback(21_501), 1, &MembershipRecord::default())
+            .record(
+                loopback(21_501),
+                1,
+                &MembershipRecord::default(),
+                &Default::default(),
+            )
             .unwrap();
         for text in [
             "bob",

@@ -4,9 +4,9 @@
 //! time, as when a node joins. Their alarms are debounced: they are raised only when the cause
 //! persists. `limits.rs` has the causes that concern memory and the other limits.
 
+mod disk;
 pub(super) mod lag;
 mod limits;
-mod loads;
 pub(super) mod members;
 mod overload;
 
@@ -178,10 +178,10 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::Unreadable => unreadable::cause(shared),
         AlarmKind::WorkBehind => lag::work_behind(shared),
         AlarmKind::Overloaded => overload::overloaded(shared),
-        AlarmKind::LoadsSlow => loads::slow(shared),
-        AlarmKind::LoadsFailing => loads::failing(shared),
+        AlarmKind::LoadsSlow => disk::slow_loads(shared),
+        AlarmKind::LoadsFailing => disk::failing_loads(shared),
         AlarmKind::MemberMissing => members::missing(shared, view),
-        AlarmKind::DiskSlow => loads::slow_syncs(shared),
+        AlarmKind::DiskSlow => disk::slow_syncs(shared),
         AlarmKind::Other => None,
     }
 }

@@ -3,14 +3,14 @@
 
 use crate::inspect::TopOrder;
 use crate::log::one_line;
-use crate::protocol::types::Key;
+use crate::node::top::top_actors;
 use crate::runtime::shared::Shared;
 use crate::util::sync::lock;
 
 pub(super) fn overloaded(shared: &Shared) -> Option<String> {
-    of_processors(shared)
-        .or_else(|| of_mailboxes(shared))
-        .or_else(|| of_http(shared))
+    processor_overload(shared)
+        .or_else(|| mailbox_overload(shared))
+        .or_else(|| http_overload(shared))
 }
 
 pub(super) fn too_much_waits(shared: &Shared) -> Option<String> {
@@ -21,16 +21,16 @@ pub(super) fn too_much_waits(shared: &Shared) -> Option<String> {
     })
 }
 
-fn of_processors(shared: &Shared) -> Option<String> {
+fn processor_overload(shared: &Shared) -> Option<String> {
     let pool = &shared.this_node.compute;
     let (key, method) = lock(&pool.last_refused).clone()?;
     pool.is_overloaded().then(|| {
-        let actor = label(shared, &key);
+        let actor = shared.label(&key);
         format!("handlers need more processor time than this node has, so it refuses the calls that would time out, such as {method} of {actor}; see 'method list', and add processors or nodes, or reduce the load")
     })
 }
 
-fn of_mailboxes(shared: &Shared) -> Option<String> {
+fn mailbox_overload(shared: &Shared) -> Option<String> {
     let mut overloaded = Vec::new();
     for shard in &shared.shards {
         let keys = lock(&shard.actors).overloaded.clone();
@@ -46,14 +46,14 @@ fn of_mailboxes(shared: &Shared) -> Option<String> {
         0 => String::new(),
         count => format!(", like {count} more on this node"),
     };
-    let actor = label(shared, key);
+    let actor = shared.label(key);
     let method = busy_with(lock(&shard.top).method_of(key, &shard.residents));
     Some(format!(
         "{actor} gets more calls than it can handle, and refuses the excess{others}{method}; make its handlers faster, split the actor, or reduce the load"
     ))
 }
 
-fn of_http(shared: &Shared) -> Option<String> {
+fn http_overload(shared: &Shared) -> Option<String> {
     shared.stats.http.get()?.is_overloaded().then(|| {
         let longest = longest_queue(shared);
         format!("an HTTP API of this node refuses requests, since too many wait in all, for one actor or of one caller{longest}; look for a hot actor with 'actor top --by queue', or raise --http-requests")
@@ -61,7 +61,7 @@ fn of_http(shared: &Shared) -> Option<String> {
 }
 
 fn longest_queue(shared: &Shared) -> String {
-    match shared.top_actors(TopOrder::Queue, 1).first() {
+    match top_actors(shared, TopOrder::Queue, 1).first() {
         Some(actor) if actor.queue > 0 => format!(
             "; {} '{}' has the longest queue on this node, with {} requests{}",
             actor.actor_type,
@@ -77,12 +77,4 @@ fn busy_with(method: Option<&str>) -> String {
     method.map_or(String::new(), |method| {
         format!("; it is busy with {method}")
     })
-}
-
-fn label(shared: &Shared, key: &Key) -> String {
-    format!(
-        "{} '{}'",
-        shared.type_name(key),
-        one_line(shared.shown_key(key))
-    )
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::log::missing_links::{self, MissingLink};
 use crate::log::repeats::Repeats;
 use crate::log::warn;
-use crate::protocol::membership::{Hello, Members};
+use crate::protocol::membership::Members;
 use crate::protocol::types::{Millis, NodeId, NodeName};
 
 use crate::runtime::report::cluster_log;
@@ -34,12 +34,10 @@ impl BlockedJoins {
         &mut self,
         machine: &Members,
         from: &NodeId,
-        hello: &Hello,
+        cluster_size: Option<usize>,
         now: Millis,
     ) {
-        if let Some(view) = &hello.view {
-            self.cluster_size = view.members.len();
-        }
+        self.cluster_size = cluster_size.unwrap_or(self.cluster_size);
         if machine.view().contains(from) {
             self.announcer = Some((from.clone(), now));
         }
@@ -50,8 +48,8 @@ impl BlockedJoins {
         self.announcer
             .take_if(|(_, at)| has_passed(*at, ANNOUNCED_HEARTBEATS));
         let mut pairs = machine.missing_links(self.announcer.as_ref().map(|(id, _)| id));
-        // If this node reaches no majority, the cluster is probably down. If not, its members
-        // report the links.
+        // A newcomer that reaches no majority reports nothing: either the cluster is down, or its
+        // members report the links.
         let own = pairs
             .iter()
             .filter(|(newcomer, _)| newcomer.id == machine.me().id);

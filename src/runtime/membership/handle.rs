@@ -11,10 +11,10 @@ use crate::protocol::types::{ClusterId, Member, NodeId};
 use crate::protocol::view::View;
 use crate::util::clock;
 use crate::util::sync::lock;
-use crate::vitals::MissingMember;
 
 use crate::runtime::inbox::Inbox;
 use crate::runtime::inbox::messages::ToMembers;
+use crate::runtime::report::missing::MemberShortfall;
 
 /// The state that the membership shares with the other tasks of its node.
 pub(crate) struct MembershipHandle {
@@ -23,7 +23,7 @@ pub(crate) struct MembershipHandle {
     pub(crate) tick_interval: watch::Sender<Option<Duration>>,
     pub(super) info: watch::Sender<ViewInfo>,
     conditions: Mutex<Arc<ClusterConditions>>,
-    missing: Mutex<Vec<MissingMember>>,
+    shortfall: Mutex<MemberShortfall>,
     me: RwLock<NodeId>,
 }
 
@@ -36,7 +36,7 @@ impl MembershipHandle {
             tick_interval: watch::Sender::new(None),
             info: watch::Sender::new(ViewInfo::of(&view)),
             conditions: Mutex::default(),
-            missing: Mutex::default(),
+            shortfall: Mutex::default(),
             me: RwLock::new(me),
         }
     }
@@ -65,13 +65,12 @@ impl MembershipHandle {
         self.info.subscribe()
     }
 
-    /// The missing members, the oldest first.
-    pub(crate) fn missing(&self) -> Vec<MissingMember> {
-        lock(&self.missing).clone()
+    pub(crate) fn shortfall(&self) -> MemberShortfall {
+        lock(&self.shortfall).clone()
     }
 
-    pub(super) fn set_missing(&self, missing: Vec<MissingMember>) {
-        *lock(&self.missing) = missing;
+    pub(super) fn set_shortfall(&self, shortfall: MemberShortfall) {
+        *lock(&self.shortfall) = shortfall;
     }
 
     /// The facts about the cluster that the rules for sends and jobs depend on.

@@ -1,6 +1,5 @@
 //! Carries out `forget` for missing members, and publishes and persists their list.
 
-use crate::log::error;
 use crate::protocol::membership::{CommandFailure, Effect, Input, Status};
 use crate::protocol::types::NodeName;
 use crate::util::clock;
@@ -45,20 +44,9 @@ impl MembersActor {
         if status == Status::Serving {
             s.missing.settle(clock::now_ms());
         }
-        if self.claim.set_lost(s.missing.report()) {
+        if s.recorded_lost != *s.missing.report() {
             self.write_record(s);
         }
-        self.shared.members.set_missing(s.missing.missing());
-    }
-
-    /// Writes the node's file, with the membership record and the lost members.
-    pub(super) fn write_record(&self, s: &MembersState) {
-        let (Some(net), Some(record)) = (self.shared.net(), &s.record) else {
-            return;
-        };
-        let incarnation = self.shared.me().incarnation;
-        if let Err(error) = self.claim.record(net.local_addr(), incarnation, record) {
-            error!(node = %self.shared.name, "{error}; after a restart this node may not find its cluster");
-        }
+        self.shared.members.set_shortfall(s.missing.shortfall());
     }
 }

@@ -35,11 +35,11 @@ use crate::host::names;
 use crate::host::registry::NameClaim;
 use crate::info::ViewInfo;
 use crate::log::repeats::Repeats;
-use crate::log::{info, unlinked, warn};
+use crate::log::{error, info, unlinked, warn};
 use crate::net::auth::incarnation::{self, is_credible};
 use crate::protocol::durability;
 use crate::protocol::engine::BarrierProgress;
-use crate::protocol::load::NodeLoad;
+use crate::protocol::load::{LostMembers, NodeLoad};
 use crate::protocol::membership::{
     Effect, Input, JoinRefusal, Members, MembershipRecord, Msg, Neighbour, Status,
 };
@@ -57,7 +57,7 @@ use super::disk_writer::WriterCommand;
 use super::inbox::Wake;
 use super::inbox::messages::{CommandReplySender, ToMembers, ToShard};
 use super::report::cluster_log::{self, ClusterState, Departure};
-use super::report::missing::MissingTracker;
+use super::report::missing::{MissingTracker, lost_names};
 use super::shared::Shared;
 
 /// The membership's ractor actor.
@@ -94,6 +94,8 @@ pub(crate) struct MembersState {
     missing: MissingTracker,
     /// The latest membership record of this process.
     record: Option<MembershipRecord>,
+    /// The lost members in the node's file.
+    recorded_lost: LostMembers,
 }
 
 impl Drop for MembersActor {
@@ -134,8 +136,9 @@ impl Actor for MembersActor {
             ends: BTreeMap::new(),
             waits: Repeats::default(),
             blocked_joins: BlockedJoins::default(),
-            missing: MissingTracker::new(former_cluster, self.claim.lost()),
+            missing: MissingTracker::new(former_cluster, self.claim.lost().clone()),
             record: None,
+            recorded_lost: self.claim.lost().clone(),
         };
         // The first tick discovers the neighbours. It must come first, since a node that does not
         // know its neighbours might bootstrap a second cluster beside theirs.
@@ -242,7 +245,8 @@ impl MembersActor {
                         }
                         Msg::Hello(hello) => {
                             let now = self.shared.lease.now();
-                            s.blocked_joins.on_hello(&s.machine, &from, hello, now);
+                            let size = hello.view.as_ref().map(|view| view.members.len());
+                            s.blocked_joins.on_hello(&s.machine, &from, size, now);
                         }
                         Msg::Farewell { handed_over, .. } => match handed_over {
                             true => ended(s, &from, Departure::Left),
@@ -317,8 +321,8 @@ impl MembersActor {
     fn on_load(&self, s: &mut MembersState, from: &NodeId, epoch: Epoch, mut load: NodeLoad) {
         if epoch == s.machine.view().epoch {
             // The names go into messages, and into the node's file.
-            let is_valid = |(name, _): &(NodeName, u64)| names::valid(name.as_str());
-            let lost = load.lost.take_if(|lost| lost.nodes.iter().all(is_valid));
+            let is_valid = |name: &NodeName| names::valid(name.as_str());
+            let lost = load.lost.take_if(|lost| lost_names(lost).all(is_valid));
             s.missing.on_ping(&from.name, lost);
         }
         self.shared.record_peer_load(from, load);
@@ -488,6 +492,22 @@ impl MembersActor {
             }
         }
         s.effects = effects;
+    }
+
+    /// Writes the node's file, with the membership record and the lost members.
+    fn write_record(&self, s: &mut MembersState) {
+        let (Some(net), Some(record)) = (self.shared.net(), &s.record) else {
+            return;
+        };
+        let incarnation = self.shared.me().incarnation;
+        let addr = net.local_addr();
+        s.recorded_lost.clone_from(s.missing.report());
+        if let Err(error) = self
+            .claim
+            .record(addr, incarnation, record, &s.recorded_lost)
+        {
+            error!(node = %self.shared.name, "{error}; after a restart this node may not find its cluster");
+        }
     }
 
     /// Warns about stores with records that a newly bootstrapped cluster does not use. The search

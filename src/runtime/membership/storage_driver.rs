@@ -225,8 +225,10 @@ pub(super) fn publish(shared: &Shared, epoch: Epoch, statuses: Vec<DiskStatus>) 
 /// Logs that the cluster has recovered from its disks, and whether changes may be missing.
 fn log_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, has_memory: bool) {
     let names = |ids: &[NodeId]| error::names(ids.iter().map(|id| &id.name));
-    info!(target: TARGET, node = %shared.name, "the epoch jumps ahead, as at each start from the stores, so that no version is used twice");
-    let mut text = format!("back from disks in epoch {}", restored.epoch);
+    let mut text = format!(
+        "back from disks in epoch {} (the epoch jumps ahead, so that no version is used twice)",
+        restored.epoch
+    );
     let is_missing = |id: &NodeId| restored.missing.iter().any(|it| it.name == id.name);
     let from = Vec::from_iter(restored.disks.iter().filter(|id| !is_missing(id)).cloned());
     if !from.is_empty() {

@@ -1,16 +1,17 @@
 //! Tracks which members are missing. The code is pure, and no protocol rule reads its result.
 //!
 //! A member is *lost* when a view drops it although it was not leaving. It is *missing* while the
-//! cluster is smaller than before, and otherwise *replaced*. A newcomer may be meant to replace
-//! another member, which is about to stop. So a replacement is final only after [`SETTLE_MS`].
+//! cluster has fewer members of its role than before, and otherwise *replaced*. A newcomer may be
+//! meant to replace another member, which has left or is about to. So a leave never lowers the full
+//! size, and a replacement is final only after [`SETTLE_MS`].
 //!
 //! Each member derives the report from its own views, and gossips it in its pings. The greatest
 //! report wins, so that newcomers learn it, and all members agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::protocol::load::LostMembers;
-use crate::protocol::types::{ClusterId, Epoch, NodeId, NodeName};
+use crate::protocol::load::{LostGroup, LostMembers, MemberRole};
+use crate::protocol::types::{ClusterId, Epoch, Member, NodeId, NodeName, PAGE_TYPES};
 use crate::protocol::view::{Restored, View};
 use crate::vitals::MissingMember;
 
@@ -22,6 +23,21 @@ const NAMES_MAX: usize = 64;
 /// How long the restart or the replacement of a member may take.
 const SETTLE_MS: u64 = 10 * 60 * 1_000;
 
+/// The role that is assumed for a member of which only the store is known.
+const HOST_WITH_DISK: MemberRole = MemberRole {
+    is_host: true,
+    has_disk: true,
+};
+
+/// The members that a cluster lacks.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MemberShortfall {
+    /// The missing members, the oldest first.
+    pub(crate) members: Vec<MissingMember>,
+    /// How many new nodes would replace them, and the members that have left since.
+    pub(crate) vacancies: BTreeMap<MemberRole, usize>,
+}
+
 /// One node's knowledge of the lost members.
 #[derive(Debug, Default)]
 pub(crate) struct MissingTracker {
@@ -30,13 +46,15 @@ pub(crate) struct MissingTracker {
     cluster: Option<ClusterId>,
     /// None while this node is in no cluster.
     view: Option<View>,
-    /// The members that left shortly before the first loss, and when. Their return replaces nobody.
+    /// The members that left shortly before the first loss in their role, and when. Their return
+    /// replaces nobody.
     stopped: Vec<(NodeName, u64)>,
     /// The names that an operator has forgotten on this node. A later view or a concurrent report
     /// may list them again.
     forgotten: Vec<NodeName>,
-    /// How many lost members count as replaced, and since when.
-    settling: (usize, u64),
+    /// The lost members whose replacement is not final yet.
+    settling: Vec<NodeName>,
+    settling_since_ms: u64,
 }
 
 impl MissingTracker {
@@ -53,17 +71,24 @@ impl MissingTracker {
         &self.lost
     }
 
-    /// The missing members, the oldest first.
-    pub(crate) fn missing(&self) -> Vec<MissingMember> {
-        let missing = self.lost.nodes[self.replaced()..].iter();
-        Vec::from_iter(missing.map(|(name, since_ms)| MissingMember {
-            node: name.to_string(),
-            since_ms: *since_ms,
-        }))
+    pub(crate) fn shortfall(&self) -> MemberShortfall {
+        let mut shortfall = MemberShortfall::default();
+        let Some(view) = &self.view else {
+            return shortfall;
+        };
+        for (role, group) in &self.lost.groups {
+            let vacancies = vacancies(group, *role, view);
+            for (node, since_ms) in latest(&group.nodes, vacancies).iter().cloned() {
+                shortfall.members.push(MissingMember { node, since_ms });
+                shortfall.vacancies.insert(*role, vacancies);
+            }
+        }
+        shortfall.members.sort_by_key(|member| member.since_ms);
+        shortfall
     }
 
     pub(crate) fn is_lost(&self, name: &NodeName) -> bool {
-        self.lost.nodes.iter().any(|(lost, _)| lost == name)
+        lost_names(&self.lost).any(|lost| lost == name)
     }
 
     /// Records a new view of this node.
@@ -76,125 +101,173 @@ impl MissingTracker {
         let restored = view.restored().filter(|last| last.epoch == view.epoch);
         let is_cold_start = view.waits() || restored.is_some();
         let is_same_cluster = self.cluster.replace(view.cluster) == Some(view.cluster);
-        if !is_same_cluster || before.is_none() && !is_cold_start {
+        let is_stored_report_stale = before.is_none() && !is_cold_start;
+        if !is_same_cluster || is_stored_report_stale {
             self.lost = LostMembers::default();
             self.stopped.clear();
         }
         self.view = Some(view.clone());
-        self.change(|tracker| {
-            if let Some(before) = before.filter(|_| is_same_cluster) {
-                tracker.compare(&before, view, ends, now_ms);
-            }
-            if let Some(restored) = restored {
-                tracker.add_unrestored(restored, view, now_ms);
-            }
-        });
+        let report = self.lost.clone();
+        if let Some(before) = before.filter(|_| is_same_cluster) {
+            self.record_departures(&before, view, ends, now_ms);
+        }
+        if let Some(restored) = restored {
+            self.add_unrestored(restored, view, now_ms);
+        }
+        self.normalize(&report);
     }
 
     /// Records the ping of a member that has the same view.
     pub(crate) fn on_ping(&mut self, from: &NodeName, report: Option<LostMembers>) {
         self.forgotten.retain(|name| name != from);
         if let Some(report) = report.filter(|report| *report > self.lost) {
-            self.lost = report;
-            self.change(|_| {});
+            self.lost.clone_from(&report);
+            self.normalize(&report);
         }
     }
 
     /// Records that these nodes will not come back, and need no replacement.
     pub(crate) fn forget(&mut self, names: &[NodeName]) {
-        self.change(|tracker| tracker.forgotten.extend_from_slice(names));
+        self.forgotten.extend_from_slice(names);
+        self.normalize(&self.lost.clone());
     }
 
     /// Makes the replacements final that have lasted. Due regularly while all copies are in place.
     pub(crate) fn settle(&mut self, now_ms: u64) {
-        let replaced = self.replaced();
-        if replaced != self.settling.0 {
-            self.settling = (replaced, now_ms);
-        } else if replaced > 0 && now_ms.saturating_sub(self.settling.1) >= SETTLE_MS {
-            self.change(|tracker| drop(tracker.lost.nodes.drain(..replaced)));
+        let missing = self.shortfall().members;
+        let mut replaced = Vec::from_iter(lost_names(&self.lost).cloned());
+        replaced.retain(|name| missing.iter().all(|member| member.node != *name));
+        if replaced != self.settling {
+            self.settling = replaced;
+            self.settling_since_ms = now_ms;
+        } else if now_ms.saturating_sub(self.settling_since_ms) >= SETTLE_MS {
+            let report = self.lost.clone();
+            for (_, group) in &mut self.lost.groups {
+                group.nodes.retain(|(name, _)| !replaced.contains(name));
+            }
+            self.normalize(&report);
         }
     }
 
-    /// How many of the oldest lost members are not missing.
-    fn replaced(&self) -> usize {
-        let lacking = |view: &View| self.lost.full_size.saturating_sub(view.members.len());
-        let lacking = self.view.as_ref().map_or(0, lacking);
-        self.lost.nodes.len().saturating_sub(lacking)
-    }
-
-    fn compare(
+    fn record_departures(
         &mut self,
         before: &View,
         view: &View,
         ends: &BTreeMap<NodeId, Departure>,
         now_ms: u64,
     ) {
-        let gone = before.ids().filter(|id| view.named(&id.name).is_none());
+        let is_gone = |member: &&Member| view.named(&member.id.name).is_none();
         // A farewell alone shows no intent: a node also says it after an internal failure.
-        let (left, lost): (Vec<&NodeId>, Vec<&NodeId>) = gone
-            .partition(|id| before.leaving.contains(id) || ends.get(id) == Some(&Departure::Left));
-        if self.lost.nodes.is_empty() {
+        let has_left = |member: &&Member| {
+            before.leaving.contains(&member.id) || ends.get(&member.id) == Some(&Departure::Left)
+        };
+        let gone = before.members.iter().filter(is_gone);
+        let (left, lost): (Vec<&Member>, Vec<&Member>) = gone.partition(has_left);
+        if self.lost.groups.is_empty() {
             self.stopped
                 .retain(|(_, at_ms)| now_ms.saturating_sub(*at_ms) < SETTLE_MS);
-            self.stopped
-                .extend(left.iter().map(|id| (id.name.clone(), now_ms)));
         }
-        for id in lost {
-            self.add(&id.name, before.members.len() - left.len(), now_ms);
+        for member in &left {
+            if group_of(&mut self.lost, role_of(member)).is_none() {
+                self.stopped.push((member.id.name.clone(), now_ms));
+            }
         }
-        let returned = self
-            .stopped
-            .extract_if(.., |(name, _)| view.named(name).is_some());
-        self.lost.full_size = self.lost.full_size.saturating_add(returned.count());
+        for member in lost {
+            let role = role_of(member);
+            let size = count(role, before.members.iter()) - count(role, left.iter().copied());
+            self.add(&member.id.name, role, size, now_ms);
+        }
+        self.stopped.retain(|(name, _)| {
+            let returned = view.named(name).map(role_of);
+            if let Some(group) = returned.and_then(|role| group_of(&mut self.lost, role)) {
+                group.full_size = group.full_size.saturating_add(1);
+            }
+            returned.is_none()
+        });
     }
 
-    /// Adds the members without which the cluster has started from its stores. A node with an empty
+    /// Adds the members without which the cluster has started from its stores. A host with an empty
     /// store replaces one of them.
     fn add_unrestored(&mut self, restored: &Restored, view: &View, now_ms: u64) {
         let absent = BTreeSet::from_iter(restored.missing.iter().map(|id| &id.name));
-        let with_store = view.members.iter().filter(|member| member.store.is_some());
-        let back = with_store.filter(|member| !restored.behind.contains(&member.id));
-        let former = back.map(|member| &member.id.name).chain(absent.clone());
-        let size = BTreeSet::from_iter(former).len();
+        let back = view.members.iter().filter(|member| {
+            absent.contains(&member.id.name) || !restored.behind.contains(&member.id)
+        });
+        let gone = absent.iter().filter(|name| view.named(name).is_none());
+        let size = count(HOST_WITH_DISK, back) + gone.count();
         for name in absent {
-            self.add(name, size, now_ms);
+            self.add(name, HOST_WITH_DISK, size, now_ms);
         }
     }
 
-    fn add(&mut self, name: &NodeName, size_before: usize, now_ms: u64) {
-        if !self.is_lost(name) {
-            self.lost.nodes.push((name.clone(), now_ms));
-            self.lost.full_size = self.lost.full_size.max(size_before);
+    fn add(&mut self, name: &NodeName, role: MemberRole, full_size: usize, now_ms: u64) {
+        if self.is_lost(name) {
+            return;
+        }
+        let node = (name.clone(), now_ms);
+        if let Some(group) = group_of(&mut self.lost, role) {
+            group.nodes.push(node);
+            group.full_size = group.full_size.max(full_size);
+        } else {
+            let nodes = vec![node];
+            self.lost
+                .groups
+                .push((role, LostGroup { full_size, nodes }));
         }
     }
 
-    /// Applies `edit`, and drops the members that are back or forgotten. If the report has changed,
-    /// it gets the next revision.
-    fn change(&mut self, edit: impl FnOnce(&mut Self)) {
-        let before = self.lost.clone();
-        edit(self);
-        if let Some(view) = &self.view {
-            self.lost
-                .nodes
-                .retain(|(name, _)| view.named(name).is_none());
-            let missing = self.lost.nodes[self.replaced()..].iter();
-            self.lost.full_size -= missing
-                .filter(|(name, _)| self.forgotten.contains(name))
-                .count();
-            self.lost
-                .nodes
-                .retain(|(name, _)| !self.forgotten.contains(name));
-        }
-        if self.lost.nodes.is_empty() {
-            self.lost.full_size = 0;
-        }
-        keep_latest(&mut self.lost.nodes);
+    /// Drops the members that are back or forgotten. If the report then differs from `before`, it
+    /// gets the next revision.
+    fn normalize(&mut self, before: &LostMembers) {
+        self.lost.groups.retain_mut(|(role, group)| {
+            if let Some(view) = &self.view {
+                let is_forgotten = |name: &NodeName| self.forgotten.contains(name);
+                group.nodes.retain(|(name, _)| view.named(name).is_none());
+                let missing = latest(&group.nodes, vacancies(group, *role, view)).iter();
+                group.full_size -= missing.filter(|(name, _)| is_forgotten(name)).count();
+                group.nodes.retain(|(name, _)| !is_forgotten(name));
+            }
+            keep_latest(&mut group.nodes);
+            !group.nodes.is_empty()
+        });
+        keep_latest(&mut self.lost.groups);
         keep_latest(&mut self.stopped);
         keep_latest(&mut self.forgotten);
-        if self.lost != before {
+        if self.lost != *before {
             self.lost.revision = before.revision.saturating_add(1);
         }
     }
+}
+
+pub(crate) fn lost_names(lost: &LostMembers) -> impl Iterator<Item = &NodeName> {
+    let nodes = lost.groups.iter().flat_map(|(_, group)| &group.nodes);
+    nodes.map(|(name, _)| name)
+}
+
+fn group_of(lost: &mut LostMembers, role: MemberRole) -> Option<&mut LostGroup> {
+    let mut groups = lost.groups.iter_mut();
+    groups.find_map(|(other, group)| (*other == role).then_some(group))
+}
+
+fn role_of(member: &Member) -> MemberRole {
+    MemberRole {
+        is_host: member.hosts.names().any(|name| !PAGE_TYPES.contains(&name)),
+        has_disk: member.store.is_some(),
+    }
+}
+
+fn count<'a>(role: MemberRole, members: impl Iterator<Item = &'a Member>) -> usize {
+    members.filter(|member| role_of(member) == role).count()
+}
+
+/// How many members of that role `view` lacks. So many of the latest lost ones are missing.
+fn vacancies(group: &LostGroup, role: MemberRole, view: &View) -> usize {
+    let size = count(role, view.members.iter());
+    group.full_size.saturating_sub(size)
+}
+
+fn latest<T>(names: &[T], max: usize) -> &[T] {
+    &names[names.len().saturating_sub(max)..]
 }
 
 fn keep_latest<T>(names: &mut Vec<T>) {
@@ -204,16 +277,21 @@ fn keep_latest<T>(names: &mut Vec<T>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::types::{Member, StoreId};
+    use crate::protocol::types::{Hosts, StoreId};
 
     fn id(letter: char) -> NodeId {
         NodeId::new(letter.to_ascii_lowercase().to_string().as_str(), 1)
     }
 
-    /// Each letter is a member, and a capital one is leaving.
+    /// Each letter is a member, and a capital one is leaving. `x` and `y` are frontends, and `z`
+    /// has no disk.
     fn view(letters: &str) -> View {
-        let member = |letter| Member {
-            store: Some(StoreId(1)),
+        let member = |letter: char| Member {
+            store: (letter != 'z').then_some(StoreId(1)),
+            hosts: match letter {
+                'x' | 'X' | 'y' => Hosts::of(&[]).unwrap(),
+                _ => Hosts::of(&["account"]).unwrap(),
+            },
             ..Member::new(id(letter), "h:1")
         };
         View {
@@ -244,7 +322,8 @@ mod tests {
     }
 
     fn missing(tracker: &MissingTracker) -> String {
-        String::from_iter(tracker.missing().into_iter().map(|member| member.node))
+        let members = tracker.shortfall().members;
+        String::from_iter(members.iter().map(|member| member.node.as_str()))
     }
 
     #[test]
@@ -265,6 +344,12 @@ mod tests {
             ("abcde abc -d", "e"),
             ("abcde abc -d abcf", ""),
             ("abc -b -c a", ""),
+            ("abx ax axy ...", "b"),
+            ("abc ab abz ...", "c"),
+            ("abx ab aby", ""),
+            ("abcx abx abX ab abd", ""),
+            ("abcde abcd abcD abc abcf", "e"),
+            ("abcde abcd abcD abc abcfg", ""),
         ] {
             assert_eq!(missing(&after(history)), expected, "{history}");
         }

@@ -28,8 +28,8 @@ pub(crate) struct NodeStats {
     pub(crate) backups: AtomicU64,
     /// Describes the members of that view that were started with a different cluster config.
     pub(crate) config_mismatch: Mutex<Option<String>>,
-    /// Whether the members have changed since the last complete barrier. At other times, an
-    /// unacknowledged copy belongs to a passivation or a renewed view, and its state is replicated.
+    /// True from a change of the members until its repair ends. Only then is an unacknowledged copy
+    /// a missing one.
     pub(crate) may_lack_copies: AtomicBool,
     pub(crate) imports: RunningImports,
     /// The active alarms.

@@ -1,9 +1,14 @@
 //! What an operator sees of lost members and of a slow disk.
 
+use std::fs;
+
+use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::node::{Node, short};
+use statekeeper_harness::programs::previous_release;
+use statekeeper_harness::sandbox::Sandbox;
 use statekeeper_harness::wait_until;
 
-use super::stage::{POWER_CUTS, Stage};
+use super::stage::{ABC, POWER_CUTS, Stage, awaited_by};
 
 fn missing(node: &Node) -> Vec<String> {
     let view = node.lines("view");
@@ -55,6 +60,71 @@ fn a_lost_member_stays_missing_through_restarts_until_it_is_forgotten() {
     stage.stop_all();
     stage.start_as(["a", "b"].map(|name| stage.spec_among(name, &rest)).into());
     all_miss(&stage, &["e"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn only_the_nodes_that_the_alarm_asks_for_replace_a_host() {
+    let cluster = Cluster::start_with(Sandbox::new(), 4, |spec| match spec.short() {
+        "a" => spec,
+        _ => spec.flag("--no-disk"),
+    });
+    let a = cluster.node("a");
+    wait_until("the last disk may not stop", || {
+        a.ask("node ok-to-stop a").contains("the last working disk")
+    });
+    let diskless = |name| {
+        cluster
+            .spec(name)
+            .flag("--no-disk")
+            .option("--connect", "a")
+    };
+    let wait_alarm = |size: &str, advice: &str| {
+        let text =
+            format!("has {size} nodes; start it again, add {advice}, or type 'node forget d@");
+        wait_until(&text, || a.lines("alarms").concat().contains(&text));
+        let status = a.lines("cluster status").join("\n");
+        assert!(status.contains(&format!("{size} nodes serve")), "{status}");
+    };
+    cluster.kill9("d");
+    cluster.wait_serving();
+    cluster.leave("c");
+    cluster.add_as(diskless("e").flag("--no-actors"));
+    cluster.wait_serving();
+    wait_alarm(
+        "3 of 4",
+        "2 hosts without a disk (also for 1 that left since)",
+    );
+    cluster.add_all(["f", "g"].map(diskless));
+    wait_until("d is replaced", || missing(&a).is_empty());
+}
+
+#[test]
+#[ignore = "builds the previous release"]
+fn the_previous_release_rejoins_from_a_node_file_with_lost_members() {
+    let previous = previous_release();
+    let cluster = Cluster::empty(Sandbox::new());
+    cluster.add_all(ABC.map(|name| cluster.spec_among(name, &ABC).flag("--no-disk")));
+    cluster.wait_serving();
+    cluster.kill9("c");
+    cluster.wait_serving();
+    wait_until("the file has the lost member", || {
+        let files = fs::read_dir(cluster.data("a")).expect("the data").flatten();
+        let mut texts = files.filter_map(|file| fs::read_to_string(file.path()).ok());
+        texts.any(|text| text.contains("\nlost: "))
+    });
+
+    // Without seeds, a store or a running peer, the node can know b only from its file.
+    cluster.stop("b");
+    cluster.kill9("a");
+    let spec = cluster.with_own_data(cluster.spec("a")).flag("--no-disk");
+    let a = cluster.add_as(spec.program(previous));
+    wait_until("it waits for b", || {
+        awaited_by(&a).contains(&"b".to_owned())
+    });
+    assert!(!a.lines("view").concat().contains("lost:"));
+    cluster.cont("b");
+    cluster.wait_serving();
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub(super) fn slow_syncs(shared: &Shared) -> Option<String> {
     })
 }
 
-pub(super) fn slow(shared: &Shared) -> Option<String> {
+pub(super) fn slow_loads(shared: &Shared) -> Option<String> {
     let is_slow = shared.disk.writer()?.read_stats().is_slow(Instant::now());
     is_slow.then(|| {
         format!(
@@ -30,7 +30,7 @@ pub(super) fn slow(shared: &Shared) -> Option<String> {
     })
 }
 
-pub(super) fn failing(shared: &Shared) -> Option<String> {
+pub(super) fn failing_loads(shared: &Shared) -> Option<String> {
     let stats = shared.disk.writer()?.read_stats();
     let error @ Error::Io { source, .. } = stats.transient_error(Instant::now())? else {
         return None;
