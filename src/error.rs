@@ -199,7 +199,7 @@ impl fmt::Display for Failure {
             Self::NoAnswer => "the peer did not answer in time; try again",
             Self::Waits(names) => &waits_for(names),
             Self::Unknown(name) => &format!(
-                "this node knows nobody called {name}; 'view' lists the members and whom it waits for"
+                "this node knows nobody called {name}; 'view' lists the members and whom it waits for (in the shell; on the command line, use 'cluster status')"
             ),
             Self::Ambiguous(name) => {
                 &format!("several nodes are called {name}; type the whole name, as 'view' shows it")

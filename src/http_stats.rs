@@ -30,9 +30,6 @@ const ALWAYS_LISTED: [usize; 5] = [200, 429, 500, 503, 504];
 const EXPIRY_NOTICE_S: u64 = 14 * DAY_S;
 const DAY_S: u64 = 24 * 60 * 60;
 
-/// The text that the log has in place of a secret key.
-pub const SECRET: &str = crate::log::SECRET;
-
 /// Logs why a request to `route` has failed, if its response does not say so. Clients can cause
 /// failures, so further ones in the same second are only counted.
 pub fn log_failure(route: &str, reason: &str) {

@@ -50,6 +50,11 @@ impl ViewInfo {
         awaited.filter(is_lost).cloned().collect()
     }
 
+    /// Whether this node serves, and no actor waits for a [missing node](Self::missing_nodes).
+    pub(crate) fn serves_all(&self) -> bool {
+        self.status.answers() && self.missing_nodes().is_empty()
+    }
+
     /// The information in that view, for a node that is not serving yet.
     pub(crate) fn of(view: &View) -> Self {
         let name = |id: &NodeId| id.name.clone();

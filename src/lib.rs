@@ -137,7 +137,7 @@ pub use gen_server::{Accepts, Answer, BoxError, CallFilter, Context, GenServer, 
 pub use host::secret_file;
 pub use info::{DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};
 #[doc(inline)]
-pub use inspect::work::{JobInfo, WaitingSends};
+pub use inspect::work::{JobInfo, SlowHandler, WaitingSends};
 pub use net::Counters;
 pub use node::Node;
 pub use node::builder::NodeBuilder;
@@ -145,7 +145,6 @@ pub use node::builder::NodeBuilder;
 pub use node::inspect::Inspector;
 pub use node::names::Names;
 pub use node::rebalance::{RebalanceError, Rebalanced};
-pub use node::slow_handlers::SlowHandler;
 pub use node::stop_check::StopCheckError;
 pub use node::unreadable::Unreadable;
 pub use protocol::history::{EVENT_BYTES_MAX, Position, PositionError, Retention};

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
+use crate::protocol::types::NodeName;
 use crate::util::clock::{self, Utc};
 
 /// The metrics of one node at one moment: see [`Node::vitals`](crate::Node::vitals). Counters start
@@ -150,12 +151,11 @@ pub struct Vitals {
 
 /// A former member that the cluster lacks: see
 /// [`Node::missing_members`](crate::Node::missing_members).
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct MissingMember {
     /// Its full name.
-    pub node: String,
+    pub node: NodeName,
     /// When the cluster went on without it, in milliseconds since 1970.
     pub since_ms: u64,
 }

@@ -22,8 +22,10 @@ enum Gone {
 impl statekeeper::Refusal for Gone {}
 
 /// Getting, counting and listing sessions needs no method: the HTTP API does that for every type.
-#[statekeeper::actor(name = "session", secret_keys)]
+#[statekeeper::actor(name = "session")]
 impl Session {
+    const SECRET_KEYS: bool = true;
+
     #[public(backend)]
     fn set(&mut self, cx: &Context<Self>, data: Value, ttl_ms: u32) -> Result<(), BoxError> {
         (self.data, self.ttl_ms) = (data, Some(ttl_ms));

@@ -30,3 +30,8 @@ mod tests;
 pub use self::attached::Attached;
 pub(crate) use self::listener::AdminSocket;
 pub use self::protocol::{Answer, Question};
+
+/// The error for an unknown command begins with this text. Shells match it, and then retry a
+/// command of two words under its alias.
+#[doc(hidden)]
+pub const NO_COMMAND: &str = "no command is";

@@ -12,9 +12,9 @@ use super::payload::{Operation, job_request};
 use crate::encoding;
 use crate::inspect::{MethodFailure, MethodFigures, MethodStats};
 use crate::log::throttle::Throttle;
-use crate::log::{SECRET, one_line, warn};
+use crate::log::{one_line, warn};
 use crate::protocol::jobs::JobRequest;
-use crate::protocol::types::{ActorKind, Key, NodeName};
+use crate::protocol::types::{ActorKind, NodeName};
 use crate::util::panics::caught;
 use crate::util::sync::lock;
 
@@ -47,7 +47,7 @@ pub(crate) struct TypeMeters(Mutex<BTreeMap<ActorKind, Arc<TypeMeter>>>);
 #[derive(Debug)]
 pub(crate) struct TypeMeter {
     pub(crate) spec: &'static TypeSpec,
-    names: &'static [&'static str],
+    pub(crate) names: &'static [&'static str],
     pub(crate) logs: Box<[MethodLog]>,
     stripes: [FiguresStripe; STRIPES],
     /// The totals at the start of each recent period.
@@ -69,20 +69,21 @@ pub(crate) struct MethodLog {
 struct FiguresStripe(Mutex<Vec<MethodFigures>>);
 
 /// A request that has timed out, or was refused for overload.
-pub(crate) struct MissedCall<'a> {
+pub(crate) struct UnansweredCall<'a> {
     pub(crate) spec: &'static TypeSpec,
     pub(crate) key: &'a str,
     pub(crate) operation: &'a [u8],
-    /// None for a refusal.
-    pub(crate) timeout_ms: Option<u64>,
+    pub(crate) cause: UnansweredCause,
+}
+
+/// Why a request has no answer.
+pub(crate) enum UnansweredCause {
+    Overloaded,
+    /// The timeout, in milliseconds.
+    TimedOut(u64),
 }
 
 impl TypeSpec {
-    /// The key as logs, alarms and errors may show it.
-    pub(crate) fn shown_key<'a>(&self, key: &'a str) -> &'a str {
-        if self.has_secret_keys { SECRET } else { key }
-    }
-
     /// Whether the type is the library's own. Operators see no figures of those.
     pub(crate) fn is_built_in(&self) -> bool {
         self.name.starts_with("statekeeper.")
@@ -94,54 +95,24 @@ impl TypeMeters {
         Self(Mutex::new(meters))
     }
 
-    /// Whether the keys of a type may be secrets. A node cannot tell for a type that it lacks.
-    pub(crate) fn hides_keys(&self, kind: ActorKind) -> bool {
-        let meters = lock(&self.0);
-        meters
-            .get(&kind)
-            .is_none_or(|meter| meter.spec.has_secret_keys)
-    }
-
-    /// The key as logs, alarms and errors may show it.
-    pub(crate) fn shown_key<'a>(&self, key: &'a Key) -> &'a str {
-        match self.hides_keys(key.kind()) {
-            true => SECRET,
-            false => key.name(),
-        }
-    }
-
-    /// Truncates a text of the protocol at its first secret key. Such a text has keys in their
-    /// `Debug` form: eight hexadecimal digits for the type, a slash, and the name.
-    pub(crate) fn shown_diagnostic(&self, text: &str) -> String {
-        let kind_before = |slash: usize| {
-            let digits = text.get(slash.checked_sub(8)?..slash)?;
-            u32::from_str_radix(digits, 16).ok().map(ActorKind)
-        };
-        let mut slashes = text.match_indices('/').map(|(slash, _)| slash);
-        match slashes.find(|slash| kind_before(*slash).is_some_and(|kind| self.hides_keys(kind))) {
-            Some(slash) => format!("{}/{SECRET}", &text[..slash]),
-            None => text.to_owned(),
-        }
-    }
-
     /// Counts the call of a method, and logs a timeout. Other requests are ignored.
-    pub(crate) fn record_missed(&self, node: &NodeName, missed: MissedCall<'_>) {
-        let spec = missed.spec;
+    pub(crate) fn record_unanswered(&self, node: &NodeName, call: UnansweredCall<'_>) {
+        let spec = call.spec;
         let meter = Arc::clone(
             lock(&self.0)
                 .entry(ActorKind::of(spec.name))
                 .or_insert_with(|| Arc::new(TypeMeter::new(spec))),
         );
-        let Some(index) = meter.index_in(missed.operation) else {
+        let Some(index) = meter.index_of_operation(call.operation) else {
             return;
         };
-        let Some(timeout_ms) = missed.timeout_ms else {
+        let UnansweredCause::TimedOut(timeout_ms) = call.cause else {
             return meter.update(index, |figures| figures.overloads += 1);
         };
         meter.update(index, |figures| figures.timeouts += 1);
         if let Some(suppressed) = meter.logs[index].timeouts.pass() {
             let actor_type = spec.name;
-            let key = one_line(spec.shown_key(missed.key));
+            let key = one_line(spec.shown_key(call.key));
             let method = meter.name_of(index);
             warn!(target: TARGET, %node, %actor_type, %key, %method, suppressed, "a call of {method} to {actor_type} '{key}' has timed out after {timeout_ms} ms, and may still run; 'actor top' shows the busiest actors");
         }
@@ -188,7 +159,7 @@ impl TypeMeter {
 
     /// The method of a serialized call.
     #[inline]
-    pub(crate) fn index_of(&self, call: &[u8]) -> usize {
+    pub(crate) fn index_of_call(&self, call: &[u8]) -> usize {
         let variant = encoding::variant_bytes(call);
         let index = self
             .names
@@ -198,15 +169,22 @@ impl TypeMeter {
     }
 
     /// The method that the operation of a client or a job calls.
-    pub(crate) fn index_in(&self, operation: &[u8]) -> Option<usize> {
+    pub(crate) fn index_of_operation(&self, operation: &[u8]) -> Option<usize> {
         match Operation::read(operation)? {
-            Operation::Call { call, .. } => Some(self.index_of(call)),
+            Operation::Call { call, .. } => Some(self.index_of_call(call)),
             Operation::Job(asked) => match job_request(asked)? {
-                JobRequest::Call(_, call) | JobRequest::End(_, call) => Some(self.index_of(&call)),
+                JobRequest::Call(_, call) | JobRequest::End(_, call) => {
+                    Some(self.index_of_call(&call))
+                }
                 _ => None,
             },
             _ => None,
         }
+    }
+
+    /// The name of the method of a serialized call, unless that is [`OTHER`].
+    pub(crate) fn method_of(&self, call: &[u8]) -> Option<&'static str> {
+        self.names.get(self.index_of_call(call)).copied()
     }
 
     pub(crate) fn name_of(&self, index: usize) -> &'static str {
@@ -299,14 +277,5 @@ mod tests {
         }
         assert_eq!(meters.stats()[0].recent, MethodFigures::default());
         assert_eq!(meters.stats()[0].total.calls, 1);
-    }
-
-    #[test]
-    fn a_diagnostic_ends_at_the_key_of_an_unknown_type() {
-        let [open, unknown] = [1, 2].map(|kind| Key::new(ActorKind(kind), "a/b c"));
-        assert_eq!(
-            meters().shown_diagnostic(&format!("{open:?} and {unknown:?} differ")),
-            "00000001/a/b c and 00000002/<secret>"
-        );
     }
 }

@@ -18,6 +18,7 @@
 //! | `unreadable.rs` | the registry of what this release cannot read |
 //! | `meter.rs` | call counts and latency histograms |
 //! | `method_meter.rs` | the counts, times and errors of each method |
+//! | `secret_keys.rs` | which keys stay out of logs, alarms and errors |
 
 pub(crate) mod feeds;
 mod handler;
@@ -28,6 +29,7 @@ pub(crate) mod mode;
 mod outcome;
 mod payload;
 pub(crate) mod reads;
+pub(crate) mod secret_keys;
 pub(crate) mod shared_reads;
 mod stub;
 mod timers;

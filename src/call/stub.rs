@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::feeds::Feeds;
 use super::meter::Meter;
-use super::method_meter::MissedCall;
+use super::method_meter::UnansweredCall;
 use super::transport::{Calls, Changes, Commits, Confirmation, Executor, StartedCall};
 use super::unreadable::UnreadableItems;
 use super::version::Version;
@@ -60,7 +60,7 @@ impl Calls for StubTransport {
         true
     }
 
-    fn record_missed(&self, _: MissedCall<'_>) {}
+    fn record_unanswered(&self, _: UnansweredCall<'_>) {}
 
     fn meter(&self, _: ActorKind, _: &'static str) -> Option<&Meter> {
         None

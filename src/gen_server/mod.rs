@@ -10,7 +10,7 @@
 //! | `retry.rs` | the retries of a call, with backoff |
 //! | `follow.rs` | subscriptions to an actor's changes |
 //! | `filter.rs` | which calls clients outside the cluster may make |
-//! | `methods.rs` | describes the methods of a type to operators |
+//! | `signatures.rs` | the arguments of each method, and a sample call |
 //! | `reply.rs`, `method_error.rs` | what a handler returns, and what a method returns |
 //! | `send.rs`, `send_result.rs` | how a handler makes reliable sends, and their results |
 //! | `job.rs`, `job_type.rs` | jobs, and the list of an actor type's job types |
@@ -27,13 +27,13 @@ pub(crate) mod history;
 pub(crate) mod job;
 pub(crate) mod job_type;
 pub(crate) mod method_error;
-pub(crate) mod methods;
 pub(crate) mod raw_handle;
 mod reply;
 pub(crate) mod request;
 mod retry;
 pub(crate) mod send;
 pub(crate) mod send_result;
+pub(crate) mod signatures;
 pub(crate) mod stored;
 pub(crate) mod timeout;
 pub(crate) mod timer;
@@ -281,6 +281,10 @@ pub trait GenServer: Sized + Send + Sync + 'static {
 
     /// Removes secrets from the state and the call before they are written to a crash file: see
     /// [`testing::replay`](crate::testing::replay). The state is None if the actor was new.
+    ///
+    /// This also runs on each state that the dashboard shows, or that the read-only HTTP token
+    /// reads. It then runs once for each method, with a sample call that has empty values.
+    /// Events, and the states that the main token reads under `/servers`, are not redacted.
     fn redact(&self, _state: Option<&mut Self::State>, _call: &mut Self::Call) {}
 
     /// The restart policy for actors of this type.

@@ -11,9 +11,7 @@ use super::work::{JobInfo, WaitingSends};
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ActorDetails {
-    /// Its type.
     pub actor_type: String,
-    /// Its key.
     pub key: String,
     /// Whether it exists, and runs.
     pub residency: ActorResidency,
@@ -33,7 +31,6 @@ pub struct ActorDetails {
     pub running: Option<RunningHandler>,
     /// Its timers, the next one first.
     pub timers: Vec<ActorTimer>,
-    /// Its jobs.
     pub jobs: Vec<JobInfo>,
     /// Its sends by receiver, the oldest first.
     pub sends: Vec<WaitingSends>,
@@ -84,7 +81,6 @@ pub struct ActorTimer {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TypeInfo {
-    /// Its name.
     pub actor_type: String,
     /// Its [`VERSION`](crate::GenServer::VERSION).
     pub version: u32,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::types::NodeName;
 
 /// The most items of a listing.
-const LISTED_MAX: usize = 1_000;
+pub(crate) const LISTED_MAX: usize = 1_000;
 
 /// The items of all nodes that have answered, the most urgent first.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -21,7 +21,6 @@ pub struct Listing<T> {
 /// A node that has not answered.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct UnansweredNode {
-    /// Its name.
     pub node: NodeName,
     /// A text for people, such as "it runs an earlier release".
     pub reason: String,
@@ -30,15 +29,14 @@ pub struct UnansweredNode {
 /// An item, and the node that has reported it.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct OnNode<T> {
-    /// The node.
     pub node: NodeName,
-    /// The item.
     #[serde(flatten)]
     pub item: T,
 }
 
 impl<T> Listing<T> {
-    pub(crate) fn of(items: Vec<T>) -> Self {
+    /// A complete listing.
+    pub fn of(items: Vec<T>) -> Self {
         Self {
             items,
             omitted: 0,
@@ -47,10 +45,11 @@ impl<T> Listing<T> {
     }
 
     /// Keeps the first items, and counts the others.
-    pub(crate) fn truncated(mut self) -> Self {
-        let excess = self.items.len().saturating_sub(LISTED_MAX);
+    #[must_use]
+    pub fn truncated(mut self, max: usize) -> Self {
+        let excess = self.items.len().saturating_sub(max);
         self.omitted = self.omitted.saturating_add(excess);
-        self.items.truncate(LISTED_MAX);
+        self.items.truncate(max);
         self
     }
 
@@ -64,6 +63,11 @@ impl<T> Listing<T> {
 }
 
 impl<T> Listing<OnNode<T>> {
+    /// The items without their nodes.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = &T> {
+        self.items.iter().map(|row| &row.item)
+    }
+
     pub(crate) fn sorted_by<K: Ord>(mut self, key: impl Fn(&T) -> K) -> Self {
         self.items.sort_by_key(|row| key(&row.item));
         self

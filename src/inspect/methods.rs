@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use serde::de::value::{Error, StrDeserializer};
 use serde::{Deserialize, Serialize};
 
 use crate::vitals::CallCounts;
@@ -132,20 +133,10 @@ impl TopOrder {
     /// The most actors in a ranking.
     pub const LIMIT_MAX: usize = 100;
 
-    /// Its name in commands and in JSON.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Calls => "calls",
-            Self::Time => "time",
-            Self::Queue => "queue",
-            Self::Size => "size",
-        }
-    }
-
-    /// Sorts the actors, the highest first, and keeps at most `limit`.
-    pub fn rank(self, actors: &mut Vec<TopActor>, limit: usize) {
-        actors.sort_by_key(|actor| Reverse((self.figure(actor), actor.handler_us)));
-        actors.truncate(limit.min(Self::LIMIT_MAX));
+    /// Sorts the rows by their actors, the highest first, and keeps at most `limit`.
+    pub(crate) fn rank<T>(self, rows: &mut Vec<T>, limit: usize, actor: fn(&T) -> &TopActor) {
+        rows.sort_by_key(|row| Reverse((self.figure(actor(row)), actor(row).handler_us)));
+        rows.truncate(limit.min(Self::LIMIT_MAX));
     }
 
     pub(crate) fn figure(self, actor: &TopActor) -> u64 {
@@ -162,7 +153,7 @@ impl FromStr for TopOrder {
     type Err = &'static str;
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
-        let order = Self::ALL.into_iter().find(|order| order.name() == name);
-        order.ok_or("the order must be calls, time, queue or size")
+        let order = Self::deserialize(StrDeserializer::<Error>::new(name));
+        order.map_err(|_| "the order must be calls, time, queue or size")
     }
 }

@@ -2,10 +2,12 @@
 
 use serde::Serialize;
 
+use crate::protocol::membership::Status;
 use crate::protocol::types::NodeName;
 use crate::vitals::Alarm;
 
 use super::listing::{OnNode, UnansweredNode};
+use super::problems::ClusterProblem;
 
 /// The cluster as a whole.
 #[derive(Clone, PartialEq, Debug, Serialize)]
@@ -14,17 +16,21 @@ pub struct ClusterStatus {
     pub node: NodeName,
     /// The number of its view.
     pub epoch: u64,
-    /// Whether all nodes have answered and serve, and there is no alarm and no problem.
+    /// Whether `problem_count` is 0.
     pub is_healthy: bool,
+    /// The number of `problems`, of the kinds of alarms, and of the nodes that do not serve or
+    /// answer.
+    pub problem_count: usize,
     /// How many of the nodes serve.
     pub serving: usize,
     /// The members and the missing nodes, sorted by name.
     pub nodes: Vec<NodeSummary>,
     /// The alarms of all nodes, the most severe first.
     pub alarms: Vec<OnNode<Alarm>>,
-    /// Sentences about trouble that may have no alarm. Each names the command that shows more. None
-    /// has a key or the text of an application's error.
-    pub problems: Vec<String>,
+    /// The problems that may have no alarm.
+    pub problems: Vec<ClusterProblem>,
+    /// The work that is long, and may hang.
+    pub notices: Vec<ClusterProblem>,
     /// The nodes whose problems are unknown.
     pub unanswered: Vec<UnansweredNode>,
 }
@@ -32,10 +38,9 @@ pub struct ClusterStatus {
 /// One node of the cluster.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct NodeSummary {
-    /// Its name.
     pub node: NodeName,
-    /// Its [`Status`](crate::Status) in lower case, `missing`, or `unreachable`. A node of release
-    /// 0.2.18 is `serving` or `unready`.
+    /// Its [`Status`] in lower case, `missing`, or `unreachable`. A node of release
+    /// 0.2.18 is `serving` or `not ready`.
     pub state: String,
     /// None if it has not answered.
     #[serde(flatten)]
@@ -61,4 +66,17 @@ pub struct NodeFigures {
     pub disk_behind_ms: Option<u64>,
     /// How long an fsync of that disk takes.
     pub disk_sync_ms: Option<u64>,
+}
+
+/// The name of a status in JSON.
+pub fn status_name(status: Status) -> &'static str {
+    match status {
+        Status::Alone => "alone",
+        Status::Joining => "joining",
+        Status::Serving => "serving",
+        Status::Syncing => "syncing",
+        Status::Refusing => "refusing",
+        Status::Suspended => "suspended",
+        Status::Leaving => "leaving",
+    }
 }

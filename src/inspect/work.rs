@@ -1,4 +1,4 @@
-//! The jobs and the waiting sends, as they are listed.
+//! The jobs, the waiting sends and the slow handlers, as they are listed.
 
 use std::fmt;
 use std::time::SystemTime;
@@ -21,7 +21,7 @@ pub struct JobInfo {
     /// The [`NAME`](crate::Job::NAME) of its type.
     pub job_type: String,
     /// When the handler started it.
-    #[serde(rename = "since_ms", with = "super::unix_ms")]
+    #[serde(rename = "since_ms", with = "clock::unix_ms")]
     pub since: SystemTime,
     /// The number of its latest attempt. 0 before the first.
     pub attempt: u32,
@@ -68,7 +68,7 @@ pub struct WaitingSends {
     /// How many sends there were at the last try.
     pub count: u64,
     /// When the oldest was made.
-    #[serde(rename = "since_ms", with = "super::unix_ms")]
+    #[serde(rename = "since_ms", with = "clock::unix_ms")]
     pub since: SystemTime,
     /// What pauses all sends, or else why the last try has failed. None if no try has failed: the
     /// sends are under way, or wait for a handler. The text is for people, and may change.
@@ -84,5 +84,33 @@ impl fmt::Display for WaitingSends {
         let reason = one_line(self.reason.as_deref().unwrap_or("under way"));
         write!(f, "{} '{from}' to {to_type} '{to}': ", self.sender_type)?;
         write!(f, "{count} since {since}: {reason}")
+    }
+}
+
+/// A handler that has run for a second or more: see
+/// [`Node::slow_handlers`](crate::Node::slow_handlers).
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SlowHandler {
+    /// The actor's type.
+    pub actor_type: String,
+    /// The actor's key.
+    pub key: String,
+    /// The name of the call's variant, without its values. None unless the call is an enum with
+    /// serde's default representation.
+    #[serde(rename = "method")]
+    pub call: Option<String>,
+    /// When the handler began to wait.
+    #[serde(rename = "since_ms", with = "clock::unix_ms")]
+    pub since: SystemTime,
+}
+
+/// One line, as shells show it.
+impl fmt::Display for SlowHandler {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (kind, key) = (&self.actor_type, one_line(&self.key));
+        let call = self.call.as_deref().unwrap_or("a call");
+        let since = Utc(clock::to_ms(self.since));
+        write!(f, "{kind} '{key}' is busy with {call} since {since}")
     }
 }

@@ -23,6 +23,25 @@ use crate::util::panics::caught;
 /// The text in place of a key that may be a secret.
 pub(crate) const SECRET: &str = "<secret>";
 
+/// A key of this length is not part of another word by chance.
+const DISTINCT_KEY_BYTES: usize = 12;
+
+/// Replaces a secret key in a text. A short key is replaced only where it is a whole word.
+pub(crate) fn without_key(text: &str, key: &str) -> String {
+    let mut hidden = String::new();
+    let mut copied = 0;
+    for (start, _) in text.match_indices(key) {
+        let end = start + key.len();
+        let is_in_word = text[..start].ends_with(char::is_alphanumeric)
+            || text[end..].starts_with(char::is_alphanumeric);
+        if !is_in_word || key.len() >= DISTINCT_KEY_BYTES {
+            hidden.extend([&text[copied..start], SECRET]);
+            copied = end;
+        }
+    }
+    hidden + &text[copied..]
+}
+
 /// Passes an event to the application's subscriber, and catches its panics.
 pub(crate) fn pass(event: impl FnOnce()) {
     caught(event);

@@ -361,7 +361,7 @@ pub(crate) fn forget_advice<'a>(names: impl IntoIterator<Item = &'a str>) -> Opt
     let gone = groups(names).into_iter().filter(Group::may_be_gone);
     let gone = Vec::from_iter(gone.flat_map(|group| group.names)).join(" ");
     (!gone.is_empty()).then(|| {
-        format!("advice: start the awaited nodes with their data directories; if they are gone for good, 'forget {gone}' goes on without what only they had")
+        format!("advice: start the awaited nodes with their data directories; if they are gone for good, 'node forget {gone}' goes on without what only they had")
     })
 }
 

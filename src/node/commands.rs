@@ -7,10 +7,11 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
-use crate::admin::{Answer, Question};
+use crate::admin::{Answer, NO_COMMAND, Question};
 use crate::call::{self, ListedTimer};
 use crate::error::{Failure, waits_for};
 use crate::info::{DiskInfo, Whereis};
+use crate::inspect::work::SlowHandler;
 use crate::inspect::work::{JobInfo, WaitingSends};
 use crate::log::unlinked;
 use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName};
@@ -21,7 +22,6 @@ use crate::util::duration::parse_duration;
 use crate::vitals::{Alarm, MissingMember};
 
 use super::Node;
-use super::slow_handlers::SlowHandler;
 use super::upgrades::{item_of, why_not_discarded};
 
 /// The timeout of `wait_safe`, after which it reports what is still missing.
@@ -210,14 +210,14 @@ impl Node {
                 let key = KeyRef::new(self.kind(actor_type)?, key);
                 match self.locate(key).await.map_err(failed)? {
                     Some(found) => lines(&found),
-                    None => Err(failed("there is no such actor")),
+                    None => Err(failed("there is no such server")),
                 }
             }
             ["timers", actor_type, key] => {
                 Key::check(key).map_err(failed)?;
                 let key = KeyRef::new(self.kind(actor_type)?, key);
                 if self.locate(key).await.map_err(failed)?.is_none() {
-                    return Err(failed("there is no such actor"));
+                    return Err(failed("there is no such server"));
                 }
                 let timers: Vec<ListedTimer> =
                     self.ask(key, call::timers()).await.map_err(failed)?;
@@ -228,7 +228,7 @@ impl Node {
                 let (existed, missing) = match self.kind(actor_type) {
                     Ok(_) => {
                         let existed = self.ask(item.key.borrowed(), call::delete()).await;
-                        (existed, failed("there is no such actor"))
+                        (existed, failed("there is no such server"))
                     }
                     Err(unhosted) => (Box::pin(self.discard(item)).await, unhosted),
                 };
@@ -265,7 +265,7 @@ impl Node {
                 ))),
             },
             ["connect", peer] => done(self.connect(peer).await),
-            ["forget", names @ ..] if !names.is_empty() => {
+            ["forget", names @ ..] | ["node", "forget", names @ ..] if !names.is_empty() => {
                 forgotten(names, self.forget(names).await)
             }
             ["accept_loss"] => done(self.accept_loss().await),
@@ -282,9 +282,10 @@ impl Node {
             [name, ..] => {
                 let is_it = |(usage, _): &&(&str, &str)| usage.split(' ').next() == Some(name);
                 Err(match COMMANDS.iter().find(is_it) {
-                    // After the other error, a shell repeats `node forget` under its one-word name.
+                    // Shells match the text `no command is 'node'`, and then retry with the
+                    // one-word name.
                     Some((usage, _)) if *name != "node" => failed(format!("usage: {usage}")),
-                    _ => failed(format!("no command is '{name}': 'help' lists all")),
+                    _ => failed(format!("{NO_COMMAND} '{name}': 'help' lists all")),
                 })
             }
         }

@@ -4,17 +4,19 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::call;
 use crate::inspect::work::JobInfo;
+use crate::inspect::{LISTED_MAX, Listing};
 use crate::log::warn;
 use crate::protocol::jobs::JobRequest;
 use crate::protocol::load::Activity;
+use crate::protocol::types::Key;
 use crate::runtime::client::pending_replies::TICK;
-use crate::runtime::jobs::tasks::JobTask;
+use crate::runtime::jobs::tasks::{JobStatus, JobTask};
 use crate::runtime::shared::Shared;
 use crate::util::clock;
 use crate::util::sync::lock;
@@ -47,28 +49,40 @@ pub(super) struct JobSummary {
 
 /// Lists the jobs, the oldest first.
 pub(super) fn list(shared: &Shared) -> Vec<JobInfo> {
-    let describe = |task: &JobTask| {
-        let status = lock(&task.status).clone();
-        JobInfo {
-            actor_type: shared.type_name(&task.key).to_owned(),
-            key: task.key.name().to_owned(),
-            name: task.name.to_string(),
-            job_type: task.kind.to_string(),
-            since: clock::from_ms(task.started_ms),
-            attempt: status.attempt,
-            next_attempt_ms: status.next_attempt_ms(),
-            waits_for: status.waits_for.map(Into::into),
-            last_error: status.last_error.map(Into::into),
-        }
-    };
-    let mut jobs = Vec::from_iter(shared.jobs().all().iter().map(|it| describe(it)));
-    jobs.sort_by_key(|it| it.since);
+    let mut jobs = describe_tasks(shared, &shared.jobs().all());
+    jobs.sort_by_key(|job| job.since);
     jobs
 }
 
-/// The sort key that puts the jobs with a failed attempt first, and then the oldest.
-pub(super) fn urgency(job: &JobInfo) -> (bool, SystemTime) {
-    (job.last_error.is_none(), job.since)
+/// Lists first the jobs with a failed attempt, and then the oldest. The rest is only counted.
+pub(super) fn most_urgent(shared: &Shared) -> Listing<JobInfo> {
+    let mut tasks = shared.jobs().all();
+    tasks.sort_by_cached_key(|task| {
+        let status = lock(&task.status);
+        (status.last_error.is_none(), status.started_ms)
+    });
+    let tasks = Listing::of(tasks).truncated(LISTED_MAX);
+    tasks.map(|tasks| describe_tasks(shared, &tasks))
+}
+
+/// Describes a job of the actor with this key.
+pub(super) fn describe(shared: &Shared, key: &Key, status: JobStatus) -> JobInfo {
+    JobInfo {
+        actor_type: shared.type_name(key).to_owned(),
+        key: key.name().to_owned(),
+        name: status.name.to_string(),
+        job_type: status.kind.to_string(),
+        since: clock::from_ms(status.started_ms),
+        attempt: status.attempt,
+        next_attempt_ms: status.next_attempt_ms(),
+        waits_for: status.waits_for.map(Into::into),
+        last_error: status.last_error.map(Into::into),
+    }
+}
+
+fn describe_tasks(shared: &Shared, tasks: &[Arc<JobTask>]) -> Vec<JobInfo> {
+    let info = |task: &Arc<JobTask>| describe(shared, &task.key, lock(&task.status).clone());
+    tasks.iter().map(info).collect()
 }
 
 pub(super) fn summary(shared: &Shared) -> JobSummary {
@@ -79,7 +93,7 @@ pub(super) fn summary(shared: &Shared) -> JobSummary {
         summary.waiting += u64::from(status.waits_for.is_some());
         summary.oldest_ms = summary
             .oldest_ms
-            .max(now_ms.saturating_sub(task.started_ms));
+            .max(now_ms.saturating_sub(status.started_ms));
         summary.highest_attempt = summary.highest_attempt.max(status.attempt.into());
     }
     summary

@@ -16,6 +16,7 @@
 //! | `unreadable.rs` | the list of what this release cannot read, and the cause of its alarm |
 //! | `upgrades.rs` | discards unreadable items, and migrates states |
 //! | `vitals.rs`, `alarms/` | metrics and alarms |
+//! | `top.rs` | ranks the actors of this node |
 //! | `inspect/` | the views of the whole cluster, for the shell and the dashboard |
 //! | `admin.rs`, `commands.rs` | the admin socket, and its built-in commands |
 //! | `transfer.rs` | the node's side of `export` and `import` |
@@ -34,10 +35,11 @@ mod platform;
 pub(crate) mod rebalance;
 mod sends;
 mod shutdown;
-pub(crate) mod slow_handlers;
+mod slow_handlers;
 mod start;
 pub(crate) mod stop_check;
 mod store;
+mod top;
 mod transfer;
 pub(crate) mod unreadable;
 mod upgrades;
@@ -180,7 +182,7 @@ impl Node {
     /// guide](crate::guide::operation#missing-members). Unlike the
     /// [missing nodes](ViewInfo::missing_nodes) of an outage, they usually keep no actor waiting.
     pub fn missing_members(&self) -> Vec<MissingMember> {
-        self.shared.members.missing()
+        self.shared.members.shortfall().members
     }
 
     /// Other running nodes of this user on this machine.
@@ -386,7 +388,7 @@ impl Node {
     /// scratch. No member reports a forgotten node as [missing](Self::missing_members).
     ///
     /// # Errors
-    /// See [`Failure`]. If [`Failure::Waits`] names only other nodes, these ones are forgotten.
+    /// See [`Failure`]. `names` are forgotten even if [`Failure::Waits`] lists other nodes.
     #[doc(alias = "evict", alias = "down")]
     pub async fn forget(&self, names: &[&str]) -> Result<(), Failure> {
         // A node that has lost its store may be back on another host.
@@ -403,8 +405,7 @@ impl Node {
     fn full_name(&self, name: &str, preferred: &[NodeName]) -> Result<NodeName, Failure> {
         let info = self.view();
         let missing = self.missing_members().into_iter();
-        let mut known =
-            BTreeSet::from_iter(missing.map(|member| NodeName::new(member.node.as_str())));
+        let mut known = BTreeSet::from_iter(missing.map(|member| member.node));
         known.extend(info.waiting_for.iter().chain(&info.members).cloned());
         let name = NodeName::new(name);
         let mut meant = name.meant(name.as_str(), &known);

@@ -45,7 +45,7 @@ pub enum RebalanceError {
     TimedOut,
     /// The moves of some actors have timed out for ten seconds. The cluster may still be uneven.
     #[error(
-        "some actors have stayed, because their calls did not finish in time for a move; see 'slow_handlers', and ask again when they have"
+        "some actors have stayed, because their calls did not finish in time for a move; see 'handler list', and ask again when they have"
     )]
     Stalled,
 }

@@ -66,7 +66,7 @@ fn stuck_in(
 
 /// A function that adds the current type names and the current pause to a pair.
 pub(super) fn describer(shared: &Shared) -> impl Fn(&WaitingPair) -> WaitingSends + use<> {
-    let types = shared.known_type_names();
+    let types = shared.type_names();
     // A failed disk pauses all sends only while they need sync rounds.
     let mut failed = shared.disk.failed();
     failed.retain(|_| !durable::since(shared).is_by_copies);
@@ -95,7 +95,7 @@ fn pause(
     let failed = names(failed);
     if conditions.has_stores && !failed.is_empty() {
         Some(format!(
-            "paused by a disk: that of {failed} accepts no writes; run 'alarms' there"
+            "paused by a disk: that of {failed} accepts no writes; see 'alarm list'"
         ))
     } else {
         is_exporting.then(|| {

@@ -1,39 +1,19 @@
 //! Shows the slow handlers of a node: the list for operators, the cause of their alarm, and their
 //! log lines. It only reads the table of suspended handlers.
 
-use std::fmt;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
-use serde::{Deserialize, Serialize};
-
-use crate::log::{one_line, warn};
+use crate::inspect::work::SlowHandler;
+use crate::log::warn;
 use crate::runtime::actor::suspensions::Suspension;
 use crate::runtime::shared::Shared;
-use crate::util::clock::{self, Utc};
+use crate::util::clock;
 
 /// A handler is listed when it has run for this long.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 
 /// The most handlers that are listed.
 const LISTED_MAX: usize = 1_000;
-
-/// A handler that has run for a second or more: see
-/// [`Node::slow_handlers`](crate::Node::slow_handlers).
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct SlowHandler {
-    /// The actor's type.
-    pub actor_type: String,
-    /// The actor's key.
-    pub key: String,
-    /// The name of the call's variant, without its values. None unless the call is an enum with
-    /// serde's default representation.
-    #[serde(rename = "method")]
-    pub call: Option<String>,
-    /// When the handler began to wait.
-    #[serde(rename = "since_ms", with = "crate::inspect::unix_ms")]
-    pub since: SystemTime,
-}
 
 impl SlowHandler {
     fn of(handler: &Suspension) -> Self {
@@ -43,16 +23,6 @@ impl SlowHandler {
             call: handler.call.map(str::to_owned),
             since: clock::from_ms(handler.since_ms),
         }
-    }
-}
-
-/// One line, as shells show it.
-impl fmt::Display for SlowHandler {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (kind, key) = (&self.actor_type, one_line(&self.key));
-        let call = self.call.as_deref().unwrap_or("a call");
-        let since = Utc(clock::to_ms(self.since));
-        write!(f, "{kind} '{key}' is busy with {call} since {since}")
     }
 }
 

@@ -134,7 +134,7 @@ impl Node {
         let addr = net.local_addr();
         shared.network.attach(net);
         let claim = Arc::new(claim);
-        let recorded = claim.record(addr, id.incarnation, &former);
+        let recorded = claim.record(addr, id.incarnation, &former, claim.lost());
         let listening = Some((registry, Arc::clone(&claim)));
         let node = Self::new(shared, &platform, addr, listening);
         let begun = async {

@@ -175,7 +175,7 @@ impl Node {
         let backups = page.backups.ok_or(
             "a member has answered without its actors; run the same release on every node",
         )?;
-        let types = self.shared.stored_type_names();
+        let types = self.shared.type_names();
         let mut has_met_sends = cursor.is_some_and(|it| it.has_met_sends);
         let mut actors = Vec::with_capacity(backups.len());
         for backup in &backups {

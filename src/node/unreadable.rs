@@ -31,13 +31,13 @@ pub struct Unreadable {
     pub name: String,
     /// When the timer became due, or the send or the event was made. Otherwise when this node first
     /// failed to read it.
-    #[serde(rename = "since_ms", with = "crate::inspect::unix_ms")]
+    #[serde(rename = "since_ms", with = "clock::unix_ms")]
     pub since: SystemTime,
     /// Why it cannot be read. The text is for people, and may change.
     pub error: String,
 }
 
-/// Serializes a kind by its name in the shell.
+/// Serializes a kind by its name in the shell. The public type has another form, which must stay.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "UnreadableKind", rename_all = "lowercase")]
 enum LowerCaseKind {
@@ -67,7 +67,7 @@ pub(super) fn list(shared: &Shared) -> Vec<Unreadable> {
     if items.is_empty() {
         return Vec::new();
     }
-    let (names, mut list) = (shared.known_type_names(), Vec::new());
+    let (names, mut list) = (shared.type_names(), Vec::new());
     for (item, seen) in items {
         list.push(Unreadable {
             actor_type: name_of(item.key.kind(), &names),
@@ -97,11 +97,11 @@ pub(super) fn cause(shared: &Shared) -> Option<String> {
     let (oldest, count) = (list.first()?, list.len());
     if oldest.error == LOST {
         return Some(format!(
-            "stored actors are damaged on all disks; {oldest}; 'unreadable' lists {count} items"
+            "stored actors are damaged on all disks; {oldest}; 'unreadable list' shows {count} items"
         ));
     }
     Some(format!(
-        "this release cannot read what is stored, {count} in all; the oldest: {oldest}; it is kept until a release can read it; 'unreadable' lists all, and 'discard' discards one"
+        "this release cannot read what is stored, {count} in all; the oldest: {oldest}; it is kept until a release can read it; 'unreadable list' shows all, and 'unreadable discard' discards one"
     ))
 }
 
@@ -122,7 +122,7 @@ impl UnreadableLog {
                 } else {
                     "release"
                 };
-                warn!(target: TARGET, node = %shared.name, "this {reader} cannot read {item}; 'unreadable' lists all such items");
+                warn!(target: TARGET, node = %shared.name, "this {reader} cannot read {item}; 'unreadable list' shows all such items");
             }
         }
     }

@@ -87,20 +87,18 @@ impl Node {
             }
         };
         if is_done {
-            let actor_type = name_of(key.kind(), &self.shared.stored_type_names());
-            let (kind, name, key) = (
-                item.kind.name(),
-                one_line(&item.name),
-                one_line(self.shared.shown_key(&item.key)),
-            );
-            warn!(target: TARGET, node = %self.name(), %name, "an operator has discarded the {kind} of {actor_type} '{key}'");
+            let actor = self.shared.label(&item.key);
+            let kind = item.kind.name();
+            let name = one_line(&item.name);
+            warn!(target: TARGET, node = %self.name(), %name, "an operator has discarded the {kind} of {actor}");
         }
         Ok(is_done)
     }
 
-    /// Counts the states of the cluster by type and schema version, one line for each.
-    pub(super) async fn versions(&self) -> Result<Vec<String>, CallError> {
-        let (mut counts, names) = (BTreeMap::new(), self.shared.stored_type_names());
+    /// Counts the states of the cluster by type and schema version, and those that are damaged.
+    #[doc(hidden)]
+    pub async fn version_counts(&self) -> Result<(BTreeMap<(String, u32), u64>, u64), CallError> {
+        let (mut counts, names) = (BTreeMap::new(), self.shared.type_names());
         let (mut pages, mut lost) = (scan(&self.shared, ActorKind(0), Selection::backups()), 0);
         while let Some(page) = pages.try_next().await? {
             for ListedBackup { key, data, .. } in page.backups.iter().flatten() {
@@ -112,6 +110,12 @@ impl Node {
                 }
             }
         }
+        Ok((counts, lost))
+    }
+
+    /// The lines of the command `versions`.
+    pub(super) async fn versions(&self) -> Result<Vec<String>, CallError> {
+        let (counts, lost) = self.version_counts().await?;
         let line = |((name, version), count)| format!("{name} version {version}: {count}");
         let lost =
             (lost > 0).then(|| format!("unknown version, since no disk can read them: {lost}"));
@@ -141,7 +145,7 @@ impl Node {
         })?;
         let (key, why) = match (failed.first_error, failed.first_refused) {
             (Some((key, error)), _) => (key, error.to_string()),
-            (None, Some(key)) => (key, "'unreadable' on its node says why".to_owned()),
+            (None, Some(key)) => (key, "'unreadable list' says why".to_owned()),
             (None, None) => return Ok(count),
         };
         Err(format!(
@@ -164,9 +168,12 @@ pub(super) fn why_not_discarded(kind: UnreadableKind, error: Option<CallError>) 
         (UnreadableKind::State, Some(CallError::Unknown { timeout_ms })) => format!(
             "no answer within {timeout_ms} ms, so the outcome is unknown; a state is not discarded while its read hangs or has a transient error on any node; check the nodes' alarms, and repeat this command"
         ),
+        (UnreadableKind::Job, None) => {
+            "nothing was discarded; the actor has no such job; see 'job list'".to_owned()
+        }
         (_, Some(error)) => error.to_string(),
         (_, None) => {
-            "nothing was discarded; name an item as 'unreadable' lists it, on the node that lists it; one that is readable again stays listed for 30 s".to_owned()
+            "nothing was discarded; name an item as 'unreadable list' shows it, on the node that lists it; one that is readable again stays listed for 30 s".to_owned()
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::http_stats::HttpStats;
 use crate::inspect::MethodStats;
-use crate::inspect::work::{JobInfo, WaitingSends};
+use crate::inspect::work::{JobInfo, SlowHandler, WaitingSends};
 use crate::protocol::engine::Holdings;
 use crate::runtime::disk_writer::DiskWriter;
 use crate::util::clock;
@@ -16,7 +16,7 @@ use crate::vitals::{Alarm, Vitals};
 
 use super::Node;
 use super::alarms::lag;
-use super::slow_handlers::{self, SlowHandler};
+use super::slow_handlers;
 use super::{jobs, sends};
 
 /// A state of at most this size is read without a limit on memory.
@@ -214,6 +214,7 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::types::NodeName;
     use crate::vitals::{AlarmKind, CallCounts, LargestState, MissingMember};
     use crate::wire::tests::recorded::check;
 
@@ -315,7 +316,7 @@ mod tests {
         let with_missing = Vitals {
             alarms: vec![alarm(&AlarmKind::MemberMissing)],
             missing_members: vec![MissingMember {
-                node: "c@h".to_owned(),
+                node: NodeName::new("c@h"),
                 since_ms: 61,
             }],
             disk_sync_ms: Some(62),

@@ -8,14 +8,16 @@ use tokio::sync::oneshot;
 
 use crate::call::CallTransport;
 use crate::call::method_meter::TypeMeters;
+use crate::call::secret_keys::SecretKeys;
 use crate::config::Config;
 use crate::crash_file;
 use crate::gen_server::send::receiver_types;
-use crate::inspect::{TopActor, TopOrder};
+use crate::log::one_line;
 use crate::net::Net;
 use crate::protocol::SHARDS;
 use crate::protocol::defect::Planted;
 use crate::protocol::types::{ActorKind, ClusterId, Key, NodeId, NodeName, is_page};
+use crate::transfer::name_of;
 use crate::util::sync::lock;
 use crate::vitals::LargestState;
 
@@ -80,7 +82,9 @@ impl Shared {
         let meters = types
             .iter()
             .map(|(kind, hosted)| (*kind, Arc::clone(hosted.meter())));
+        let specs = types.values().map(|hosted| hosted.meter().spec);
         let this_node = Arc::new(ThisNode {
+            secret_keys: SecretKeys::new(specs),
             meters: TypeMeters::new(meters.collect()),
             crashes: data.map(|data| data.join(crash_file::CRASHES)),
             release: config.release.clone(),
@@ -155,43 +159,24 @@ impl Shared {
 
     /// A key as logs, alarms and errors may show it.
     pub(crate) fn shown_key<'a>(&self, key: &'a Key) -> &'a str {
-        self.this_node.meters.shown_key(key)
+        self.this_node.secret_keys.shown_key(key)
     }
 
-    /// The actors of this node that lead in that order.
-    pub(crate) fn top_actors(&self, order: TopOrder, limit: usize) -> Vec<TopActor> {
-        let mut actors = Vec::new();
-        for shard in &self.shards {
-            let leaders = lock(&shard.top).ranking(&shard.residents, order, limit);
-            actors.extend(leaders.into_iter().map(|(key, figures)| TopActor {
-                actor_type: self.type_name(&key).to_owned(),
-                key: self.shown_key(&key).to_owned(),
-                node: self.name.to_string(),
-                ..figures
-            }));
-        }
-        order.rank(&mut actors, limit);
-        actors
+    /// The type and the key of an actor, as logs, alarms and errors may show them.
+    pub(crate) fn label(&self, key: &Key) -> String {
+        let actor_type = name_of(key.kind(), &self.type_names());
+        format!("{actor_type} '{}'", one_line(self.shown_key(key)))
     }
 
-    /// The names of the actor types that any member hosts, and of the pages.
+    /// The names of the types that a member hosts, the store remembers, or a handler has sent to.
     pub(crate) fn type_names(&self) -> BTreeMap<ActorKind, String> {
-        let hosted = self.members.info().hosts.clone().into_keys();
-        let names = hosted.chain(self.types.values().map(|it| it.name().to_owned()));
-        names.map(|name| (ActorKind::of(&name), name)).collect()
-    }
-
-    /// Like [`type_names`](Self::type_names), with those that only the store remembers.
-    pub(crate) fn stored_type_names(&self) -> BTreeMap<ActorKind, String> {
-        let stored = self.disk.writer().into_iter().flat_map(|it| it.types());
-        let stored = stored.map(|name| (ActorKind::of(&name), name.into()));
-        stored.chain(self.type_names()).collect()
-    }
-
-    /// Like [`stored_type_names`](Self::stored_type_names), with those that only a sender knows.
-    pub(crate) fn known_type_names(&self) -> BTreeMap<ActorKind, String> {
-        let receivers = receiver_types().map(|name| (ActorKind::of(name), name.to_owned()));
-        receivers.chain(self.stored_type_names()).collect()
+        let mut names = Vec::from_iter(receiver_types().map(str::to_owned));
+        if let Some(writer) = self.disk.writer() {
+            names.extend(writer.types().into_iter().map(String::from));
+        }
+        names.extend(self.members.info().hosts.keys().cloned());
+        names.extend(self.types.values().map(|hosted| hosted.name().to_owned()));
+        BTreeMap::from_iter(names.into_iter().map(|name| (ActorKind::of(&name), name)))
     }
 
     /// How many actors whose home is this node are paused by an import.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::call::CallTransport;
 use crate::call::method_meter::TypeMeters;
+use crate::call::secret_keys::SecretKeys;
 use crate::call::unreadable::UnreadableItems;
 use crate::error::CallError;
 use crate::log::throttle::Throttle;
@@ -36,6 +37,7 @@ pub(crate) struct ThisNode {
     pub(crate) attempts: Arc<NodeAttempts>,
     pub(crate) throttles: Throttles,
     pub(crate) meters: TypeMeters,
+    pub(crate) secret_keys: SecretKeys,
     pub(crate) memory: NodeMemory,
     pub(crate) jobs: Arc<NodeJobs>,
     pub(crate) unreadable: Arc<UnreadableItems>,
@@ -56,6 +58,7 @@ impl ThisNode {
             attempts: Arc::default(),
             throttles: Throttles::default(),
             meters: TypeMeters::default(),
+            secret_keys: SecretKeys::default(),
             memory: NodeMemory::default(),
             jobs: Arc::default(),
             unreadable: Arc::default(),

@@ -75,6 +75,21 @@ impl fmt::Display for Utc {
     }
 }
 
+/// Serializes a time as milliseconds since 1970.
+pub(crate) mod unix_ms {
+    use std::time::SystemTime;
+
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(time: &SystemTime, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_u64(super::to_ms(*time))
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<SystemTime, D::Error> {
+        u64::deserialize(from).map(super::from_ms)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

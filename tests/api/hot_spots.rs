@@ -12,7 +12,8 @@ use statekeeper::http::{Http, Token, TypedApi};
 use statekeeper::inspect::{MethodStats, TopActor, TopOrder};
 use statekeeper::testing::Cluster;
 use statekeeper::{
-    AlarmKind, Answer, BoxError, CallError, CallLayer, Context, GenServer, Node, ReplyTo,
+    AlarmKind, Answer, BoxError, CallError, CallLayer, Context, GenServer, JobContext, JobFailure,
+    Node, ReplyTo,
 };
 use statekeeper_harness::{WAIT_TIMEOUT, until};
 use tokio::task::JoinSet;
@@ -34,8 +35,12 @@ struct Till(String);
 
 #[statekeeper::actor(name = "till", services = SharedGate)]
 impl Till {
+    // Neither constant is the setting.
+    const SECRET_KEYS: [&str; 1] = [Self::SECRET_KEY];
+    const SECRET_KEY: &str = "x";
+
     fn fill(&mut self, bytes: usize) {
-        self.0 = "x".repeat(bytes);
+        self.0 = Self::SECRET_KEYS[0].repeat(bytes);
     }
 
     fn decline(&self) -> Result<(), String> {
@@ -93,8 +98,10 @@ impl GenServer for Forger {
 #[derive(Default, Serialize, Deserialize)]
 struct Login(u8);
 
-#[statekeeper::actor(name = "login", secret_keys)]
+#[statekeeper::actor(name = "login")]
 impl Login {
+    const SECRET_KEYS: bool = true;
+
     #[public]
     fn jam(&mut self, cx: &Context<Self>) -> Result<(), BoxError> {
         Err(format!("{} has expired", cx.key()).into())
@@ -111,8 +118,27 @@ impl Login {
     fn start(&mut self, cx: &Context<Self>) -> Result<(), BoxError> {
         cx.timer("later").after(Duration::ZERO, cx.me().jam())?;
         cx.actor::<Till>("other").jam().send(cx)?;
+        cx.actor::<Unregistered>(TOKEN).store().send(cx)?;
+        cx.job("renewal").start(RenewJob {})?;
         Ok(())
     }
+
+    #[job(result = renewed, attempts = 100)]
+    async fn renew(cx: &JobContext<Self>) -> Result<(), BoxError> {
+        Err(format!("{} is revoked", cx.key()).into())
+    }
+
+    fn renewed(&mut self, result: Result<(), JobFailure>) {
+        self.0 = result.is_ok().into();
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Unregistered(u8);
+
+#[statekeeper::actor(name = "unregistered")]
+impl Unregistered {
+    fn store(&mut self) {}
 }
 
 fn method(node: &Node, name: &str) -> MethodStats {
@@ -357,6 +383,10 @@ fn a_secret_key_is_in_no_log_line_alarm_or_ranking() {
         )
         .await;
         until_logged(log, "the method jam of login '<secret>' has failed").await;
+        until_logged(log, "'renewal' of login '<secret>' has failed: <secret> is").await;
+        let short = node.actor::<Login>("e").timeout(WAIT_TIMEOUT).jam().await;
+        let error = short.expect_err("a failure").to_string();
+        assert!(error.contains("<secret> has expired"), "{error}");
         let ann = node.actor::<Till>("ann").timeout(WAIT_TIMEOUT);
         assert!(ann.check(TOKEN.to_owned()).await.is_err());
         until_logged(log, "the method check of till 'ann' has failed").await;
@@ -381,11 +411,15 @@ fn a_secret_key_is_in_no_log_line_alarm_or_ranking() {
         })
         .await;
         until_leads(&node, TopOrder::Time, "<secret>", "hang").await;
+        until_logged(log, "the oldest from login '<secret>' to unregistered").await;
+        let inspector = node.inspect().timeout(WAIT_TIMEOUT);
         let shown = format!(
-            "{:?} {:?}",
-            node.inspect().alarms().await,
-            node.inspect().methods().await
+            "{:?}",
+            (inspector.status().await, inspector.activity().await)
         );
+        for text in ["is failing: <secret> is revoked", "'<secret>' are stuck"] {
+            assert!(shown.contains(text), "{shown}");
+        }
         assert!(!shown.contains(TOKEN), "{shown}");
         assert_eq!(log.lines_with(TOKEN), [""; 0]);
         Ok(())

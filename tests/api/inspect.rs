@@ -4,7 +4,7 @@
 #[path = "../programs/troubles.rs"]
 mod troubles;
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -35,7 +35,8 @@ async fn show(node: &Node, key: &str) -> ActorDetails {
 async fn await_problem(node: &Node, text: &str) {
     until(text, async || {
         let status = inspect(node).status().await;
-        !status.is_healthy && status.problems.iter().any(|line| line.contains(text))
+        let mut found = status.problems.iter().chain(&status.notices);
+        !status.is_healthy && found.any(|problem| problem.text.contains(text))
     })
     .await;
 }
@@ -56,6 +57,9 @@ async fn await_one_result(node: &Node) -> Res {
     .await;
     let state = node.actor::<Account>("ann").settled().await?;
     assert_eq!(state, 1);
+    let methods = inspect(node).methods().await.items;
+    let result = methods.iter().find(|stats| stats.method == "settle");
+    assert_eq!(result.ok_or("no method")?.total.calls, 1);
     Ok(())
 }
 
@@ -82,15 +86,22 @@ async fn each_node_shows_a_hung_actor_whole_and_the_status_names_its_troubles() 
     ann.close().await?;
     ann.pay("declined".to_owned(), 1).await?;
     assert!(ann.verify("invalid".to_owned()).await.is_err());
-    await_problem(&node, "account.verify in the last minute: 1 failed").await;
-    await_problem(&node, "has 1 failing job;").await;
-    await_problem(&node, "has 1 stuck send;").await;
+    await_problem(
+        &node,
+        "account.verify in the last minute: 1 of 1 failed; last error: invalid",
+    )
+    .await;
+    await_problem(&node, "'payment' of account 'ann' is failing: declined").await;
+    await_problem(&node, "sends from account 'ann' to archive").await;
     let place = node.whereis::<Account>("ann").await?.ok_or("no actor")?;
     for _ in 0..21 {
         ann.report(FOREVER_MS).cast()?;
     }
-    await_problem(&node, "has 1 slow handler;").await;
-    await_problem(&node, "has 1 hot actor;").await;
+    await_problem(&node, "account 'ann' has been busy with report").await;
+    await_problem(&node, "account 'ann' is hot").await;
+    let hot = json!(inspect(&node).status().await.problems[0]);
+    let fields = ["kind", "actor_type", "key", "method"].map(|field| &hot[field]);
+    assert_eq!(fields, ["hot_actor", "account", "ann", "report"]);
     for number in 0..3 {
         let shown = show(&cluster.node(number), "ann").await;
         assert_eq!(
@@ -139,7 +150,7 @@ async fn a_job_runs_now_from_any_node_also_after_a_failover_and_ends_once() -> R
         .ok_or("no owner")?;
     let owner = number_of(owner.as_str());
     let node = cluster.node((owner + 1) % 3);
-    let run = async |key, name| inspect(&node).run_job("account", key, name).await;
+    let run = async |key, name| node.run_job("account", key, name).await;
     await_backoff(&node, 1).await;
     run("ann", "payment").await?;
     await_backoff(&node, 2).await;
@@ -151,7 +162,8 @@ async fn a_job_runs_now_from_any_node_also_after_a_failover_and_ends_once() -> R
             .nodes
             .get(owner)
             .is_some_and(|row| row.state == "missing");
-        is_missing && status.serving == 2 && !status.is_healthy
+        let counts_once = status.problem_count == status.problems.len() + 1;
+        is_missing && status.serving == 2 && !status.alarms.is_empty() && counts_once
     })
     .await;
     await_backoff(&node, 2).await;
@@ -170,7 +182,7 @@ async fn a_job_runs_now_from_any_node_also_after_a_failover_and_ends_once() -> R
     node.actor::<Account>("ann").publish().await?;
     until("the job runs", async || {
         let error = run("ann", "statement").await.expect_err("no backoff");
-        error.contains("already runs")
+        error.contains("already runs; 'job fail")
     })
     .await;
     Ok(())
@@ -191,14 +203,26 @@ async fn a_long_list_begins_with_the_failing_job_and_counts_the_omitted_ones() -
     let jobs = inspect(&node).jobs().await;
     assert_eq!((jobs.items.len(), jobs.omitted), (1_000, 2));
 
+    // Long jobs are notices, and a few waits in a mailbox are no problem.
+    let later = SystemTime::now() + Duration::from_secs(30);
+    let mut activity = inspect(&node).activity().await;
+    activity.methods.items.truncate(1);
+    activity.methods.items[0].recent.calls = 2;
+    for (mailbox_us, count) in [(400_000, 1), (5_000_000, 2)] {
+        activity.methods.items[0].recent.mailbox_us = mailbox_us;
+        let found = activity.diagnose(later);
+        assert_eq!((found.problems.len(), found.notices.len()), (count, 3));
+        assert!(found.notices[2].text.contains("at least 996 more"));
+    }
+
     publish(1_001).await?;
     until("no permit is left", async || {
         node.vitals().jobs_running == 1_002
     })
     .await;
-    inspect(&node).run_job("account", "ann", "payment").await?;
+    node.run_job("account", "ann", "payment").await?;
     until("the job waits for a permit", async || {
-        let again = inspect(&node).run_job("account", "ann", "payment").await;
+        let again = node.run_job("account", "ann", "payment").await;
         again.expect_err("no backoff").contains("as many jobs")
     })
     .await;
@@ -252,7 +276,7 @@ async fn an_offloaded_actor_is_shown_with_its_job_which_is_listed_and_can_be_run
     })
     .await;
     await_backoff(&node, 1).await;
-    inspect(&node).run_job("account", "ann", "payment").await?;
+    node.run_job("account", "ann", "payment").await?;
     await_one_result(&node).await
 }
 
@@ -281,6 +305,12 @@ impl GenServer for Handwritten {
     async fn handle_call(&self, _: &Context<Self>, _: Call, _: &mut u64) -> Res<Answer> {
         Ok(Answer::NONE)
     }
+
+    fn redact(&self, state: Option<&mut u64>, call: &mut Call) {
+        if let (Some(state), Call::Put(..)) = (state, call) {
+            *state = state.checked_sub(1).expect("a positive state");
+        }
+    }
 }
 
 #[tokio::test]
@@ -306,5 +336,14 @@ async fn types_have_their_methods_with_examples_and_say_which_are_public() -> Re
     ] {
         assert!(generated.contains(&method.to_owned()), "{generated:?}");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_state_is_redacted_with_each_sample_call_or_is_withheld() -> Res {
+    let node = solo(Handwritten).await?;
+    assert_eq!(node.redact::<Handwritten>(7), Ok(6));
+    assert!(node.redact::<Handwritten>(0).is_err());
+    assert!(node.redact::<Text>(Default::default()).is_err());
     Ok(())
 }

@@ -28,7 +28,7 @@ async fn after_the_loss_of_one_node_of_three_no_other_may_stop() -> Res {
     let [a, b, c] = [0, 1, 2].map(|number| cluster.node(number));
     assert_eq!(command(&a, "node ok-to-stop --wait 1m").await?, ["ok"]);
     assert!(command(&a, "stop_warning").await?.is_empty());
-    let unknown = a.ok_to_stop("nobody", Duration::MAX).await;
+    let unknown = a.ok_to_stop("nobody", Duration::ZERO).await;
     assert!(matches!(
         unknown,
         Err(StopCheckError::Name(Failure::Unknown(_)))
@@ -52,6 +52,20 @@ async fn after_the_loss_of_one_node_of_three_no_other_may_stop() -> Res {
     cluster.restart(2).await?;
     may_stop(&a, &b).await?;
     assert_eq!(a.vitals().missing_members, []);
+
+    // The check waits for a node that restarts.
+    cluster.node(2).leave().await?;
+    until("it has left", async || a.view().members.len() == 2).await;
+    let (checked, restarted) = tokio::join!(may_stop(&a, &c), cluster.restart(2));
+    checked?;
+    restarted?;
+
+    cluster.kill(2).await;
+    until("it is missing", async || !a.missing_members().is_empty()).await;
+    assert_eq!(command(&a, "node forget node2").await?, ["ok"]);
+    until("it is forgotten", async || b.missing_members().is_empty()).await;
+    let absent = command(&a, "whereis account nobody").await;
+    assert_eq!(absent.unwrap_err(), "error: there is no such server");
     Ok(())
 }
 

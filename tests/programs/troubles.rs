@@ -146,8 +146,10 @@ impl Ledger {
 #[derive(Default, Serialize, Deserialize)]
 pub struct Session(u64);
 
-#[statekeeper::actor(name = "session", secret_keys)]
+#[statekeeper::actor(name = "session")]
 impl Session {
+    const SECRET_KEYS: bool = true;
+
     #[public]
     pub fn touch(&mut self) -> u64 {
         self.0 += 1;
@@ -202,13 +204,15 @@ fn main() -> std::process::ExitCode {
                 Ok(format!("own: {}", words.concat()))
             });
         }
+        if std::env::var_os("TROUBLES_HIDE_SESSIONS").is_none() {
+            app = app.expose::<Session>();
+        }
         Ok(app
             .register(Account::actor())
             .register(Ledger::actor())
             .register(Session::actor())
             .register(Profile::actor())
             .expose::<Account>()
-            .expose::<Session>()
             .expose::<Profile>())
     })
 }

@@ -50,6 +50,12 @@ pub fn dossiers() -> &'static Path {
     BUILT.get_or_init(|| build(cargo(root()).args(["--test", "dossiers"]), "dossiers"))
 }
 
+/// The application whose actors are slow or fail, for the tests of an operator's tools.
+pub fn troubles() -> &'static Path {
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    BUILT.get_or_init(|| build(cargo(root()).args(["--test", "troubles"]), "troubles"))
+}
+
 /// The application of the tests of upgrades.
 pub fn wallets() -> &'static Path {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
@@ -77,12 +83,13 @@ pub fn previous_release() -> &'static Path {
 }
 
 /// Builds all of these programs, and returns their paths.
-pub fn build_all() -> [&'static Path; 7] {
+pub fn build_all() -> [&'static Path; 8] {
     [
         bank(),
         notes(),
         ballast(),
         dossiers(),
+        troubles(),
         wallets(),
         previous_wallets(),
         previous_release(),

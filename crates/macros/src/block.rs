@@ -24,7 +24,8 @@ const JOB_OPTIONS: [&str; 7] = [
     "concurrency",
 ];
 
-/// The constants of the traits that a block can set.
+/// The constants whose misspellings are refused. A further one would break existing blocks, so
+/// `SECRET_KEYS` is absent.
 const CONSTANTS: [&str; 5] = [
     "DURABLE",
     "EVENT_VERSION",
@@ -44,7 +45,6 @@ pub(crate) struct Block {
     pub(crate) event: Option<Type>,
     /// Whether the types of the public methods, the state and the events have schemas.
     pub(crate) openapi: bool,
-    pub(crate) secret_keys: bool,
     pub(crate) attributes: Vec<syn::Attribute>,
     /// The job types that the user has written as `impl Job`.
     pub(crate) job_types: Vec<Type>,
@@ -94,6 +94,9 @@ impl Block {
                         None => block.others.push((it.sig.ident.clone(), it.attrs.clone())),
                     }
                 }
+                // With another type, this is the application's own constant.
+                ImplItem::Const(own)
+                    if own.ident == "SECRET_KEYS" && last_name(&own.ty) != "bool" => {}
                 ImplItem::Const(it) => block.others.push((it.ident.clone(), it.attrs.clone())),
                 ImplItem::Type(it) => {
                     return fail(
@@ -193,7 +196,6 @@ impl Block {
         let (state, mut openapi) = (&*item.self_ty, false);
         let (mut name, mut services, mut missing, mut event) = (None, None, None, None);
         let mut job_types = Vec::new();
-        let mut secret_keys = false;
         let parser = syn::meta::parser(|option| {
             match option.path.require_ident()?.to_string().as_str() {
                 "name" => name = Some(option.value()?.parse()?),
@@ -201,14 +203,13 @@ impl Block {
                 "event" => event = Some(with_self(&option.value()?.parse::<Type>()?, state)?),
                 "missing" => missing = Some(variant_and_enum(option.value()?.parse()?)?),
                 "openapi" => openapi = true,
-                "secret_keys" => secret_keys = true,
                 "jobs" => {
                     let list;
                     syn::parenthesized!(list in option.input);
                     job_types.extend(Punctuated::<Type, Token![,]>::parse_terminated(&list)?);
                 }
                 _ => return Err(option.error(
-                    "the options are `name`, `services`, `event`, `missing`, `jobs`, `openapi` and `secret_keys`; set others as constants of the block, such as `const DURABLE: bool = true;`",
+                    "the options are `name`, `services`, `event`, `missing`, `jobs` and `openapi`; set others as constants of the block, such as `const DURABLE: bool = true;`",
                 )),
             }
             Ok(())
@@ -223,7 +224,6 @@ impl Block {
             missing,
             event,
             openapi,
-            secret_keys,
             attributes: item.attrs.clone(),
             job_types,
             functions: Vec::new(),
@@ -244,7 +244,6 @@ impl Block {
                 "NAME" => "set the name in the attribute: `name = \"..\"`",
                 "SURE" => "this constant is called `DURABLE`",
                 "PUBLIC_CALLS" => "mark each public method with `#[public]` instead",
-                "SECRET_KEYS" => "put the option `secret_keys` into the attribute instead",
                 "JOBS" => "list job types in the attribute: `jobs(YourJob)`",
                 "EVENT_VERSION" | "RETENTION" | "migrate_event" if self.event.is_none() => {
                     "this needs the type of the events in the attribute: `event = YourEvent`"

@@ -21,7 +21,6 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
         Some(_) => quote!(::core::option::Option<#state>),
         None => quote!(#state),
     };
-    let secret_keys = block.secret_keys;
     let variants = block.calls().map(variant);
     let arms = block.calls().map(|it| arm(block, it));
     let public = block.calls().map(|function| {
@@ -70,7 +69,6 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
         #[allow(unreachable_code, unused_variables, clippy::all)]
         impl ::statekeeper::GenServer for #handlers {
             const NAME: &'static str = #name;
-            const SECRET_KEYS: bool = #secret_keys;
             const JOBS: &'static [::statekeeper::JobType<Self>] = &[#jobs];
             const PUBLIC_CALLS: ::statekeeper::CallFilter<#call> =
                 ::statekeeper::CallFilter::only(|#request| match #request { #(#public,)* })
@@ -262,6 +260,7 @@ fn trait_items(block: &Block) -> TokenStream {
         constant(block, "VERSION", quote!(u32)),
         constant(block, "ON_DISK", quote!(bool)),
         constant(block, "DURABLE", quote!(bool)),
+        constant(block, "SECRET_KEYS", quote!(bool)),
         item(block, "migrate", |name| {
             quote_spanned! {name.span()=>
                 fn #name(#version: u32, #stored_value) -> #state_result { <#state>::#name(#version, #stored) #wrap }

@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::inspect::work::{JobInfo, WaitingSends};
 use crate::inspect::{
-    ActorDetails, ActorResidency, ActorTimer, Listing, OnNode, RunningHandler, UnansweredNode,
+    ActorDetails, ActorResidency, ActorTimer, LISTED_MAX, Listing, OnNode, RunningHandler,
+    UnansweredNode,
 };
-use crate::node::sends;
+use crate::node::{jobs, sends};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Engine;
 use crate::protocol::history::EXPIRY_TIMER;
@@ -19,11 +20,9 @@ use crate::protocol::sends::{QueuedSend, WaitingPair};
 use crate::protocol::snapshot::{self, Snapshot, SnapshotContent, StoredTimer};
 use crate::protocol::stub;
 use crate::protocol::types::{Key, NodeName};
-use crate::runtime::erasure::walk::{load, query};
 use crate::runtime::jobs::tasks::JobStatus;
 use crate::runtime::shard::handle::shard_of;
 use crate::runtime::shared::Shared;
-use crate::util::clock;
 use crate::util::sync::lock;
 
 /// One node's copy of an actor.
@@ -37,13 +36,13 @@ pub(super) struct InspectedCopy {
 }
 
 /// This node's copy, if it has one.
-pub(super) async fn copy(shared: &Shared, key: Key) -> Option<InspectedCopy> {
-    let shard = shard_of(key.borrowed());
+pub(super) async fn local_copy(shared: &Shared, key: Key) -> Option<InspectedCopy> {
+    let shard = &shared.shards[shard_of(key.borrowed())];
     let wanted = key.clone();
     let name = shared.name.clone();
     let read = move |engine: &Engine| read_record(engine, &wanted, name);
-    let (mut copy, data) = query(shared, shard, read).await.ok()??;
-    let resident = shared.shards[shard].residents.get(key.borrowed());
+    let (mut copy, data) = shard.query(read).await??;
+    let resident = shard.residents.get(key.borrowed());
     // The first handler of an actor runs before it has a state.
     let has_work = resident.as_ref().is_some_and(|actor| actor.has_work());
     let suspended = shared.this_node.suspensions.older_than(Duration::ZERO);
@@ -142,7 +141,7 @@ async fn add_work(
 ) -> Result<(), String> {
     let snapshot = match record {
         [] => return Ok(()),
-        _ if stub::is_stub(record) => Snapshot::decode(&load(shared, record).await?)?,
+        _ if stub::is_stub(record) => Snapshot::decode(&shared.disk.load(record).await?)?,
         _ => Snapshot::decode(record)?,
     };
     let mut timers = snapshot.named_timers;
@@ -151,17 +150,18 @@ async fn add_work(
     }
     timers.retain(|timer| timer.name != EXPIRY_TIMER);
     timers.sort_by_key(StoredTimer::time);
-    let hosted = shared.hosted(key.kind());
+    let meter = shared.hosted(key.kind()).meter();
     details.timers.extend(timers.iter().map(|timer| ActorTimer {
         name: timer.name.to_string(),
-        method: hosted.method_of(&timer.call).map(str::to_owned),
+        method: meter.method_of(&timer.call).map(str::to_owned),
         due_ms: timer.time(),
         every_ms: (timer.every > 0).then_some(timer.every),
     }));
     let jobs = snapshot.jobs.0.iter();
     details.jobs = jobs.map(|job| job_info(shared, key, job)).collect();
     if let Some(send_state) = snapshot.send_state {
-        let sends = Listing::of(waiting_sends(shared, key, &send_state.outbox)).truncated();
+        let sends =
+            Listing::of(waiting_sends(shared, key, &send_state.outbox)).truncated(LISTED_MAX);
         details.sends = sends.items;
         details.sends_omitted = sends.omitted;
     }
@@ -173,17 +173,7 @@ fn job_info(shared: &Shared, key: &Key, job: &StoredJob) -> JobInfo {
         Some(task) => lock(&task.status).clone(),
         None => JobStatus::of(job, job.runner.is_none().then_some("its next attempt")),
     };
-    JobInfo {
-        actor_type: shared.type_name(key).to_owned(),
-        key: key.name().to_owned(),
-        name: job.name.to_string(),
-        job_type: job.kind.to_string(),
-        since: clock::from_ms(job.started_ms),
-        attempt: status.attempt,
-        next_attempt_ms: status.next_attempt_ms(),
-        waits_for: status.waits_for.map(Into::into),
-        last_error: status.last_error.map(Into::into),
-    }
+    jobs::describe(shared, key, status)
 }
 
 /// Groups an outbox by receiver, with the reasons that this node's courier knows.

@@ -4,11 +4,13 @@
 //! | file | job |
 //! | --- | --- |
 //! | `query.rs` | the queries between nodes, and one node's replies |
-//! | `status.rs` | finds the problems of the cluster |
+//! | `status.rs` | makes the status of the cluster |
+//! | `run_job.rs` | ends the backoff of a job |
 //! | `actor.rs` | describes an actor from its copies |
 
 mod actor;
 pub(super) mod query;
+mod run_job;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -16,26 +18,29 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join3};
+use futures_util::stream::{self, StreamExt};
 use serde::de::DeserializeOwned;
 
 use self::query::NodeQuery;
-use crate::call::Maintenance;
-use crate::inspect::work::{JobInfo, WaitingSends};
+use crate::gen_server::GenServer;
+use crate::inspect::work::{JobInfo, SlowHandler, WaitingSends};
 use crate::inspect::{
-    ActorDetails, ClusterStatus, Listing, MethodStats, OnNode, TopActor, TopOrder, TypeInfo,
-    UnansweredNode,
+    ActorDetails, ClusterActivity, ClusterStatus, LISTED_MAX, Listing, MethodStats, OnNode,
+    TopActor, TopOrder, TypeInfo, UnansweredNode,
 };
 use crate::log::one_line;
-use crate::protocol::types::{Key, NodeName};
+use crate::protocol::types::{ActorKind, Key, NodeName};
 use crate::vitals::{Alarm, AlarmKind, Vitals};
 
-use super::slow_handlers::SlowHandler;
+use super::Node;
 use super::unreadable::Unreadable;
-use super::{Node, jobs};
 
 /// How long a node has for its reply, by default.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How many nodes get a query at a time, since each takes a connection. The others wait.
+const ASKED_MAX: usize = 32;
 
 /// The views of the whole cluster: see [`Node::inspect`].
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +57,18 @@ impl Node {
             node: self,
             timeout: TIMEOUT,
         }
+    }
+
+    /// Applies [`GenServer::redact`] to a state, with a sample call of each method.
+    ///
+    /// # Errors
+    /// This node does not host the type, no sample call can be built, or the application panics.
+    #[doc(hidden)]
+    pub fn redact<G: GenServer>(&self, mut state: G::State) -> Result<G::State, String> {
+        let hosted = self.shared.types.get(&ActorKind::of(G::NAME));
+        let hosted = hosted.ok_or("this node does not host its type")?;
+        hosted.redact(&mut state)?;
+        Ok(state)
     }
 
     /// The [`vitals`](Self::vitals) of any member. None if it cannot be reached. Each request
@@ -71,61 +88,83 @@ impl Inspector<'_> {
     /// The nodes, their alarms, and the problems that may have no alarm.
     pub async fn status(self) -> ClusterStatus {
         let vitals = self.ask_all(NodeQuery::Vitals);
-        let (vitals, health) = join(vitals, self.ask_all(NodeQuery::Health)).await;
+        let identities = self.ask_all(NodeQuery::Identity);
+        let (vitals, identities, activity) = join3(vitals, identities, self.activity()).await;
         let alarms = alarms_in(&vitals.items);
-        status::merge(self.node, vitals, health, alarms)
+        status::merge(self.node, vitals, identities, alarms, activity)
+    }
+
+    /// The listings in which problems are found, without secret keys.
+    pub async fn activity(self) -> ClusterActivity {
+        let top = self.top(TopOrder::Time, TopOrder::LIMIT_MAX);
+        let load = join3(self.types(), self.methods(), top);
+        let work = join3(self.slow_handlers(), self.jobs(), self.sends());
+        let ((types, methods, top), (handlers, jobs, sends)) = Box::pin(join(load, work)).await;
+        let mut activity = ClusterActivity {
+            types,
+            methods,
+            top,
+            handlers,
+            jobs,
+            sends,
+        };
+        activity.hide_secret_keys();
+        activity
     }
 
     /// The alarms, the most severe first.
     pub async fn alarms(self) -> Listing<OnNode<Alarm>> {
         let vitals = self.ask_all(NodeQuery::Vitals).await;
         let alarms = alarms_in(&vitals.items);
-        vitals.map(|_| alarms).truncated()
+        vitals.map(|_| alarms).truncated(LISTED_MAX)
     }
 
     /// The figures of each method, summed over the nodes.
     pub async fn methods(self) -> Listing<MethodStats> {
         let rows = self.list::<MethodStats>(NodeQuery::Methods).await;
         rows.map(|rows| MethodStats::merge(rows.into_iter().map(|row| row.item)))
-            .truncated()
+            .truncated(LISTED_MAX)
     }
 
     /// The actors with the most load.
     pub async fn top(self, order: TopOrder, limit: usize) -> Listing<TopActor> {
         let rows = self.list::<TopActor>(NodeQuery::Top(order, limit)).await;
         let mut top = rows.map(|rows| rows.into_iter().map(|row| row.item).collect());
-        order.rank(&mut top.items, limit);
+        order.rank(&mut top.items, limit, |actor| actor);
         top
     }
 
     /// The jobs: first those that have failed, and then the oldest.
     pub async fn jobs(self) -> Listing<OnNode<JobInfo>> {
         let mut rows = self.list::<JobInfo>(NodeQuery::Jobs).await;
-        // The former owner of a passivated actor keeps its task until the backoff ends.
+        // The former owner of a passivated actor keeps its task until the backoff ends. So two
+        // nodes may list a job: keep the latest attempt.
         let id = |job: &JobInfo| (job.actor_type.clone(), job.key.clone(), job.name.clone());
         let mut seen = BTreeSet::new();
         rows = rows.sorted_by(|job| std::cmp::Reverse((job.since, job.attempt)));
         rows.items.retain(|row| seen.insert(id(&row.item)));
-        rows.sorted_by(jobs::urgency).truncated()
+        rows.sorted_by(|job| (job.last_error.is_none(), job.since))
+            .truncated(LISTED_MAX)
     }
 
     /// The waiting sends: first those whose last try has failed, and then the oldest.
     pub async fn sends(self) -> Listing<OnNode<WaitingSends>> {
         let rows = self.list::<WaitingSends>(NodeQuery::Sends).await;
         rows.sorted_by(|sends| (sends.reason.is_none(), sends.since))
-            .truncated()
+            .truncated(LISTED_MAX)
     }
 
     /// The slow handlers, the oldest first.
     pub async fn slow_handlers(self) -> Listing<OnNode<SlowHandler>> {
         let rows = self.list::<SlowHandler>(NodeQuery::SlowHandlers).await;
-        rows.sorted_by(|handler| handler.since).truncated()
+        rows.sorted_by(|handler| handler.since)
+            .truncated(LISTED_MAX)
     }
 
     /// The items that the nodes cannot read, the oldest first.
     pub async fn unreadable(self) -> Listing<OnNode<Unreadable>> {
         let rows = self.list::<Unreadable>(NodeQuery::Unreadable).await;
-        rows.sorted_by(|item| item.since).truncated()
+        rows.sorted_by(|item| item.since).truncated(LISTED_MAX)
     }
 
     /// The actor types, sorted by name.
@@ -156,34 +195,9 @@ impl Inspector<'_> {
         })
     }
 
-    /// Ends the backoff of a job. The actor stores that, so this waits in its mailbox.
-    ///
-    /// # Errors
-    /// The job is not in a backoff, or its actor has not answered.
-    pub async fn run_job(self, actor_type: &str, key: &str, name: &str) -> Result<(), String> {
-        let actor = self.key_of(actor_type, key)?;
-        let unchanged = |reason: &str| format!("nothing has changed, since {reason}");
-        if !self.node.shared.members.conditions().has_level(2) {
-            let reason = "a member runs an earlier release; finish the upgrade first";
-            return Err(unchanged(reason));
-        }
-        let request = Maintenance::RunJob(name.to_owned()).request();
-        let refusal = self.node.ask::<Option<String>>(actor.borrowed(), request);
-        let refusal = refusal.await.map_err(|error| {
-            format!("{error}; 'actor show' says whether the job waits, and what its actor does")
-        })?;
-        if let Some(reason) = refusal {
-            return Err(unchanged(&one_line(&reason)));
-        }
-        // A task on a former owner ends when it asks the actor.
-        let query = NodeQuery::WakeJobs(actor_type.to_owned(), key.to_owned());
-        self.ask_all::<()>(query).await;
-        Ok(())
-    }
-
     fn key_of(self, actor_type: &str, key: &str) -> Result<Key, String> {
         let key = query::key_of(actor_type, key)?;
-        let types = self.node.shared.known_type_names();
+        let types = self.node.shared.type_names();
         if types.contains_key(&key.kind()) || actor_type.starts_with('#') {
             return Ok(key);
         }
@@ -206,18 +220,29 @@ impl Inspector<'_> {
     /// The reply of each member, and of each node that is awaited or missing.
     async fn ask_all<T: DeserializeOwned>(self, query: NodeQuery) -> Listing<OnNode<T>> {
         let view = self.node.view();
-        let missing = status::missing(self.node);
         let mut nodes = BTreeSet::from_iter(view.members.into_iter().chain(view.waiting_for));
         nodes.insert(self.node.name().clone());
-        nodes.extend(missing.clone());
+        nodes.extend(status::missing(self.node));
+        self.ask_each(nodes, query).await
+    }
+
+    pub(super) async fn vitals_from(self, nodes: BTreeSet<NodeName>) -> Listing<OnNode<Vitals>> {
+        self.ask_each(nodes, NodeQuery::Vitals).await
+    }
+
+    async fn ask_each<T: DeserializeOwned>(
+        self,
+        nodes: BTreeSet<NodeName>,
+        query: NodeQuery,
+    ) -> Listing<OnNode<T>> {
+        let missing = status::missing(self.node);
         let mut asked = Vec::new();
         for node in &nodes {
-            asked.push(tokio::time::timeout(
-                self.timeout,
-                query.ask(self.node, node),
-            ));
+            // The block delays the start of the timeout until the node is asked.
+            let reply = query.ask(self.node, node);
+            asked.push(async move { tokio::time::timeout(self.timeout, reply).await });
         }
-        let replies = join_all(asked).await;
+        let replies: Vec<_> = stream::iter(asked).buffered(ASKED_MAX).collect().await;
         let mut all = Listing::of(Vec::new());
         for (node, reply) in nodes.into_iter().zip(replies) {
             let reason = match reply {

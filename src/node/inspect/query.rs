@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::{Answer, Question};
 use crate::encoding;
-use crate::inspect::{Listing, TopOrder};
+use crate::inspect::{LISTED_MAX, Listing, TopOrder};
+use crate::node::top::top_actors;
 use crate::node::{Node, jobs};
 use crate::protocol::types::{Key, NodeName, is_page};
 use crate::runtime::remote_command;
@@ -26,7 +27,7 @@ const PREFIX: &str = "statekeeper:inspect ";
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) enum NodeQuery {
     Vitals,
-    Health,
+    Identity,
     Methods,
     Top(TopOrder, usize),
     Jobs,
@@ -71,7 +72,7 @@ impl NodeQuery {
         reply.map_err(
             |error| match from.shared.members.conditions().has_level(2) {
                 true => error,
-                false => "it runs an earlier release".to_owned(),
+                false => status::EARLIER_RELEASE.to_owned(),
             },
         )
     }
@@ -80,14 +81,10 @@ impl NodeQuery {
         let shared = &*node.shared;
         let reply = match self {
             Self::Vitals => encode(&node.vitals()),
-            Self::Health => encode(&status::health(node)),
+            Self::Identity => encode(&status::identity(node)),
             Self::Methods => listed(node.method_stats()),
-            Self::Top(order, limit) => listed(shared.top_actors(*order, *limit)),
-            Self::Jobs => {
-                let mut all = node.jobs();
-                all.sort_by_key(jobs::urgency);
-                listed(all)
-            }
+            Self::Top(order, limit) => listed(top_actors(shared, *order, *limit)),
+            Self::Jobs => encode(&jobs::most_urgent(shared)),
             Self::Sends => listed(node.waiting_sends()),
             Self::SlowHandlers => listed(node.slow_handlers()),
             Self::Unreadable => listed(node.unreadable()),
@@ -96,7 +93,7 @@ impl NodeQuery {
                 listed(own.map(|(_, hosted)| hosted.info()).collect())
             }
             Self::Actor(actor_type, key) => {
-                encode(&actor::copy(shared, key_of(actor_type, key)?).await)
+                encode(&actor::local_copy(shared, key_of(actor_type, key)?).await)
             }
             Self::WakeJobs(actor_type, key) => {
                 shared.jobs().wake(&key_of(actor_type, key)?);
@@ -113,7 +110,7 @@ pub(super) fn key_of(actor_type: &str, key: &str) -> Result<Key, String> {
 }
 
 fn listed<T: Serialize>(items: Vec<T>) -> String {
-    encode(&Listing::of(items).truncated())
+    encode(&Listing::of(items).truncated(LISTED_MAX))
 }
 
 fn encode(message: &impl Serialize) -> String {

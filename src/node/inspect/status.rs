@@ -1,73 +1,71 @@
-//! Finds the problems of the cluster that may have no alarm, and makes its status.
+//! Makes the status of the cluster from the replies of its nodes.
 
-use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
 use crate::inspect::{
-    ClusterStatus, Listing, MethodStats, NodeFigures, NodeSummary, OnNode, TopOrder,
+    ClusterActivity, ClusterStatus, Diagnosis, Listing, NodeFigures, NodeSummary, OnNode,
+    status_name,
 };
 use crate::node::Node;
 use crate::protocol::types::NodeName;
-use crate::vitals::{Alarm, Vitals};
+use crate::vitals::{Alarm, AlarmKind, Vitals};
 
-/// A job or a send of this age is a problem.
-const OLD_AFTER: Duration = Duration::from_secs(30);
-
-/// An actor is hot if so many requests wait, and its handlers have recently taken so long.
-const HOT_QUEUE: u64 = 10;
-const HOT_HANDLER_US: u64 = 1_000_000;
-
-/// A method whose calls wait so long in their mailboxes, on average, is a problem.
-const LONG_WAIT_MS: u64 = 100;
+/// The reason why a node of release 0.2.18 does not answer.
+pub(super) const EARLIER_RELEASE: &str = "it runs an earlier release";
 
 /// The facts that a node adds to its vitals for the status.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct NodeHealth {
+pub(super) struct InspectedNode {
     state: String,
     release: String,
     application_release: String,
-    problems: Vec<String>,
-    /// The methods with recent calls.
-    methods: Vec<MethodStats>,
 }
 
-pub(super) fn health(node: &Node) -> NodeHealth {
-    let mut methods = node.method_stats();
-    methods.retain(|method| method.recent != Default::default());
-    NodeHealth {
-        state: format!("{:?}", node.view().status).to_lowercase(),
+pub(super) fn identity(node: &Node) -> InspectedNode {
+    InspectedNode {
+        state: status_name(node.view().status).to_owned(),
         release: env!("CARGO_PKG_VERSION").to_owned(),
         application_release: node.application_release().to_owned(),
-        problems: problems_of_node(node),
-        methods,
     }
 }
 
 /// The names of the missing members.
 pub(super) fn missing(node: &Node) -> Vec<NodeName> {
     let members = node.missing_members().into_iter();
-    members.map(|member| NodeName::new(&*member.node)).collect()
+    members.map(|member| member.node).collect()
 }
 
 pub(super) fn merge(
     asked: &Node,
     vitals: Listing<OnNode<Vitals>>,
-    health: Listing<OnNode<NodeHealth>>,
+    identities: Listing<OnNode<InspectedNode>>,
     alarms: Vec<OnNode<Alarm>>,
+    activity: ClusterActivity,
 ) -> ClusterStatus {
-    let mut by_node = BTreeMap::from_iter(health.items.into_iter().map(|row| (row.node, row.item)));
-    let methods = MethodStats::merge(by_node.values().flat_map(|node| node.methods.clone()));
-    let mut problems = Vec::from_iter(methods.iter().filter_map(problem_of_method));
-    problems.extend(by_node.values().flat_map(|node| node.problems.clone()));
+    let identities = identities.items.into_iter();
+    let mut by_node = BTreeMap::from_iter(identities.map(|row| (row.node, row.item)));
+    let Diagnosis { problems, notices } = activity.diagnose(SystemTime::now());
+    let mut unanswered = vitals.unanswered.clone();
+    unanswered.extend(activity.into_unanswered());
+    unanswered.sort_by(|one, other| one.node.cmp(&other.node));
+    unanswered.dedup_by(|one, other| one.node == other.node);
+    let silent = unanswered
+        .iter()
+        .filter(|row| row.reason != EARLIER_RELEASE);
+    let mut unhealthy = BTreeSet::from_iter(silent.map(|row| row.node.clone()));
 
     let serving = vitals.items.iter().filter(|row| row.item.is_ready).count();
     let mut nodes = Vec::new();
     for OnNode { node, item } in vitals.items {
-        let health = by_node.remove(&node);
-        nodes.push(summary(node, &item, health));
+        if !item.is_ready {
+            unhealthy.insert(node.clone());
+        }
+        let identity = by_node.remove(&node);
+        nodes.push(summary(node, &item, identity));
     }
     let missing = missing(asked);
     for silent in vitals.unanswered {
@@ -75,6 +73,7 @@ pub(super) fn merge(
             true => "missing",
             false => "unreachable",
         };
+        unhealthy.insert(silent.node.clone());
         nodes.push(NodeSummary {
             node: silent.node,
             state: state.to_owned(),
@@ -82,36 +81,38 @@ pub(super) fn merge(
         });
     }
     nodes.sort_by(|one, other| one.node.cmp(&other.node));
-    let is_complete = serving == nodes.len() && health.unanswered.is_empty();
+    let problem_count = unhealthy.len() + alarm_count(&alarms, &missing) + problems.len();
     ClusterStatus {
         node: asked.name().clone(),
         epoch: asked.view().epoch.0,
-        is_healthy: is_complete && alarms.is_empty() && problems.is_empty(),
+        is_healthy: problem_count == 0,
+        problem_count,
         serving,
         nodes,
         alarms,
         problems,
-        unanswered: health.unanswered,
+        notices,
+        unanswered,
     }
 }
 
 /// A node of release 0.2.18 has only its vitals.
-fn summary(node: NodeName, vitals: &Vitals, health: Option<NodeHealth>) -> NodeSummary {
-    let health = health.unwrap_or_else(|| NodeHealth {
+fn summary(node: NodeName, vitals: &Vitals, identity: Option<InspectedNode>) -> NodeSummary {
+    let identity = identity.unwrap_or_else(|| InspectedNode {
         state: if vitals.is_ready {
             "serving"
         } else {
-            "unready"
+            "not ready"
         }
         .to_owned(),
-        ..NodeHealth::default()
+        ..InspectedNode::default()
     });
     NodeSummary {
         node,
-        state: health.state,
+        state: identity.state,
         figures: Some(NodeFigures {
-            release: health.release,
-            application_release: health.application_release,
+            release: identity.release,
+            application_release: identity.application_release,
             active_actors: vitals.awake,
             actors: vitals.awake + vitals.at_rest + vitals.kept,
             memory_bytes: vitals.memory_used,
@@ -122,50 +123,11 @@ fn summary(node: NodeName, vitals: &Vitals, health: Option<NodeHealth>) -> NodeS
     }
 }
 
-fn problems_of_node(node: &Node) -> Vec<String> {
-    let is_old = |since: SystemTime| since.elapsed().is_ok_and(|age| age >= OLD_AFTER);
-    let mut hot = node.shared.top_actors(TopOrder::Queue, TopOrder::LIMIT_MAX);
-    hot.retain(|actor| actor.queue >= HOT_QUEUE && actor.handler_us >= HOT_HANDLER_US);
-    let mut jobs = node.jobs();
-    let failing = jobs.extract_if(.., |job| job.last_error.is_some()).count();
-    jobs.retain(|job| is_old(job.since));
-    let mut sends = node.waiting_sends();
-    sends.retain(|pair| pair.reason.is_some() || is_old(pair.since));
-    let stuck = sends.iter().map(|pair| pair.count as usize).sum();
-    let counts = [
-        (hot.len(), "hot actor", "actor top"),
-        (node.slow_handlers().len(), "slow handler", "handler list"),
-        (failing, "failing job", "job list"),
-        (jobs.len(), "long-running job", "job list"),
-        (stuck, "stuck send", "send list"),
-    ];
-    let name = node.name();
-    let describe = |(count, what, command): (usize, &str, &str)| {
-        let plural = if count == 1 { "" } else { "s" };
-        (count > 0).then(|| format!("{name} has {count} {what}{plural}; see '{command}'"))
-    };
-    counts.into_iter().filter_map(describe).collect()
-}
-
-fn problem_of_method(stats: &MethodStats) -> Option<String> {
-    let recent = &stats.recent;
-    let counts = [
-        (recent.failures, "failed"),
-        (recent.timeouts, "timed out"),
-        (recent.overloads, "refused for overload"),
-    ];
-    let counts = counts.iter().filter(|(count, _)| *count > 0);
-    let mut facts = Vec::from_iter(counts.map(|(count, what)| format!("{count} {what}")));
-    let wait_ms = recent.mailbox_us / recent.calls.max(1) / 1_000;
-    if wait_ms >= LONG_WAIT_MS {
-        facts.push(format!("{wait_ms} ms in the mailbox on average"));
+/// Counts each kind of alarm once. A missing member has counted as a node already.
+fn alarm_count(alarms: &[OnNode<Alarm>], missing: &[NodeName]) -> usize {
+    let mut kinds = BTreeSet::from_iter(alarms.iter().map(|row| row.item.kind.name()));
+    if !missing.is_empty() {
+        kinds.remove(AlarmKind::MemberMissing.name());
     }
-    let command = match recent.failures {
-        0 => "actor top",
-        _ => "method list",
-    };
-    let name = format!("{}.{}", stats.actor_type, stats.method);
-    let facts = facts.join(", ");
-    (!facts.is_empty())
-        .then(|| format!("calls of {name} in the last minute: {facts}; see '{command}'"))
+    kinds.len()
 }

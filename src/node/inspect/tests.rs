@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use serde::Serialize;
 
 use super::actor::InspectedCopy;
-use super::status::NodeHealth;
+use super::status::InspectedNode;
 use super::*;
 use crate::admin::Question;
 use crate::call::unreadable::UnreadableKind;
@@ -17,7 +17,7 @@ use crate::wire::tests::recorded::check;
 #[test]
 fn queries_are_written_as_recorded() {
     let queries = [
-        ("health", NodeQuery::Health),
+        ("identity", NodeQuery::Identity),
         ("methods", NodeQuery::Methods),
         ("top", NodeQuery::Top(TopOrder::Queue, 7)),
         ("jobs", NodeQuery::Jobs),
@@ -97,7 +97,7 @@ fn replies_are_written_as_recorded() {
         ..TypeInfo::default()
     }]);
     let figures = (
-        NodeHealth::default(),
+        InspectedNode::default(),
         MethodStats::default(),
         TopActor::default(),
     );

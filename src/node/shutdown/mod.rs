@@ -131,7 +131,8 @@ impl ShutdownHandle {
             drop(temp_dir);
             if for_good && let (Some(net), Some(claim)) = (shared.net(), &claim) {
                 let (addr, incarnation) = (net.local_addr(), shared.me().incarnation);
-                if let Err(error) = claim.record(addr, incarnation, &MembershipRecord::default()) {
+                let empty = MembershipRecord::default();
+                if let Err(error) = claim.record(addr, incarnation, &empty, &Default::default()) {
                     warn!(node = %shared.name, "{error}; started again, this node looks for its cluster");
                 }
             }

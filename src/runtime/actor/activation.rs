@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use crate::call::Version;
+use crate::log::{SECRET, without_key};
 use crate::protocol::balance::{CallHistory, Caller, Callers};
 use crate::protocol::types::{ClusterId, Epoch, Key};
 use crate::protocol::view::View;
@@ -19,6 +20,8 @@ use crate::runtime::shard::idle::WheelTime;
 #[derive(Debug)]
 pub(crate) struct Instance {
     pub(crate) key: Key,
+    /// False in a simulation, which has no real keys.
+    pub(crate) has_secret_key: bool,
     /// The owner's generation.
     pub(crate) gen_: Epoch,
     /// When the actor was started or last handled a call.
@@ -80,6 +83,7 @@ impl Instance {
     pub(crate) fn new(key: Key, gen_: Epoch, now: WheelTime) -> Self {
         Self {
             key,
+            has_secret_key: false,
             gen_,
             used: AtomicU64::new(now),
             backed_up: Mutex::new(None),
@@ -104,16 +108,18 @@ impl Instance {
 
     /// The key as logs, alarms and errors may show it.
     pub(crate) fn shown_key(&self) -> &str {
-        let key = self.key.name();
-        self.usage
-            .meter
-            .as_ref()
-            .map_or(key, |meter| meter.spec.shown_key(key))
+        match self.has_secret_key {
+            true => SECRET,
+            false => self.key.name(),
+        }
     }
 
     /// A text of the application, without the key if that is a secret.
     pub(crate) fn shown_text(&self, text: &str) -> String {
-        text.replace(self.key.name(), self.shown_key())
+        match self.has_secret_key {
+            true => without_key(text, self.key.name()),
+            false => text.to_owned(),
+        }
     }
 
     /// The version with this number.

@@ -170,7 +170,7 @@ impl HistoryEditor<'_> {
         self.this_node.transport.wake_courier(key, false);
         if let Some(suppressed) = self.this_node.throttles.sends.pass() {
             let (node, key) = (&self.this_node.name, one_line(self.instance.shown_key()));
-            warn!(%node, %key, suppressed, "a call that emits events is not carried out: its pages wait to be archived; 'sends' shows what they wait for");
+            warn!(%node, %key, suppressed, "a call that emits events is not carried out: its pages wait to be archived; 'send list' shows what they wait for");
         }
         Err(CallFailure::Transient(Transient::Overloaded))
     }

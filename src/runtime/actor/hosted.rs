@@ -1,17 +1,17 @@
 //! A registered actor type, type-erased so that the node can start its actors without knowing their
 //! state and call types.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use ractor::ActorCell;
 
 use crate::call::method_meter::TypeMeter;
-use crate::gen_server::{GenServer, convert_call, methods, type_spec};
+use crate::gen_server::{GenServer, convert_call, signatures, type_spec};
 use crate::inspect::TypeInfo;
 use crate::protocol::blob::Blob;
 use crate::protocol::types::{ActorKind, Schema};
 use crate::supervisor::Restart;
-use crate::trace::variants;
 use crate::util::panics::caught;
 
 use super::activation::Instance;
@@ -34,8 +34,8 @@ pub(crate) trait HostedType: Send + Sync {
     fn schema(&self) -> Schema;
     /// Its description, without its hosts.
     fn info(&self) -> TypeInfo;
-    /// The method of a serialized call.
-    fn method_of(&self, call: &[u8]) -> Option<&'static str>;
+    /// See [`Node::redact`](crate::Node::redact).
+    fn redact(&self, state: &mut dyn Any) -> Result<(), &'static str>;
     /// Converts an imported call if it does not deserialize as it is.
     fn convert_call(&self, call: &Blob) -> Result<Blob, String>;
     /// The figures of its methods.
@@ -76,7 +76,8 @@ pub(crate) struct Hosted<G: GenServer> {
 
 impl<G: GenServer> Hosted<G> {
     pub(crate) fn new(hosted: G, is_shared: bool) -> Self {
-        let names = caught(variants::all::<G::Call>).unwrap_or_default().iter();
+        let meter = Arc::new(TypeMeter::new(type_spec::<G>()));
+        let names = meter.names.iter();
         let schema = Schema {
             kind: ActorKind::of(G::NAME),
             version: G::VERSION,
@@ -86,7 +87,7 @@ impl<G: GenServer> Hosted<G> {
             schema,
             restart: hosted.restart(),
             hosting: Arc::new(Hosting::new(hosted)),
-            meter: Arc::new(TypeMeter::new(type_spec::<G>())),
+            meter,
             is_shared,
         }
     }
@@ -102,17 +103,29 @@ impl<G: GenServer> HostedType for Hosted<G> {
     }
 
     fn info(&self) -> TypeInfo {
+        let methods = caught(signatures::of::<G>).unwrap_or_default();
         TypeInfo {
             actor_type: G::NAME.to_owned(),
             version: G::VERSION,
             has_secret_keys: G::SECRET_KEYS,
             hosts: Vec::new(),
-            methods: caught(methods::of::<G>).unwrap_or_default(),
+            methods: methods.into_iter().map(|method| method.info).collect(),
         }
     }
 
-    fn method_of(&self, call: &[u8]) -> Option<&'static str> {
-        caught(|| variants::of::<G::Call>(call))?
+    fn redact(&self, state: &mut dyn Any) -> Result<(), &'static str> {
+        let state: &mut G::State = state.downcast_mut().ok_or("another type has its name")?;
+        let redacted = caught(|| {
+            let mut calls = signatures::sample_calls::<G>();
+            if calls.is_empty() {
+                return Err("`redact` needs a call, and none can be built from empty values");
+            }
+            for call in &mut calls {
+                self.hosting.handlers.redact(Some(state), call);
+            }
+            Ok(())
+        });
+        redacted.unwrap_or(Err("`redact` or the deserialization of a call panics"))
     }
 
     fn convert_call(&self, call: &Blob) -> Result<Blob, String> {

@@ -41,7 +41,7 @@ impl Live {
         let send_state = send_state_of(&self.backup);
         let done = match requests::send_request_of(request.call()) {
             Some(SendRequest::Deliver(_)) if self.backup.is_paused() => Err(CallFailure::Codec(
-                "the import of its receiver has not ended; see 'alarms'".to_owned(),
+                "the import of its receiver has not ended; see 'alarm list'".to_owned(),
             )),
             Some(SendRequest::Deliver(delivery)) => {
                 let received = self.receive(hosting, at, (request, attempt), &delivery);

@@ -24,8 +24,8 @@ pub(crate) struct ActorUsage {
     unsampled: AtomicU64,
     /// The index of the running method plus one, or 0.
     running: AtomicU16,
-    /// The method with most of the handler time, and its lead in a majority vote (Boyer and Moore).
-    main: AtomicU16,
+    /// The method with most of the handler time, and its lead in the [`vote`].
+    busiest: AtomicU16,
     lead_us: AtomicU32,
 }
 
@@ -41,7 +41,8 @@ impl ActorUsage {
     #[inline]
     pub(super) fn begin(&self, call: &[u8]) {
         if let Some(meter) = &self.meter {
-            self.running.store(meter.index_of(call) as u16 + 1, Relaxed);
+            self.running
+                .store(meter.index_of_call(call) as u16 + 1, Relaxed);
         }
     }
 
@@ -54,14 +55,9 @@ impl ActorUsage {
         meter.record_call(index, took, waited);
         let took_us = micros(took.min(WINDOW)) as u32;
         let lead_us = self.lead_us.load(Relaxed);
-        if usize::from(self.main.load(Relaxed)) == index {
-            self.lead_us.store(lead_us.saturating_add(took_us), Relaxed);
-        } else {
-            if took_us >= lead_us {
-                self.main.store(index as u16, Relaxed);
-            }
-            self.lead_us.store(lead_us.abs_diff(took_us), Relaxed);
-        }
+        let (busiest, lead_us) = vote(self.busiest.load(Relaxed), lead_us, index as u16, took_us);
+        self.busiest.store(busiest, Relaxed);
+        self.lead_us.store(lead_us, Relaxed);
         self.unsampled
             .fetch_add(1 << 32 | u64::from(took_us), Relaxed);
     }
@@ -87,16 +83,20 @@ impl ActorUsage {
     }
 
     /// The running method, if no handler has ended since the last sample.
-    pub(crate) fn stalled(&self) -> Option<&'static str> {
+    pub(crate) fn running_since_sample(&self) -> Option<&'static str> {
         self.running().filter(|_| self.unsampled().calls == 0)
     }
 
     /// The method with most of the handler time since the last sample, or else the running one.
-    pub(crate) fn main_method(&self) -> Option<&'static str> {
+    pub(crate) fn busiest_method(&self) -> Option<&'static str> {
         if self.unsampled().calls == 0 {
             return self.running();
         }
-        Some(self.meter.as_ref()?.name_of(self.main.load(Relaxed).into()))
+        Some(
+            self.meter
+                .as_ref()?
+                .name_of(self.busiest.load(Relaxed).into()),
+        )
     }
 
     pub(crate) fn unsampled(&self) -> UsageSample {
@@ -121,5 +121,18 @@ impl UsageSample {
             calls: (packed >> 32) as u32,
             handler_us: packed as u32,
         }
+    }
+}
+
+/// One step of a weighted majority vote (Boyer and Moore). Returns the new leader and its lead. A
+/// method with more than half of the weight wins.
+#[inline]
+pub(crate) fn vote<M: PartialEq>(leader: M, lead: u32, method: M, weight: u32) -> (M, u32) {
+    if method == leader {
+        (leader, lead.saturating_add(weight))
+    } else if weight >= lead {
+        (method, weight - lead)
+    } else {
+        (leader, lead - weight)
     }
 }

@@ -4,8 +4,11 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 
+use crate::protocol::blob::Blob;
 use crate::protocol::durability::DiskStatus;
+use crate::protocol::stub::Stub;
 use crate::protocol::types::{Epoch, NodeName};
 
 use super::DiskWriter;
@@ -31,6 +34,16 @@ impl DiskState {
     /// The disk writer thread, if the node has one.
     pub(crate) fn writer(&self) -> Option<&DiskWriter> {
         self.writer.get()
+    }
+
+    /// Reads the snapshot of a stub, in the background.
+    pub(crate) async fn load(&self, stub: &[u8]) -> Result<Blob, &'static str> {
+        let place = Stub::read(stub).zip(self.writer());
+        let (stub, writer) = place.ok_or("it is damaged (see 'unreadable list')")?;
+        let reader = writer.reader();
+        let read = spawn_blocking(move || reader.read_in_background(&stub)).await;
+        let snapshot = read.map_err(|_| "the node is stopping")?;
+        snapshot.ok_or("its read fails (see 'alarm list' and 'unreadable list')")
     }
 
     /// Whether the node abandons missing stores after a timeout.

@@ -109,9 +109,9 @@ pub(super) fn check_no_loss(shared: &Shared) -> Result<(), String> {
 fn obstacle(shared: &Shared, writer: &DiskWriter) -> Option<&'static str> {
     let values = writer.values();
     if writer.trouble().is_some() || values.error.is_some() || !shared.disk.failed().is_empty() {
-        Some("a disk accepts no writes: see 'view' and 'alarms'")
+        Some("a disk accepts no writes: see 'view' and 'alarm list'")
     } else if shared.offload_counts().damaged > 0 {
-        Some("damaged records keep their files: see 'unreadable'")
+        Some("damaged records keep their files: see 'unreadable list'")
     } else if values.capacity == Some(0) {
         Some("its disk is short of space")
     } else {

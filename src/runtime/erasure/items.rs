@@ -10,7 +10,7 @@ use crate::protocol::snapshot::{self, Snapshot};
 use crate::protocol::stub;
 use crate::protocol::types::{Epoch, Key, is_page};
 
-use super::waiter::{StepWaiter, describe};
+use super::waiter::StepWaiter;
 use super::walk::{RecordWalk, load};
 use crate::runtime::shared::Shared;
 
@@ -27,13 +27,13 @@ pub(super) struct ItemSearch<T> {
 
 /// Sends, results and high-water marks. Only the home searches, since it has the latest version.
 pub(super) const SENDS: ItemSearch<u64> = ItemSearch {
-    name: "sends, results and high-water marks (see 'sends')",
+    name: "sends, results and high-water marks (see 'send list')",
     selects: |engine, slot| stub::needs_wake_ups(slot.data) && engine.is_home(&slot.key),
     items: |_, snapshot| sends_and_marks(snapshot),
 };
 
 pub(super) const SENDS_OF_PAGES: ItemSearch<u64> = ItemSearch {
-    name: "deletions of events (see 'sends')",
+    name: "deletions of events (see 'send list')",
     selects: |engine, slot| is_page(slot.key.kind()) && (SENDS.selects)(engine, slot),
     ..SENDS
 };
@@ -101,7 +101,7 @@ impl<T: Copy + Send + 'static> ItemSearch<T> {
         // Cleaning may have moved a snapshot, and a peer may repair a damaged one.
         unread.keys().for_each(|key| walk.push(key));
         if let Some((key, reason)) = unread.first_key_value() {
-            let actor = describe(shared, key);
+            let actor = shared.label(key);
             waiter
                 .pause(format!("cannot read {actor}: {reason}"))
                 .await?;
@@ -141,7 +141,7 @@ pub(super) async fn await_end(
                 }
             }
         }
-        let Some(actor) = example.map(|key| describe(shared, &key)) else {
+        let Some(actor) = example.map(|key| shared.label(&key)) else {
             return Ok(());
         };
         let count = next_walk.len();

@@ -37,7 +37,7 @@ mod replies;
 mod requests;
 pub(crate) mod state;
 mod waiter;
-pub(crate) mod walk;
+mod walk;
 
 use std::collections::BTreeSet;
 use std::iter::repeat_n;
@@ -195,7 +195,7 @@ async fn absence(shared: &Arc<Shared>, members: &[NodeId]) -> Result<Option<Stri
     let expected = shared.erasure.settings().members_min;
     Ok(if !absent.is_empty() {
         Some(format!(
-            "these nodes are missing, and their disks may have data: {absent}; start them, or wipe their disks and 'forget' them on each member"
+            "these nodes are missing, and their disks may have data: {absent}; start them, or wipe their disks and run 'node forget' for them on each member"
         ))
     } else if count < expected {
         Some(format!(

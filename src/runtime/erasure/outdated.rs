@@ -8,7 +8,7 @@ use crate::protocol::engine::{Engine, RefreshedRecord, SLOT_BYTES, SlotInfo};
 use crate::protocol::types::{Key, NodeName};
 
 use super::requests::ErasureRequest;
-use super::waiter::{StepWaiter, describe};
+use super::waiter::StepWaiter;
 use super::walk::{RecordWalk, query};
 use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::shard::handle::shard_of;
@@ -103,7 +103,7 @@ async fn backed_up(
             None => next_walk.push(&record.key),
             Some(ver) if ver >= record.ver => ready.push(record),
             Some(_) => {
-                let actor = describe(shared, &record.key);
+                let actor = shared.label(&record.key);
                 waiter
                     .pause(format!("waits for the keepers of {actor}"))
                     .await?;

@@ -11,7 +11,7 @@ use crate::protocol::snapshot;
 use crate::protocol::types::{Key, RequestId};
 
 use super::items::ItemSearch;
-use super::waiter::{StepWaiter, describe};
+use super::waiter::StepWaiter;
 use super::walk::{RecordWalk, query};
 use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::shard::handle::shard_of;
@@ -82,7 +82,7 @@ async fn evict_all(
             let evictions = batch.iter().map(|(key, ids)| evict(shared, key, ids));
             for (actor, result) in batch.iter().zip(join_all(evictions).await) {
                 if let Err(error) = result {
-                    first_failure.get_or_insert_with(|| (describe(shared, &actor.0), error));
+                    first_failure.get_or_insert_with(|| (shared.label(&actor.0), error));
                     failed.push(actor.clone());
                 } else {
                     left -= 1;

@@ -7,10 +7,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::error::names;
 use crate::info;
-use crate::log::one_line;
 use crate::protocol::membership::Status;
-use crate::protocol::types::{Key, NodeId};
-use crate::transfer::name_of;
+use crate::protocol::types::NodeId;
 use crate::util::sync::lock;
 
 use crate::runtime::shared::Shared;
@@ -116,10 +114,4 @@ pub(super) fn check_cluster(shared: &Shared, members: &[NodeId]) -> Result<(), S
     } else {
         Ok(())
     }
-}
-
-/// Names an actor in a report.
-pub(super) fn describe(shared: &Shared, key: &Key) -> String {
-    let actor_type = name_of(key.kind(), &shared.stored_type_names());
-    format!("{actor_type} '{}'", one_line(shared.shown_key(key)))
 }

@@ -3,18 +3,14 @@
 
 use std::time::Instant;
 
-use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::protocol::SHARDS;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Engine, SLOT_BYTES, SlotInfo};
-use crate::protocol::stub::Stub;
 use crate::protocol::types::Key;
 
 use super::waiter::STOPPING;
-use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::shard::handle::shard_of;
 use crate::runtime::shared::Shared;
 
@@ -73,28 +69,20 @@ impl RecordWalk {
     }
 }
 
-/// Has a shard read its engine, after the messages that it has got so far.
-pub(crate) async fn query<T: Send + 'static>(
+/// Queries a shard. The step fails if the node stops.
+pub(super) async fn query<T: Send + 'static>(
     shared: &Shared,
     shard: usize,
     read: impl FnOnce(&Engine) -> T + Send + 'static,
 ) -> Result<T, String> {
-    let (reply_tx, answer) = oneshot::channel();
-    let query = move |engine: &Engine| _ = reply_tx.send(read(engine));
-    shared.shards[shard]
-        .inbox
-        .push(ToShard::Query(Box::new(query)));
-    answer.await.map_err(|_| STOPPING.to_owned())
+    let answer = shared.shards[shard].query(read).await;
+    answer.ok_or_else(|| STOPPING.to_owned())
 }
 
 /// Reads the snapshot of a stub. A pause follows, which leaves clients half of the disk's time.
-pub(crate) async fn load(shared: &Shared, stub: &[u8]) -> Result<Blob, String> {
-    let place = Stub::read(stub).zip(shared.disk.writer());
-    let (stub, writer) = place.ok_or("it is damaged (see 'unreadable')")?;
-    let reader = writer.reader();
+pub(super) async fn load(shared: &Shared, stub: &[u8]) -> Result<Blob, String> {
     let began = Instant::now();
-    let read = spawn_blocking(move || reader.read_in_background(&stub)).await;
+    let snapshot = shared.disk.load(stub).await;
     sleep(began.elapsed()).await;
-    let snapshot = read.map_err(|_| STOPPING)?;
-    Ok(snapshot.ok_or("its read fails (see 'alarms' and 'unreadable')")?)
+    Ok(snapshot?)
 }

@@ -83,7 +83,7 @@ pub(crate) fn end_backoff(
     };
     Err(match waits_for {
         Some(reason) => format!("the job is not in a backoff, and runs when it can: {reason}"),
-        None => "the job already runs; 'discard TYPE KEY job NAME' makes it fail".to_owned(),
+        None => "the job already runs; 'job fail TYPE KEY NAME' ends it".to_owned(),
     })
 }
 

@@ -67,9 +67,6 @@ pub(crate) struct JobCounts {
 pub(crate) struct JobTask {
     pub(crate) key: Key,
     pub(crate) id: JobId,
-    pub(crate) name: SmolStr,
-    pub(crate) kind: SmolStr,
-    pub(crate) started_ms: u64,
     pub(crate) status: Mutex<JobStatus>,
     pub(crate) place: QueuePlace,
     /// Whether its actor was passivated since its last attempt, so that none is open.
@@ -80,9 +77,12 @@ pub(crate) struct JobTask {
     abort: AbortHandle,
 }
 
-/// The status of a job's task, for the listing and the metrics.
+/// A job and the status of its task, for the listing and the metrics.
 #[derive(Clone, Default)]
 pub(crate) struct JobStatus {
+    pub(crate) name: SmolStr,
+    pub(crate) kind: SmolStr,
+    pub(crate) started_ms: u64,
     /// The number of the latest attempt.
     pub(crate) attempt: u32,
     /// Why the job waits. None while an attempt runs.
@@ -206,9 +206,6 @@ impl NodeJobs {
             let task = Arc::new(JobTask {
                 key: key.clone(),
                 id: job.id,
-                name: job.name.clone(),
-                kind: job.kind.clone(),
-                started_ms: job.started_ms,
                 status: Mutex::new(JobStatus::of(job, Some("starting"))),
                 place,
                 is_passivated: AtomicBool::new(false),
@@ -297,6 +294,9 @@ impl NodeJobs {
 impl JobStatus {
     pub(crate) fn of(job: &StoredJob, waits_for: Option<&str>) -> Self {
         let mut status = Self {
+            name: job.name.clone(),
+            kind: job.kind.clone(),
+            started_ms: job.started_ms,
             attempt: job.attempt,
             waits_for: waits_for.map(Into::into),
             ..Self::default()

@@ -19,7 +19,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::sends::{Courier, CourierEffect, CourierInput, Purpose};
 use crate::protocol::shard::requests;
-use crate::protocol::types::{DurableSince, Key};
+use crate::protocol::types::DurableSince;
 use crate::util::sync::lock;
 
 use crate::runtime::client::durable;
@@ -115,13 +115,13 @@ async fn drive(shared: &Shared) {
                 }
                 CourierEffect::Dropped { from, to, reason } => {
                     if let Some(suppressed) = shared.this_node.throttles.sends.pass() {
-                        let (from, to) = (label(shared, &from), label(shared, &to));
+                        let (from, to) = (shared.label(&from), shared.label(&to));
                         let reason = one_line(&reason);
                         warn!(node = %shared.name, suppressed, "a send from {from} to {to} is dropped, since it has no 'or_else' call: {reason}");
                     }
                 }
                 CourierEffect::InDoubt { from, to } => {
-                    let (from, to) = (label(shared, &from), label(shared, &to));
+                    let (from, to) = (shared.label(&from), shared.label(&to));
                     warn!(node = %shared.name, "sends from {from} to {to} were under way when state was lost: they may be lost or repeated, so check both actors");
                 }
             }
@@ -205,12 +205,4 @@ async fn await_stable(shared: &Shared, since: DurableSince, begin: Instant) -> R
     let resumed = timeout(PAUSE_WAIT_MAX, paused.wait_for(|it| !it)).await;
     let is_paused = |_| "sends are paused for an export".to_owned();
     resumed.map(drop).map_err(is_paused)
-}
-
-fn label(shared: &Shared, key: &Key) -> String {
-    format!(
-        "{} '{}'",
-        shared.type_name(key),
-        one_line(shared.shown_key(key))
-    )
 }

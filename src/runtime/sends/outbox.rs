@@ -39,7 +39,7 @@ pub(crate) fn of_handler(
         transport.wake_courier(&instance.key, false);
         if let Some(suppressed) = this_node.throttles.sends.pass() {
             let (node, key) = (&this_node.name, one_line(instance.shown_key()));
-            warn!(%node, %key, suppressed, "a call that sends is not carried out: its outbox is full; 'sends' shows what it waits for");
+            warn!(%node, %key, suppressed, "a call that sends is not carried out: its outbox is full; 'send list' shows what it waits for");
         }
         return Err(CallFailure::Transient(Transient::Overloaded));
     }

@@ -108,6 +108,7 @@ impl ActiveActors {
         let hosted = self.shared.hosted(key.kind());
         self.bytes += hosted.active_bytes() + data.len();
         let mut instance = Instance::new(key, gen_, self.idle.now());
+        instance.has_secret_key = hosted.meter().spec.has_secret_keys;
         instance.usage.meter = Some(Arc::clone(hosted.meter()));
         instance.set_bytes(data.len());
         instance.set_may_be_offloaded(

@@ -86,7 +86,7 @@ pub(crate) fn spawn_durable(shard: Arc<ShardHandle>, key: Key, version: Version,
             Ok(sent) => sent.await,
             Err(error) => {
                 if let Some(suppressed) = limit.pass() {
-                    let key = one_line(shard.this_node.meters.shown_key(&key));
+                    let key = one_line(shard.this_node.secret_keys.shown_key(&key));
                     warn!(%key, suppressed, "casts of this actor are dropped, since its change may not be on disk: {error}");
                 }
             }
@@ -101,7 +101,7 @@ pub(crate) fn report_dropped(shard: &ShardHandle, key: &Key) {
     if let Some(suppressed) = shard.this_node.throttles.casts.pass() {
         let (node, key) = (
             &shard.this_node.name,
-            one_line(shard.this_node.meters.shown_key(key)),
+            one_line(shard.this_node.secret_keys.shown_key(key)),
         );
         warn!(%node, %key, suppressed, "casts of this actor are dropped: too many wait for keepers that do not acknowledge");
     }
@@ -137,7 +137,7 @@ fn send(this_node: &ThisNode, casts: Vec<Cast>) -> impl Future<Output = ()> {
                 && let Some(suppressed) = limit.pass()
             {
                 let error = one_line(&error.to_string());
-                let key = one_line(this_node.meters.shown_key(&key));
+                let key = one_line(this_node.secret_keys.shown_key(&key));
                 warn!(%key, suppressed, "a call that nobody waits for: {error}");
             }
         }

@@ -17,8 +17,8 @@ use tokio::task;
 
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{
-    CallAnswer, Holdings, Located, OffloadCounts, Page, REQUEST_BYTES, Request, SENDS, Selection,
-    WorkLag,
+    CallAnswer, Engine, Holdings, Located, OffloadCounts, Page, REQUEST_BYTES, Request, SENDS,
+    Selection, WorkLag,
 };
 use crate::protocol::shard::requests;
 use crate::protocol::types::{ActorKind, Key, KeyRef};
@@ -120,6 +120,17 @@ impl ShardHandle {
             call_timeout_ms: AtomicU32::new(0),
             runtime: Handle::current(),
         }
+    }
+
+    /// Has the shard read its engine, after the messages that it has got so far. None if it stops.
+    pub(crate) async fn query<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Engine) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (reply_tx, answer) = oneshot::channel();
+        let query = move |engine: &Engine| _ = reply_tx.send(read(engine));
+        self.inbox.push(ToShard::Query(Box::new(query)));
+        answer.await.ok()
     }
 
     /// Calls an actor. Fast path: if the actor is local and idle, it handles the call now, in the

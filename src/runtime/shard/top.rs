@@ -9,7 +9,6 @@
 //! A full table keeps only the leaders of each order. A dropped actor returns with its next
 //! sample, and its figures begin anew. Lock this table before that of the active actors.
 
-use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -21,10 +20,11 @@ use crate::protocol::{snapshot, stub};
 
 use super::residents::Residents;
 use crate::runtime::actor::activation::Instance;
-use crate::runtime::actor::usage::{UsageSample, WINDOW};
+use crate::runtime::actor::usage::{UsageSample, WINDOW, vote};
 
 /// The size beyond which the table is trimmed.
-const CANDIDATES_MAX: usize = 2 * TopOrder::ALL.len() * TopOrder::LIMIT_MAX;
+const CANDIDATES_MAX: usize = 800;
+const _: () = assert!(CANDIDATES_MAX >= 2 * TopOrder::ALL.len() * TopOrder::LIMIT_MAX);
 
 /// A table of active actors is small up to this many buckets. A ranking samples all of it first.
 pub(super) const SMALL_BUCKETS: usize = 2_048;
@@ -42,11 +42,11 @@ pub(crate) struct TopCandidates(HashMap<Key, TopCandidate>);
 struct TopCandidate {
     /// The current period comes first.
     periods: [UsageSample; PERIODS],
-    /// The main method, and its lead in a majority vote.
+    /// The busiest method, and its lead in the [`vote`].
     method: Option<&'static str>,
     lead_us: u32,
     /// Since when one handler has been seen running.
-    stalled_since: Option<Instant>,
+    running_since: Option<Instant>,
     /// The size of the record, for an actor that is not active.
     bytes: usize,
     added: Instant,
@@ -66,14 +66,14 @@ impl TopCandidates {
 
     /// Takes the counters of an actor.
     pub(super) fn sample(&mut self, instance: &Instance) {
-        let method = instance.usage.main_method();
+        let method = instance.usage.busiest_method();
         if method.is_none() || is_page(instance.key.kind()) {
             return;
         }
         let sample = instance.usage.take_sample();
         let candidate = self.entry(&instance.key);
         if sample.calls == 0 && !instance.has_ended() {
-            candidate.stalled_since.get_or_insert_with(Instant::now);
+            candidate.running_since.get_or_insert_with(Instant::now);
         } else {
             candidate.add(sample, method);
         }
@@ -124,13 +124,8 @@ impl TopCandidates {
         }
     }
 
-    /// The leaders in this order. The rows have no type, key or node yet.
-    pub(crate) fn ranking(
-        &mut self,
-        residents: &Residents,
-        order: TopOrder,
-        limit: usize,
-    ) -> Vec<(Key, TopActor)> {
+    /// The candidates for this order, unsorted. The rows have no type, key or node yet.
+    pub(crate) fn rows(&mut self, residents: &Residents, order: TopOrder) -> Vec<(Key, TopActor)> {
         if residents.buckets() <= SMALL_BUCKETS {
             residents.visit(0..SMALL_BUCKETS, |instance| self.sample(instance));
             self.trim(residents);
@@ -143,12 +138,10 @@ impl TopCandidates {
                 rows.push((key.clone(), row));
             }
         }
-        rows.sort_unstable_by_key(|(_, row)| Reverse((order.figure(row), row.handler_us)));
-        rows.truncate(limit);
         rows
     }
 
-    /// The main method of an actor.
+    /// The busiest method of an actor.
     pub(crate) fn method_of(&mut self, key: &Key, residents: &Residents) -> Option<&'static str> {
         if let Some(actor) = residents.get(key.borrowed()) {
             self.sample(actor.instance());
@@ -161,7 +154,7 @@ impl TopCandidates {
             periods: Default::default(),
             method: None,
             lead_us: 0,
-            stalled_since: None,
+            running_since: None,
             bytes: 0,
             added: Instant::now(),
         })
@@ -173,18 +166,11 @@ impl TopCandidate {
         let current = &mut self.periods[0];
         current.calls = current.calls.saturating_add(sample.calls);
         current.handler_us = current.handler_us.saturating_add(sample.handler_us);
-        self.stalled_since = None;
-        if method == self.method {
-            self.lead_us = self.lead_us.saturating_add(sample.handler_us);
-        } else {
-            if sample.handler_us >= self.lead_us {
-                self.method = method;
-            }
-            self.lead_us = self.lead_us.abs_diff(sample.handler_us);
-        }
+        self.running_since = None;
+        (self.method, self.lead_us) = vote(self.method, self.lead_us, method, sample.handler_us);
     }
 
-    /// A row without texts, and the main method.
+    /// A row without texts, and the busiest method.
     fn figures(&self, key: &Key, residents: &Residents) -> (TopActor, Option<&'static str>) {
         let mut row = TopActor {
             size_bytes: self.bytes as u64,
@@ -198,8 +184,8 @@ impl TopCandidate {
         if let Some(actor) = residents.get(key.borrowed()) {
             row.queue = actor.queue_len() as u64;
             row.size_bytes = actor.instance().bytes() as u64;
-            if let Some((running, since)) = actor.instance().usage.stalled().zip(self.stalled_since)
-            {
+            let running = actor.instance().usage.running_since_sample();
+            if let Some((running, since)) = running.zip(self.running_since) {
                 let time = since.elapsed().min(WINDOW);
                 row.handler_us += micros(time);
                 if method.is_none() || time >= Duration::from_micros(self.lead_us.into()) {

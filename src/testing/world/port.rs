@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::call::feeds::Feeds;
 use crate::call::meter::Meter;
-use crate::call::method_meter::MissedCall;
+use crate::call::method_meter::UnansweredCall;
 use crate::call::unreadable::UnreadableItems;
 use crate::call::{self, Calls, Changes, Commits, Confirmation, Executor, StartedCall, Version};
 use crate::error::CallError;
@@ -245,7 +245,7 @@ impl Calls for SimCalls {
         lock(&self.port.commands).is_none()
     }
 
-    fn record_missed(&self, _: MissedCall<'_>) {}
+    fn record_unanswered(&self, _: UnansweredCall<'_>) {}
 
     fn meter(&self, _: ActorKind, _: &'static str) -> Option<&Meter> {
         None

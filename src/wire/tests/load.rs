@@ -3,7 +3,7 @@
 use super::super::*;
 use super::recorded::check;
 use super::samples::{id, somewhere};
-use crate::protocol::load::{Activity, JobLoad, LostMembers, NodeLoad};
+use crate::protocol::load::{Activity, JobLoad, LostGroup, LostMembers, MemberRole, NodeLoad};
 use crate::protocol::memory::Usage;
 use crate::protocol::sends::pause::PauseReport;
 use crate::protocol::types::{Member, Millis};
@@ -85,10 +85,17 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
     let mut stalled = load();
     stalled.stalled_rebalance = 16;
     let mut with_lost = load();
-    with_lost.lost = Some(LostMembers {
-        revision: 17,
+    let role = MemberRole {
+        is_host: true,
+        has_disk: false,
+    };
+    let group = LostGroup {
         full_size: 18,
         nodes: vec![(id("c@h").name, 19)],
+    };
+    with_lost.lost = Some(LostMembers {
+        revision: 17,
+        groups: vec![(role, group)],
     });
     let (view, asked) = (degraded_view(), epoch);
     let samples = [

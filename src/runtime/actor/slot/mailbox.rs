@@ -76,7 +76,7 @@ impl ActorSlot {
         });
         if actor.refuses
             && let Some(meter) = &self.instance.usage.meter
-            && let Some(index) = meter.index_in(request.call())
+            && let Some(index) = meter.index_of_operation(request.call())
         {
             *lock(&pool.last_refused) = Some((self.instance.key.clone(), meter.name_of(index)));
         }

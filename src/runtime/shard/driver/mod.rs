@@ -671,11 +671,11 @@ impl Driver {
             }
 
             Effect::Broken(what) => {
-                let what = shared.this_node.meters.shown_diagnostic(&what);
+                let what = shared.this_node.secret_keys.shown_diagnostic(&what);
                 error!(node = %shared.name, part = shard, "broken invariant: {what}")
             }
             Effect::Refused { from, reason } => {
-                let reason = shared.this_node.meters.shown_diagnostic(&reason);
+                let reason = shared.this_node.secret_keys.shown_diagnostic(&reason);
                 shared.network.refused(&from, &reason);
             }
         }

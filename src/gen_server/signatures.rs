@@ -3,6 +3,8 @@
 //! A probe finds the names of the arguments. Their types are found by offering empty values to the
 //! ordinary deserializer, so an application does not compile them for another one.
 
+use rmp::Marker;
+use rmp::encode::{write_array_len, write_map_len, write_nil, write_str};
 use serde::de::value::{EnumAccessDeserializer, Error, StrDeserializer};
 use serde::de::{Deserialize, DeserializeSeed, EnumAccess, Error as _, VariantAccess, Visitor};
 
@@ -13,28 +15,29 @@ use crate::trace::variants;
 use super::GenServer;
 
 /// A value as JSON and as MessagePack.
-type EmptyValue = (&'static str, u8);
+type EmptyValue = (&'static str, Marker);
 
-const NULL: EmptyValue = ("null", encoding::NULL);
+const NULL: EmptyValue = ("null", Marker::Null);
 const EMPTY_VALUES: [EmptyValue; 6] = [
     NULL,
-    ("\"\"", 0xa0),
-    ("false", 0xc2),
-    ("0", 0),
-    ("{}", 0x80),
-    ("[]", 0x90),
+    ("\"\"", Marker::FixStr(0)),
+    ("false", Marker::False),
+    ("0", Marker::FixPos(0)),
+    ("{}", Marker::FixMap(0)),
+    ("[]", Marker::FixArray(0)),
 ];
-
-/// The MessagePack markers of a map with one entry, and of a map and an array with a 16-bit length.
-const MAP_OF_ONE: u8 = 0x81;
-const MAP: u8 = 0xde;
-const ARRAY: u8 = 0xdc;
 
 /// Deserializes a call, and returns whether it is public.
 type CallReader = fn(&[u8]) -> Result<bool, String>;
 
+/// A method, and its example as a serialized call. That may not deserialize.
+pub(crate) struct MethodSignature {
+    pub(crate) info: MethodInfo,
+    sample: Vec<u8>,
+}
+
 /// The methods of an actor type. This runs the application's code, which may panic.
-pub(crate) fn of<G: GenServer>() -> Vec<MethodInfo> {
+pub(crate) fn of<G: GenServer>() -> Vec<MethodSignature> {
     let filter = G::PUBLIC_CALLS;
     let read: CallReader = |call| {
         let call = encoding::read(call)?;
@@ -44,15 +47,31 @@ pub(crate) fn of<G: GenServer>() -> Vec<MethodInfo> {
     for method in variants::all::<G::Call>() {
         let mut form = VariantForm::Unit;
         let _ = G::Call::deserialize(EnumAccessDeserializer::new(FormProbe(method, &mut form)));
-        let mut info = form.describe(method, read);
+        let MethodSignature { mut info, sample } = form.describe(method, read);
         if filter.is_public.is_none() || filter.variants.contains(method) {
             info.is_public = Some(true);
         } else if !filter.variants.is_empty() {
             info.is_public.get_or_insert(false);
         }
-        methods.push(info);
+        methods.push(MethodSignature { info, sample });
     }
     methods
+}
+
+/// The calls that can be built from empty values. This runs the application's code too.
+pub(crate) fn sample_calls<G: GenServer>() -> Vec<G::Call> {
+    let mut samples = Vec::from_iter(of::<G>().into_iter().map(|method| method.sample));
+    if samples.is_empty() {
+        samples.extend(EMPTY_VALUES.map(|(_, marker)| vec![marker.to_u8()]));
+    }
+    let calls = samples.iter().map(|sample| encoding::read(sample));
+    calls.filter_map(Result::ok).collect()
+}
+
+/// Whether serde has accepted the values so far, and only misses further ones. Its errors have no
+/// kinds, so this reads their text.
+fn lacks_values(error: &str) -> bool {
+    error.contains("missing field") || error.contains("expected tuple variant")
 }
 
 #[derive(Clone, Copy)]
@@ -64,7 +83,7 @@ enum VariantForm {
 }
 
 impl VariantForm {
-    fn describe(self, method: &str, read: CallReader) -> MethodInfo {
+    fn describe(self, method: &str, read: CallReader) -> MethodSignature {
         let (count, names) = match self {
             Self::Unit => (0, &[][..]),
             Self::Newtype => (1, &[][..]),
@@ -73,45 +92,43 @@ impl VariantForm {
         };
         let mut values = Vec::new();
         for index in 0..count {
-            // A value fits if serde only misses further ones.
             let fits = |value: &EmptyValue| {
                 let call = match self {
                     Self::Struct(_) => Self::Struct(&names[index..]).packed(method, &[*value]),
                     _ => self.packed(method, &[&values[..], &[*value]].concat()),
                 };
-                read(&call).err().is_none_or(|error| {
-                    error.contains("missing field") || error.contains("expected tuple variant")
-                })
+                read(&call).err().is_none_or(|error| lacks_values(&error))
             };
             let value = EMPTY_VALUES.into_iter().find(fits);
             values.push(value.unwrap_or(NULL));
         }
-        MethodInfo {
+        let sample = self.packed(method, &values);
+        let info = MethodInfo {
             method: method.to_owned(),
-            is_public: read(&self.packed(method, &values)).ok(),
+            is_public: read(&sample).ok(),
             arguments: names.iter().map(ToString::to_string).collect(),
             example: self.json(method, &values),
-        }
+        };
+        MethodSignature { info, sample }
     }
 
     fn packed(self, method: &str, values: &[EmptyValue]) -> Vec<u8> {
-        let append = |name: &str, call: &mut Vec<u8>| {
-            encoding::append(&name, call).expect("a name is serializable");
-        };
-        let mut call = vec![MAP_OF_ONE];
-        append(method, &mut call);
-        let [high, low] = (values.len() as u16).to_be_bytes();
+        let count = values.len() as u32;
+        let mut call = Vec::new();
+        // A write to a vector cannot fail.
+        _ = write_map_len(&mut call, 1);
+        _ = write_str(&mut call, method);
         match self {
-            Self::Unit => call.push(encoding::NULL),
+            Self::Unit => _ = write_nil(&mut call),
             Self::Newtype => {}
-            Self::Tuple(_) => call.extend([ARRAY, high, low]),
-            Self::Struct(_) => call.extend([MAP, high, low]),
+            Self::Tuple(_) => _ = write_array_len(&mut call, count),
+            Self::Struct(_) => _ = write_map_len(&mut call, count),
         }
-        for (index, (_, packed)) in values.iter().enumerate() {
+        for (index, (_, marker)) in values.iter().enumerate() {
             if let Self::Struct(names) = self {
-                append(names[index], &mut call);
+                _ = write_str(&mut call, names[index]);
             }
-            call.push(*packed);
+            call.push(marker.to_u8());
         }
         call
     }

@@ -1,0 +1,21 @@
+//! Ranks the actors of this node, from the candidates of its shards.
+
+use crate::inspect::{TopActor, TopOrder};
+use crate::runtime::shared::Shared;
+use crate::util::sync::lock;
+
+/// The actors that lead in this order.
+pub(super) fn top_actors(shared: &Shared, order: TopOrder, limit: usize) -> Vec<TopActor> {
+    let mut rows = Vec::new();
+    for shard in &shared.shards {
+        rows.extend(lock(&shard.top).rows(&shard.residents, order));
+    }
+    order.rank(&mut rows, limit, |(_, figures)| figures);
+    let named = rows.into_iter().map(|(key, figures)| TopActor {
+        actor_type: shared.type_name(&key).to_owned(),
+        key: shared.shown_key(&key).to_owned(),
+        node: shared.name.to_string(),
+        ..figures
+    });
+    named.collect()
+}
