@@ -2,6 +2,7 @@
 //! and the application's own routes.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,13 +42,19 @@ pub(crate) struct HttpListener {
     addr: SocketAddr,
     /// None if the token is that of the data directory.
     token: Option<Token>,
-    metrics_token: Option<Token>,
-    read_token: Option<Token>,
+    extra_tokens: Vec<ExtraToken>,
     node: Arc<HttpServerNode>,
     /// Empty until the node has started.
     handler: Arc<SetOnce<RequestHandler>>,
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
+}
+
+/// A token with fewer rights than the main one.
+struct ExtraToken {
+    flag: &'static str,
+    token: Token,
+    add: fn(Http, Token) -> Http,
 }
 
 /// How a client reaches the HTTP API, for the log.
@@ -81,10 +88,16 @@ impl HttpListener {
             return Ok(None);
         }
         let token = options.token_file.as_ref().map(Token::read).transpose()?;
-        let metrics_token = options.metrics_token_file.as_ref();
-        let metrics_token = metrics_token.map(Token::read).transpose()?;
-        let read_token = options.read_token_file.as_ref();
-        let read_token = read_token.map(Token::read).transpose()?;
+        let mut extra_tokens = Vec::new();
+        let mut read = |flag, file: &Option<PathBuf>, add| {
+            let token = file.as_ref().map(Token::read).transpose()?;
+            extra_tokens.extend(token.map(|token| ExtraToken { flag, token, add }));
+            anyhow::Ok(())
+        };
+        let file = &options.metrics_token_file;
+        read("--http-metrics-token-file", file, Http::metrics_token)?;
+        let file = &options.read_token_file;
+        read("--http-read-token-file", file, Http::read_token)?;
         let listener = match options.addr {
             Some(addr)
                 if !addr.ip().to_canonical().is_loopback()
@@ -125,8 +138,7 @@ impl HttpListener {
             options: options.clone(),
             addr,
             token,
-            metrics_token,
-            read_token,
+            extra_tokens,
             node,
             handler,
             stop,
@@ -156,19 +168,6 @@ impl HttpListener {
         };
         let token = self.token.clone();
         let token = token.map_or_else(|| Token::read_or_create(&file), Ok)?;
-        ensure!(
-            self.metrics_token
-                .as_ref()
-                .is_none_or(|metrics_token| !metrics_token.overlaps(&token)),
-            "--http-metrics-token-file has the node's main token; make another one: openssl rand -hex 16"
-        );
-        if let Some(read_token) = &self.read_token {
-            let mut others = self.metrics_token.iter().chain([&token]);
-            ensure!(
-                !others.any(|other| other.overlaps(read_token)),
-                "--http-read-token-file has the node's main token, or its metrics token; make another one: openssl rand -hex 16"
-            );
-        }
         let has_tls = self.options.cert.is_some();
         let scheme = if has_tls { "https" } else { "http" };
         let site = format!("{scheme}://{}", reachable(self.addr, node));
@@ -179,18 +178,21 @@ impl HttpListener {
             true => (secret.to_owned(), escaped(secret), None),
             false => (format!("$(cat {file})"), "TOKEN".to_owned(), Some(file)),
         };
-        let mut api = Http::new(node, token).rate_max(self.options.rate_max);
+        let mut api = Http::new(node, token.clone()).rate_max(self.options.rate_max);
         if let Some(requests) = self.options.requests_max {
             api = api.requests_max(requests);
         }
         if let Some(streams) = self.options.streams_max {
             api = api.streams_max(streams);
         }
-        if let Some(token) = &self.metrics_token {
-            api = api.metrics_token(token.clone());
-        }
-        if let Some(token) = &self.read_token {
-            api = api.read_token(token.clone());
+        let mut taken = vec![&token];
+        for ExtraToken { flag, token, add } in &self.extra_tokens {
+            ensure!(
+                !taken.iter().any(|other| other.overlaps(token)),
+                "{flag} has the node's main token, or that of another option; make another one: openssl rand -hex 16"
+            );
+            taken.push(token);
+            api = add(api, token.clone());
         }
         if has_tls || self.options.has_proxy {
             api = api.any_host();

@@ -46,12 +46,15 @@ const PLACES_MAX: usize = 256;
 /// The pause before a stream repeats a read that has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
+/// Clones share the limits.
+#[derive(Clone)]
 pub(super) struct ActorsApi {
     pub(super) node: Node,
     pub(super) types: ExposedTypes,
     refuses_reused_keys: bool,
-    pub(super) bodies: BodyReader,
-    lists: Semaphore,
+    redacts: bool,
+    pub(super) bodies: Arc<BodyReader>,
+    lists: Arc<Semaphore>,
     streams: SharedLimit,
 }
 
@@ -153,9 +156,19 @@ impl ActorsApi {
             node: node.clone(),
             types,
             refuses_reused_keys,
-            bodies: BodyReader::new(node),
-            lists: Semaphore::new(LISTS_MAX),
+            redacts: false,
+            bodies: Arc::new(BodyReader::new(node)),
+            lists: Arc::new(Semaphore::new(LISTS_MAX)),
             streams: limits.streams(node),
+        })
+    }
+
+    /// An API within the same limits that exposes `types`, and redacts each state.
+    pub(super) fn redacting(&self, types: ExposedTypes) -> Arc<Self> {
+        Arc::new(Self {
+            types,
+            redacts: true,
+            ..self.clone()
         })
     }
 
@@ -304,6 +317,7 @@ impl ActorsApi {
             id,
             caller: None,
             mode: CallMode::empty(),
+            redacts: self.redacts,
         }
     }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 use axum::http::StatusCode;
 use futures_util::FutureExt;
@@ -28,6 +29,8 @@ pub(super) struct Address<'a> {
     pub(super) id: Option<CallId>,
     pub(super) caller: Option<&'a str>,
     pub(super) mode: CallMode,
+    /// Whether a state passes through [`GenServer::redact`].
+    pub(super) redacts: bool,
 }
 
 /// What clients may do with an exposed type, besides reading.
@@ -55,7 +58,6 @@ pub(super) enum StateRead {
 
 /// A type-erased actor type.
 pub(super) trait Exposed: Send + Sync {
-    fn exposure(&self) -> Exposure;
     /// The state as one line of JSON.
     fn state<'a>(
         &'a self,
@@ -87,14 +89,36 @@ pub(super) trait Exposed: Send + Sync {
 }
 
 /// The exposed types, by name.
-#[derive(Default)]
-pub(super) struct ExposedTypes(BTreeMap<&'static str, Box<dyn Exposed>>);
+#[derive(Clone, Default)]
+pub(super) struct ExposedTypes(BTreeMap<&'static str, ExposedEntry>);
+
+#[derive(Clone)]
+struct ExposedEntry {
+    exposure: Exposure,
+    has_secret_keys: bool,
+    actors: Arc<dyn Exposed>,
+}
 
 impl ExposedTypes {
     pub(super) fn add<G: GenServer>(&mut self, exposure: Exposure) {
         let of = PhantomData::<fn(G)>;
-        self.0
-            .insert(G::NAME, Box::new(ExposedType { exposure, of }));
+        let entry = ExposedEntry {
+            exposure,
+            has_secret_keys: G::SECRET_KEYS,
+            actors: Arc::new(ExposedType { exposure, of }),
+        };
+        self.0.insert(G::NAME, entry);
+    }
+
+    pub(super) fn has_secret_keys(&self, name: &str) -> bool {
+        self.0.get(name).is_some_and(|entry| entry.has_secret_keys)
+    }
+
+    /// The types that are exposed to the read-only token.
+    pub(super) fn without_secret_keys(&self) -> Self {
+        let mut types = self.clone();
+        types.0.retain(|_, entry| !entry.has_secret_keys);
+        types
     }
 
     pub(super) fn names(&self) -> Vec<&'static str> {
@@ -103,12 +127,12 @@ impl ExposedTypes {
 
     pub(super) fn callable_names(&self) -> Vec<&'static str> {
         let mut names = self.names();
-        names.retain(|name| self.0[name].exposure() != Exposure::ReadOnly);
+        names.retain(|name| self.0[name].exposure != Exposure::ReadOnly);
         names
     }
 
     pub(super) fn get(&self, name: &str) -> Result<&dyn Exposed, Problem> {
-        self.0.get(name).map(AsRef::as_ref).ok_or_else(|| {
+        self.0.get(name).map(|entry| &*entry.actors).ok_or_else(|| {
             let known = self.names().join(", ");
             let detail = format!("this HTTP API exposes no actor type '{name}'; it has: {known}");
             Problem::new(StatusCode::NOT_FOUND, "no_type", detail)
@@ -148,10 +172,6 @@ impl<G: GenServer> ExposedType<G> {
 }
 
 impl<G: GenServer> Exposed for ExposedType<G> {
-    fn exposure(&self) -> Exposure {
-        self.exposure
-    }
-
     fn state<'a>(
         &'a self,
         at: Address<'a>,
@@ -163,7 +183,12 @@ impl<G: GenServer> Exposed for ExposedType<G> {
                 StateRead::Committed => self.actor(at).committed_state().await?,
                 StateRead::Shared(needed) => untyped::shared_state(&self.actor(at), needed).await?,
             };
-            let as_json = |state| {
+            let as_json = |mut state| {
+                if at.redacts {
+                    state = at.node.redact::<G>(state).map_err(|reason| {
+                        format!("the state cannot be redacted: {reason}; use 'actor read'")
+                    })?;
+                }
                 let line = match self.exposure {
                     Exposure::Typed { .. } => json::line(&state),
                     _ => json::line(&json::of_value(&state)?),

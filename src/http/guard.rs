@@ -55,7 +55,7 @@ pub(super) enum TokenScope {
 /// Checks all requests except the health checks.
 pub(super) struct Guard {
     /// The narrowest scope comes first, and applies if two tokens are equal.
-    tokens: Vec<(TokenScope, ReloadingToken)>,
+    tokens: BTreeMap<TokenScope, ReloadingToken>,
     takes_any_host: bool,
     limits: RequestLimits,
     scrapes: SharedLimit,

@@ -40,20 +40,15 @@
 // | `typed/` | the typed API, with its authorization and its OpenAPI document |
 // | `health.rs` | the liveness and readiness probes |
 // | `metrics.rs`, `own_metrics.rs` | `/metrics`: the node's, and the application's |
-// | `dashboard/` | the dashboard |
-// | `cluster.rs`, `activity.rs`, `cache.rs` | its backend: the nodes, and the actors' work |
-// | `visibility.rs` | the keys and the errors that a token sees there |
+// | `dashboard/` | the dashboard and its backend |
 
 // The binary compiles these files as a module of its own, so they use only the public API. If the
 // binary enabled the feature, every application with the default features would link `serde_json`
 // and `http`, whose impls break type inference.
 
-mod activity;
 mod actors;
 mod body;
 mod boxed;
-mod cache;
-mod cluster;
 mod dashboard;
 mod events;
 mod exposed;
@@ -74,25 +69,26 @@ mod shares;
 pub mod text;
 mod token;
 mod typed;
-mod visibility;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::http::header::CONTENT_TYPE;
+use axum::routing::get;
 use statekeeper::{ActorType, BoxError, GenServer, Node};
 
 use self::actors::ActorsApi;
-use self::dashboard::Dashboard;
+use self::dashboard::{Dashboard, activity, cluster};
 use self::exposed::{ExposedTypes, Exposure};
 use self::guard::{Guard, RequestLimits, TokenScope};
 use self::own_metrics::{OwnMetrics, Source};
-use self::service::Routes;
+use self::service::{GuardedRoutes, Routes};
 
 pub use boxed::Body;
 #[doc(hidden)]
-pub use cluster::Switches;
+pub use dashboard::cluster::Switches;
 pub use events::{event_stream, mapped_event_stream};
 #[doc(hidden)]
 pub use guard::Admitted;
@@ -110,6 +106,8 @@ pub use token::{Token, TokenError};
 pub use typed::TypedApi;
 pub use typed::access::{Access, Action, Denial, Grant, HasMethods, MethodOf};
 pub use typed::interface::{HasInterface, Interface, PublicMethod};
+
+const OPENAPI: &str = include_str!("openapi.json");
 
 /// A builder for the HTTP API: which actor types it exposes, and to which clients.
 pub struct Http {
@@ -183,10 +181,8 @@ impl Http {
         self
     }
 
-    /// Adds a read-only token, for people who watch the dashboard. It reads the exposed types and
-    /// the metrics. It sees no keys of other types, and no errors of handlers, jobs or sends.
-    /// Calls, casts and deletions get the status 403. Of two equal tokens, the one with fewer
-    /// rights applies.
+    /// Adds a [read-only token](statekeeper::security), for people who watch the dashboard.
+    /// Of two equal tokens, the one with fewer rights applies.
     #[must_use]
     pub fn read_token(mut self, token: Token) -> Self {
         self.tokens.insert(TokenScope::ReadOnly, token);
@@ -298,20 +294,26 @@ impl Http {
             &self.limits,
             self.refuses_reused_keys,
         );
-        let guarded = Router::new()
-            .merge(dashboard.routes())
+        let description = async || ([(CONTENT_TYPE, "application/json")], OPENAPI);
+        let common = Router::new()
+            .route("/", get(move || std::future::ready(dashboard)))
+            .route("/openapi.json", get(description))
             .merge(metrics::routes(&self.node, OwnMetrics::new(self.metrics)))
             .merge(cluster::routes(&self.node, &actors.types, self.switches))
-            .merge(activity::routes(&self.node, actors.types.names()))
-            .merge(actors::routes(Arc::clone(&actors)))
-            .fallback(problem::no_route)
-            .method_not_allowed_fallback(problem::no_method);
+            .merge(activity::routes(&actors));
+        let guarded = |actors| GuardedRoutes {
+            router: actors::routes(Arc::clone(&actors))
+                .merge(common.clone())
+                .fallback(problem::no_route)
+                .method_not_allowed_fallback(problem::no_method),
+            actors,
+        };
         Service::of(Routes {
             health: health::routes(&self.node),
             node: self.node,
             guard,
-            guarded,
-            actors,
+            restricted: guarded(actors.redacting(actors.types.without_secret_keys())),
+            full: guarded(actors),
             dashboard,
         })
     }

@@ -68,10 +68,16 @@ pub(super) struct Routes {
     /// The routes that need no token.
     pub(super) health: Router,
     pub(super) guard: Guard,
-    /// All other routes.
-    pub(super) guarded: Router,
-    pub(super) actors: Arc<ActorsApi>,
+    pub(super) full: GuardedRoutes,
+    /// For the other tokens: no types with secret keys, and only redacted states.
+    pub(super) restricted: GuardedRoutes,
     pub(super) dashboard: Dashboard,
+}
+
+/// The routes that need a token.
+pub(super) struct GuardedRoutes {
+    pub(super) router: Router,
+    pub(super) actors: Arc<ActorsApi>,
 }
 
 impl ApiResponder for Routes {
@@ -83,14 +89,19 @@ impl ApiResponder for Routes {
         if health::PATHS.contains(&request.uri().path()) {
             return route(&self.health, request).await;
         }
-        let admitted =
-            async |request, scope: TokenScope| match self.actors.respond_if_plain(request).await {
+        let admitted = async |request, scope: TokenScope| {
+            let routes = match scope {
+                TokenScope::Full => &self.full,
+                TokenScope::ReadOnly | TokenScope::Metrics => &self.restricted,
+            };
+            match routes.actors.respond_if_plain(request).await {
                 Ok(response) => response,
                 Err(mut request) => {
                     request.extensions_mut().insert(scope);
-                    route(&self.guarded, request).await
+                    route(&routes.router, request).await
                 }
-            };
+            }
+        };
         let opens_dashboard = Dashboard::is_opened_by(&request);
         let response = guard::check(&self.guard, request, admitted).await;
         match opens_dashboard && response.status() == StatusCode::UNAUTHORIZED {

@@ -96,8 +96,8 @@ impl Token {
     }
 
     /// Whether the two files have a line in common.
-    #[doc(hidden)]
-    pub fn overlaps(&self, other: &Self) -> bool {
+    #[allow(dead_code, reason = "only `app` uses it")]
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
         self.secrets.iter().any(|secret| other.is(secret))
     }
 

@@ -1,42 +1,47 @@
-//! The two static files of the HTTP API: the dashboard and the OpenAPI document.
+//! The dashboard's document and its backend.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `assets/` | the markup, the style and the scripts |
+//! | `cluster.rs` | the nodes, and their switches |
+//! | `activity.rs` | problems, methods, top actors, jobs, sends, and one actor |
+//! | `visibility.rs` | the keys and the errors that a token sees there |
+//! | `cache.rs` | the cache of the members' replies |
 //!
 //! The dashboard is served as one document, since behind a load balancer a second request may reach
 //! another release. Its scripts are ES modules for the type checker, and are joined into one for
-//! the browser. So each import takes one line and renames nothing, and top-level names are unique.
+//! the browser. So an import renames nothing, and top-level names are unique.
 
-use std::sync::LazyLock;
+pub(super) mod activity;
+mod cache;
+pub(super) mod cluster;
+mod visibility;
 
-use axum::Router;
 use axum::extract::Request;
-use axum::http::header::{ACCEPT, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
+use axum::http::header::{ACCEPT, CONTENT_SECURITY_POLICY};
 use axum::response::{Html, IntoResponse, Response};
-use axum::routing::get;
 
-const OPENAPI: &str = include_str!("../openapi.json");
-const MARKUP: &str = include_str!("index.html");
-const STYLE: &str = include_str!("style.css");
+const MARKUP: &str = include_str!("assets/index.html");
+const STYLE: &str = include_str!("assets/style.css");
 
 /// Each module imports only from those before it.
 const MODULES: &str = concat!(
-    include_str!("format.js"),
-    include_str!("dom.js"),
-    include_str!("api.js"),
-    include_str!("nodes.js"),
-    include_str!("capacity.js"),
-    include_str!("charts.js"),
-    include_str!("demo.js"),
-    include_str!("places.js"),
-    include_str!("activity.js"),
-    include_str!("problems.js"),
-    include_str!("actor.js"),
-    include_str!("call.js"),
-    include_str!("main.js"),
+    include_str!("assets/format.js"),
+    include_str!("assets/dom.js"),
+    include_str!("assets/route.js"),
+    include_str!("assets/api.js"),
+    include_str!("assets/cluster.js"),
+    include_str!("assets/nodes.js"),
+    include_str!("assets/capacity.js"),
+    include_str!("assets/charts.js"),
+    include_str!("assets/demo.js"),
+    include_str!("assets/places.js"),
+    include_str!("assets/activity.js"),
+    include_str!("assets/problems.js"),
+    include_str!("assets/actor.js"),
+    include_str!("assets/call.js"),
+    include_str!("assets/main.js"),
 );
-
-static SCRIPT: LazyLock<String> = LazyLock::new(|| {
-    let lines = MODULES.split_inclusive('\n');
-    lines.filter(|line| !line.starts_with("import ")).collect()
-});
 
 /// The dashboard's document. It contains no data of the cluster.
 #[derive(Clone, Copy)]
@@ -45,13 +50,6 @@ pub(super) struct Dashboard {
 }
 
 impl Dashboard {
-    pub(super) fn routes(self) -> Router {
-        let description = async || ([(CONTENT_TYPE, "application/json")], OPENAPI);
-        Router::new()
-            .route("/", get(move || std::future::ready(self)))
-            .route("/openapi.json", get(description))
-    }
-
     /// Whether a browser opens the dashboard with this request.
     pub(super) fn is_opened_by(request: &Request) -> bool {
         let accepted = || request.headers().get(ACCEPT)?.to_str().ok();
@@ -78,12 +76,20 @@ impl IntoResponse for Dashboard {
              base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
         );
         let style = format!("<style nonce=\"{nonce}\">{STYLE}");
+        let code = without_imports(MODULES);
         let script = format!(
-            "<script type=\"module\" nonce=\"{nonce}\" data-demo=\"{}\">{}",
-            self.has_demo, *SCRIPT
+            "<script type=\"module\" nonce=\"{nonce}\" data-demo=\"{}\">{code}",
+            self.has_demo
         );
         let styled = MARKUP.replacen("<style>", &style, 1);
         let document = styled.replacen("<script>", &script, 1);
         ([(CONTENT_SECURITY_POLICY, policy)], Html(document)).into_response()
     }
+}
+
+fn without_imports(modules: &str) -> String {
+    let mut pieces = modules.split("\nimport ");
+    let first = pieces.next();
+    let others = pieces.filter_map(|piece| Some(piece.split_once(';')?.1));
+    first.into_iter().chain(others).collect()
 }

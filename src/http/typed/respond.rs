@@ -99,7 +99,7 @@ impl TypedResponder {
                 .get(*kind)
                 .is_none_or(|routes| routes.has_secret_keys)
         {
-            *key = http_stats::SECRET;
+            *key = statekeeper::inspect::SECRET;
         }
         segments.join("/")
     }

@@ -132,6 +132,7 @@ fn the_read_only_token_reads_and_changes_nothing() {
     for request in [
         reader("POST /places/account").json(r#"["ann"]"#),
         reader("GET /cluster/activity"),
+        reader("GET /cluster/state?type=account&key=ann"),
         reader("GET /cluster/top?by=calls"),
         reader("GET /cluster/actor?type=account&key=ann"),
     ] {

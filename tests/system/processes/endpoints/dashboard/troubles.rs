@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 use statekeeper_harness::cluster::Cluster;
-use statekeeper_harness::http::{Request, TOKEN, http_addr, with_http, write_token};
+use statekeeper_harness::http::{Request, Response, TOKEN, http_addr, with_http, write_token};
 use statekeeper_harness::programs::troubles;
 use statekeeper_harness::sandbox::Sandbox;
 use statekeeper_harness::{has, wait_until};
@@ -35,6 +35,9 @@ fn the_dashboard_names_each_trouble_and_shows_markup_as_text() {
     cluster
         .node("b")
         .ask(r#"call ledger main {"record": {"text": "private"}}"#);
+    cluster
+        .node("b")
+        .ask(r#"call profile ann {"sign_up": {"name": "Ann", "password": "private"}}"#);
 
     let site = format!("http://{}/", http_addr(&cluster.sandbox, "a"));
     let mut browser = Browser::open(&cluster.sandbox, &format!("{site}?token={TOKEN}"));
@@ -95,14 +98,7 @@ fn the_read_only_token_sees_no_key_of_a_type_that_is_not_exposed() {
     // This call times out, and its handler raises an alarm.
     node.lines(r#"call ledger hidden-key {"report": {"ms": 600000}}"#);
 
-    let get = |token: &str, path: &str| {
-        let request = Request::new(&format!("GET {path}"));
-        let request = request.header("authorization", &format!("Bearer {token}"));
-        let mut response = request
-            .send(http_addr(&cluster.sandbox, "a"))
-            .expect("an answer");
-        response.text().expect("a body")
-    };
+    let get = |token: &str, path: &str| body(&cluster, "a", token, path);
     for (path, visible) in [
         ("/cluster", "slow_handler"),
         ("/cluster/activity", r#""sender":"ann""#),
@@ -112,29 +108,120 @@ fn the_read_only_token_sees_no_key_of_a_type_that_is_not_exposed() {
     ] {
         wait_until(path, || get(TOKEN, path).contains("hidden-key"));
         assert!(!get(TOKEN, path).contains("hidden-state"), "{path}");
+        wait_until(visible, || get(READ_TOKEN, path).contains(visible));
         let text = get(READ_TOKEN, path);
-        assert!(text.contains(visible), "{text}");
         // The receiver of the sends has the key `closed`.
         assert!(
             !text.contains("hidden-") && !text.contains("closed"),
             "{text}"
         );
     }
-    let profile = get(TOKEN, "/cluster/actor?type=profile&key=ann");
-    assert!(
-        profile.contains("active") && !profile.contains("hidden-"),
-        "{profile}"
-    );
+    states_are_redacted(&cluster);
+    secret_keys_are_masked(&cluster);
 }
 
-/// Starts nodes with both tokens.
+fn states_are_redacted(cluster: &Cluster) {
+    let redacted = r#"{"name":"Ann","password":"(removed)"}"#;
+    for token in [TOKEN, READ_TOKEN] {
+        let state = body(cluster, "a", token, "/cluster/state?type=profile&key=ann");
+        assert_eq!(state.trim(), redacted);
+        let state = body(
+            cluster,
+            "a",
+            token,
+            "/cluster/state?type=ledger&key=hidden-key",
+        );
+        assert!(
+            state.contains("no_type") || state.contains("forbidden"),
+            "{state}"
+        );
+    }
+    for tail in ["ann", "-?key=ann", "ann?committed=true", "ann/changes"] {
+        for (token, expected) in [(READ_TOKEN, redacted), (TOKEN, "hidden-state")] {
+            let request = Request::new(&format!("GET /servers/profile/{tail}"));
+            let mut response = send(cluster, "a", token, request);
+            let text = match tail.ends_with("changes") {
+                true => response.piece(),
+                false => response.text(),
+            };
+            let text = text.expect("a state");
+            assert!(text.contains(expected), "{tail}: {text}");
+        }
+    }
+}
+
+fn secret_keys_are_masked(cluster: &Cluster) {
+    cluster
+        .node("b")
+        .ask(r#"call session SEKRET {"close": {}}"#);
+    let page = "/cluster/actor?type=session&key=SEKRET";
+    let state = "/cluster/state?type=session&key=SEKRET";
+    for (path, refusal) in [
+        ("/servers/session", 404),
+        ("/counts/session?prefix=S", 404),
+        ("/servers/session/SEKRET", 404),
+        ("/servers/session/-?key=SEKRET", 404),
+        ("/servers/session/SEKRET/changes", 404),
+        ("/servers/session/SEKRET/events", 404),
+        ("/servers/session/SEKRET/history", 404),
+        (page, 403),
+        (state, 403),
+    ] {
+        let status =
+            |node, token| send(cluster, node, token, Request::new(&format!("GET {path}"))).status;
+        assert_eq!(status("a", TOKEN), 200, "{path}");
+        assert_eq!(status("a", READ_TOKEN), refusal, "{path}");
+        assert_eq!(status("b", TOKEN), refusal, "{path}");
+    }
+    let places = Request::new("POST /places/session").json(r#"["SEKRET"]"#);
+    assert_eq!(send(cluster, "a", READ_TOKEN, places).status, 404);
+    let overview = body(cluster, "a", READ_TOKEN, "/cluster");
+    assert!(overview.contains(r#""types":["account","profile"]"#));
+
+    let report = Request::new("POST /servers/session/SEKRET/cast");
+    let report = report.json(r#"{"report": {"ms": 600000}}"#);
+    assert_eq!(send(cluster, "a", TOKEN, report).status, 202);
+    for (node, token) in [("a", TOKEN), ("a", READ_TOKEN), ("b", TOKEN)] {
+        for (path, row) in [
+            ("/cluster/activity", r#""sender_type":"session""#),
+            (
+                "/cluster/activity",
+                r#""slow_handler","actor_type":"session""#,
+            ),
+            ("/cluster/top?by=size", "session"),
+            ("/cluster", "slow_handler"),
+        ] {
+            wait_until(row, || {
+                let text = body(cluster, node, token, path);
+                assert!(!text.contains("SEKRET"), "{text}");
+                text.contains(row)
+            });
+        }
+    }
+}
+
+fn send(cluster: &Cluster, node: &str, token: &str, request: Request) -> Response {
+    let request = request.header("authorization", &format!("Bearer {token}"));
+    let response = request.send(http_addr(&cluster.sandbox, node));
+    response.expect("an answer")
+}
+
+fn body(cluster: &Cluster, node: &str, token: &str, path: &str) -> String {
+    let request = Request::new(&format!("GET {path}"));
+    send(cluster, node, token, request).text().expect("a body")
+}
+
+/// Starts nodes with both tokens. The node `b` does not expose the type `session`.
 fn start(names: &[&str]) -> Cluster {
     let cluster = Cluster::empty(Sandbox::new());
     let file = cluster.sandbox.path("read-token");
     write_token(&file);
     fs::write(&file, READ_TOKEN).expect("a file");
     cluster.add_all(names.iter().map(|name| {
-        let spec = cluster.spec_among(name, names).program(troubles());
+        let mut spec = cluster.spec_among(name, names).program(troubles());
+        if *name == "b" {
+            spec = spec.env("TROUBLES_HIDE_SESSIONS", "1");
+        }
         with_http(&cluster.sandbox, spec)
             .option("--call-timeout", "5000")
             .option("--http-read-token-file", &file.to_string_lossy())
@@ -169,6 +256,8 @@ fn show_the_disks(browser: &mut Browser, cluster: &Cluster) {
 
 /// Ends on the page of the hot actor, whose handler hangs.
 fn visit_the_views(browser: &mut Browser) {
+    browser.run("location.hash = '#actor?type=profile&key=ann'");
+    browser.wait_text("#state", r#""password": "(removed)""#);
     browser.run("location.hash = '#actor?type=ledger&key=main'");
     browser.wait_text("#state-note", "not exposed");
     assert_eq!(browser.text("#call"), "");

@@ -12,19 +12,19 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use futures_util::future::{BoxFuture, join_all};
-use serde::Deserialize;
-use serde_json::{Value, json};
-use statekeeper::{CallCounts, Node, NodeName, Status};
+use serde::{Deserialize, Serialize};
+use statekeeper::inspect::status_name;
+use statekeeper::{CallCounts, Node, NodeName, Vitals};
 use tokio::time::{Instant, timeout};
 
-use super::cache::ViewCache;
-use super::exposed::ExposedTypes;
-use super::guard::TokenScope;
-use super::problem::{Problem, answer};
-use super::visibility::{HIDDEN_TEXT, KEYLESS_ALARMS};
+use super::super::exposed::ExposedTypes;
+use super::super::guard::TokenScope;
+use super::super::problem::{Problem, answer};
+use super::cache::TtlCache;
+use super::visibility::mask_alarms;
 
 /// The timeout for a member to report its vitals. The dashboard must keep updating while one hangs.
-const ASK_MAX: Duration = Duration::from_millis(400);
+const VITALS_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// How long the overview is cached.
 const CACHE_TTL: Duration = Duration::from_millis(200);
@@ -48,12 +48,33 @@ pub trait Switches: Send + Sync {
 
 struct ClusterApi {
     node: Node,
-    types: Vec<&'static str>,
-    callable_types: Vec<&'static str>,
+    types: ExposedTypes,
     switches: Option<Arc<dyn Switches>>,
     start: Instant,
-    full: ViewCache<Value>,
-    read_only: ViewCache<Value>,
+    overview: TtlCache<ClusterOverview>,
+}
+
+#[derive(Clone, Serialize)]
+struct ClusterOverview {
+    node: NodeName,
+    release: &'static str,
+    status: &'static str,
+    epoch: u64,
+    time_ms: u64,
+    types: Vec<&'static str>,
+    callable_types: Vec<&'static str>,
+    is_read_only: bool,
+    timed_bounds_us: Vec<u64>,
+    nodes: Vec<NodeOverview>,
+}
+
+#[derive(Clone, Serialize)]
+struct NodeOverview {
+    name: NodeName,
+    is_member: bool,
+    is_leaving: bool,
+    switch: Option<&'static str>,
+    vitals: Option<Vitals>,
 }
 
 #[derive(Deserialize)]
@@ -63,19 +84,17 @@ struct NodePath {
     player_name: String,
 }
 
-pub(super) fn routes(
+pub(in super::super) fn routes(
     node: &Node,
     types: &ExposedTypes,
     switches: Option<Arc<dyn Switches>>,
 ) -> Router {
     let cluster = ClusterApi {
         node: node.clone(),
-        types: types.names(),
-        callable_types: types.callable_names(),
+        types: types.clone(),
         switches,
         start: Instant::now(),
-        full: ViewCache::new(CACHE_TTL),
-        read_only: ViewCache::new(CACHE_TTL),
+        overview: TtlCache::new(CACHE_TTL),
     };
     Router::new()
         .route("/cluster", get(show))
@@ -95,11 +114,16 @@ async fn show(
     State(cluster): State<Arc<ClusterApi>>,
     Extension(scope): Extension<TokenScope>,
 ) -> Response {
-    let cache = match scope {
-        TokenScope::Full => &cluster.full,
-        TokenScope::ReadOnly | TokenScope::Metrics => &cluster.read_only,
-    };
-    answer(&cache.get(cluster.overview(scope)).await)
+    let mut overview = cluster.overview.get(cluster.collect()).await;
+    if scope != TokenScope::Full {
+        overview.is_read_only = true;
+        overview.types = cluster.types.without_secret_keys().names();
+        overview.callable_types.clear();
+    }
+    for vitals in overview.nodes.iter_mut().flat_map(|node| &mut node.vitals) {
+        mask_alarms(scope, &mut vitals.alarms);
+    }
+    answer(&overview)
 }
 
 impl ClusterApi {
@@ -118,12 +142,11 @@ impl ClusterApi {
         })
     }
 
-    async fn overview(&self, scope: TokenScope) -> Value {
-        let is_read_only = scope != TokenScope::Full;
+    async fn collect(&self) -> ClusterOverview {
         let (view, switched) = (self.node.view(), self.switched());
         let time_ms = self.start.elapsed().as_millis() as u64;
         let missing = self.node.missing_members().into_iter();
-        let missing = Vec::from_iter(missing.map(|member| NodeName::new(&*member.node)));
+        let missing = Vec::from_iter(missing.map(|member| member.node));
         let others = view
             .waiting_for
             .iter()
@@ -132,43 +155,38 @@ impl ClusterApi {
         let names: BTreeSet<&NodeName> = view.members.iter().chain(others).collect();
         let describe = async |name: &NodeName| {
             let is_member = view.members.contains(name);
-            let mut vitals = match is_member {
-                true => timeout(ASK_MAX, self.node.vitals_of(name))
+            let vitals = match is_member {
+                true => timeout(VITALS_TIMEOUT, self.node.vitals_of(name))
                     .await
                     .ok()
                     .flatten(),
                 false => None,
             };
-            for alarm in vitals.iter_mut().flat_map(|vitals| &mut vitals.alarms) {
-                if is_read_only && !KEYLESS_ALARMS.contains(&alarm.kind) {
-                    HIDDEN_TEXT.clone_into(&mut alarm.text);
-                }
-            }
             let runs = switched
                 .iter()
                 .find(|(it, _)| it == name)
                 .map(|(_, runs)| runs);
-            json!({
-                "name": name.as_str(),
-                "is_member": is_member,
-                "is_leaving": view.leaving.contains(name),
-                "switch": runs.map(|runs| if *runs { "kill" } else { "start" }),
-                "vitals": vitals,
-            })
+            NodeOverview {
+                name: name.clone(),
+                is_member,
+                is_leaving: view.leaving.contains(name),
+                switch: runs.map(|runs| if *runs { "kill" } else { "start" }),
+                vitals,
+            }
         };
         let bounds = CallCounts::TIMES.iter().map(|time| time.as_micros() as u64);
-        json!({
-            "node": self.node.name().as_str(),
-            "release": env!("CARGO_PKG_VERSION"),
-            "status": status_name(view.status),
-            "epoch": view.epoch.0,
-            "time_ms": time_ms,
-            "types": self.types,
-            "callable_types": if is_read_only { &[] } else { &self.callable_types[..] },
-            "is_read_only": is_read_only,
-            "timed_bounds_us": Vec::from_iter(bounds),
-            "nodes": join_all(names.into_iter().map(&describe)).await,
-        })
+        ClusterOverview {
+            node: self.node.name().clone(),
+            release: env!("CARGO_PKG_VERSION"),
+            status: status_name(view.status),
+            epoch: view.epoch.0,
+            time_ms,
+            types: self.types.names(),
+            callable_types: self.types.callable_names(),
+            is_read_only: false,
+            timed_bounds_us: bounds.collect(),
+            nodes: join_all(names.into_iter().map(&describe)).await,
+        }
     }
 }
 
@@ -196,16 +214,4 @@ async fn create(
 fn done(result: Result<(), String>) -> Result<StatusCode, Problem> {
     let failed = |detail| Problem::new(StatusCode::CONFLICT, "not_switched", detail);
     result.map(|()| StatusCode::NO_CONTENT).map_err(failed)
-}
-
-fn status_name(status: Status) -> &'static str {
-    match status {
-        Status::Alone => "alone",
-        Status::Joining => "joining",
-        Status::Serving => "serving",
-        Status::Syncing => "syncing",
-        Status::Refusing => "refusing",
-        Status::Suspended => "suspended",
-        Status::Leaving => "leaving",
-    }
 }

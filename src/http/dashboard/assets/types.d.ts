@@ -1,6 +1,6 @@
 // The types of the scripts. Only the type checker reads this file.
 
-// The responses, with the fields that the dashboard reads. `openapi.json` describes them.
+// The responses, with the fields that the dashboard reads. `src/inspect/` defines most of them.
 
 interface Cluster {
   node: string;
@@ -44,13 +44,14 @@ type CallCounts = Histogram & { server_type: string; calls: number; not_done: nu
 type Place = { owner: string | null; keepers: string[]; version: number };
 
 interface Activity {
-  at_ms: number;
+  problems: ClusterProblem[];
+  notices: ClusterProblem[];
   types: Listing<{ actor_type: string; methods: MethodInfo[] }>;
   methods: Listing<MethodStats>;
-  top: Listing<TopActor>;
   jobs: Listing<Job>;
   sends: Listing<Sends>;
 }
+type ClusterProblem = Record<'kind' | 'actor_type' | 'text', string> & Record<'key' | 'method', string | null>;
 type Listing<T> = { items: T[]; omitted?: number; unanswered?: Unanswered[] };
 type Unanswered = { node: string; reason: string };
 type MethodInfo = { method: string; is_public: boolean | null; example: string };
@@ -94,14 +95,14 @@ interface ActorDetails extends Place, Record<'size_bytes' | 'state_bytes' | 'que
 // The dashboard's own data.
 
 type RequestOptions = { body?: string; id?: string; timeoutMs?: number };
-type Reply = { status: number; text: string; problem?: string };
+type Reply = { status: number; text: string; code?: string; error?: string };
 type Update<T> = (child: HTMLElement, item: T, index: number) => void;
 type Link = { text: string; href?: string };
 type Column<T> = { title: string; of: (item: T) => string | Link; isFigure?: boolean; isBad?: (item: T) => boolean };
 type Problem = { kind: string; link?: Link; text: string };
 type ShownNode = ClusterNode & { state: string; seenAt: number; column: number; label: string };
 type Loss = { name: string; at: number; noticedAt: number };
-type Reward = { begun: number; ended: number; problem?: string };
+type Reward = { begun: number; ended: number; error?: string };
 type Increment = { calls: number; failed: number; timedUs: number; timed: number[] };
 type SampleField = 'rate' | 'failures' | 'mean' | 'tail' | 'kept' | 'missing';
 type Sample = { at: number; ms: number; counts: Increment[] } & Partial<Record<SampleField, number>>;
@@ -125,7 +126,7 @@ interface KeyListing {
   next: string | null;
   askedAt: number | null;
   failedIn: number | null;
-  problem?: string;
+  error?: string;
 }
 
 interface JSON {

@@ -3,11 +3,22 @@
 // if the actor is passivated.
 // @ts-check
 
-import { actorLink, now, request } from './api.js';
+import { now, request } from './api.js';
+import { cluster, isReachable, labelOf, nodes, total } from './cluster.js';
 import { DEMO_KEYS, DEMO_TYPE } from './demo.js';
-import { $, arrange, cloneOf, disable, findAll, input, setOptions, setOrHide, setText } from './dom.js';
+import {
+  $,
+  arrange,
+  cloneOf,
+  disable,
+  findAll,
+  input,
+  setOptions,
+  setOrHide,
+  setText,
+} from './dom.js';
 import { LIST, whole } from './format.js';
-import { cluster, isReachable, labelOf, nodes, total } from './nodes.js';
+import { actorLink } from './route.js';
 
 const PAGE_KEYS = 20;
 /**
@@ -34,13 +45,13 @@ let places = new Map();
 
 const typePath = () => encodeURIComponent(listing.type);
 /** @type {(name: string) => number} */
-const centreOf = name => 100 * ((nodes.get(name)?.column ?? 0) + .5) / nodes.size;
+const centreOf = (name) => 100 * ((nodes.get(name)?.column ?? 0) + .5) / nodes.size;
 
 export function showTypes() {
-  if (setOptions('#type', cluster.types) || !listing) takeType();
+  if (setOptions('#type', cluster.types) || !listing) selectType();
 }
 
-export function takeType() {
+export function selectType() {
   places = new Map();
   turnTo(input('#prefix').value, []);
   listing.keys = [];
@@ -48,7 +59,15 @@ export function takeType() {
 
 /** @type {(prefix: string, trail: string[]) => void} */
 export function turnTo(prefix, trail) {
-  listing = { type: input('#type').value, keys: listing?.keys, prefix, trail, next: null, askedAt: null, failedIn: null };
+  listing = {
+    type: input('#type').value,
+    keys: listing?.keys,
+    prefix,
+    trail,
+    next: null,
+    askedAt: null,
+    failedIn: null,
+  };
 }
 
 function isListDue() {
@@ -60,10 +79,20 @@ function isListDue() {
 
 /** @type {(wanted: KeyListing) => Promise<void>} */
 async function list(wanted) {
-  const query = new URLSearchParams({ prefix: wanted.prefix, after: wanted.trail.at(-1) ?? '', limit: String(PAGE_KEYS) });
-  const { text, problem } = await request(`servers/${typePath()}?${query}`);
-  const { keys, next } = problem ? wanted : JSON.parse(text);
-  Object.assign(wanted, { keys, next, problem, askedAt: now(), failedIn: problem ? cluster.epoch : null });
+  const query = new URLSearchParams({
+    prefix: wanted.prefix,
+    after: wanted.trail.at(-1) ?? '',
+    limit: String(PAGE_KEYS),
+  });
+  const { text, error } = await request(`servers/${typePath()}?${query}`);
+  const { keys, next } = error ? wanted : JSON.parse(text);
+  Object.assign(wanted, {
+    keys,
+    next,
+    error,
+    askedAt: now(),
+    failedIn: error ? cluster.epoch : null,
+  });
 }
 
 /**
@@ -71,7 +100,8 @@ async function list(wanted) {
  * reach them.
  */
 function shownKeys() {
-  const leads = input('#load').checked && listing.type === DEMO_TYPE && !listing.prefix && listing.trail.length === 0;
+  const leads = input('#load').checked && listing.type === DEMO_TYPE && !listing.prefix &&
+    listing.trail.length === 0;
   return [...new Set([...(leads ? DEMO_KEYS : []), ...listing.keys])];
 }
 
@@ -81,20 +111,32 @@ export async function pollPlaces() {
   const wanted = listing;
   if (isListDue()) await list(wanted);
   const keys = shownKeys();
-  const { text = '[]', problem } = keys.length ? await request(`places/${typePath()}`, { body: JSON.stringify(keys) }) : {};
+  const { text = '[]', error } = keys.length
+    ? await request(`places/${typePath()}`, { body: JSON.stringify(keys) })
+    : {};
   if (wanted !== listing) return;
-  if (!problem) places = new Map(/** @type {Place[]} */ (JSON.parse(text)).map((place, index) => [keys[index], place]));
-  const listError = wanted.problem && `Could not list the actors: ${wanted.problem}. Press Search to retry.`;
-  $('#actors').classList.toggle('stale', Boolean(problem));
-  setOrHide($('#list-error'), problem ? `The owners and keepers shown are out of date: ${problem}.` : listError ?? '');
+  if (!error) {
+    places = new Map(
+      /** @type {Place[]} */ (JSON.parse(text)).map((place, index) => [keys[index], place]),
+    );
+  }
+  const listError = wanted.error &&
+    `Could not list the actors: ${wanted.error}. Press Search to retry.`;
+  $('#actors').classList.toggle('stale', Boolean(error));
+  setOrHide(
+    $('#list-error'),
+    error ? `The owners and keepers shown are out of date: ${error}.` : listError ?? '',
+  );
   showActors();
   showPages();
 }
 
 function showPages() {
-  const { prefix, trail, next, problem } = listing;
-  const nothing = prefix ? 'No key has this prefix.' : 'There are no actors of this type yet. An actor is created by its first call.';
-  setOrHide($('#empty'), shownKeys().length || problem ? '' : nothing);
+  const { prefix, trail, next, error } = listing;
+  const nothing = prefix
+    ? 'No key has this prefix.'
+    : 'There are no actors of this type yet. An actor is created by its first call.';
+  setOrHide($('#empty'), shownKeys().length || error ? '' : nothing);
   $('#pages').hidden = trail.length === 0 && next === null;
   setText($('#page'), `page ${trail.length + 1}`);
   disable($('#previous'), trail.length === 0);
@@ -104,7 +146,9 @@ function showPages() {
 /** @type {(place?: Place | null) => string} */
 export function placeInWords(place) {
   if (!place) return place === null ? 'This actor does not exist yet. A call creates it.' : '';
-  const replicas = place.keepers.length ? `replicated on ${LIST.format(place.keepers.map(labelOf))}` : 'with no replica';
+  const replicas = place.keepers.length
+    ? `replicated on ${LIST.format(place.keepers.map(labelOf))}`
+    : 'with no replica';
   return `${place.owner ? `Active on ${labelOf(place.owner)}` : 'Passivated'}, ${replicas}.`;
 }
 
@@ -112,13 +156,18 @@ function showActors() {
   arrange($('#actors'), shownKeys(), '#an-actor', (row, key) => {
     const place = places.get(key), note = $('.note', row);
     const version = !place ? '' : place.owner ? `v${whole(place.version)}` : 'passivated';
-    row.classList.toggle('changing', Boolean(place?.owner && note.textContent) && note.textContent !== version);
+    row.classList.toggle(
+      'changing',
+      Boolean(place?.owner && note.textContent) && note.textContent !== version,
+    );
     row.title = `${key}\n${placeInWords(place)}`;
     row.setAttribute('href', actorLink(listing.type, key).href ?? '#');
     setText($('bdi', row), key);
     setText($('.place', row), placeInWords(place));
     setText(note, version);
-    note.title = place?.owner ? `State version ${whole(place.version)}. It grows with each write.` : '';
+    note.title = place?.owner
+      ? `State version ${whole(place.version)}. It grows with each write.`
+      : '';
     showMarkers($('.track', row), rolesOf(place));
   });
 }
@@ -128,7 +177,9 @@ function showActors() {
  * @type {(place?: Place | null) => Map<string, string>}
  */
 function rolesOf(place) {
-  const roles = new Map(place?.keepers.map(name => [name, place.owner ? 'keeper' : 'passivated']));
+  const roles = new Map(
+    place?.keepers.map((name) => [name, place.owner ? 'keeper' : 'passivated']),
+  );
   if (place?.owner) roles.set(place.owner, 'owner');
   return new Map([...roles].filter(([name]) => nodes.has(name)));
 }
@@ -139,8 +190,10 @@ function rolesOf(place) {
  * @type {(track: HTMLElement, roles: Map<string, string>) => void}
  */
 function showMarkers(track, roles) {
-  const markers = new Map(findAll('.marker:not(.dropped)', track).map(marker => [marker.dataset.node ?? '', marker]));
-  const source = [...roles.keys()].findLast(name => markers.has(name));
+  const markers = new Map(
+    findAll('.marker:not(.dropped)', track).map((marker) => [marker.dataset.node ?? '', marker]),
+  );
+  const source = [...roles.keys()].findLast((name) => markers.has(name));
   for (const [name, marker] of markers) if (!roles.has(name)) drop(marker);
   for (const [name, role] of roles) {
     const marker = markers.get(name) ?? track.appendChild(cloneOf('#a-marker'));
@@ -152,7 +205,10 @@ function showMarkers(track, roles) {
   }
   const centres = [...roles.keys()].map(centreOf), connector = $('.connector', track);
   connector.hidden = centres.length === 0;
-  Object.assign(connector.style, { left: `${Math.min(100, ...centres)}%`, right: `${100 - Math.max(0, ...centres)}%` });
+  Object.assign(connector.style, {
+    left: `${Math.min(100, ...centres)}%`,
+    right: `${100 - Math.max(0, ...centres)}%`,
+  });
 }
 
 /** @type {(marker: HTMLElement) => void} */

@@ -1,4 +1,4 @@
-// Makes the requests to the node, and keeps the token.
+// Makes and repeats the requests to the node, and keeps the token.
 // @ts-check
 
 export const POLL_MS = 500;
@@ -19,25 +19,9 @@ export function keepToken(given) {
   history.replaceState({ token }, '', location.pathname + location.hash);
 }
 
-/** The view that the address selects, as in `#top?by=size`. */
-export function route() {
-  const [view, ...query] = location.hash.slice(1).split('?');
-  return { view, parameters: new URLSearchParams(query.join('?')) };
-}
-
-/**
- * The link to an actor's page. A placeholder for a key leads nowhere.
- * @type {(type: string, key: string) => Link}
- */
-export function actorLink(type, key) {
-  const text = `${type} ${key}`;
-  if (['<hidden>', '<secret>'].includes(key)) return { text };
-  return { text, href: `#actor?${new URLSearchParams({ type, key })}` };
-}
-
 export const now = () => performance.now();
 /** @type {(ms: number) => Promise<void>} */
-export const sleep = ms => new Promise(resolve => setTimeout(resolve, ms));
+export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 /**
  * Runs `step` repeatedly, one run at a time, while the tab is visible.
@@ -51,7 +35,7 @@ export async function repeat(pauseMs, step) {
 }
 
 /**
- * Sends a request to the node. The result has the `text` of the response, or a readable `problem`.
+ * Sends a request to the node. The result has the `text` of the response, or a readable `error`.
  * Its `status` is 0 if no response arrived.
  * @type {(path: string, options?: RequestOptions) => Promise<Reply>}
  */
@@ -63,13 +47,29 @@ export async function request(path, { body, id, timeoutMs = 30_000 } = {}) {
   };
   try {
     const method = body === undefined ? 'GET' : 'POST';
-    const response = await fetch(BASE + path, { method, headers, body, signal: AbortSignal.timeout(timeoutMs) });
-    const { status } = response, kind = response.headers.get('Content-Type'), text = await response.text();
-    if (status === 204 || response.ok && kind?.startsWith('application/json')) return { status, text };
-    if (kind?.startsWith('application/problem+json')) return { status, text: '', problem: JSON.parse(text).detail };
-    return { status, text: '', problem: `a proxy responded instead of the node, with status ${status}` };
+    const response = await fetch(BASE + path, {
+      method,
+      headers,
+      body,
+      signal: AbortSignal.timeout(timeoutMs),
+    });
+    const { status } = response,
+      kind = response.headers.get('Content-Type'),
+      text = await response.text();
+    if (status === 204 || response.ok && kind?.startsWith('application/json')) {
+      return { status, text };
+    }
+    if (kind?.startsWith('application/problem+json')) {
+      const { code, detail } = JSON.parse(text);
+      return { status, text: '', code, error: detail };
+    }
+    return {
+      status,
+      text: '',
+      error: `a proxy responded instead of the node, with status ${status}`,
+    };
   } catch {
-    return { status: 0, text: '', problem: 'no response' };
+    return { status: 0, text: '', error: 'no response' };
   }
 }
 
@@ -79,14 +79,16 @@ export async function request(path, { body, id, timeoutMs = 30_000 } = {}) {
  */
 export async function requestView(path) {
   const reply = await request(`cluster/${path}`, { timeoutMs: 5000 });
-  return reply.status === 404 ? { ...reply, problem: 'the node that answered runs an earlier release' } : reply;
+  return reply.code === 'no_route'
+    ? { ...reply, error: 'the node that answered runs an earlier release' }
+    : reply;
 }
 
 /**
  * Browsers and gateways rewrite a path with such a key, however it is escaped.
  * @type {(key: string) => boolean}
  */
-const needsQuery = key => /^\.\.?$|[/\\]/.test(key);
+const needsQuery = (key) => /^\.\.?$|[/\\]/.test(key);
 
 /**
  * The path and query for an actor. `tail` follows the key in the path.
@@ -94,5 +96,7 @@ const needsQuery = key => /^\.\.?$|[/\\]/.test(key);
  */
 export function actorPath({ type, key }, tail = '', parameters = {}) {
   const query = String(new URLSearchParams(needsQuery(key) ? { key, ...parameters } : parameters));
-  return `servers/${encodeURIComponent(type)}/${needsQuery(key) ? '-' : encodeURIComponent(key)}${tail}${query && '?'}${query}`;
+  return `servers/${encodeURIComponent(type)}/${
+    needsQuery(key) ? '-' : encodeURIComponent(key)
+  }${tail}${query && '?'}${query}`;
 }

@@ -6,13 +6,19 @@
 /// <reference path="./types.d.ts" />
 
 /** @type {(selector: string, within?: ParentNode) => HTMLElement} */
-export const $ = (selector, within = document) => /** @type {HTMLElement} */ (within.querySelector(selector));
+export const $ = (
+  selector,
+  within = document,
+) => /** @type {HTMLElement} */ (within.querySelector(selector));
 /** @type {(selector: string, within?: ParentNode) => HTMLElement[]} */
-export const findAll = (selector, within = document) => /** @type {HTMLElement[]} */ ([...within.querySelectorAll(selector)]);
+export const findAll = (
+  selector,
+  within = document,
+) => /** @type {HTMLElement[]} */ ([...within.querySelectorAll(selector)]);
 /** @type {(selector: string) => HTMLInputElement} */
-export const input = selector => /** @type {HTMLInputElement} */ ($(selector));
+export const input = (selector) => /** @type {HTMLInputElement} */ ($(selector));
 /** @type {(button: HTMLElement) => boolean} */
-export const isDisabled = button => button.getAttribute('aria-disabled') === 'true';
+export const isDisabled = (button) => button.getAttribute('aria-disabled') === 'true';
 
 /**
  * Disables a button. Unlike `disabled`, this leaves the focus on it.
@@ -50,7 +56,9 @@ export function setOrHide(element, text) {
  * @type {(parent: HTMLElement, keys: string[], template: string, update: Update<string>) => void}
  */
 export function arrange(parent, keys, template, update) {
-  const children = new Map(findAll(':scope > *', parent).map(child => [child.dataset.key ?? '', child]));
+  const children = new Map(
+    findAll(':scope > *', parent).map((child) => [child.dataset.key ?? '', child]),
+  );
   for (const [key, child] of children) {
     if (keys.includes(key)) continue;
     if (child.contains(document.activeElement)) parent.focus({ preventScroll: true });
@@ -59,7 +67,9 @@ export function arrange(parent, keys, template, update) {
   keys.forEach((key, index) => {
     const child = children.get(key) ?? cloneOf(template);
     child.dataset.key = key;
-    if (parent.children[index] !== child) parent.insertBefore(child, parent.children[index] ?? null);
+    if (parent.children[index] !== child) {
+      parent.insertBefore(child, parent.children[index] ?? null);
+    }
     update(child, key, index);
   });
 }
@@ -69,7 +79,12 @@ export function arrange(parent, keys, template, update) {
  * @type {<T>(parent: HTMLElement, items: T[], template: string, update: Update<T>) => void}
  */
 export function fill(parent, items, template, update) {
-  arrange(parent, Object.keys(items), template, (child, _, index) => update(child, items[index], index));
+  arrange(
+    parent,
+    Object.keys(items),
+    template,
+    (child, _, index) => update(child, items[index], index),
+  );
 }
 
 /**
@@ -79,8 +94,10 @@ export function fill(parent, items, template, update) {
 export function setOptions(selector, names) {
   const select = input(selector);
   const selected = select.value;
-  if (String(findAll('option', select).map(option => option.textContent)) === String(names)) return false;
-  select.replaceChildren(...names.map(name => new Option(name, name, false, name === selected)));
+  if (String(findAll('option', select).map((option) => option.textContent)) === String(names)) {
+    return false;
+  }
+  select.replaceChildren(...names.map((name) => new Option(name, name, false, name === selected)));
   return true;
 }
 

@@ -1,13 +1,14 @@
-// Shows the page of one actor. No request waits in its mailbox. The state and the events come from
-// the routes of the exposed types, so other types show none.
+// Shows the page of one actor. No request waits in its mailbox. Only an exposed type shows its
+// state, which is redacted, and its events.
 // @ts-check
 
 import { activity, JOB_COLUMNS, SEND_COLUMNS, showListing, unansweredInWords } from './activity.js';
-import { actorPath, now, request, requestView, route } from './api.js';
+import { actorPath, now, request, requestView } from './api.js';
+import { cluster, isReachable } from './cluster.js';
 import { $, input, setOptions, setOrHide, setText, showTable } from './dom.js';
 import { counted, duration, indented, moment, size, truncated, whole } from './format.js';
-import { cluster, isReachable } from './nodes.js';
 import { placeInWords } from './places.js';
+import { route } from './route.js';
 
 /** How many events the page shows, and how many characters of each. */
 const EVENTS_SHOWN = 10;
@@ -17,21 +18,28 @@ const REREAD_MS = 3000;
 
 /** @type {Column<ActorTimer>[]} */
 const TIMER_COLUMNS = [
-  { title: 'Timer', of: timer => timer.name || '–' },
-  { title: 'Method', of: timer => timer.method ?? '–' },
-  { title: 'Period', isFigure: true, of: timer => timer.every_ms ? duration(1000 * timer.every_ms) : '–' },
-  { title: 'Due', isFigure: true, of: timer => moment(timer.due_ms) },
+  { title: 'Timer', of: (timer) => timer.name || '–' },
+  { title: 'Method', of: (timer) => timer.method ?? '–' },
+  {
+    title: 'Period',
+    isFigure: true,
+    of: (timer) => timer.every_ms ? duration(1000 * timer.every_ms) : '–',
+  },
+  { title: 'Due', isFigure: true, of: (timer) => moment(timer.due_ms) },
 ];
 
-/** @type {Column<Record<'event' | 'number' | 'time_ms', unknown>>[]} */
+/** @type {Column<{ event: unknown, number: number, time_ms: number }>[]} */
 const EVENT_COLUMNS = [
   { title: 'Latest events', of: ({ event }) => truncated(JSON.stringify(event), EVENT_MAX) },
-  { title: 'Number', isFigure: true, of: ({ number }) => JSON.stringify(number) },
-  { title: 'Time', isFigure: true, of: ({ time_ms }) => moment(Number(JSON.stringify(time_ms))) },
+  { title: 'Number', isFigure: true, of: ({ number }) => String(number) },
+  { title: 'Time', isFigure: true, of: ({ time_ms }) => moment(time_ms) },
 ];
 
 /** The actor that the address names. Its key is empty in the other views. @type {ChosenActor} */
 export let chosen = { type: '', key: '' };
+
+/** @type {(actor: ChosenActor) => URLSearchParams} */
+const queryOf = ({ type, key }) => new URLSearchParams({ type, key });
 
 export function openActor() {
   const { parameters } = route();
@@ -45,21 +53,29 @@ export function openActor() {
 }
 
 export function showActorTypes() {
-  const hosted = cluster.is_read_only ? [] : activity?.types.items.map(type => type.actor_type) ?? [];
-  setOptions('#actor-type', [...new Set([...cluster.types, ...hosted, chosen.type])].filter(Boolean));
+  const hosted = cluster.is_read_only
+    ? []
+    : activity?.types.items.map((type) => type.actor_type) ?? [];
+  setOptions(
+    '#actor-type',
+    [...new Set([...cluster.types, ...hosted, chosen.type])].filter(Boolean),
+  );
 }
 
 export async function pollActor() {
   if (!isReachable() || !chosen.key) return;
   const actor = chosen;
-  const { text, problem } = await requestView(`actor?${new URLSearchParams({ type: actor.type, key: actor.key })}`);
+  const { text, error } = await requestView(`actor?${queryOf(actor)}`);
   if (actor !== chosen) return;
-  if (problem) return setOrHide($('#actor-error'), `Could not inspect the actor: ${problem}.`);
+  if (error) return setOrHide($('#actor-error'), `Could not inspect the actor: ${error}.`);
   const details = /** @type {ActorDetails} */ (JSON.parse(text));
   showDetails(details);
   if (details.residency === 'absent') clearState('');
-  else if (!cluster.types.includes(actor.type)) clearState('This type is not exposed, so its state and events are hidden.');
-  else if (details.version !== actor.version || now() > (actor.freshUntil ?? 0)) await readState(actor, details.version);
+  else if (!cluster.types.includes(actor.type)) {
+    clearState('This type is not exposed, so its state and events are hidden.');
+  } else if (details.version !== actor.version || now() > (actor.freshUntil ?? 0)) {
+    await readState(actor, details.version);
+  }
 }
 
 /** @type {(details: ActorDetails) => void} */
@@ -67,9 +83,12 @@ function showDetails(details) {
   const { running, timers, jobs, sends, sends_omitted } = details;
   const sentences = details.residency === 'absent' ? ['No node that answered has this actor.'] : [
     placeInWords(details),
-    `Version ${whole(details.version)} takes ${size(details.size_bytes)}, with a state of ${size(details.state_bytes)}.`,
+    `Version ${whole(details.version)} takes ${size(details.size_bytes)}, with a state of ${
+      size(details.state_bytes)
+    }.`,
     `Its queue has ${counted(details.queue, 'request', 'requests')}.`,
-    running && `It has been running ${running.method ?? 'a handler'} since ${moment(running.since_ms)}.`,
+    running &&
+    `It has been running ${running.method ?? 'a handler'} since ${moment(running.since_ms)}.`,
   ];
   $('#details').hidden = false;
   setOrHide($('#actor-error'), unansweredInWords(details.unanswered));
@@ -77,7 +96,12 @@ function showDetails(details) {
   setText($('#location'), sentences.filter(Boolean).join(' '));
   showListing('#actor-timers', TIMER_COLUMNS, { items: timers }, 'No timers.');
   showListing('#actor-jobs', JOB_COLUMNS.slice(1), { items: jobs }, 'No jobs.');
-  showListing('#actor-sends', SEND_COLUMNS.slice(1), { items: sends, omitted: sends_omitted }, 'No waiting sends.');
+  showListing(
+    '#actor-sends',
+    SEND_COLUMNS.slice(1),
+    { items: sends, omitted: sends_omitted },
+    'No waiting sends.',
+  );
 }
 
 /** @type {(note: string) => void} */
@@ -91,17 +115,17 @@ function clearState(note) {
 /** @type {(actor: ChosenActor, version: number) => Promise<void>} */
 async function readState(actor, version) {
   const [state, history] = await Promise.all([
-    request(actorPath(actor, '', { committed: 'true' }), { timeoutMs: 3000 }),
+    requestView(`state?${queryOf(actor)}`),
     request(actorPath(actor, '/history', { limit: String(EVENTS_SHOWN) }), { timeoutMs: 3000 }),
   ]);
   if (actor !== chosen) return;
-  if (state.problem) return clearState(`Could not read the state: ${state.problem}.`);
+  if (state.error) return clearState(`Could not read the state: ${state.error}.`);
   actor.freshUntil = now() + REREAD_MS;
   actor.version = version;
   setOrHide($('#state-note'), '');
   setOrHide($('#state'), indented(state.text));
-  const events = history.problem ? [] : JSON.parse(history.text, withExactNumbers).events.reverse();
-  const nothing = history.problem ? `Could not read the events: ${history.problem}.` : 'No events.';
+  const events = history.error ? [] : JSON.parse(history.text, withExactNumbers).events.reverse();
+  const nothing = history.error ? `Could not read the events: ${history.error}.` : 'No events.';
   showListing('#events', EVENT_COLUMNS, { items: events }, nothing);
 }
 
@@ -110,5 +134,6 @@ async function readState(actor, version) {
  * @type {(key: string, value: unknown, context?: { source: string }) => unknown}
  */
 function withExactNumbers(_, value, context) {
-  return typeof value === 'number' && context && JSON.rawJSON ? JSON.rawJSON(context.source) : value;
+  const isRounded = Number.isInteger(value) && !Number.isSafeInteger(value);
+  return isRounded && context && JSON.rawJSON ? JSON.rawJSON(context.source) : value;
 }

@@ -1,4 +1,4 @@
-//! Caches a view of the cluster, since each one costs a connection to every member.
+//! Caches data about the cluster, since each refresh costs a connection to every member.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 /// One value with a time to live. Concurrent requests wait for the same refresh.
-pub(super) struct ViewCache<T> {
+pub(super) struct TtlCache<T> {
     ttl: Duration,
     last: Mutex<Option<(Instant, T)>>,
 }
 
-impl<T: Clone> ViewCache<T> {
+impl<T: Clone> TtlCache<T> {
     pub(super) fn new(ttl: Duration) -> Self {
         let last = Mutex::default();
         Self { ttl, last }

@@ -4,16 +4,16 @@
 import { activity } from './activity.js';
 import { chosen } from './actor.js';
 import { actorPath, BASE, now, request } from './api.js';
+import { cluster } from './cluster.js';
 import { $, disable, input, isDisabled, setOptions, setText } from './dom.js';
 import { duration, indented } from './format.js';
-import { cluster } from './nodes.js';
 
 /** @type {(text: string) => string} */
-const quoted = text => `'${text.replaceAll("'", "'\\''")}'`;
+const quoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
 
 function publicMethods() {
-  const types = activity?.types.items.filter(type => type.actor_type === chosen.type) ?? [];
-  return types.flatMap(type => type.methods).filter(method => method.is_public !== false);
+  const types = activity?.types.items.filter((type) => type.actor_type === chosen.type) ?? [];
+  return types.flatMap((type) => type.methods).filter((method) => method.is_public !== false);
 }
 
 export function openCall() {
@@ -27,11 +27,12 @@ export function openCall() {
 
 export function showCall() {
   // An earlier release does not say which types take calls.
-  $('#call').hidden = !chosen.key || !(cluster.callable_types ?? cluster.types).includes(chosen.type);
+  $('#call').hidden = !chosen.key ||
+    !(cluster.callable_types ?? cluster.types).includes(chosen.type);
   setOptions('#method', ['', ...new Set(publicMethods().map(({ method }) => method))]);
 }
 
-export function takeMethod() {
+export function selectMethod() {
   const selected = publicMethods().find(({ method }) => method === input('#method').value);
   if (selected) input('#body').value = selected.example;
   showCurl();
@@ -54,7 +55,10 @@ export function showCurl() {
  */
 export async function copyCurl() {
   getSelection()?.selectAllChildren($('#curl'));
-  const isCopied = await navigator.clipboard?.writeText($('#curl').textContent).then(() => true, () => false);
+  const isCopied = await navigator.clipboard?.writeText($('#curl').textContent).then(
+    () => true,
+    () => false,
+  );
   setText($('#copy'), isCopied ? 'Copied' : 'Selected: copy it now');
 }
 
@@ -63,10 +67,12 @@ export async function send() {
   const { key } = chosen;
   const begun = now();
   disable($('#send'), true);
-  const { status, text, problem } = await request(actorPath(chosen), { body: input('#body').value });
+  const { status, text, error } = await request(actorPath(chosen), { body: input('#body').value });
   disable($('#send'), false);
   const latency = duration(1000 * (now() - begun));
-  const head = status ? `HTTP ${status} from ${key} in ${latency}` : `Outcome unknown. The call to ${key} may have been executed:`;
-  $('#reply').classList.toggle('bad', Boolean(problem));
-  setText($('#reply'), `${head}\n${problem ?? indented(text)}`);
+  const head = status
+    ? `HTTP ${status} from ${key} in ${latency}`
+    : `Outcome unknown. The call to ${key} may have been executed:`;
+  $('#reply').classList.toggle('bad', Boolean(error));
+  setText($('#reply'), `${head}\n${error ?? indented(text)}`);
 }
