@@ -180,7 +180,7 @@ impl App {
         F: Future<Output = Result<String, BoxError>> + Send + 'static,
     {
         let (name, arguments) = usage.split_once(' ').unwrap_or((usage, ""));
-        let is_taken = Vocabulary::new(&[]).named(name).is_some() && !REPLACEABLE.contains(&name);
+        let is_taken = Vocabulary::built_in().named(name).is_some() && !REPLACEABLE.contains(&name);
         assert!(
             !is_taken,
             "the shell has a command '{name}' already; choose another name"

@@ -17,7 +17,7 @@ use crate::app::options::parser::CommandLine;
 use crate::app::options::{Options, Task, usage};
 use crate::app::process::{allocator, init, job, limits};
 use crate::app::shell::{self, print_error};
-use crate::app::{lifecycle, remote, subcommands};
+use crate::app::{lifecycle, remote, status, subcommands};
 
 /// The application's setup function, type-erased. It fails with a `clap::Error` if a flag of the
 /// application is missing.
@@ -59,8 +59,8 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 /// ```
 ///
 /// `setup` runs in the runtime, after the log has started and before the node starts, so it can
-/// connect to a database. It also runs for `replay`, `help WORD` and `--print-openapi`. It does not
-/// run for `cluster status`, `--remsh` and the other tools, which work without your required flags.
+/// connect to a database. It also runs for `replay`, `help COMMAND` and `--print-openapi`. It does
+/// not run for `cluster status`, `--remsh` and the other tools, which need no flags of yours.
 ///
 /// The process re-executes itself once, to [configure its allocator](statekeeper::guide::memory).
 /// The process also starts copies of itself: the guardian, the other nodes of `--cluster`, and the
@@ -69,7 +69,7 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 /// is one line of the log, with the level ERROR. With one, panics go to the panic hook as usual.
 ///
 /// Your parser must use clap 4. If a later release adds a flag, a variable or a command whose name
-/// you use already, [yours wins](statekeeper::guide::production#your-own-flags).
+/// you use already, [yours wins](statekeeper::guide::configuration#your-own-flags).
 ///
 /// The exit code is 0 after a graceful shutdown, 65 for bad arguments, and 1 after any other error,
 /// including one of `setup`.
@@ -159,8 +159,7 @@ async fn dispatch(
         (Some(Task::Help { command }), _) => {
             return Ok(match &command[..] {
                 [] => subcommands::help(line),
-                [name] => subcommands::help_on(name, app.await),
-                words => remote::help_on(&words.join(" ")),
+                words => subcommands::help_on(&words.join(" "), app.await),
             });
         }
         (Some(Task::Admin(command)), _) => return Ok(remote::run(command, options).await),
@@ -168,7 +167,7 @@ async fn dispatch(
             return Ok(subcommands::completions(*shell, line));
         }
         (Some(Task::Status { node, is_json }), _) => {
-            return Ok(remote::status(node.as_deref(), *is_json, options).await);
+            return Ok(status::run(node.as_deref(), *is_json, options).await);
         }
         (Some(Task::Replay { file }), _) => return Ok(subcommands::replay(file, app.await?).await),
         (None, None) if options.print_openapi => return Ok(subcommands::openapi(app.await?)),

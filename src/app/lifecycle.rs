@@ -16,7 +16,7 @@ use crate::app::erlang;
 use crate::app::language::render;
 use crate::app::log::Log;
 use crate::app::options::parser::CommandLine;
-use crate::app::options::{Options, usage};
+use crate::app::options::{Options, compat, usage};
 use crate::app::process::signals::Signals;
 use crate::app::process::systemd;
 use crate::app::shell::{self, ShellExit};
@@ -53,7 +53,8 @@ enum LeaveMode {
 pub(crate) async fn run(app: App, line: &CommandLine, log: &Log, has_shell: bool) -> Result<bool> {
     let options = &app.options.clone();
     if let Some(name) = &options.name
-        && let Some(warning) = usage::name_warning(name, &app.interpreter.vocabulary())
+        && let Some(warning) =
+            compat::name_warning(&usage::program(), name, &app.interpreter.vocabulary())
     {
         log.line(&warning);
     }

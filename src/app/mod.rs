@@ -27,7 +27,8 @@
 // | `options/` | the command line |
 // | `start.rs`, `lifecycle.rs` | starts a node; runs it and shuts it down |
 // | `subcommands.rs` | `help`, `replay` and the like, which need no node |
-// | `remote.rs` | `status`, `--remsh` and the two-word commands, which ask a running node |
+// | `remote.rs` | `--remsh` and the two-word commands, which ask a running node |
+// | `status.rs` | `status`, which asks each node of this machine |
 // | `cluster.rs` | `--cluster`: more nodes, as child processes |
 // | `shell/`, `target.rs` | reads and executes commands, on this node or on another |
 // | `language/` | parses commands, and formats their results |
@@ -57,6 +58,7 @@ mod process;
 mod remote;
 mod shell;
 mod start;
+mod status;
 mod subcommands;
 mod target;
 mod transfer;
@@ -75,7 +77,7 @@ pub use options::Options;
 pub mod internal {
     pub use super::builder::Demo;
     pub use super::cluster::{ChildControl, child_control};
-    pub use super::language::builtin::AFTER;
+    pub use super::language::builtin::{AFTER, COUNTERS};
     pub use super::language::command::{ParseError, ShellCommand};
     pub use super::language::complete::Candidates;
     pub use super::language::render;

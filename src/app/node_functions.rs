@@ -6,9 +6,9 @@ use std::sync::Arc;
 use statekeeper::{BoxError, Failure, Node, Stopped};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::app::language::render;
 use crate::app::process::signals::Signals;
 use crate::app::target::ShellTarget;
+use crate::app::transfer::noun::ActorNoun;
 use crate::app::transfer::{export, import};
 
 /// The result of [`Node::import`].
@@ -56,7 +56,12 @@ impl Node {
         &self,
         mut to: impl AsyncWrite + Send + Unpin,
     ) -> Result<u64, TransferError> {
-        let end = Box::pin(export::write_all(&self.as_target(), &mut to)).await;
+        let end = Box::pin(export::write_all(
+            &self.as_target(),
+            ActorNoun::Server,
+            &mut to,
+        ))
+        .await;
         let end = end.map_err(|why| {
             TransferError(format!(
                 "the export is not whole: {why}; fix that, and export again"
@@ -66,7 +71,7 @@ impl Node {
             None => Ok(end.count),
             Some(gap) => Err(TransferError(format!(
                 "exported {}, but the export is incomplete: {gap}",
-                render::actors(end.count)
+                ActorNoun::Server.counted(end.count)
             ))),
         }
     }
@@ -155,7 +160,8 @@ impl Node {
         from: &mut (dyn AsyncRead + Send + Unpin),
         replaces: bool,
     ) -> Result<ImportCounts, TransferError> {
-        let tally = import::read_all(&self.as_target(), from, replaces, false).await;
+        let tally =
+            import::read_all(&self.as_target(), ActorNoun::Server, from, replaces, false).await;
         let tally = tally.map_err(TransferError)?;
         let gap = tally.check.gap().map(|gap| {
             format!("the input is incomplete: {gap}; import a complete export to get the rest")

@@ -13,6 +13,7 @@ use statekeeper::testing;
 
 use crate::app::builder::App;
 use crate::app::language::render;
+use crate::app::language::vocabulary::Vocabulary;
 use crate::app::options::admin::with_completions;
 use crate::app::options::parser::CommandLine;
 use crate::app::options::usage;
@@ -26,25 +27,34 @@ pub(crate) fn help(line: &CommandLine) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Explains a command of the shell, or lists those of a noun.
-pub(crate) fn help_on(command: &str, app: Result<App>) -> ExitCode {
-    let has_own_commands = app.is_ok();
-    let vocabulary = app
-        .map(|app| app.interpreter)
-        .unwrap_or_default()
-        .vocabulary();
-    let Some(help) = render::help_about(&vocabulary, command) else {
-        let commands = Vec::from_iter(vocabulary.listed().map(|verb| verb.name)).join(", ");
-        print_error(&format!(
-            "error: no command of the shell has that name; there are: {commands}"
-        ));
-        if !has_own_commands {
-            print_error(
-                "the application could not be set up; 'help' in its shell also lists its own commands",
-            );
+/// Runs `help TOPIC`, which also knows the commands of the application.
+pub(crate) fn help_on(topic: &str, app: Result<App>) -> ExitCode {
+    if let Ok(app) = app {
+        return explain(topic, &app.interpreter.vocabulary());
+    }
+    let code = explain(topic, Vocabulary::built_in());
+    if code != ExitCode::SUCCESS {
+        print_error(
+            "the application could not be set up; 'help' in its shell also lists its own commands",
+        );
+    }
+    code
+}
+
+/// Explains a command, or lists those of a noun. Refuses any other topic.
+pub(super) fn explain(topic: &str, vocabulary: &Vocabulary) -> ExitCode {
+    let words = Vec::from_iter(topic.split(' '));
+    let has_noun = !vocabulary.of_noun(words[0]).is_empty();
+    let Some(mut help) = render::help_about(vocabulary, topic) else {
+        if has_noun {
+            return refuse(&vocabulary.unknown(&words));
         }
-        return ExitCode::from(usage::BAD_ARGUMENTS);
+        let commands = Vec::from_iter(vocabulary.documented().map(|verb| verb.name)).join(", ");
+        return refuse(&format!(
+            "no command of the shell has that name; there are: {commands}"
+        ));
     };
+    help.extend(has_noun.then(|| format!("\n{}", usage::ADMIN_OPTIONS)));
     // This fails if the reader closes the pipe early.
     let _ = shell::print(&help);
     ExitCode::SUCCESS
@@ -100,6 +110,11 @@ pub(crate) async fn replay(file: &Path, app: App) -> ExitCode {
 /// Exports the stores of stopped nodes.
 pub(crate) fn export_stores(paths: &[PathBuf]) -> ExitCode {
     stores::export_stores(paths).map_or_else(|why| failed(&why), |()| ExitCode::SUCCESS)
+}
+
+pub(super) fn refuse(why: &impl ToString) -> ExitCode {
+    print_error(&render::error(why));
+    ExitCode::from(usage::BAD_ARGUMENTS)
 }
 
 pub(super) fn failed(why: &impl ToString) -> ExitCode {

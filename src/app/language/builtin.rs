@@ -3,6 +3,7 @@
 
 use super::verb::Argument::{Command, Key, Member, Neighbour, Type};
 use super::verb::CommandGroup::{Actors, Data, Diagnosis, Nodes, Shell, Superseded, Upgrades};
+use super::verb::CommandScope::{AskedNode, NamedOrAskedNode};
 use super::verb::Verb;
 
 /// The option that gives a request id, for deduplication.
@@ -34,30 +35,44 @@ pub(crate) const REPLACEABLE: [&str; 9] = [
 ];
 
 /// The defaults of a command that only reads.
-const VIEW: Verb = Verb {
+const READ_ONLY: Verb = Verb {
     group: Diagnosis,
     is_read_only: true,
     ..Verb::EMPTY
+};
+
+/// The command `counters`, of which the demo has a variant.
+pub const COUNTERS: Verb = Verb {
+    name: "counters",
+    group: Shell,
+    erlang: "counters().",
+    about: "shows actors, memory, queues and refusals",
+    details: "Shows how many actors this node has, including backups and passivated ones (--actors-max limits them), how many bytes of requests are queued on it, the bytes of memory that it uses, may use (--memory-max) and would need after a failover, how many writes it has refused at a limit, how many of its actors are busy and how many it has moved away, what its network counted since it started, and how far its disk lags and how much it holds. In a healthy cluster, of the network counters only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
+    synonyms: &["stats", "metrics", "count"],
+    ..READ_ONLY
 };
 
 /// In the order of `help`.
 pub(crate) const BUILT_IN: &[Verb] = &[
     Verb {
         name: "cluster status",
+        supersedes: &["view", "nodes"],
         arguments: "[--json]",
         about: "shows the nodes and all problems; begin here",
         details: "Says how many nodes serve, shows each node, and lists each problem with what to \
-                  do next. It also works without a quorum.",
+                  do next. It also works without a quorum. On the command line, it exits with 1 \
+                  if no node serves.",
         synonyms: &["status", "state", "members", "info", "health"],
-        ..VIEW
+        ..READ_ONLY
     },
     Verb {
         name: "alarm list",
+        supersedes: &["alarms"],
         arguments: "[--json]",
         about: "lists what needs an operator",
         details: "Lists the alarms of all nodes, each with its age and what to do. An alarm ends \
                   by itself when its cause does.",
-        ..VIEW
+        ..READ_ONLY
     },
     Verb {
         name: "actor top",
@@ -68,7 +83,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         details: "Lists the actors of the cluster with the most calls or handler time in about the \
                   last minute, the longest queue, or the largest size. METHOD has taken most of \
                   the time. The default is 10 actors by time, and the limit is at most 100.",
-        ..VIEW
+        ..READ_ONLY
     },
     Verb {
         name: "method list",
@@ -76,36 +91,40 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         example: "method list account",
         about: "shows the calls, failures and times of each method",
         details: "Lists the methods of all types, or of one, with the counts of about the last \
-                  minute in the whole cluster. REFUSED counts the method's own refusals, FAILED \
-                  its errors and panics, and OVERLOAD the calls that were refused for overload. \
-                  HANDLER and MAILBOX are mean times. --json also has totals and histograms.",
+                  minute in the whole cluster. REFUSED counts the calls that the method answered \
+                  with its own Err, FAILED its other errors and its panics, and OVERLOAD the calls \
+                  that were rejected for overload. HANDLER and MAILBOX are mean times. \
+                  --json also has totals and histograms.",
         completes: &[Type],
-        ..VIEW
+        ..READ_ONLY
     },
     Verb {
         name: "job list",
+        supersedes: &["jobs"],
         arguments: "[--json]",
         about: "lists the jobs, and why they wait",
         details: "Lists the jobs of all nodes, failing ones first, with their attempts and errors. \
-                  'job run' runs a waiting one now.",
+                  'job run' runs a waiting one now, and 'job fail' ends one.",
         synonyms: &["tasks"],
-        ..VIEW
+        ..READ_ONLY
     },
     Verb {
         name: "send list",
+        supersedes: &["sends"],
         arguments: "[--json]",
         about: "lists the sends that wait, and why",
         details: "Lists the sends that wait in the outboxes of all nodes, the oldest first.",
         synonyms: &["outbox", "outboxes"],
-        ..VIEW
+        ..READ_ONLY
     },
     Verb {
         name: "handler list",
+        supersedes: &["slow_handlers"],
         arguments: "[--json]",
         about: "lists the handlers that have run for a second or more",
         details: "Lists the slow handlers that are running on any node, the oldest first.",
         synonyms: &["busy", "slow"],
-        ..VIEW
+        ..READ_ONLY
     },
     Verb {
         name: "type list",
@@ -114,7 +133,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         about: "lists the actor types",
         details: "Lists the actor types of the cluster, with their nodes and methods.",
         synonyms: &["types"],
-        ..VIEW
+        ..READ_ONLY
     },
     Verb {
         name: "actor list",
@@ -124,10 +143,9 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         example: "actor list account a",
         about: "lists the actors of the whole cluster",
         details: "Lists the keys of all actors of that type, or those that begin with PREFIX. An interactive shell shows the first 100 and the command for the next page; a script gets all.",
-        is_read_only: true,
         synonyms: &["list", "ls"],
         completes: &[Type, Key],
-        ..Verb::EMPTY
+        ..READ_ONLY
     },
     Verb {
         name: "actor show",
@@ -139,7 +157,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
                   events of an actor. It does not wait in the actor's mailbox, and creates no \
                   actor. Long values are cut short, except with --json.",
         completes: &[Type, Key],
-        ..VIEW
+        ..READ_ONLY
     },
     Verb {
         name: "actor read",
@@ -149,10 +167,9 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         example: "actor read account ann",
         about: "shows an actor's state as JSON",
         details: "Shows the state of an actor, wherever it is. This creates no actor.",
-        is_read_only: true,
         synonyms: &["get", "show"],
         completes: &[Type, Key],
-        ..Verb::EMPTY
+        ..READ_ONLY
     },
     Verb {
         name: "actor call",
@@ -161,7 +178,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         arguments: "TYPE KEY JSON [--as USER] [--id N]",
         example: r#"actor call account ann {"deposit": {"amount": 5}}"#,
         about: "calls an actor, and shows its reply",
-        details: "Makes any call of an actor, and creates the actor if it does not exist. The call is JSON, as in the HTTP API; one without arguments is just its name. With --as, the handler sees USER as its caller. A retry with the same --id, on any node, counts only once.",
+        details: "Makes any call of an actor, and creates the actor if it does not exist. The call is JSON, as in the HTTP API; one without arguments is just its name. On the command line, put the JSON in single quotes. With --as, the handler sees USER as its caller. A retry with the same --id, on any node, counts only once.",
         completes: &[Type, Key],
         ..Verb::EMPTY
     },
@@ -188,6 +205,18 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         ..Verb::EMPTY
     },
     Verb {
+        name: "job fail",
+        group: Actors,
+        arguments: "TYPE KEY NAME",
+        example: "job fail order ann receipt",
+        about: "cancels a job for good, even if it hangs",
+        details: "Stops a job, wherever it runs or waits. The job is not retried, and its actor \
+                  gets the 'failed' call. A job that this release cannot read is only removed.",
+        synonyms: &["cancel"],
+        completes: &[Type, Key],
+        ..Verb::EMPTY
+    },
+    Verb {
         name: "node connect",
         alias: "connect",
         group: Nodes,
@@ -197,11 +226,12 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         about: "joins this node and another",
         details: "Joins this node and another into one cluster. One connect to any member suffices.",
         completes: &[Neighbour],
-        is_about_one_node: true,
+        scope: AskedNode,
         ..Verb::EMPTY
     },
     Verb {
         name: "node ok-to-stop",
+        supersedes: &["wait_safe"],
         group: Nodes,
         arguments: "[NODE] [--wait DURATION]",
         example: "node ok-to-stop node2 --wait 2m",
@@ -209,21 +239,30 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         details: "Prints 'ok' if both the data and the service are safe without that node, by \
                   default the one that is asked. Otherwise it fails with the reason. With --wait, \
                   it waits that long for the reason to end. Stop only one node after each check.",
-        is_about_one_node: true,
+        scope: NamedOrAskedNode,
         completes: &[Member],
-        ..VIEW
+        ..READ_ONLY
+    },
+    Verb {
+        name: "wait_safe",
+        group: Nodes,
+        erlang: "wait_safe().",
+        about: "waits until all replicas are on disk",
+        details: "Ends when this node serves, and all replicas are in place and on disk. After a \
+                  minute it fails, and says what is missing. Before you stop a node, use \
+                  'node ok-to-stop', which also checks that the service continues.",
+        ..Verb::EMPTY
     },
     Verb {
         name: "node leave",
         alias: "leave",
         group: Nodes,
         erlang: "leave().",
-        example: "node leave",
         about: "decommissions this node for good",
         details: "Hands everything over to the other nodes, leaves the cluster for good, sets the \
                   store aside, and ends the node, also from an attached shell. For a restart, \
                   send SIGTERM instead: the others then expect the node back.",
-        is_about_one_node: true,
+        scope: AskedNode,
         ..Verb::EMPTY
     },
     Verb {
@@ -243,7 +282,6 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         alias: "rebalance",
         group: Nodes,
         erlang: "rebalance().",
-        example: "cluster rebalance",
         about: "spreads the busy actors now, and waits",
         details: "Makes all members move busy actors now, to their callers or to nodes with less load, and reports how many \
                   have moved. It also works with --rebalance-after never. After five minutes it fails, and says what to do.",
@@ -254,7 +292,6 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         alias: "stop_all",
         group: Nodes,
         erlang: "stop_all().",
-        example: "cluster stop",
         about: "stops the whole cluster, losing nothing",
         details: "A full shutdown: all members write everything to their disks, and exit. When all are restarted, they restore it. \
                   If a member has no disk, or one that accepts no writes, no node stops. \
@@ -270,6 +307,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         example: "cluster export all.jsonl",
         about: "writes all actors into a new file",
         details: "Writes each actor of the cluster as one line of JSON, while the cluster keeps serving. The file must not exist yet, and is on the machine of this shell; '-' is standard output. A name with spaces stands in double quotes.",
+        synonyms: &["backup"],
         ..Verb::EMPTY
     },
     Verb {
@@ -282,6 +320,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         about: "restores the actors of an export",
         details: "Creates the actors of a file that 'cluster export' has written, in this cluster or another one. An existing actor stays as it is; with --replace it gets the state and the timers of the file. A truncated or incomplete export is an error; --allow-incomplete imports what it has.",
         unlisted: "[--allow-incomplete]",
+        synonyms: &["restore"],
         ..Verb::EMPTY
     },
     Verb {
@@ -289,7 +328,6 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         alias: "resume_imported",
         group: Data,
         erlang: "resume_imported().",
-        example: "cluster resume-import",
         about: "starts the work of a failed import",
         details: "Starts the timers, sends and jobs that failed imports have left paused, in the whole cluster. It needs no file. An actor that was not imported starts afresh when they reach it, so repeat the import if you can.",
         ..Verb::EMPTY
@@ -299,7 +337,6 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         alias: "accept_loss",
         group: Data,
         erlang: "accept_loss().",
-        example: "cluster accept-loss",
         about: "continues although data may be lost",
         details: "Resumes service if the nodes refuse requests because data may be lost (--on-possible-loss refuse), or wait for the disks of missing nodes: actors stored only there start afresh. If the nodes are already serving, it clears their notice POSSIBLE LOSS.",
         ..Verb::EMPTY
@@ -320,11 +357,10 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         name: "type versions",
         alias: "versions",
         group: Upgrades,
-        example: "type versions",
+        arguments: "[--json]",
         about: "counts the states of each version",
         details: "Counts the states of the whole cluster by actor type and schema version (VERSION). It reads all states, as an export does.",
-        is_read_only: true,
-        ..Verb::EMPTY
+        ..READ_ONLY
     },
     Verb {
         name: "type migrate",
@@ -339,13 +375,14 @@ pub(crate) const BUILT_IN: &[Verb] = &[
     },
     Verb {
         name: "unreadable list",
+        supersedes: &["unreadable"],
         group: Upgrades,
         arguments: "[--json]",
         about: "lists what a release cannot read",
         details: "Lists the stored items that any node has failed to read. Each is kept, and \
                   continues under a release that can read it; 'unreadable discard' discards it.",
         synonyms: &["stuck"],
-        ..VIEW
+        ..READ_ONLY
     },
     Verb {
         name: "unreadable discard",
@@ -356,31 +393,19 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         about: "discards such an item for good",
         details: "Discards an item of 'unreadable list' for good. Run it on the node that lists the item. A timer is cancelled. The receiver refuses the waiting sends of that name, so their senders get the 'or_else' calls. A job is removed. If its input can be read, it is stopped instead, even if it is healthy, and its actor gets the 'failed' call. For a state or a type, the actor is deleted. A damaged state is first read once more on every node that has it, and stays unless all those reads find damage. Events stay stored, and are no longer reported.",
         completes: &[Type, Key],
-        is_about_one_node: true,
+        scope: AskedNode,
         ..Verb::EMPTY
     },
     Verb {
         name: "view",
         group: Shell,
         erlang: "view().",
-        example: "view",
         about: "shows the cluster and this node's state",
         details: "Shows the id, the epoch and the members of the cluster, and what this node is doing.",
-        is_read_only: true,
         synonyms: &["self"],
-        ..Verb::EMPTY
+        ..READ_ONLY
     },
-    Verb {
-        name: "counters",
-        group: Shell,
-        erlang: "counters().",
-        example: "counters",
-        about: "shows actors, memory, queues and refusals",
-        details: "Shows how many actors this node has, including backups and passivated ones (--actors-max limits them), how many bytes of requests are queued on it, the bytes of memory that it uses, may use (--memory-max) and would need after a failover, how many writes it has refused at a limit, how many of its actors are busy and how many it has moved away, what its network counted since it started, and how far its disk lags and how much it holds. In a healthy cluster, of the network counters only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
-        is_read_only: true,
-        synonyms: &["stats", "metrics", "count"],
-        ..Verb::EMPTY
-    },
+    COUNTERS,
     Verb {
         name: "help",
         group: Shell,
@@ -389,16 +414,14 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         example: "help actor call",
         about: "explains a command and its options",
         details: "Lists all commands, or those that begin with a word, or explains one.",
-        is_read_only: true,
         synonyms: &["man", "commands", "usage"],
         completes: &[Command],
-        ..Verb::EMPTY
+        ..READ_ONLY
     },
     Verb {
         name: "quit",
         group: Shell,
         erlang: "q().",
-        example: "quit",
         about: "ends this shell",
         synonyms: &["stop"],
         details: "Ends this shell; so do exit, Ctrl-D and the end of the input. A node that was started with the shell leaves. A node that the shell is attached to (--remsh) keeps running.",
@@ -411,18 +434,16 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         example: "actors account",
         about: "lists the actors of this node",
         details: "Lists the actors of that type that are active on this node, with their keepers and versions.",
-        is_read_only: true,
         completes: &[Type],
-        ..Verb::EMPTY
+        ..READ_ONLY
     },
     Verb {
         name: "servers",
         group: Superseded,
         arguments: "TYPE",
         about: "is the deprecated name of 'actors'",
-        is_read_only: true,
         completes: &[Type],
-        ..Verb::EMPTY
+        ..READ_ONLY
     },
     Verb {
         name: "whereis",
@@ -431,10 +452,9 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         example: "whereis account ann",
         about: "shows the nodes of an actor and its keeper",
         details: "Shows the node of the actor, the node of its keeper, and the version of its state.",
-        is_read_only: true,
         synonyms: &["find", "where", "locate"],
         completes: &[Type, Key],
-        ..Verb::EMPTY
+        ..READ_ONLY
     },
     Verb {
         name: "timers",
@@ -443,45 +463,36 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         example: "timers account ann",
         about: "lists the timers of an actor",
         details: "Lists the timers of an actor, the next one first.",
-        is_read_only: true,
         completes: &[Type, Key],
-        ..Verb::EMPTY
+        ..READ_ONLY
     },
     Verb {
         name: "sends",
         group: Superseded,
-        example: "sends",
         about: "lists the sends that wait on this node",
-        details: "Lists the sends that wait in the outboxes of this node's active actors, the oldest first. Each line has a sender, a receiver, the number of sends, the time of the oldest, and why they wait. 'send list' covers all nodes.",
-        is_read_only: true,
-        ..Verb::EMPTY
+        details: "Like 'send list', for this node only.",
+        ..READ_ONLY
     },
     Verb {
         name: "jobs",
         group: Superseded,
-        example: "jobs",
         about: "lists the jobs of this node",
-        details: "Lists the jobs of this node's active actors, the oldest first. Each line has the actor, the job's name and type, when it was started, its attempt, and whether it runs or why it waits. 'job list' covers all nodes.",
-        is_read_only: true,
-        ..Verb::EMPTY
+        details: "Like 'job list', for this node only.",
+        ..READ_ONLY
     },
     Verb {
         name: "slow_handlers",
         group: Superseded,
-        example: "slow_handlers",
         about: "lists the slow handlers on this node",
-        details: "Lists the handlers on this node that have run for a second or more, the oldest first. Each line has an actor, the name of its call, and since when it is busy. 'handler list' covers all nodes.",
-        is_read_only: true,
-        ..Verb::EMPTY
+        details: "Like 'handler list', for this node only.",
+        ..READ_ONLY
     },
     Verb {
         name: "unreadable",
         group: Superseded,
-        example: "unreadable",
         about: "lists what this release cannot read",
-        details: "Lists the stored items that this node has failed to read, the oldest first: a state, a timer, a send, a job, events, or an actor whose type no node hosts. Each line has the actor, the kind, the name, since when, and the error. Each item is kept, and continues under a release that can read it; 'discard' discards it. 'unreadable list' covers all nodes.",
-        is_read_only: true,
-        ..Verb::EMPTY
+        details: "Like 'unreadable list', for this node only.",
+        ..READ_ONLY
     },
     Verb {
         name: "ping",
@@ -498,31 +509,17 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         name: "nodes",
         group: Superseded,
         erlang: "nodes().",
-        example: "nodes",
         about: "lists the other nodes that are connected",
         details: "Lists the other members of the cluster. A suspended node leaves out those that it waits for.",
-        is_read_only: true,
-        ..Verb::EMPTY
+        ..READ_ONLY
     },
     Verb {
         name: "alarms",
         group: Superseded,
         erlang: "alarms().",
-        example: "alarms",
         about: "lists what needs an operator",
-        details: "Lists the alarms of this node, each with its start time and what to do. An alarm ends by itself when its cause does.",
-        is_read_only: true,
-        ..Verb::EMPTY
-    },
-    Verb {
-        name: "wait_safe",
-        group: Superseded,
-        erlang: "wait_safe().",
-        example: "wait_safe",
-        about: "waits until the next node may stop",
-        details: "Ends when this node serves, and all copies are in place and on disk. In a rolling restart, run it on the \
-                  node that was started last. After a minute it fails, and says what is missing.",
-        ..Verb::EMPTY
+        details: "Like 'alarm list', for this node only.",
+        ..READ_ONLY
     },
     Verb {
         name: STOP_WARNING,

@@ -15,7 +15,7 @@ use serde::de::IgnoredAny;
 use super::builtin::ID;
 use super::pasted::is_typographic_quote;
 use super::syntax::{self, Word};
-use super::verb::{Verb, needs_json_parser};
+use super::verb::{Verb, starts_json_value};
 use super::vocabulary::Vocabulary;
 
 /// A parsed command, whose arguments fit its usage line.
@@ -23,8 +23,8 @@ use super::vocabulary::Vocabulary;
 pub struct ShellCommand {
     /// The name of its [`Verb`].
     pub name: &'static str,
-    /// The name under which it is executed: see [`Verb::action`].
-    pub action: &'static str,
+    /// The name under which it is executed: see [`Verb::dispatch_name`].
+    pub dispatch_name: &'static str,
     /// The positional arguments.
     pub words: Vec<Word>,
     /// Each option with its value, which is empty for a flag.
@@ -43,14 +43,15 @@ impl ShellCommand {
         given.map(|(_, value)| &**value)
     }
 
-    /// The value of an option that is a `DURATION`, if it was given.
-    pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
-        duration(self.option(name)?)
-    }
-
-    /// The names of the given options.
-    pub(crate) fn option_names(&self) -> Vec<&str> {
-        self.options.iter().map(|(name, _)| *name).collect()
+    /// The dispatch name, the arguments and the options, as the library takes a command.
+    pub(crate) fn to_words(&self) -> Vec<&str> {
+        let options = self
+            .options
+            .iter()
+            .flat_map(|(name, value)| [*name, value.as_str()]);
+        let options = options.filter(|word| !word.is_empty());
+        let name = self.dispatch_name.split(' ');
+        name.chain(self.arguments()).chain(options).collect()
     }
 
     /// The request id. It makes a retry idempotent: requests with the same id, on any node, are
@@ -116,6 +117,12 @@ impl fmt::Display for ParseError {
                     None => write!(f, "unknown command '{name}': 'help' lists all"),
                 }
             }
+            Self::NoAction { typed, .. } if matches!(&**typed, "node list" | "node status") => {
+                write!(
+                    f,
+                    "'{typed}' is not a command; 'cluster status' lists the nodes"
+                )
+            }
             Self::NoAction { typed, known } => {
                 let known = known.join(", ");
                 write!(f, "'{typed:.40}' is not a command; there are: {known}")
@@ -174,7 +181,7 @@ impl Vocabulary {
     }
 
     /// The error for words that begin with no command.
-    fn unknown(&self, words: &[&str]) -> ParseError {
+    pub(crate) fn unknown(&self, words: &[&str]) -> ParseError {
         let known = Vec::from_iter(self.of_noun(words[0]).iter().map(|verb| verb.name));
         if !known.is_empty() {
             let typed = words[..words.len().min(2)].join(" ");
@@ -213,7 +220,7 @@ impl Vocabulary {
             }
         };
         let (before, json) = line.split_at(start);
-        if !needs_json_parser(json) {
+        if !starts_json_value(json) {
             return None;
         }
         let mut values = serde_json::Deserializer::from_str(json).into_iter::<IgnoredAny>();
@@ -276,7 +283,7 @@ fn bind(verb: &Verb, arguments: &[Word]) -> Option<ShellCommand> {
     let fits = (signature.least..=signature.most).contains(&words.len());
     fits.then_some(ShellCommand {
         name: verb.name,
-        action: verb.action(),
+        dispatch_name: verb.dispatch_name(),
         words,
         options,
     })
@@ -286,14 +293,10 @@ fn bind(verb: &Verb, arguments: &[Word]) -> Option<ShellCommand> {
 fn is_valid(placeholder: &str, value: &str) -> bool {
     match placeholder {
         "N" => value.parse::<u128>().is_ok(),
-        "DURATION" => duration(value).is_some(),
+        "DURATION" => statekeeper::parse_duration(value, Duration::from_secs(1)).is_ok(),
         choices if choices.contains('|') => choices.split('|').any(|choice| choice == value),
         _ => true,
     }
-}
-
-fn duration(text: &str) -> Option<Duration> {
-    statekeeper::parse_duration(text, Duration::from_secs(1)).ok()
 }
 
 #[cfg(test)]
@@ -303,7 +306,7 @@ mod tests {
     use super::*;
 
     fn parse(line: &str) -> Result<Option<ShellCommand>, ParseError> {
-        Vocabulary::new(&[]).parse(line)
+        Vocabulary::built_in().parse(line)
     }
 
     #[test]
@@ -358,7 +361,10 @@ mod tests {
     fn a_wrong_action_or_option_shows_the_right_ones() {
         for line in ["job", "job lst", "help job lst"] {
             let error = parse(line).unwrap_err().to_string();
-            assert!(error.ends_with("there are: job list, job run"), "{error}");
+            assert!(
+                error.ends_with("there are: job list, job run, job fail"),
+                "{error}"
+            );
         }
         for line in [
             "top --by age",
@@ -399,7 +405,7 @@ mod tests {
         ) {
             let json = format!("{:#}", serde_json::json!({ "say": key }));
             let words = ["--as", &user, "--id=7", "room", "--", &key, &json].map(String::from);
-            let line = Vocabulary::new(&[]).named("actor call").unwrap().line(&words);
+            let line = Vocabulary::built_in().named("actor call").unwrap().line(&words);
             let command = parse(&line).unwrap().unwrap();
             prop_assert_eq!(command.arguments(), ["room", &key, &json]);
             prop_assert_eq!(command.option("--as"), Some(&*user));

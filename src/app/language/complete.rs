@@ -30,7 +30,7 @@ impl Vocabulary {
         if before.is_empty() {
             // Offers Erlang's forms (`interface:` and `net_kernel:`) only if no name fits.
             let fits = self
-                .listed()
+                .documented()
                 .any(|verb| verb.name.starts_with(&line[start..]));
             return Candidates::Words(if fits {
                 self.names()
@@ -41,7 +41,7 @@ impl Vocabulary {
         if let [noun] | ["help", noun] = before[..] {
             let verbs = self.of_noun(noun);
             if !verbs.is_empty() {
-                let action = |verb: &Verb| verb.name[noun.len()..].trim_start().to_owned();
+                let action = |verb: &Verb| verb.action().to_owned();
                 return Candidates::Words(verbs.into_iter().map(action).collect());
             }
         }
@@ -83,7 +83,7 @@ impl Vocabulary {
     /// The first word of each command.
     fn names(&self) -> Vec<String> {
         let first = |verb: &Verb| verb.noun().unwrap_or(verb.name).to_owned();
-        self.listed().map(first).collect()
+        self.documented().map(first).collect()
     }
 
     /// The calls in Erlang's syntax, up to where their arguments begin.
@@ -93,7 +93,7 @@ impl Vocabulary {
             let arguments = form.find(['"', '\'']).map(|at| &form[..=at]);
             arguments.unwrap_or(form).to_owned()
         };
-        self.listed().map(call).collect()
+        self.documented().map(call).collect()
     }
 }
 
@@ -131,7 +131,7 @@ mod tests {
 
     fn offered(line: &str) -> (usize, Vec<String>) {
         let names = |names: &[&str]| names.iter().map(|name| quoted(name)).collect();
-        let candidates = match Vocabulary::new(&[]).candidates(line) {
+        let candidates = match Vocabulary::built_in().candidates(line) {
             Candidates::Words(words) => words,
             Candidates::Neighbours => names(&["b@h", "c@h", "b@h"]),
             Candidates::Members => names(&["a@h", "b@h"]),
@@ -155,7 +155,7 @@ mod tests {
             )
         );
         let all = offered("").1;
-        for verb in Vocabulary::new(&[]).listed() {
+        for verb in Vocabulary::built_in().documented() {
             assert!(all.contains(&verb.noun().unwrap_or(verb.name).into()));
         }
         assert_eq!(offered("xyz "), (4, vec![]));

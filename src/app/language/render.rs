@@ -33,11 +33,6 @@ pub(crate) fn unknown_type<'a>(name: &str, known: impl Iterator<Item = &'a str>)
     error(&format!("no actor type '{name}'; there are: {known}"))
 }
 
-/// A number of actors, with the noun.
-pub(crate) fn actors(count: u64) -> String {
-    format!("{count} actor{}", if count == 1 { "" } else { "s" })
-}
-
 /// Why a call has no reply, in one line.
 pub fn call_error(failure: &CallError) -> String {
     match failure {
@@ -117,7 +112,7 @@ pub(crate) fn numbered(number: u64, answer: &Answer) -> Vec<String> {
 
 /// The current commands, by task. The built-in ones fit into a terminal of `WIDTH`.
 pub fn help(vocabulary: &Vocabulary) -> Vec<String> {
-    grouped(vocabulary.listed())
+    grouped(vocabulary.documented())
 }
 
 /// One line for each command, without its options, under the title of its group.

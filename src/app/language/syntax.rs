@@ -54,7 +54,7 @@ pub(crate) fn words(line: &str) -> Result<Vec<Word>, String> {
 }
 
 /// Where the words of a line are, in the shell's own syntax. The line may be incomplete.
-pub(super) fn spans(line: &str) -> Vec<Range<usize>> {
+pub(crate) fn spans(line: &str) -> Vec<Range<usize>> {
     let (mut spans, mut start) = (Vec::new(), None);
     let (mut quoted, mut escaped) = (false, false);
     for (at, c) in line.char_indices() {
@@ -77,7 +77,7 @@ pub(super) fn spans(line: &str) -> Vec<Range<usize>> {
 
 /// The line without the prompt that was copied with it: `(app_node1@host)6> `, or `6> ` of a node
 /// without a name, or `app_node1> ` as in some texts.
-pub(super) fn without_prompt(line: &str) -> &str {
+pub(crate) fn without_prompt(line: &str) -> &str {
     let end = match line
         .strip_prefix('(')
         .and_then(|remainder| remainder.split_once(')'))

@@ -13,6 +13,8 @@ pub struct Verb {
     pub name: &'static str,
     /// A name of one word for a command of two words, or empty.
     pub alias: &'static str,
+    /// Older commands for the same purpose, which every node has. The nearest comes first.
+    pub supersedes: &'static [&'static str],
     /// The section of `help` that lists it.
     pub group: CommandGroup,
     /// Its arguments: `REQUIRED`, `[OPTIONAL]`, `SEVERAL...`, `[--flag]` and `[--option VALUE]`.
@@ -30,8 +32,8 @@ pub struct Verb {
     pub details: &'static str,
     /// Whether the command changes no actor, nor the cluster, nor the shell.
     pub is_read_only: bool,
-    /// Whether the choice of the node that runs the command changes its meaning.
-    pub is_about_one_node: bool,
+    /// The nodes to which the command applies.
+    pub scope: CommandScope,
     /// Whether an argument may look like a piece of Erlang, such as `a.` or `<b>`. Otherwise that
     /// is refused as a mistake.
     pub takes_any_word: bool,
@@ -39,6 +41,17 @@ pub struct Verb {
     pub synonyms: &'static [&'static str],
     /// What completes its first arguments.
     pub completes: &'static [Argument],
+}
+
+/// The nodes to which a command applies.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CommandScope {
+    /// The whole cluster, so any member may run the command.
+    Cluster,
+    /// The node that runs the command.
+    AskedNode,
+    /// The node that the first argument names, by default the asked one.
+    NamedOrAskedNode,
 }
 
 /// The task that a command serves.
@@ -122,6 +135,7 @@ impl Verb {
     pub const EMPTY: Self = Self {
         name: "",
         alias: "",
+        supersedes: &[],
         group: CommandGroup::Own,
         arguments: "",
         unlisted: "",
@@ -130,7 +144,7 @@ impl Verb {
         about: "",
         details: "",
         is_read_only: false,
-        is_about_one_node: false,
+        scope: CommandScope::Cluster,
         takes_any_word: false,
         synonyms: &[],
         completes: &[],
@@ -147,8 +161,13 @@ impl Verb {
         self.name.split_once(' ').map(|(noun, _)| noun)
     }
 
+    /// The last word of the name.
+    pub(crate) fn action(&self) -> &'static str {
+        self.name.rsplit(' ').next().unwrap_or_default()
+    }
+
     /// The name under which the command is executed, however it was typed.
-    pub fn action(&self) -> &'static str {
+    pub fn dispatch_name(&self) -> &'static str {
         match self.alias {
             "" => self.name,
             alias => alias,
@@ -184,7 +203,7 @@ impl Verb {
         }
         let mut line = vec![self.name.to_owned()];
         for (at, value) in values.into_iter().enumerate() {
-            let is_json = signature.json_at == Some(at) && needs_json_parser(value.trim_start());
+            let is_json = signature.json_at == Some(at) && starts_json_value(value.trim_start());
             line.push(if is_json {
                 value.clone()
             } else {
@@ -226,6 +245,6 @@ impl Verb {
 }
 
 /// Whether a JSON value begins here that may contain spaces.
-pub(super) fn needs_json_parser(text: &str) -> bool {
+pub(super) fn starts_json_value(text: &str) -> bool {
     text.starts_with(['{', '[', '"'])
 }

@@ -1,7 +1,8 @@
 //! The commands of one application, and "did you mean" suggestions for unknown names.
 
+use std::sync::LazyLock;
+
 use super::builtin::BUILT_IN;
-use super::syntax;
 use super::verb::{CommandGroup, Verb};
 
 /// The commands of a shell: those of the application, and the built-in ones. A command with an
@@ -33,14 +34,20 @@ impl Vocabulary {
         Self(all)
     }
 
+    /// The vocabulary of an application without commands of its own.
+    pub fn built_in() -> &'static Self {
+        static SHARED: LazyLock<Vocabulary> = LazyLock::new(|| Vocabulary::new(&[]));
+        &SHARED
+    }
+
     /// The commands that `help` explains, including the superseded ones.
-    pub fn listed(&self) -> impl Iterator<Item = &Verb> {
+    pub fn documented(&self) -> impl Iterator<Item = &Verb> {
         self.0.iter().filter(|verb| !verb.about.is_empty())
     }
 
     /// The commands of two words.
     pub(crate) fn subcommands(&self) -> impl Iterator<Item = &Verb> {
-        self.listed().filter(|verb| verb.noun().is_some())
+        self.documented().filter(|verb| verb.noun().is_some())
     }
 
     /// The commands of two words that begin with `noun`.
@@ -53,20 +60,6 @@ impl Vocabulary {
     pub(super) fn leading(&self, words: &[&str]) -> Option<(&Verb, usize)> {
         let named = |count| Some((self.named(&words.get(..count)?.join(" "))?, count));
         named(2).or_else(|| named(1))
-    }
-
-    /// The line with the alias in place of a name of two words, if its command has one.
-    pub(crate) fn with_alias(&self, line: &str) -> Option<String> {
-        let line = syntax::without_prompt(line);
-        let [noun, action, ..] = &syntax::spans(line)[..] else {
-            return None;
-        };
-        let verb = self.named(&format!(
-            "{} {}",
-            &line[noun.clone()],
-            &line[action.clone()]
-        ))?;
-        (!verb.alias.is_empty()).then(|| format!("{}{}", verb.alias, &line[action.end..]))
     }
 
     /// The command of that name, in either syntax.
@@ -90,7 +83,7 @@ impl Vocabulary {
         if !matches!(module, "interface" | "net_kernel" | "net_adm" | "erlang") {
             return None;
         }
-        let known = self.listed().find(|verb| verb.synonyms.contains(&own));
+        let known = self.documented().find(|verb| verb.synonyms.contains(&own));
         let verb = known.or_else(|| self.nearest(own));
         verb.filter(|verb| verb.is_read_only).map(|verb| verb.name)
     }
@@ -102,7 +95,7 @@ impl Vocabulary {
         if own.chars().count() > LENGTH_MAX || !own.starts_with(char::is_alphabetic) {
             return None;
         }
-        let names = self.listed().map(|verb| (verb, verb.name));
+        let names = self.documented().map(|verb| (verb, verb.name));
         let names = names.chain(self.named("exit").map(|verb| (verb, "exit")));
         names
             .map(|(verb, known)| {

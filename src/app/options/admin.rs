@@ -5,9 +5,9 @@ use std::ffi::OsString;
 
 use clap::{Arg, ArgAction, Command};
 
-use super::names::{globals, has_flag};
-use crate::app::language::builtin::BUILT_IN;
+use super::compat::{globals, has_flag};
 use crate::app::language::verb::Verb;
+use crate::app::language::vocabulary::Vocabulary;
 
 /// A command for a running node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,6 +44,19 @@ impl AdminCommand {
     }
 }
 
+/// The read-only command with which `words` would begin, but for one typo in the noun.
+pub(super) fn misspelt_command(words: &[OsString], definition: &Command) -> Option<&'static str> {
+    let typed = words.first()?.to_str()?;
+    let action = words.get(1)?.to_str()?;
+    if definition.find_subcommand(typed).is_some() {
+        return None;
+    }
+    let is_close = |noun: &&str| strsim::damerau_levenshtein(typed, noun) == 1;
+    let noun = nouns(definition).into_iter().find(is_close)?;
+    let verb = Vocabulary::built_in().named(&format!("{noun} {action}"))?;
+    verb.is_read_only.then_some(verb.name)
+}
+
 /// Removes an option with its value from the words before `--`, and returns the value.
 pub(super) fn take_option(words: &mut Vec<OsString>, option: &str) -> Option<OsString> {
     let end = words.iter().take_while(|word| *word != "--").count();
@@ -61,19 +74,11 @@ pub(super) fn take_option(words: &mut Vec<OsString>, option: &str) -> Option<OsS
 /// The first words of the commands, sorted. A subcommand of the application replaces all of ours
 /// that begin with its name.
 pub(super) fn nouns(definition: &Command) -> Vec<&'static str> {
-    let mut nouns = Vec::from_iter(BUILT_IN.iter().filter_map(Verb::noun));
+    let mut nouns = Vec::from_iter(Vocabulary::built_in().subcommands().filter_map(Verb::noun));
     nouns.retain(|noun| definition.find_subcommand(noun).is_none());
     nouns.sort_unstable();
     nouns.dedup();
     nouns
-}
-
-/// The commands that begin with `noun`, each with its second word.
-pub(super) fn actions(noun: &str) -> impl Iterator<Item = (&'static str, &'static Verb)> {
-    BUILT_IN.iter().filter_map(move |verb| {
-        let (first, second) = verb.name.split_once(' ')?;
-        (first == noun).then_some((second, verb))
-    })
 }
 
 /// Adds the commands and their options to clap's definition, for a completion script.
@@ -88,15 +93,17 @@ pub(crate) fn with_completions(definition: Command) -> Command {
         let is_taken = globals.iter().any(|global| has_flag(global, flag));
         (!is_taken).then(|| arg.long(flag))
     };
-    let action = |(name, verb): (&'static str, &Verb)| {
+    let action = |verb: &Verb| {
         let mut options = verb.signature().options;
         options.push(("--node", Some("NODE_NAME")));
         let options = options.into_iter().filter_map(option);
-        Command::new(name).about(verb.about).args(options)
+        Command::new(verb.action()).about(verb.about).args(options)
     };
-    let nouns = nouns(&definition).into_iter();
-    definition
-        .subcommands(nouns.map(|noun| Command::new(noun).subcommands(actions(noun).map(action))))
+    let nouns = nouns(&definition).into_iter().map(|noun| {
+        let verbs = Vocabulary::built_in().of_noun(noun);
+        Command::new(noun).subcommands(verbs.into_iter().map(action))
+    });
+    definition.subcommands(nouns)
 }
 
 fn is_help(word: &str) -> bool {

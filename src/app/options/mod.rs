@@ -6,13 +6,13 @@
 //! | `node.rs`, `http.rs` | the options of the node, and of its HTTP server |
 //! | `values.rs` | the parsers of their values |
 //! | `parser.rs` | parses the command line, together with the application's own flags |
-//! | `names.rs` | the old names of variables, and names that the application has taken |
+//! | `compat.rs` | the old names of variables, and names that the application has taken |
 //! | `admin.rs` | the shell's two-word commands, as subcommands |
 //! | `usage.rs` | the usage lines, and the texts of `-h` and `--help` |
 
 pub(crate) mod admin;
+pub(crate) mod compat;
 pub(crate) mod http;
-mod names;
 pub(crate) mod node;
 pub(crate) mod parser;
 #[cfg(test)]
@@ -28,8 +28,8 @@ use clap_complete::Shell;
 use statekeeper::NodeBuilder;
 
 use self::admin::AdminCommand;
+use self::compat::variable;
 use self::http::HttpOptions;
-use self::names::variable;
 use self::node::NodeOptions;
 use self::usage::{DISKS, LOAD, LOCAL_CLUSTER, PROCESS, TOOLS};
 use self::values::number;

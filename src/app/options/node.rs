@@ -10,7 +10,7 @@ use clap::ValueEnum;
 use statekeeper::config::{Config, Millis, OnPossibleLoss, Timings, WAITING_BYTES_MIN};
 use statekeeper::{Node, NodeBuilder};
 
-use super::names::variable;
+use super::compat::variable;
 use super::usage::{DISKS, FAILURES, LOAD};
 use super::values::{Delay, address, bytes, milliseconds, number};
 use crate::app::language::pasted::is_blank;

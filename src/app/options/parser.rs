@@ -5,8 +5,8 @@ use std::ffi::{OsStr, OsString};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches};
 
-use super::admin::{AdminCommand, take_option};
-use super::names::{globals, yield_to};
+use super::admin::{AdminCommand, misspelt_command, take_option};
+use super::compat::{globals, yield_to};
 use super::usage::{TASK_USAGES, short_program, usage, with_after_help};
 use super::{Options, Task};
 use crate::app::language::pasted;
@@ -65,6 +65,22 @@ impl CommandLine {
         // clap comes first, so that the application's own positional arguments win.
         self.parse_words(&self.words)
             .or_else(|error| self.parse_admin_command().unwrap_or(Err(error)))
+            .map_err(|error| self.with_suggestion(error))
+    }
+
+    /// Adds the two-word command that was probably meant to the first line of `error`.
+    fn with_suggestion(&self, error: clap::Error) -> clap::Error {
+        let meant = misspelt_command(self.arguments(), &self.definition);
+        let text = error.to_string();
+        let why = text
+            .lines()
+            .next()
+            .and_then(|line| line.strip_prefix("error: "));
+        let Some((why, meant)) = why.zip(meant) else {
+            return error;
+        };
+        let why = format!("{why}; did you mean '{meant}'?");
+        self.definition.clone().error(error.kind(), why)
     }
 
     /// Parses a line with a two-word command. None if the line has none.
@@ -75,7 +91,8 @@ impl CommandLine {
         (1..words.len()).find_map(|at| {
             let mut command = AdminCommand::of(&words[at..], &self.definition)?;
             command.node = node.as_ref().map(|node| node.display().to_string());
-            // A command may stand wherever `status` may, and gets the same options and variables.
+            // clap does not know these commands. Parse the line with `status` in their place, and
+            // then swap the task.
             let mut line = words[..at].to_vec();
             line.push("status".into());
             line.extend(data.iter().flat_map(|dir| ["--data".into(), dir.clone()]));

@@ -6,7 +6,7 @@ use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches, Parser};
 use statekeeper::config::{Config, Millis};
 
 use super::admin::{AdminCommand, with_completions};
-use super::names::NEW_FLAG;
+use super::compat::NEW_FLAG_PREFIX;
 use super::parser::CommandLine;
 use super::usage::error_text;
 use super::{Options, Task};
@@ -280,6 +280,10 @@ fn the_names_of_the_application_win_over_new_ones() {
 fn each_flag_since_0_2_18_yields_to_the_application() {
     let command = Options::command();
     let ids = command.get_arguments().map(|arg| arg.get_id().as_str());
-    let released = ids.filter(|id| !id.starts_with(NEW_FLAG));
-    assert_eq!(released.count(), 56, "begin a new id with '{NEW_FLAG}'");
+    let released = ids.filter(|id| !id.starts_with(NEW_FLAG_PREFIX));
+    assert_eq!(
+        released.count(),
+        56,
+        "begin a new id with '{NEW_FLAG_PREFIX}'"
+    );
 }

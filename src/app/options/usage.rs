@@ -4,8 +4,7 @@
 use clap::Command;
 use clap::error::{ContextKind, ErrorKind};
 
-use super::admin::{actions, nouns};
-use crate::app::language::builtin::BUILT_IN;
+use super::admin::nouns;
 use crate::app::language::render;
 use crate::app::language::verb::Verb;
 use crate::app::language::vocabulary::Vocabulary;
@@ -142,10 +141,10 @@ pub(super) fn with_after_help(command: Command) -> Command {
     let [short, long] =
         [short, long].map(|own| own.map_or_else(String::new, |own| format!("{own}\n\n")));
     let nouns = nouns(&command);
-    let verbs = BUILT_IN.iter();
+    let verbs = Vocabulary::built_in().subcommands();
     let verbs = verbs.filter(|verb| verb.noun().is_some_and(|noun| nouns.contains(&noun)));
     let commands = render::grouped(verbs).join("\n");
-    let title = "Commands for a running cluster ('COMMAND --help' explains one):";
+    let title = "Commands for a running cluster (begin with 'cluster status'; each has --help):";
     let summary = summary(&nouns);
     let examples = examples();
     command
@@ -159,7 +158,8 @@ pub(super) fn with_after_help(command: Command) -> Command {
 fn summary(nouns: &[&str]) -> String {
     let mut lines: Vec<String> = Vec::new();
     for noun in nouns {
-        let actions = Vec::from_iter(actions(noun).map(|(action, _)| action));
+        let verbs = Vocabulary::built_in().of_noun(noun);
+        let actions = Vec::from_iter(verbs.into_iter().map(Verb::action));
         let entry = format!("{noun} {}", actions.join("|"));
         match lines.last_mut() {
             Some(line) if line.len() + entry.len() + 2 <= COLUMNS => *line += &format!(", {entry}"),
@@ -167,31 +167,6 @@ fn summary(nouns: &[&str]) -> String {
         }
     }
     lines.join("\n")
-}
-
-/// The warning for a node whose name looks like a command.
-pub(crate) fn name_warning(name: &str, vocabulary: &Vocabulary) -> Option<String> {
-    let mut verbs = vocabulary.subcommands().chain(vocabulary.listed());
-    let is_meant = |verb: &&Verb| verb.action() == name || verb.synonyms.contains(&name);
-    let meant = match name {
-        "version" => "--version".to_owned(),
-        "serve" | "start" | "run" => "NODE_NAME".to_owned(),
-        "dev" => "--cluster 3".to_owned(),
-        "shell" | "attach" | "remsh" => "--remsh NODE_NAME".to_owned(),
-        "backup" => "cluster export FILE".to_owned(),
-        "restore" => "cluster import FILE".to_owned(),
-        "view" | "nodes" => "cluster status".to_owned(),
-        "alarms" | "jobs" | "sends" => format!("{} list", name.trim_end_matches('s')),
-        noun if !vocabulary.of_noun(noun).is_empty() => format!("{noun} --help"),
-        _ => match verbs.find(is_meant)? {
-            verb if verb.noun().is_some() => verb.name.to_owned(),
-            verb => format!("--remsh NODE_NAME --eval {}", verb.name),
-        },
-    };
-    Some(format!(
-        "warning: this starts a node called '{name}'; did you mean '{} {meant}'? The name {name}@HOST avoids this warning",
-        program()
-    ))
 }
 
 /// The examples, with their descriptions in an aligned column.

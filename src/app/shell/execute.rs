@@ -18,15 +18,12 @@ use crate::app::language::render;
 use crate::app::language::syntax::quoted;
 use crate::app::language::verb::Verb;
 use crate::app::language::vocabulary::Vocabulary;
+use crate::app::shell::compat::USE_LEAVE;
 use crate::app::shell::views::{self, ViewFormat};
 use crate::http::json;
 
 /// The page size of a listing in an interactive shell.
 pub const SHOWN_MAX: usize = 100;
-
-/// The answer to `node leave`. The shell then runs `leave`, since it must end with the node. Only a
-/// shell of release 0.2.18 shows this text.
-pub(super) const USE_LEAVE: &str = "error: nothing was done; in this shell, type 'leave'";
 
 /// Executes a command of the application. The last argument is whether the shell is interactive.
 pub(crate) type OwnCommand =
@@ -104,7 +101,7 @@ impl Interpreter {
             is_durable: self.is_durable,
         };
         let call_error = |failure| render::call_error(&failure);
-        let line = match (command.action, &command.arguments()[..]) {
+        let line = match (command.dispatch_name, &command.arguments()[..]) {
             ("call", [name, key, text]) => call(self.actors(name)?, at(key), text).await?,
             ("read", [name, key]) => {
                 let state = (self.actors(name)?.state)(at(key))
@@ -130,11 +127,15 @@ impl Interpreter {
                 let view = views::actor::show(name, at(key), self.types.get(name), format);
                 return Box::pin(view).await;
             }
-            ("job run", [name, key, job]) => done(node.inspect().run_job(name, key, job).await)?,
-            ("node ok-to-stop", names) => {
-                let name = names.first().copied().unwrap_or(node.name().as_str());
-                let max_wait = command.duration("--wait").unwrap_or_default();
-                done(node.ok_to_stop(name, max_wait).await)?
+            ("job run", [name, key, job]) => match node.run_job(name, key, job).await {
+                Ok(()) => "ok".to_owned(),
+                Err(why) => return Err(render::error(&why)),
+            },
+            ("job fail", [name, key, job]) => {
+                let words = ["discard", name, key, "job", job];
+                let answer = node.run_command(&words).await;
+                answer.map_err(|error| render::one_line(&error))?;
+                "ok".to_owned()
             }
             ("connect", [peer]) => match node.connect(peer).await {
                 Ok(()) => "true".to_owned(),
@@ -164,16 +165,18 @@ impl Interpreter {
                 let about = render::help_about(&vocabulary, &topic.join(" "));
                 return Ok(about.unwrap_or_else(|| render::help(&vocabulary)));
             }
-            ("leave", _) if command.name != command.action => return Err(USE_LEAVE.to_owned()),
+            ("leave", _) if command.name != command.dispatch_name => {
+                return Err(USE_LEAVE.to_owned());
+            }
             ("leave", _) => render::left(node.leave_for_good().await)?,
             // The shell handles this command itself.
             ("quit", _) => return Ok(Vec::new()),
             // The nodes of every application have the other commands.
-            (name, arguments) => {
-                let words = [&[name], arguments, &command.option_names()].concat();
+            (_, arguments) => {
+                let words = command.to_words();
                 let answer = node.run_command(&words).await;
                 let lines = answer.map_err(|error| match arguments {
-                    [name, key] if error.ends_with("no such actor") => render::no_actor(name, key),
+                    [name, key] if error.ends_with("no such server") => render::no_actor(name, key),
                     _ => render::one_line(&error),
                 })?;
                 return Ok(lines.iter().map(|line| render::one_line(line)).collect());
@@ -208,11 +211,7 @@ impl Interpreter {
         }
         if format == ViewFormat::Json {
             // A listing of keys is complete, or it fails.
-            return Ok(vec![render::json(&Listing {
-                items: keys,
-                omitted: 0,
-                unanswered: Vec::new(),
-            })]);
+            return Ok(vec![render::json(&Listing::of(keys))]);
         }
         let mut lines = render::names(&keys[..keys.len().min(most)]);
         if keys.len() > most {
@@ -231,12 +230,6 @@ impl Interpreter {
     }
 }
 
-/// The answer of a command that has no result.
-fn done(result: Result<(), impl ToString>) -> Result<String, String> {
-    result.map_err(|why| render::error(&why))?;
-    Ok("ok".to_owned())
-}
-
 /// Makes a call that is given as JSON, and returns the reply as JSON. Any other word is the name of
 /// a call without values.
 async fn call(actors: &TypeOperations, at: ActorAddress<'_>, text: &str) -> Result<String, String> {
@@ -244,7 +237,10 @@ async fn call(actors: &TypeOperations, at: ActorAddress<'_>, text: &str) -> Resu
         Ok(value) => json::original(value).map_err(|why| render::error(&why))?,
         Err(_) if text.starts_with(char::is_alphabetic) => text.into(),
         Err(why) => {
-            let why = format!("nothing was done, the call is not JSON: {why}; see 'help call'");
+            let why = format!(
+                "nothing was done, the call is not JSON: {why}; see 'help call'; on the command \
+                 line, put the JSON in single quotes"
+            );
             return Err(render::error(&why));
         }
     };

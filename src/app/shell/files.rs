@@ -5,7 +5,7 @@
 //! pipe can only be checked at its end.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
@@ -14,13 +14,16 @@ use tempfile::NamedTempFile;
 use tokio::io::AsyncSeekExt;
 use tokio::task::spawn_blocking;
 
-use crate::app::language::builtin::ALLOW_INCOMPLETE;
+use crate::app::language::builtin::{ALLOW_INCOMPLETE, REPLACE};
+use crate::app::language::command::ShellCommand;
 use crate::app::language::render;
 use crate::app::language::syntax::quoted;
 use crate::app::options::usage;
+use crate::app::shell::output::warn;
 use crate::app::target::ShellTarget;
 use crate::app::transfer::export::write_all;
 use crate::app::transfer::import::{find_gap, read_all};
+use crate::app::transfer::noun::ActorNoun;
 use crate::app::transfer::trailer::Trailer;
 
 /// The name that stands for standard output, or standard input.
@@ -35,18 +38,20 @@ struct PendingFile {
 }
 
 /// Runs the command `export`.
-pub(super) async fn export(place: &ShellTarget, file: &str) -> Answer {
+pub(super) async fn export(place: &ShellTarget, command: &ShellCommand) -> Answer {
+    let file = &*command.words[0].text;
+    let noun = noun_of(command);
     let (end, to) = if file == STANDARD {
-        let end = write_all(place, &mut tokio::io::stdout()).await;
+        let end = write_all(place, noun, &mut tokio::io::stdout()).await;
         let end = end.map_err(|reason| format!("the export is not whole: {reason}"));
         (end, "standard output".to_owned())
     } else {
-        let end = write_file(place, path(file)).await;
+        let end = write_file(place, noun, path(file)).await;
         let end = end.map_err(|reason| format!("{file} was not written: {reason}"));
         (end, quoted(file))
     };
     let end = end.map_err(|reason| render::error(&reason))?;
-    let done = format!("exported {} to {to}", render::actors(end.count));
+    let done = format!("exported {} to {to}", noun.counted(end.count));
     let for_nodes = format!(
         "start them and export to a new file, or export their stores with '{} --export-stores DIR...'",
         usage::program()
@@ -59,7 +64,11 @@ pub(super) async fn export(place: &ShellTarget, file: &str) -> Answer {
     Ok(Vec::from_iter((file != STANDARD).then_some(done)))
 }
 
-async fn write_file(place: &ShellTarget, target: PathBuf) -> Result<Trailer, String> {
+async fn write_file(
+    place: &ShellTarget,
+    noun: ActorNoun,
+    target: PathBuf,
+) -> Result<Trailer, String> {
     // This task creates and owns the temporary file, so that a signal removes it at once, even in
     // the middle of a write.
     let pending = PendingFile::new(target)?;
@@ -68,7 +77,7 @@ async fn write_file(place: &ShellTarget, target: PathBuf) -> Result<Trailer, Str
         .as_file()
         .try_clone()
         .map_err(|error| error.to_string())?;
-    let end = write_all(place, &mut tokio::fs::File::from_std(file)).await?;
+    let end = write_all(place, noun, &mut tokio::fs::File::from_std(file)).await?;
     let finished = spawn_blocking(|| pending.finish()).await;
     finished
         .unwrap_or_else(|ended| Err(ended.into()))
@@ -79,11 +88,13 @@ async fn write_file(place: &ShellTarget, target: PathBuf) -> Result<Trailer, Str
 /// Runs the command `import`. `is_input_free`: the shell reads no commands from standard input.
 pub(super) async fn import(
     place: &ShellTarget,
-    file: &str,
-    replaces: bool,
-    allows_incomplete: bool,
+    command: &ShellCommand,
     is_input_free: bool,
 ) -> Answer {
+    let file = &*command.words[0].text;
+    let noun = noun_of(command);
+    let replaces = command.option(REPLACE).is_some();
+    let allows_incomplete = command.option(ALLOW_INCOMPLETE).is_some();
     let path = match file {
         STANDARD | INPUT if is_input_free => None,
         STANDARD | INPUT => {
@@ -108,9 +119,9 @@ pub(super) async fn import(
             "nothing was imported, {name} is incomplete: {gap}; use a complete export, or add {ALLOW_INCOMPLETE} to import what it has"
         )));
     }
-    let tally = read_all(place, &mut input, replaces, allows_incomplete).await;
+    let tally = read_all(place, noun, &mut input, replaces, allows_incomplete).await;
     let tally = tally.map_err(|reason| render::error(&reason))?;
-    let (done, check) = (tally.done(replaces), &tally.check);
+    let (done, check) = (tally.done(noun, replaces), &tally.check);
     if let Some(lines) = tally.unreadable.describe() {
         warn(&format!(
             "imported, but unreadable in this release: {lines}; these parts wait for a release that can read them; see 'help unreadable'"
@@ -186,6 +197,13 @@ impl PendingFile {
     }
 }
 
+fn noun_of(command: &ShellCommand) -> ActorNoun {
+    match command.name {
+        "export" | "import" => ActorNoun::for_output(&io::stdout()),
+        _ => ActorNoun::Actor,
+    }
+}
+
 fn parent_dir(file: &Path) -> &Path {
     let parent_dir = file.parent().filter(|it| !it.as_os_str().is_empty());
     parent_dir.unwrap_or(Path::new("."))
@@ -198,9 +216,4 @@ fn path(name: &str) -> PathBuf {
         (Ok(relative), Some(home)) => home.join(relative),
         _ => path,
     }
-}
-
-/// Writes a warning to standard error, since scripts read the answer on standard output.
-pub(super) fn warn(text: &str) {
-    let _ = writeln!(io::stderr(), "warning: {}", render::one_line(text));
 }

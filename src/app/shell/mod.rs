@@ -11,18 +11,22 @@
 //! | `editor.rs` | line editing in a terminal |
 //! | `input.rs` | reads a script from standard input |
 //! | `execute.rs` | executes a command, on the node's side |
+//! | `compat.rs` | falls back to the old name of a command |
+//! | `output.rs` | prints results, errors and warnings |
 //! | `views/` | the commands that show the whole cluster |
 //! | `files.rs` | `export` and `import`, whose file is on the shell's side |
 
+mod compat;
 pub(crate) mod editor;
 pub(crate) mod execute;
 mod files;
 mod input;
+mod output;
 mod screen;
 mod views;
 
 use std::fs::{self, File};
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 
@@ -33,7 +37,8 @@ use statekeeper::admin::{Answer, Question};
 use statekeeper::transfer::FOR_THE_SHELL;
 use tokio::sync::RwLock;
 
-use crate::app::language::builtin::{ALLOW_INCOMPLETE, REPLACE, REPLACEABLE, STOP_WARNING};
+pub(crate) use self::output::{print, print_answer, print_error};
+use crate::app::language::builtin::STOP_WARNING;
 use crate::app::language::command::{ParseError, ShellCommand};
 use crate::app::language::pasted::is_blank;
 use crate::app::language::render;
@@ -169,8 +174,9 @@ async fn stopped(target: &ShellTarget) {
 
 /// Executes one line, as in a script. Returns whether it failed.
 pub(crate) async fn run_one(target: &ShellTarget, line: &str) -> bool {
+    let name = dispatch_name(&parse(line));
     // An export must remove its partial file. Any other command just ends with the process.
-    let is_export = action_of(&parse(line)) == "export";
+    let is_export = name == "export";
     let signal = async {
         match is_export.then(Signals::new) {
             Some(Ok(mut signals)) => signals.any().await,
@@ -183,33 +189,8 @@ pub(crate) async fn run_one(target: &ShellTarget, line: &str) -> bool {
         outcome = outcome(target, line, LineSource::AsArgument) => outcome.answer,
     };
     let written = print_answer(&answer);
-    answer.is_err() || written.is_err_and(|error| is_failure(&error))
-}
-
-/// Prints lines, and flushes them. An error mostly means that the reader is gone, which ends the
-/// shell.
-pub(crate) fn print(lines: &[String]) -> io::Result<()> {
-    let mut out = io::stdout().lock();
-    for line in lines {
-        writeln!(out, "{line}")?;
-    }
-    out.flush()
-}
-
-/// Writes a result for a script: output to standard output, errors to standard error.
-pub(crate) fn print_answer(answer: &Answer) -> io::Result<()> {
-    match answer {
-        Ok(lines) => print(lines),
-        Err(line) => {
-            print_error(line);
-            Ok(())
-        }
-    }
-}
-
-/// Writes an error to standard error. If that fails, the exit code still signals the error.
-pub(crate) fn print_error(why: &str) {
-    let _ = writeln!(io::stderr(), "{why}");
+    let is_outage = name == "cluster status" && answer.as_deref().is_ok_and(views::shows_outage);
+    answer.is_err() || is_outage || written.is_err_and(|error| is_failure(&error))
 }
 
 /// Whether a write error is a failure of the shell, and if so reports it. A pipe closed by the
@@ -361,12 +342,32 @@ fn report_interrupt() -> io::Result<()> {
     print(&[String::new(), render::error(&INTERRUPTED)])
 }
 
+/// Executes a line. The node leaves an export or an import to the shell, which has the file.
+async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOutcome {
+    let LineOutcome { answer, last } = outcome_on_node(target, line, typed).await;
+    if !answer.as_ref().is_err_and(|error| error == FOR_THE_SHELL) {
+        return LineOutcome { answer, last };
+    }
+    let answer = match parse(line) {
+        Ok(Some(command)) if command.dispatch_name == "import" => {
+            files::import(target, &command, typed == LineSource::AsArgument).await
+        }
+        Ok(Some(command)) if command.dispatch_name == "export" => {
+            files::export(target, &command).await
+        }
+        Err(failure) => Err(render::error(&failure)),
+        Ok(_) => answer,
+    };
+    LineOutcome { answer, last }
+}
+
 /// Executes a line on the node. `quit` and `leave` also end the shell; the node of this process
 /// leaves after that.
-async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOutcome {
+async fn outcome_on_node(target: &ShellTarget, line: &str, typed: LineSource) -> LineOutcome {
     let person = typed == LineSource::ByPerson;
     let command = parse(line);
-    // Only the node knows whether `node leave` is a command of its application.
+    // Match `name`, since `node leave` may be the application's command. Ours comes back here as
+    // `leave`.
     let last = match &command {
         Ok(Some(command)) if command.name == "quit" => Some(ExitCommand::Quit),
         Ok(Some(command)) if command.name == "leave" => Some(ExitCommand::Leave),
@@ -377,7 +378,7 @@ async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOut
         let answer = Ok(Vec::new());
         return LineOutcome { answer, last };
     }
-    let unanswered = match action_of(&command) {
+    let unanswered = match dispatch_name(&command) {
         "stop_all" => Some(STOP_ALL.read().await),
         _ => None,
     };
@@ -390,89 +391,34 @@ async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOut
     let answer = ask(line).await;
     drop(unanswered);
     if let (Ok(Some(command)), Err(error)) = (&command, &answer)
-        && needs_alias(command, error)
+        && let Some(verb) = Vocabulary::built_in().named(command.name)
+        && compat::needs_alias(verb, error)
     {
-        // The application may have a command of its own under a replaceable name.
-        if let Some(line) = Vocabulary::new(&[]).with_alias(line)
-            && !REPLACEABLE.contains(&command.action)
-        {
-            return Box::pin(outcome(target, &line, typed)).await;
+        if let Some(line) = compat::with_alias(verb, line) {
+            return Box::pin(outcome_on_node(target, &line, typed)).await;
         }
-        let answer = Err(lacks(target, command));
+        let answer = Err(compat::lacks(target.name(), verb));
         return LineOutcome { answer, last };
     }
     // The node logs this warning, and its own shell shares standard error with that log.
     let is_attached = matches!(target, ShellTarget::Remote(_));
-    if is_attached && action_of(&command) == "wait_safe" && answer.is_ok() {
+    if is_attached && dispatch_name(&command) == "wait_safe" && answer.is_ok() {
         for warning in ask(STOP_WARNING).await.unwrap_or_default() {
-            files::warn(&warning);
+            output::warn(&warning);
         }
     }
-    if !answer.as_ref().is_err_and(|error| error == FOR_THE_SHELL) {
-        return LineOutcome { answer, last };
-    }
-    let is_import = action_of(&command) == "import";
-    let answer = match command {
-        Ok(Some(command)) if is_import => {
-            let has = |flag| command.option(flag).is_some();
-            let (file, is_input_free) = (&command.words[0].text, typed == LineSource::AsArgument);
-            files::import(
-                target,
-                file,
-                has(REPLACE),
-                has(ALLOW_INCOMPLETE),
-                is_input_free,
-            )
-            .await
-        }
-        Ok(Some(command)) if command.action == "export" => {
-            files::export(target, &command.words[0].text).await
-        }
-        Err(failure) => Err(render::error(&failure)),
-        Ok(_) => answer,
-    };
     LineOutcome { answer, last }
-}
-
-/// Whether the node has not executed a command of two words because of that name. The texts are
-/// those of release 0.2.18, and of [`Node::reply`](statekeeper::Node::reply).
-fn needs_alias(command: &ShellCommand, error: &str) -> bool {
-    let Some((noun, _)) = command.name.split_once(' ') else {
-        return false;
-    };
-    error == execute::USE_LEAVE
-        || error.starts_with(&format!("error: unknown command '{noun}'"))
-        || error.starts_with(&format!("error: no command is '{noun}'"))
-}
-
-/// The error for a command that a node lacks, with the nearest one that every node has.
-fn lacks(target: &ShellTarget, command: &ShellCommand) -> String {
-    let nearest = match command.action {
-        "cluster status" => "view",
-        "alarm list" => "alarms",
-        "job list" => "jobs",
-        "send list" => "sends",
-        "handler list" => "slow_handlers",
-        "node ok-to-stop" => "wait_safe",
-        _ => "help",
-    };
-    let node = target.name();
-    render::error(&format!(
-        "{node} lacks the command '{}': it runs an earlier release, or has a main of its own; \
-         try '{nearest}' in its shell (--remsh {node})",
-        command.name
-    ))
 }
 
 /// Parses a line as far as the shell itself acts on it. Only the node knows all its commands.
 fn parse(line: &str) -> Result<Option<ShellCommand>, ParseError> {
-    Vocabulary::new(&[]).parse(line)
+    Vocabulary::built_in().parse(line)
 }
 
-fn action_of(command: &Result<Option<ShellCommand>, ParseError>) -> &'static str {
+fn dispatch_name(command: &Result<Option<ShellCommand>, ParseError>) -> &'static str {
     command
         .iter()
         .flatten()
         .next()
-        .map_or("", |command| command.action)
+        .map_or("", |command| command.dispatch_name)
 }

@@ -8,6 +8,7 @@ use statekeeper::transfer::{TransferReply, TransferRequest};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::client::{TransferClient, run_blocking, unexpected};
+use super::noun::ActorNoun;
 use super::output::Output;
 use super::trailer::Trailer;
 use crate::app::target::ShellTarget;
@@ -15,11 +16,12 @@ use crate::app::target::ShellTarget;
 /// Writes all actors, and returns the trailer. It flushes after each page.
 pub(crate) async fn write_all(
     place: &ShellTarget,
+    noun: ActorNoun,
     to: &mut (dyn AsyncWrite + Send + Unpin),
 ) -> Result<Trailer, String> {
     let (mut client, mut output) = (
         TransferClient::new(place),
-        Output::new(Vec::new(), Some(place)),
+        Output::new(Vec::new(), noun, Some(place)),
     );
     let (mut from, mut all_missing) = (None, BTreeSet::new());
     loop {

@@ -15,11 +15,11 @@ use tokio::task::{JoinError, JoinSet};
 
 use super::client::{TransferClient, run_blocking, unexpected};
 use super::line;
+use super::noun::ActorNoun;
 use super::progress::Progress;
 use super::reader::{BATCH_BYTES, ExportReader, LineReader};
 use super::split::ActorText;
 use super::trailer::CompletenessCheck;
-use crate::app::language::render;
 use crate::app::target::ShellTarget;
 
 /// A further batch is sent while those in flight weigh less than this. Each actor weighs more than
@@ -82,6 +82,7 @@ struct EndedBatch {
 /// `allows_incomplete`: whether the actors resume although the input is incomplete.
 pub(crate) async fn read_all(
     place: &ShellTarget,
+    noun: ActorNoun,
     from: ExportReader<'_>,
     replaces: bool,
     allows_incomplete: bool,
@@ -99,7 +100,7 @@ pub(crate) async fn read_all(
             &mut lines,
             replaces,
             &mut tally,
-            Progress::new("read", Some(place)),
+            Progress::new("read", noun, Some(place)),
         )
         .await?;
         client.record_progress();
@@ -112,7 +113,7 @@ pub(crate) async fn read_all(
         Ok::<_, String>(is_whole)
     };
     let is_whole = import.await.map_err(|reason| {
-        let done = tally.done(replaces);
+        let done = tally.done(noun, replaces);
         let paused = tally.paused().map(|it| format!("; {it}"));
         let paused = paused.unwrap_or_default();
         format!(
@@ -122,7 +123,7 @@ pub(crate) async fn read_all(
     if is_whole {
         let resumed = resume_all(&mut client, &mut tally.to_resume).await;
         resumed.map_err(|reason| {
-            let done = tally.done(replaces);
+            let done = tally.done(noun, replaces);
             format!(
                 "{done}, but some may stay paused: {reason}; fix that, and type 'resume_imported' on any node; do not repeat the import, since other actors already run"
             )
@@ -409,8 +410,8 @@ impl NamedLines {
 
 impl ImportTally {
     /// How many actors were imported, for a message.
-    pub(crate) fn done(&self, replaces: bool) -> String {
-        let (new, existed) = (render::actors(self.new), self.existed);
+    pub(crate) fn done(&self, noun: ActorNoun, replaces: bool) -> String {
+        let (new, existed) = (noun.counted(self.new), self.existed);
         match (existed, replaces) {
             (0, _) => format!("imported {new}"),
             (_, true) => format!("imported {new}, and replaced {existed}"),

@@ -15,6 +15,7 @@
 //! | `trailer.rs` | the header and the trailer, which reveal an incomplete export |
 //! | `output.rs` | writes the lines with the header and the trailer |
 //! | `progress.rs` | reports how far a long transfer has come |
+//! | `noun.rs` | the word for actors in the reports |
 //! | `client.rs` | sends the requests to the node, with retries |
 
 mod client;
@@ -23,6 +24,7 @@ mod history;
 pub(crate) mod import;
 mod job;
 mod line;
+pub(crate) mod noun;
 mod output;
 mod progress;
 mod reader;

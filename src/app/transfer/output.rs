@@ -7,6 +7,7 @@ use std::io::{BufWriter, Write};
 use statekeeper::transfer::Saved;
 
 use super::line;
+use super::noun::ActorNoun;
 use super::progress::Progress;
 use super::trailer::{Delimiters, Trailer};
 use crate::app::target::ShellTarget;
@@ -21,12 +22,12 @@ pub(super) struct Output<W: Write> {
 }
 
 impl<W: Write> Output<W> {
-    pub(super) fn new(to: W, place: Option<&ShellTarget>) -> Self {
+    pub(super) fn new(to: W, noun: ActorNoun, place: Option<&ShellTarget>) -> Self {
         Self {
             to: BufWriter::with_capacity(1 << 16, to),
             held: None,
             count: 0,
-            progress: Progress::new("exported", place),
+            progress: Progress::new("exported", noun, place),
         }
     }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use statekeeper::transfer::LOST_ACTORS;
 use statekeeper::transfer::stores::{Merge, StoppedStore};
 
+use super::noun::ActorNoun;
 use super::output::Output;
 use crate::app::language::builtin::ALLOW_INCOMPLETE;
 use crate::app::language::render;
@@ -37,7 +38,8 @@ pub(crate) fn export_stores(paths: &[PathBuf]) -> Result<(), String> {
         ));
     }
     let mut missing = BTreeSet::from_iter(absent.into_iter().filter(|_| !merge.is_covered()));
-    let mut output = Output::new(io::stdout().lock(), None);
+    let noun = ActorNoun::for_output(&io::stderr());
+    let mut output = Output::new(io::stdout().lock(), noun, None);
     let written = merge.export(|actor| output.push(actor));
     let end = written
         .and_then(|lost| {
@@ -56,7 +58,7 @@ pub(crate) fn export_stores(paths: &[PathBuf]) -> Result<(), String> {
         true => format!(", but the export is incomplete: it lacks {LOST_ACTORS}"),
         false => String::new(),
     };
-    report(&format!("exported {}{gap}", render::actors(end.count)));
+    report(&format!("exported {}{gap}", noun.counted(end.count)));
     Ok(())
 }
 

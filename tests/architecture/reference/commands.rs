@@ -38,9 +38,12 @@ fn name_in(usage: &str) -> String {
     Vec::from_iter(words.take_while(|word| word.starts_with(char::is_lowercase))).join(" ")
 }
 
-/// The alias in a row. The demo's table has no such column.
+/// The alias in a row. Only the table of four columns has one.
 fn alias(row: &Row) -> String {
-    row.get(2).map(|cell| plain(cell)).unwrap_or_default()
+    match &row[..] {
+        [_, _, alias, _] => plain(alias),
+        _ => String::new(),
+    }
 }
 
 /// The name in a row, with the arguments and the alias.
@@ -99,7 +102,7 @@ async fn the_commands_that_are_built_into_the_library_are_marked() {
     let mut code: Facts = code.map(|name| (name, "yes".into())).collect();
     let table = rows_under(PAGE, "The admin shell");
     let table = table.iter().map(|row| match alias(row) {
-        alias if alias.is_empty() => (usage(row).0, row[3].clone()),
+        alias if alias.is_empty() => (usage(row).0, row[row.len() - 1].clone()),
         alias => (alias, row[3].clone()),
     });
     let table: Facts = table.collect();

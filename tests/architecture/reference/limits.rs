@@ -72,6 +72,8 @@ const LIMITS: &str = "
 | Replicas of an actor | config/mod.rs | BACKUPS_MAX |
 | Members | protocol/src/membership/validate.rs | VIEW_MAX |
 | Missing members | runtime/report/missing.rs | NAMES_MAX |
+| Problems of one kind | inspect/problems.rs | ALIKE_MAX |
+| Candidates for | runtime/shard/top.rs | CANDIDATES_MAX * SHARDS |
 | Rows of a list | inspect/listing.rs | LISTED_MAX |
 | Secrets in the cookie file | net/auth/cookie.rs | SECRETS_MAX |
 | Length of a secret | net/auth/cookie.rs | SECRET_MIN |
@@ -83,8 +85,8 @@ const LIMITS: &str = "
 | Concurrent streams | http/shares.rs | STREAMS_MIN |
 | Events in a page | http/events.rs | EVENTS_MAX |
 | Concurrent lists | http/actors.rs | LISTS_MAX |
-| Concurrent inspections | http/activity.rs | INSPECTIONS_MAX |
-| Top actors, jobs or sends | http/activity.rs | ROWS_MAX |
+| Concurrent inspections | http/dashboard/activity.rs | INSPECTIONS_MAX |
+| Top actors, jobs or sends | http/dashboard/activity.rs | ROWS_MAX |
 | Keys in a page | http/actors.rs | PAGE_MAX |
 | Keys in a request | http/actors.rs | PLACES_MAX |
 | Length of an Idempotency-Key | http/idempotency.rs | ID_MAX |

@@ -4,14 +4,15 @@ use std::time::{Duration, SystemTime};
 
 use rmpv::Value;
 use serde::Serialize;
+use statekeeper::Events;
 use statekeeper::admin::Answer;
 use statekeeper::inspect::{ActorDetails, ActorResidency, ActorTimer};
-use statekeeper::{Events, JobInfo, WaitingSends};
 use tokio::time::timeout;
 
-use super::columns::{self, job_status, receiver, send_status};
+use super::columns::{self, JOBS, SENDS};
 use super::format::{ViewFormat, omitted, unanswered};
-use super::table::{Column, age, bytes, joined, millis, relative, section, table, time_of};
+use super::table::{Column, joined, section, table};
+use super::units::{age, bytes, millis, relative, time_of};
 use crate::app::actor_type::{ActorAddress, TypeOperations};
 use crate::app::language::render;
 use crate::app::language::syntax::quoted;
@@ -28,22 +29,9 @@ const TIMERS: &[Column<ActorTimer>] = &[
     ("NAME", |timer| quoted(&timer.name)),
     ("METHOD", |timer| timer.method.clone().unwrap_or_default()),
     ("DUE", |timer| relative(timer.due_ms)),
-    ("EVERY", |timer| joined(timer.every_ms.map(millis))),
-];
-
-const JOBS: &[Column<JobInfo>] = &[
-    ("NAME", |job| quoted(&job.name)),
-    ("JOB", |job| job.job_type.clone()),
-    ("AGE", |job| age(job.since)),
-    ("ATTEMPT", |job| job.attempt.to_string()),
-    ("STATUS", job_status),
-];
-
-const SENDS: &[Column<WaitingSends>] = &[
-    ("TO", receiver),
-    ("SENDS", |sends| sends.count.to_string()),
-    ("AGE", |sends| age(sends.since)),
-    ("STATUS", send_status),
+    ("EVERY", |timer| {
+        timer.every_ms.map(millis).unwrap_or_default()
+    }),
 ];
 
 const EVENTS: &[Column<LatestEvent>] = &[
@@ -154,8 +142,9 @@ fn text(whole: &WholeActor) -> Vec<String> {
         lines.push(format!("events:  (not read: {error})"));
     }
     lines.extend(section("timers", table(&actor.timers, TIMERS)));
-    lines.extend(section("jobs", table(&actor.jobs, JOBS)));
-    lines.extend(section("sends", table(&actor.sends, SENDS)));
+    // The first column of these two would repeat the actor.
+    lines.extend(section("jobs", table(&actor.jobs, &JOBS[1..])));
+    lines.extend(section("sends", table(&actor.sends, &SENDS[1..])));
     lines.extend(omitted(actor.sends_omitted));
     lines.extend(section("latest events", table(&whole.events, EVENTS)));
     lines.extend(actor.unanswered.iter().map(unanswered));

@@ -1,16 +1,16 @@
 //! The columns of each list. Keys and names are quoted as they must be typed. Free text comes last.
 
-use statekeeper::inspect::{MethodStats, OnNode, TopActor, TypeInfo};
+use statekeeper::inspect::{MethodStats, TopActor, TypeInfo};
 use statekeeper::{Alarm, JobInfo, SlowHandler, Unreadable, WaitingSends};
 
-use super::table::{Column, age, bytes, joined, micros, relative};
+use super::table::{Column, joined};
+use super::units::{age, bytes, micros, relative};
 use crate::app::language::syntax::quoted;
 
-pub(super) const ALARMS: &[Column<OnNode<Alarm>>] = &[
-    ("NODE", |row| row.node.to_string()),
-    ("ALARM", |row| row.item.kind.name().to_owned()),
-    ("AGE", |row| age(row.item.since())),
-    ("CAUSE", |row| row.item.text.clone()),
+pub(super) const ALARMS: &[Column<Alarm>] = &[
+    ("ALARM", |row| row.kind.name().to_owned()),
+    ("AGE", |row| age(row.since())),
+    ("CAUSE", |row| row.text.clone()),
 ];
 
 pub(super) const TOP: &[Column<TopActor>] = &[
@@ -36,39 +36,37 @@ pub(super) const METHODS: &[Column<MethodStats>] = &[
     ("LAST ERROR", last_error),
 ];
 
-pub(super) const JOBS: &[Column<OnNode<JobInfo>>] = &[
-    ("ACTOR", |row| actor(&row.item.actor_type, &row.item.key)),
-    ("NAME", |row| quoted(&row.item.name)),
-    ("JOB", |row| row.item.job_type.clone()),
-    ("NODE", |row| row.node.to_string()),
-    ("AGE", |row| age(row.item.since)),
-    ("ATTEMPT", |row| row.item.attempt.to_string()),
-    ("STATUS", |row| job_status(&row.item)),
+pub(super) const JOBS: &[Column<JobInfo>] = &[
+    ("ACTOR", |row| actor(&row.actor_type, &row.key)),
+    ("NAME", |row| quoted(&row.name)),
+    ("JOB TYPE", |row| row.job_type.clone()),
+    ("AGE", |row| age(row.since)),
+    ("ATTEMPT", |row| row.attempt.to_string()),
+    ("STATUS", job_status),
 ];
 
-pub(super) const SENDS: &[Column<OnNode<WaitingSends>>] = &[
-    ("FROM", |row| actor(&row.item.sender_type, &row.item.sender)),
-    ("TO", |row| receiver(&row.item)),
-    ("NODE", |row| row.node.to_string()),
-    ("SENDS", |row| row.item.count.to_string()),
-    ("AGE", |row| age(row.item.since)),
-    ("STATUS", |row| send_status(&row.item)),
+pub(super) const SENDS: &[Column<WaitingSends>] = &[
+    ("FROM", |row| actor(&row.sender_type, &row.sender)),
+    ("TO", receiver),
+    ("SENDS", |row| row.count.to_string()),
+    ("AGE", |row| age(row.since)),
+    ("STATUS", |row| {
+        row.reason.as_deref().unwrap_or("under way").to_owned()
+    }),
 ];
 
-pub(super) const HANDLERS: &[Column<OnNode<SlowHandler>>] = &[
-    ("ACTOR", |row| actor(&row.item.actor_type, &row.item.key)),
-    ("METHOD", |row| row.item.call.clone().unwrap_or_default()),
-    ("NODE", |row| row.node.to_string()),
-    ("AGE", |row| age(row.item.since)),
+pub(super) const HANDLERS: &[Column<SlowHandler>] = &[
+    ("ACTOR", |row| actor(&row.actor_type, &row.key)),
+    ("METHOD", |row| row.call.clone().unwrap_or_default()),
+    ("AGE", |row| age(row.since)),
 ];
 
-pub(super) const UNREADABLE: &[Column<OnNode<Unreadable>>] = &[
-    ("ACTOR", |row| actor(&row.item.actor_type, &row.item.key)),
-    ("KIND", |row| row.item.kind.name().to_owned()),
-    ("NAME", |row| quoted(&row.item.name)),
-    ("NODE", |row| row.node.to_string()),
-    ("AGE", |row| age(row.item.since)),
-    ("ERROR", |row| row.item.error.clone()),
+pub(super) const UNREADABLE: &[Column<Unreadable>] = &[
+    ("ACTOR", |row| actor(&row.actor_type, &row.key)),
+    ("KIND", |row| row.kind.name().to_owned()),
+    ("NAME", |row| quoted(&row.name)),
+    ("AGE", |row| age(row.since)),
+    ("ERROR", |row| row.error.clone()),
 ];
 
 pub(super) const TYPES: &[Column<TypeInfo>] = &[
@@ -83,7 +81,7 @@ pub(super) fn actor(actor_type: &str, key: &str) -> String {
     format!("{} {}", quoted(actor_type), quoted(key))
 }
 
-pub(super) fn job_status(job: &JobInfo) -> String {
+fn job_status(job: &JobInfo) -> String {
     let status = match (job.next_attempt_ms, &job.waits_for) {
         (Some(due_ms), _) => format!("next attempt {}", relative(due_ms)),
         (None, Some(reason)) => format!("waits: {reason}"),
@@ -95,15 +93,11 @@ pub(super) fn job_status(job: &JobInfo) -> String {
     }
 }
 
-pub(super) fn receiver(sends: &WaitingSends) -> String {
+fn receiver(sends: &WaitingSends) -> String {
     actor(
         sends.receiver_type.as_deref().unwrap_or("?"),
         &sends.receiver,
     )
-}
-
-pub(super) fn send_status(sends: &WaitingSends) -> String {
-    sends.reason.as_deref().unwrap_or("under way").to_owned()
 }
 
 /// The mean time of a method's recent calls.

@@ -1,7 +1,7 @@
 //! Prints a view as text or as JSON, and says what it lacks.
 
 use serde::Serialize;
-use statekeeper::inspect::{Listing, UnansweredNode};
+use statekeeper::inspect::{Listing, OnNode, UnansweredNode};
 
 use super::table::{Column, table};
 use crate::app::language::builtin::AS_JSON;
@@ -35,7 +35,7 @@ impl ViewFormat {
     pub(super) fn list<T: Serialize>(
         self,
         listing: &Listing<T>,
-        columns: &[Column<T>],
+        columns: &[(&str, impl Fn(&T) -> String)],
     ) -> Vec<String> {
         self.render(listing, |listing| {
             let mut lines = table(&listing.items, columns);
@@ -46,6 +46,21 @@ impl ViewFormat {
             lines.extend(listing.unanswered.iter().map(unanswered));
             lines
         })
+    }
+
+    /// Like [`list`](Self::list), with the node of each item in the first column.
+    pub(super) fn list_with_nodes<T: Serialize>(
+        self,
+        listing: &Listing<OnNode<T>>,
+        columns: &[Column<T>],
+    ) -> Vec<String> {
+        type CellOf<'a, T> = Box<dyn Fn(&OnNode<T>) -> String + 'a>;
+        let node: CellOf<'_, T> = Box::new(|row| row.node.to_string());
+        let mut all = vec![("NODE", node)];
+        for (title, cell_of) in columns {
+            all.push((*title, Box::new(move |row| cell_of(&row.item))));
+        }
+        self.list(listing, &all)
     }
 }
 

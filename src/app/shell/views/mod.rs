@@ -7,18 +7,22 @@
 //! | `actor.rs` | `actor show` |
 //! | `columns.rs` | the columns of each list |
 //! | `format.rs` | chooses between text and JSON |
-//! | `table.rs` | aligns tables, and gives figures their units |
+//! | `table.rs` | aligns tables |
+//! | `units.rs` | gives figures their units |
 
 pub(super) mod actor;
 mod columns;
 mod format;
 mod status;
 mod table;
+mod units;
 
+use serde_json::json;
 use statekeeper::Node;
 use statekeeper::admin::Answer;
 
 pub(super) use self::format::ViewFormat;
+pub(super) use self::status::shows_outage;
 use crate::app::language::command::ShellCommand;
 use crate::app::language::render;
 
@@ -29,13 +33,15 @@ const TOP_LIMIT: usize = 10;
 pub(super) async fn execute(node: &Node, command: &ShellCommand) -> Option<Answer> {
     let cluster = node.inspect();
     let format = ViewFormat::of(command);
-    let lines = match command.action {
+    let lines = match command.dispatch_name {
         "cluster status" => format.render(&cluster.status().await, status::text),
-        "alarm list" => format.list(&cluster.alarms().await, columns::ALARMS),
-        "job list" => format.list(&cluster.jobs().await, columns::JOBS),
-        "send list" => format.list(&cluster.sends().await, columns::SENDS),
-        "handler list" => format.list(&cluster.slow_handlers().await, columns::HANDLERS),
-        "unreadable list" => format.list(&cluster.unreadable().await, columns::UNREADABLE),
+        "alarm list" => format.list_with_nodes(&cluster.alarms().await, columns::ALARMS),
+        "job list" => format.list_with_nodes(&cluster.jobs().await, columns::JOBS),
+        "send list" => format.list_with_nodes(&cluster.sends().await, columns::SENDS),
+        "handler list" => format.list_with_nodes(&cluster.slow_handlers().await, columns::HANDLERS),
+        "unreadable list" => {
+            format.list_with_nodes(&cluster.unreadable().await, columns::UNREADABLE)
+        }
         "type list" => format.list(&cluster.types().await, columns::TYPES),
         "method list" => {
             let mut methods = cluster.methods().await;
@@ -56,7 +62,19 @@ pub(super) async fn execute(node: &Node, command: &ShellCommand) -> Option<Answe
             let top = cluster.top(order.unwrap_or_default(), limit).await;
             format.list(&top, columns::TOP)
         }
+        "versions" if format == ViewFormat::Json => return Some(versions(node).await),
         _ => return None,
     };
     Some(Ok(lines))
+}
+
+/// The document of `type versions --json`. The library prints the text.
+async fn versions(node: &Node) -> Answer {
+    let counted = node.version_counts().await;
+    let (counts, damaged) = counted.map_err(|why| render::error(&why))?;
+    let item =
+        |((name, version), count)| json!({"actor_type": name, "version": version, "count": count});
+    let items = Vec::from_iter(counts.into_iter().map(item));
+    let listing = json!({"items": items, "omitted": 0, "unanswered": [], "damaged": damaged});
+    Ok(vec![render::json(&listing)])
 }

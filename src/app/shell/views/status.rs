@@ -1,10 +1,12 @@
 //! The text of `cluster status`: the verdict, the nodes, and each problem with what to do next.
 
+use serde_json::Value;
 use statekeeper::Alarm;
-use statekeeper::inspect::{ClusterStatus, NodeFigures, NodeSummary};
+use statekeeper::inspect::{ClusterProblem, ClusterStatus, NodeFigures, NodeSummary};
 
 use super::format::unanswered;
-use super::table::{Column, bytes, joined, millis, section, table};
+use super::table::{Column, joined, section, table};
+use super::units::{bytes, millis};
 
 const NODES: &[Column<NodeSummary>] = &[
     ("NODE", |row| row.node.to_string()),
@@ -22,24 +24,49 @@ const NODES: &[Column<NodeSummary>] = &[
 ];
 
 pub(super) fn text(status: &ClusterStatus) -> Vec<String> {
-    let mut problems = alarms(status);
-    problems.extend(status.problems.iter().cloned());
-    problems.extend(status.unanswered.iter().map(unanswered));
-    let verdict = match problems.len() {
-        0 if status.is_healthy => "no problems".to_owned(),
-        0 => "'view' on a node shows what it waits for".to_owned(),
+    let verdict = match status.problem_count {
+        0 => "no problems".to_owned(),
         1 => "1 problem".to_owned(),
         count => format!("{count} problems"),
     };
+    let notices = match status.notices.len() {
+        0 => String::new(),
+        1 => ", 1 notice".to_owned(),
+        count => format!(", {count} notices"),
+    };
     let count = status.nodes.len();
     let mut lines = vec![
-        format!("{} of {count} nodes serve; {verdict}", status.serving),
+        format!(
+            "{} of {count} nodes serve; {verdict}{notices}",
+            status.serving
+        ),
         String::new(),
     ];
     lines.extend(table(&status.nodes, NODES));
-    let problems = problems.iter().map(|problem| format!("- {problem}"));
-    lines.extend(section("problems", problems.collect()));
+    lines.extend(status.unanswered.iter().map(unanswered));
+    let mut problems = alarms(status);
+    if problems.is_empty() && status.serving < count {
+        let advice = "'--remsh NODE --eval view' shows what a node waits for";
+        problems.push(format!("- not all nodes serve; {advice}"));
+    }
+    let item = |problem: &ClusterProblem| format!("- {}", problem.text);
+    problems.extend(status.problems.iter().map(item));
+    lines.extend(section("problems", problems));
+    lines.extend(section(
+        "notices",
+        status.notices.iter().map(item).collect(),
+    ));
     lines
+}
+
+/// Whether a status, as text or as JSON, says that no node serves. An answer of the admin socket is
+/// either output or an error, so the shell derives the exit code from the output.
+pub(crate) fn shows_outage(lines: &[String]) -> bool {
+    let first = lines.first().map_or("", String::as_str);
+    first.starts_with("0 of ")
+        || first
+            .parse()
+            .is_ok_and(|status: Value| status["serving"] == 0)
 }
 
 /// One line for each distinct alarm, with the nodes that have raised it.
@@ -49,7 +76,7 @@ fn alarms(status: &ClusterStatus) -> Vec<String> {
         let Alarm { kind, text, .. } = &alarm.item;
         let same = status.alarms.iter().filter(|row| row.item.text == *text);
         let nodes = joined(same.map(|row| &row.node));
-        let line = format!("{text} (alarm {} on {nodes})", kind.name());
+        let line = format!("- {nodes}: alarm {}: {text}", kind.name());
         if !lines.contains(&line) {
             lines.push(line);
         }
@@ -59,7 +86,8 @@ fn alarms(status: &ClusterStatus) -> Vec<String> {
 
 /// A figure of a node, which is empty if that has not answered.
 fn cell<T: ToString>(row: &NodeSummary, figure: fn(&NodeFigures) -> Option<T>) -> String {
-    joined(row.figures.as_ref().and_then(figure))
+    let value = row.figures.as_ref().and_then(figure);
+    value.map(|value| value.to_string()).unwrap_or_default()
 }
 
 fn memory(node: &NodeFigures) -> Option<String> {

@@ -14,7 +14,7 @@ const NAME_WIDTH: usize = 24;
 pub(crate) fn call_error(failure: &CallError) -> String {
     match failure {
         CallError::Full => error(
-            &"no room for a new player, a larger state or a missing backup: delete some with 'delete_player', start lost or further nodes, or start all with a larger --memory-max or --players-max; 'alarms' tells which limit is near",
+            &"no room for a new player, a larger state or a missing backup: delete some with 'delete_player', start lost or further nodes, or start all with a larger --memory-max or --actors-max; 'alarm list' tells which limit is near",
         ),
         other => render::call_error(other),
     }

@@ -44,9 +44,9 @@ fn reward<'a>(player: &'a str, amount: &'a str) -> [&'a str; 3] {
 
 #[test]
 fn help_fits_into_a_terminal() {
-    for vocabulary in [vocabulary(), Vocabulary::new(&[])] {
-        let lines = vocabulary.listed().flat_map(help_on);
-        let lines = Vec::from_iter(lines.chain(help(&vocabulary)));
+    for vocabulary in [&vocabulary(), Vocabulary::built_in()] {
+        let lines = vocabulary.documented().flat_map(help_on);
+        let lines = Vec::from_iter(lines.chain(help(vocabulary)));
         assert!(lines.iter().any(|line| line.contains("implausible: ")));
         assert!(
             lines
@@ -72,7 +72,7 @@ fn the_names_of_players_and_the_calls_of_the_original_are_completed() {
 #[test]
 fn a_guess_never_changes_anything() {
     let vocabulary = vocabulary();
-    for verb in vocabulary.listed().filter(|verb| !verb.is_read_only) {
+    for verb in vocabulary.documented().filter(|verb| !verb.is_read_only) {
         let name = verb.name;
         // Every prefix, and every omission of one letter.
         for at in 0..name.len() {
@@ -81,7 +81,9 @@ fn a_guess_never_changes_anything() {
                 format!("{}{}", &name[..at], &name[at + 1..]),
             ] {
                 let guess = guess(&typed);
-                let verb = vocabulary.listed().find(|verb| Some(verb.name) == guess);
+                let verb = vocabulary
+                    .documented()
+                    .find(|verb| Some(verb.name) == guess);
                 assert!(verb.is_none_or(|it| it.is_read_only), "{typed}: {guess:?}");
             }
         }
@@ -177,12 +179,12 @@ fn the_lines_of_the_original_can_be_pasted() {
 
 #[test]
 fn every_command_understands_its_own_help() {
-    for verb in vocabulary().listed() {
+    for verb in vocabulary().documented() {
         for line in [verb.erlang, verb.example]
             .into_iter()
             .filter(|it| !it.is_empty())
         {
-            assert_eq!(command(line).action, verb.action(), "{line}");
+            assert_eq!(command(line).dispatch_name, verb.dispatch_name(), "{line}");
         }
         let help = format!("help {}", verb.name);
         assert_eq!(ok(&help).join(" "), help);

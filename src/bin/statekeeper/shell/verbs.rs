@@ -2,7 +2,7 @@
 
 use statekeeper::GenServer;
 
-use crate::app::internal::{Argument, Verb};
+use crate::app::internal::{Argument, COUNTERS, Verb};
 use crate::drill::victim;
 use crate::players::Player;
 
@@ -95,13 +95,8 @@ pub(crate) const VERBS: &[Verb] = &[
     },
     Verb {
         name: "counters",
-        erlang: "counters().",
-        example: "counters",
         about: "shows players, memory, queues and refusals",
-        details: "Shows how many players this node has, including backups and passivated ones (--players-max limits them), how many bytes of requests are queued on it, the bytes of memory that it uses, may use (--memory-max) and would need after a failover, how many writes it has refused at a limit, how many of its players are busy and how many it has moved away, what its network counted since it started, and how far its disk lags and how much it holds. In a healthy cluster, of the network counters only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
-        is_read_only: true,
-        synonyms: &["stats", "metrics", "count"],
-        ..Verb::EMPTY
+        ..COUNTERS
     },
     Verb {
         name: "drill",

@@ -65,7 +65,7 @@ fn view_advises_forget_in_an_outage_and_each_forget_succeeds() {
     cluster.stop("c");
     wait_until("the view has the command", || {
         let advice = a.value("view", "advice: ").unwrap_or_default();
-        ["'forget ", " b@", " c@"]
+        ["'node forget ", " b@", " c@"]
             .iter()
             .all(|word| advice.contains(word))
     });

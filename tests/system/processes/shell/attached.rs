@@ -200,7 +200,7 @@ fn a_program_built_on_the_library_answers_with_its_own_commands_and_those_of_eve
     );
     let found = sandbox.eval("own", "whereis counter visits");
     assert!(found.stdout.contains("version 1"), "{found:?}");
-    let checked = sandbox.eval("own", "node ok-to-stop nobody --wait 1m");
+    let checked = sandbox.eval("own", "node ok-to-stop nobody --wait 1ms");
     checked.assert_stderr(1, "nobody");
     let left = sandbox.eval("own", "node leave");
     left.assert_stdout(0, "ok\n");

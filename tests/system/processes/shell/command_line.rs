@@ -42,9 +42,11 @@ fn a_command_chooses_a_node_unless_the_choice_matters() {
     );
     typed("actor read account “ann” --node c").assert_stdout(0, "5\n");
     typed("actor read account -- --node").assert_stderr(1, "no account '--node'");
+    typed("actor call account ann {deposit:[5]}").assert_stderr(1, "single quotes");
     typed("node leave").assert_stderr(1, "add --node with one of: a@");
     typed("node ok-to-stop").assert_stderr(1, "add --node");
     typed("node ok-to-stop b --wait 1m").assert_stdout(0, "ok\n");
+    typed("node ok-to-stop s9").assert_stderr(1, "use 'cluster status'");
 
     let mut in_container = command(sandbox, "job list --json --data");
     in_container.arg(sandbox.path("run")).envs([
@@ -90,6 +92,10 @@ fn bad_arguments_of_a_command_exit_with_65_before_a_node_is_asked() {
         typed(&sandbox, line).assert_stderr(65, "error: ");
     }
     typed(&sandbox, "job list").assert_stderr(1, "no node runs here");
+    typed(&sandbox, "status").assert_stderr(1, "may have stopped");
+    typed(&sandbox, "clsuter status").assert_stderr(65, "did you mean 'cluster status'?");
+    typed(&sandbox, "jobs list").assert_stderr(65, "did you mean 'job list'?");
+    typed(&sandbox, "node list").assert_stderr(65, "'cluster status' lists the nodes");
 }
 
 #[test]
@@ -99,6 +105,7 @@ fn the_help_is_short_or_grouped_and_shows_nothing_of_the_demo() {
     let short = help("-h");
     assert!(short.lines().count() <= 40, "{short}");
     assert!(short.lines().all(|line| line.len() <= 80), "{short}");
+    assert!(short.contains("begin with 'cluster status'"), "{short}");
     let long = help("--help");
     for text in [&short, &long] {
         assert!(
@@ -118,6 +125,7 @@ fn the_help_is_short_or_grouped_and_shows_nothing_of_the_demo() {
     }
     assert!(help("job --help").contains("job run TYPE KEY NAME"));
     assert!(help("job list --help").contains("--node NODE_NAME"));
+    assert_eq!(help("help job"), help("job -h"));
     assert_eq!(help("help job list"), help("job list -h"));
 }
 
@@ -127,6 +135,7 @@ fn a_single_word_starts_a_node_and_first_names_the_command_that_it_resembles() {
     for (name, meant) in [
         ("version", "--version"),
         ("top", "actor top"),
+        ("slow_handlers", "handler list"),
         ("cluster", "cluster --help"),
         ("accounts", "--remsh NODE_NAME --eval accounts"),
     ] {

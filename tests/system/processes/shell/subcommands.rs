@@ -112,7 +112,10 @@ fn a_shell_that_sources_the_completions_knows_the_options() {
     let mut bash = sandbox.command("bash");
     bash.args(["-c", &format!("{}\n{complete}", script.stdout)]);
     let completed = run(bash, "");
-    assert_eq!(completed.stdout, "--connect\nlist\n--json\n", "{completed:?}");
+    assert_eq!(
+        completed.stdout, "--connect\nlist\n--json\n",
+        "{completed:?}"
+    );
     for shell in ["zsh", "fish"] {
         let script = sandbox.run(&["completions", shell], "");
         assert!(script.stdout.contains("cookie-file"), "{shell}");

@@ -54,14 +54,14 @@ fn the_status_leads_to_a_failing_method_a_stuck_job_and_a_busy_actor() {
     assert_eq!(call(r#"{"whoami": {}}"#), "null");
 
     call(r#"{"verify": {"error": "forged\u001b[2J"}}"#);
-    wait_for_line(&b, "cluster status", &["verify", "method list"]);
+    wait_for_line(&b, "cluster status", &["verify", "forged", "method list"]);
     wait_for_line(&b, "method list account", &["verify", "ann", "forged"]);
     assert!(!b.lines("method list ledger").concat().contains("account"));
     assert!(b.ask("method list acount").contains("there are: account"));
     wait_for_line(&b, "type list", &["account", "pay(error,failures)"]);
 
     call(r#"{"pay": {"error": "declined\n", "failures": 9}}"#);
-    wait_for_line(&b, "cluster status", &["job list"]);
+    wait_for_line(&b, "cluster status", &["payment", "declined", "job list"]);
     wait_for_line(&b, "job list", &[ann, "next attempt in", "declined"]);
     assert_eq!(b.ask(&format!("job run {ann} payment")), "ok");
     wait_until("the job has run again", || {
@@ -75,6 +75,8 @@ fn the_status_leads_to_a_failing_method_a_stuck_job_and_a_busy_actor() {
     let hang = format!(r#"actor call {ann} {{"report": {{"ms": 3600000}}}}"#);
     assert_eq!(a.ask_within(&hang, Duration::ZERO), None);
     wait_for_line(&b, "handler list", &[ann, "report"]);
+    wait_for_line(&b, "cluster status", &["notices:"]);
+    wait_for_line(&b, "cluster status", &["nodes serve; ", " notice"]);
     wait_for_line(&b, "top --by time --limit 1", &[ann, "report"]);
     let show = format!("actor show {ann}");
     let text = b.lines(&show).join("\n");
@@ -106,6 +108,21 @@ fn the_status_leads_to_a_failing_method_a_stuck_job_and_a_busy_actor() {
     ));
     assert!(b.lines("actor show ledger big").concat().len() < long.len());
     assert_eq!(document(&b, "actor show ledger big")["state"][0], long);
+
+    // One of the two nodes does not own the actor.
+    wait_for_line(&b, "job list", &["JOB TYPE"]);
+    for node in [&a, &b] {
+        a.ask(r#"actor call account eve {"publish": {}}"#);
+        wait_for_line(node, "job list", &["account eve", "statement"]);
+        assert_eq!(node.ask("job fail account eve statement"), "ok");
+        wait_until("the job has ended", || {
+            !node
+                .lines("actor show account eve")
+                .concat()
+                .contains("statement")
+        });
+    }
+    assert!(b.ask("job fail account eve other").contains("no such job"));
 }
 
 #[test]
@@ -134,13 +151,27 @@ fn each_view_names_a_paused_node_and_no_other_node_may_stop_once_it_is_dead() {
     });
     cluster.kill9("c");
     cluster.wait_serving();
-    wait_for_line(a, "cluster status", &["2 of 3 nodes serve"]);
+    wait_for_line(a, "cluster status", &["2 of 3 nodes serve; 1 problem"]);
+    wait_for_line(a, "cluster status", &["- a@", ": alarm member_missing: "]);
     wait_for_line(a, "alarm list", &["member_missing", "c@"]);
     assert_eq!(eval("cluster status").code, Some(0));
     eval("node ok-to-stop b").assert_stderr(1, "c@");
     let safe = eval("wait_safe");
     safe.assert_stdout(0, "ok\n");
     assert_eq!(safe.stderr.matches("warning: ").count(), 1, "{safe:?}");
+
+    cluster.kill9("b");
+    wait_for_line(a, "cluster status", &["0 of 3 nodes serve"]);
+    for (line, part) in [
+        ("cluster status", "NODE"),
+        ("cluster status --json", r#""serving":0"#),
+    ] {
+        let outage = eval(line);
+        assert!(
+            outage.code == Some(1) && outage.stdout.contains(part),
+            "{outage:?}"
+        );
+    }
 }
 
 #[test]
@@ -157,6 +188,12 @@ fn the_commands_on_the_side_of_the_shell_have_two_names_and_yield_to_the_applica
     );
     let imported = sandbox.eval("b", &format!("cluster import {file} --replace"));
     imported.assert_stdout(0, "imported 0 actors, and replaced 1\n");
+    let imported = sandbox.eval("b", &format!("import {file} --replace"));
+    imported.assert_stdout(0, "imported 0 servers, and replaced 1\n");
+    assert_eq!(
+        document(&a, "type versions")["items"],
+        json!([{"actor_type": "account", "version": 0, "count": 1}])
+    );
 
     let help = a.lines("help").join("\n");
     assert!(
@@ -166,6 +203,7 @@ fn the_commands_on_the_side_of_the_shell_have_two_names_and_yield_to_the_applica
     for old in ["servers", "slow_handlers", "stop_all", "player"] {
         assert!(!help.contains(old), "{help}");
     }
+    assert!(a.lines("help wait_safe").concat().contains("ok-to-stop"));
     assert!(a.lines("help job").concat().contains("job run TYPE KEY"));
     assert_eq!(a.lines("help job list")[0], "usage:   job list [--json]");
 
