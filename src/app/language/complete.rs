@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn a_noun_is_followed_by_its_actions_and_their_arguments() {
-        assert_eq!(offered("job ").1, ["list", "run"]);
+        assert_eq!(offered("job ").1, ["fail", "list", "run"]);
         assert_eq!(offered("help job r").1, ["run"]);
         assert_eq!(offered("actor show room h").1, ["hall1", "hall2"]);
         assert_eq!(offered("actor top --by q").1, ["queue"]);

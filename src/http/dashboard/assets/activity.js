@@ -4,7 +4,7 @@
 import { requestView } from './api.js';
 import { isReachable, labelOf } from './cluster.js';
 import { $, findAll, setOrHide, showTable } from './dom.js';
-import { age, duration, LIST, moment, size, whole } from './format.js';
+import { duration, LIST, moment, size, timeSpan, whole } from './format.js';
 import { actorLink, route } from './route.js';
 
 /** The last response to `GET cluster/activity`. @type {Activity | undefined} */
@@ -77,7 +77,7 @@ export const JOB_COLUMNS = [
     isBad: (job) => job.last_error !== null,
   },
   { title: 'Attempt', isFigure: true, of: (job) => whole(job.attempt) },
-  { title: 'Age', isFigure: true, of: (job) => age(job.since_ms) },
+  { title: 'Age', isFigure: true, of: (job) => timeSpan(Date.now() - job.since_ms) },
 ];
 
 /** @type {Column<Sends>[]} */
@@ -90,12 +90,14 @@ export const SEND_COLUMNS = [
     isBad: (sends) => sends.reason !== null,
   },
   { title: 'Count', isFigure: true, of: (sends) => whole(sends.count) },
-  { title: 'Age', isFigure: true, of: (sends) => age(sends.since_ms) },
+  { title: 'Age', isFigure: true, of: (sends) => timeSpan(Date.now() - sends.since_ms) },
 ];
 
 /** @type {(job: Job) => string} */
 function jobStatus({ next_attempt_ms, waits_for }) {
-  if (next_attempt_ms) return `retries at ${moment(next_attempt_ms)}`;
+  if (next_attempt_ms) {
+    return `retries in ${timeSpan(next_attempt_ms - Date.now())}, or with the command 'job run'`;
+  }
   return waits_for ? `waits: ${waits_for}` : 'runs';
 }
 

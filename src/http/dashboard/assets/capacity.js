@@ -45,7 +45,7 @@ function gaugesOf(vitals) {
     used: vitals.awake + vitals.kept + vitals.at_rest,
     max: vitals.actors_max,
     format: SHORT.format,
-    remark: `${SHORT.format(vitals.busy)} busy · ${
+    remark: `${SHORT.format(vitals.busy)} recently called · ${
       SHORT.format(vitals.moves)
     } moved to other nodes`,
     isBad: hasAlarm(vitals, 'actors_near_limit'),
@@ -64,7 +64,7 @@ function gaugesOf(vitals) {
     format: SHORT.format,
     remark: `${SHORT.format(vitals.jobs_waiting)} waiting · oldest ${
       Math.round(vitals.jobs_oldest_ms / 1000)
-    } s · max attempt ${vitals.jobs_highest_attempt}`,
+    } s · highest attempt ${vitals.jobs_highest_attempt}`,
     isBad: false,
   }].flatMap(({ used, ...gauge }) => used === null ? [] : [{ used, ...gauge }]);
 }

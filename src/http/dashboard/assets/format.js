@@ -41,9 +41,9 @@ export function moment(ms) {
   return isToday ? time.toLocaleTimeString() : time.toLocaleString();
 }
 
-/** The time since a Unix time, by the browser's clock. @type {(ms: number) => string} */
-export function age(ms) {
-  const seconds = Math.max(0, Date.now() - ms) / 1000;
+/** Formats a long duration. A negative one counts as zero. @type {(ms: number) => string} */
+export function timeSpan(ms) {
+  const seconds = Math.max(0, ms) / 1000;
   const [unit, size] = seconds < 120 ? ['s', 1] : seconds < 7200 ? ['min', 60] : ['h', 3600];
   return `${whole(seconds / size)} ${unit}`;
 }
