@@ -243,8 +243,11 @@ async fn a_burst_that_fits_is_admitted_after_one_slow_call_and_despite_a_short_t
             "{outcome:?}"
         );
     }
+    // The handler at the gate may be a second slow one, so this call is admitted before it ends.
+    let last = begun(office.hot(0).work(0, 0));
+    office.hot(0).committed_state().await?;
     office.gate.open();
-    office.hot(0).state().await?;
+    last.await?;
     assert_eq!(office.marks().await?, Vec::from_iter(1..=BURST));
     Ok(())
 }
