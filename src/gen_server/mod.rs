@@ -213,6 +213,10 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// `Option` that is never stored as `None`, this can restore a `Some` whose content is null.
     const NULL_STATE: fn(StoredValue<'_>) -> Option<Self::State> = |_| None;
 
+    /// False if the attribute `actor` has found no `redact`. Any node can then show a state.
+    #[doc(hidden)]
+    const MAY_REDACT: bool = true;
+
     /// The replicated state of an actor. Serialized, it may have at most
     /// [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX) bytes.
     ///

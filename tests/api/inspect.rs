@@ -345,5 +345,9 @@ async fn a_state_is_redacted_with_each_sample_call_or_is_withheld() -> Res {
     assert_eq!(node.redact::<Handwritten>(7), Ok(6));
     assert!(node.redact::<Handwritten>(0).is_err());
     assert!(node.redact::<Text>(Default::default()).is_err());
+    // This node hosts neither type, and only the first has a `redact`.
+    let profile = node.redact::<troubles::ProfileActor>(Default::default());
+    let ledger = node.redact::<troubles::LedgerActor>(Default::default());
+    assert!(profile.is_err() && ledger.is_ok());
     Ok(())
 }

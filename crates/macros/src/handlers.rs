@@ -255,8 +255,10 @@ fn trait_items(block: &Block) -> TokenStream {
         const NULL_STATE: fn(::statekeeper::StoredValue<'_>) -> ::core::option::Option<Self::State> =
             |#stored| #stored.read().ok() #wrap;
     });
+    let has_redact = block.others("redact").next().is_some();
     TokenStream::from_iter([
         null_state.unwrap_or_default(),
+        quote!(const MAY_REDACT: bool = #has_redact;),
         constant(block, "VERSION", quote!(u32)),
         constant(block, "ON_DISK", quote!(bool)),
         constant(block, "DURABLE", quote!(bool)),

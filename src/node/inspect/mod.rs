@@ -65,6 +65,9 @@ impl Node {
     /// This node does not host the type, no sample call can be built, or the application panics.
     #[doc(hidden)]
     pub fn redact<G: GenServer>(&self, mut state: G::State) -> Result<G::State, String> {
+        if !G::MAY_REDACT {
+            return Ok(state);
+        }
         let hosted = self.shared.types.get(&ActorKind::of(G::NAME));
         let hosted = hosted.ok_or("this node does not host its type")?;
         hosted.redact(&mut state)?;

@@ -119,11 +119,10 @@ async function readState(actor, version) {
     request(actorPath(actor, '/history', { limit: String(EVENTS_SHOWN) }), { timeoutMs: 3000 }),
   ]);
   if (actor !== chosen) return;
-  if (state.error) return clearState(`Could not read the state: ${state.error}.`);
   actor.freshUntil = now() + REREAD_MS;
   actor.version = version;
-  setOrHide($('#state-note'), '');
-  setOrHide($('#state'), indented(state.text));
+  setOrHide($('#state-note'), state.error ? `Could not read the state: ${state.error}.` : '');
+  setOrHide($('#state'), state.error ? '' : indented(state.text));
   const events = history.error ? [] : JSON.parse(history.text, withExactNumbers).events.reverse();
   const nothing = history.error ? `Could not read the events: ${history.error}.` : 'No events.';
   showListing('#events', EVENT_COLUMNS, { items: events }, nothing);
