@@ -177,7 +177,7 @@ fn show_the_capacity(browser: &mut Browser) {
     let memory = ".usage[data-key=app_node2] [data-key=Memory]";
     browser.wait_text(memory, "MiB of 2 GiB");
     browser.wait_text(memory, "iB needed after a failover");
-    browser.wait_text(".usage[data-key=app_node2]", "busy · 0 moved to");
+    browser.wait_text(".usage[data-key=app_node2]", "recently called · 0 moved to");
     browser.wait_text(".gauge[data-key=player]", " B of 4 MiB");
 
     // The first member now looks like an older one, which reports no limits.
