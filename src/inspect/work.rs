@@ -70,7 +70,7 @@ pub struct WaitingSends {
     /// When the oldest was made.
     #[serde(rename = "since_ms", with = "clock::unix_ms")]
     pub since: SystemTime,
-    /// What pauses all sends, or else why the last try has failed. None if no try has failed: the
+    /// Why all sends pause, or else why the last try has failed. None if no try has failed: the
     /// sends are under way, or wait for a handler. The text is for people, and may change.
     pub reason: Option<String>,
 }

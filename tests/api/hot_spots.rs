@@ -1,4 +1,4 @@
-//! What operators see of slow, hot and failing methods, and what they do not see of secret keys.
+//! Tests the reports about slow, hot and failing methods, and that they have no secret keys.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

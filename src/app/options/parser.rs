@@ -20,7 +20,7 @@ pub(crate) struct CommandLine {
     pub(crate) definition: Command,
     /// The first word is the binary's name.
     words: Vec<OsString>,
-    /// The same words with their typographic dashes and quotes, which a key may have.
+    /// The words with their typographic dashes and quotes, which a key may have.
     raw_words: Vec<OsString>,
 }
 

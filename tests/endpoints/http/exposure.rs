@@ -1,4 +1,4 @@
-//! What clients may do: public calls, read-only types, and the tokens with fewer rights.
+//! Tests what clients may do: public calls, read-only types, and the tokens with fewer rights.
 
 use std::fs;
 

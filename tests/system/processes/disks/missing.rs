@@ -1,4 +1,4 @@
-//! What an operator sees of lost members and of a slow disk.
+//! Tests what an operator sees of lost members and of a slow disk.
 
 use std::fs;
 
