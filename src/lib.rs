@@ -69,6 +69,8 @@ mod encoding;
 #[cfg(feature = "erlang")]
 pub mod erlang;
 mod error;
+#[doc(hidden)]
+pub mod export;
 mod gen_server;
 #[doc(alias = "death notice", alias = "failure detector")]
 pub mod guardian;
@@ -95,8 +97,6 @@ mod storage;
 mod supervisor;
 pub mod testing;
 mod trace;
-#[doc(hidden)]
-pub mod transfer;
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
 #[doc(hidden)]
 pub mod untyped;

@@ -32,7 +32,7 @@
 // | `cluster.rs` | `--cluster`: more nodes, as child processes |
 // | `shell/`, `target.rs` | reads and executes commands, on this node or on another |
 // | `language/` | parses commands, and formats their results |
-// | `transfer/` | export and import |
+// | `export/` | export and import |
 // | `web.rs`, `http_server/` | the node's HTTP listener, and the bounded server |
 // | `erlang.rs` | the options of the Erlang listener |
 // | `process/` | signals, job control, resource limits, systemd and containers |
@@ -47,6 +47,7 @@ mod builder;
 mod cluster;
 mod entry;
 mod erlang;
+mod export;
 mod http_server;
 mod language;
 mod lifecycle;
@@ -61,7 +62,6 @@ mod start;
 mod status;
 mod subcommands;
 mod target;
-mod transfer;
 mod web;
 
 pub use builder::App;

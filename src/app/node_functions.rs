@@ -6,10 +6,10 @@ use std::sync::Arc;
 use statekeeper::{BoxError, Failure, Node, Stopped};
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::app::export::noun::ActorNoun;
+use crate::app::export::{import, online};
 use crate::app::process::signals::Signals;
 use crate::app::target::ShellTarget;
-use crate::app::transfer::noun::ActorNoun;
-use crate::app::transfer::{export, import};
 
 /// The result of [`Node::import`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,7 +56,7 @@ impl Node {
         &self,
         mut to: impl AsyncWrite + Send + Unpin,
     ) -> Result<u64, TransferError> {
-        let end = Box::pin(export::write_all(
+        let end = Box::pin(online::write_all(
             &self.as_target(),
             ActorNoun::Server,
             &mut to,

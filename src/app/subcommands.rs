@@ -12,13 +12,13 @@ use futures_util::FutureExt;
 use statekeeper::testing;
 
 use crate::app::builder::App;
+use crate::app::export::stores;
 use crate::app::language::render;
 use crate::app::language::vocabulary::Vocabulary;
 use crate::app::options::admin::with_completions;
 use crate::app::options::parser::CommandLine;
 use crate::app::options::usage;
 use crate::app::shell::{self, print_error};
-use crate::app::transfer::stores;
 
 /// Explains the options.
 pub(crate) fn help(line: &CommandLine) -> ExitCode {

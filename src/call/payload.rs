@@ -123,7 +123,7 @@ pub(crate) enum Operation<'a> {
     Import {
         /// Whether to overwrite an existing actor.
         replaces: bool,
-        /// See `transfer/mod.rs`.
+        /// See `export/mod.rs`.
         content: &'a [u8],
     },
 }

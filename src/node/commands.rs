@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use crate::admin::{Answer, NO_COMMAND, Question};
 use crate::call::{self, ListedTimer};
 use crate::error::{Failure, waits_for};
+use crate::export;
 use crate::info::{DiskInfo, Whereis};
 use crate::inspect::work::SlowHandler;
 use crate::inspect::work::{JobInfo, WaitingSends};
@@ -17,7 +18,6 @@ use crate::log::unlinked;
 use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName};
 use crate::runtime::erasure;
 use crate::runtime::shard::listing::ListedActor;
-use crate::transfer;
 use crate::util::duration::parse_duration;
 use crate::vitals::{Alarm, MissingMember};
 
@@ -252,11 +252,11 @@ impl Node {
                 let count = Box::pin(self.migrate(actor_type)).await.map_err(failed)?;
                 Ok(vec![format!("migrated: {count}")])
             }
-            ["export" | "import", ..] => Err(transfer::FOR_THE_SHELL.to_owned()),
-            [transfer::REQUEST_PREFIX, order] => {
-                let order = transfer::decode(order).map_err(failed)?;
+            ["export" | "import", ..] => Err(export::FOR_THE_SHELL.to_owned()),
+            [export::REQUEST_PREFIX, order] => {
+                let order = export::decode(order).map_err(failed)?;
                 let reply = Box::pin(self.transfer(order)).await.map_err(failed)?;
-                Ok(vec![transfer::encode(&reply)])
+                Ok(vec![export::encode(&reply)])
             }
             ["resume_imported"] => match Box::pin(self.resume_imported()).await {
                 Ok(count) => Ok(vec![format!("resumed: {count}")]),

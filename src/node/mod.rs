@@ -19,7 +19,7 @@
 //! | `top.rs` | ranks the actors of this node |
 //! | `inspect/` | the views of the whole cluster, for the shell and the dashboard |
 //! | `admin.rs`, `commands.rs` | the admin socket, and its built-in commands |
-//! | `transfer.rs` | the node's side of `export` and `import` |
+//! | `export.rs`, `import.rs` | the node's side of `export` and `import` |
 //! | `faults.rs` | fault injection for tests |
 
 mod admin;
@@ -27,7 +27,9 @@ mod alarms;
 pub(crate) mod builder;
 mod commands;
 mod disks;
+mod export;
 mod faults;
+mod import;
 pub(crate) mod inspect;
 mod jobs;
 pub(crate) mod names;
@@ -40,7 +42,6 @@ mod start;
 pub(crate) mod stop_check;
 mod store;
 mod top;
-mod transfer;
 pub(crate) mod unreadable;
 mod upgrades;
 mod vitals;

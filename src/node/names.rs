@@ -9,13 +9,13 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 
 use crate::error::CallError;
+use crate::export::kind_of;
 use crate::gen_server::GenServer;
 use crate::gen_server::actor_type::ActorType;
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{Page, Selection};
 use crate::protocol::types::{ActorKind, Key};
 use crate::runtime::shared::Shared;
-use crate::transfer::kind_of;
 
 use super::Node;
 

@@ -7,11 +7,11 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 
 use crate::call::unreadable::{LOST, UnreadableKind};
+use crate::export::{kind_of, name_of};
 use crate::log::{one_line, warn};
 use crate::protocol::types::Key;
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shared::Shared;
-use crate::transfer::{kind_of, name_of};
 use crate::util::clock::{self, Utc};
 
 /// Something stored that the running release cannot read: see

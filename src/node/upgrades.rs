@@ -8,13 +8,13 @@ use futures_util::TryStreamExt;
 use crate::call::Maintenance;
 use crate::call::unreadable::{UnreadableItem, UnreadableKind};
 use crate::error::CallError;
+use crate::export::{kind_of, name_of};
 use crate::log::{one_line, warn};
 use crate::protocol::engine::{ListedBackup, Selection};
 use crate::protocol::snapshot;
 use crate::protocol::stub::DAMAGED;
 use crate::protocol::types::{ActorKind, Key, is_page};
 use crate::runtime::report::cluster_log::TARGET;
-use crate::transfer::{kind_of, name_of};
 use crate::util::clock;
 
 use super::Node;

@@ -11,13 +11,13 @@ use crate::call::method_meter::TypeMeters;
 use crate::call::secret_keys::SecretKeys;
 use crate::config::Config;
 use crate::crash_file;
+use crate::export::name_of;
 use crate::gen_server::send::receiver_types;
 use crate::log::one_line;
 use crate::net::Net;
 use crate::protocol::SHARDS;
 use crate::protocol::defect::Planted;
 use crate::protocol::types::{ActorKind, ClusterId, Key, NodeId, NodeName, is_page};
-use crate::transfer::name_of;
 use crate::util::sync::lock;
 use crate::vitals::LargestState;
 

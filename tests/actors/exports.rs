@@ -2,7 +2,7 @@
 
 use statekeeper::Node;
 use statekeeper::door::Question;
-use statekeeper::transfer::{self, ExportCursor, TransferReply, TransferRequest};
+use statekeeper::export::{self, ExportCursor, TransferReply, TransferRequest};
 
 use super::Res;
 
@@ -20,8 +20,8 @@ pub(crate) async fn command(node: &Node, line: &str) -> Result<Vec<String>, Stri
 }
 
 pub(crate) async fn ask(node: &Node, request: &TransferRequest) -> Result<TransferReply, String> {
-    let line = format!("{} {}", transfer::REQUEST_PREFIX, transfer::encode(request));
-    transfer::decode(&command(node, &line).await?.concat())
+    let line = format!("{} {}", export::REQUEST_PREFIX, export::encode(request));
+    export::decode(&command(node, &line).await?.concat())
 }
 
 /// Asks for one page, as a shell does. That shell knows no results of sends.

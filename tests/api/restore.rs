@@ -1,8 +1,8 @@
 //! A restore gives exactly the backup: nothing that an import brings runs before it has succeeded.
 
 use serde_json::{Value, json};
+use statekeeper::export::{Imported, TransferReply, TransferRequest};
 use statekeeper::testing::Cluster;
-use statekeeper::transfer::{Imported, TransferReply, TransferRequest};
 use statekeeper::{AlarmKind, Node};
 use statekeeper_harness::{WAIT_TIMEOUT, until};
 use tokio::io::{AsyncWriteExt, duplex};

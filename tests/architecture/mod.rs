@@ -31,7 +31,7 @@ const LAYERS: [&str; 33] = [
     "round_trip",
     "call",
     "trace",
-    "transfer",
+    "export",
     "crash_file",
     "gen_server",
     "untyped",

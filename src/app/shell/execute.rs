@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use statekeeper::admin::{Answer, Question};
 use statekeeper::inspect::Listing;
 use statekeeper::untyped::{self, Unanswered};
-use statekeeper::{Node, NodeName, Outcome, transfer};
+use statekeeper::{Node, NodeName, Outcome, export};
 
 use crate::app::actor_type::{ActorAddress, TypeOperations};
 use crate::app::language::builtin::{AFTER, ID};
@@ -46,7 +46,7 @@ impl Interpreter {
     /// Handles a request from a shell.
     pub(crate) async fn answer(self: Arc<Self>, node: Node, question: Question) -> Answer {
         match question {
-            Question::Run { ref line, .. } if line.starts_with(transfer::REQUEST_PREFIX) => {
+            Question::Run { ref line, .. } if line.starts_with(export::REQUEST_PREFIX) => {
                 node.reply(question).await
             }
             Question::Run { line, person } => match self.vocabulary().parse(&line) {

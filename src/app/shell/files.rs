@@ -14,6 +14,10 @@ use tempfile::NamedTempFile;
 use tokio::io::AsyncSeekExt;
 use tokio::task::spawn_blocking;
 
+use crate::app::export::import::{find_gap, read_all};
+use crate::app::export::noun::ActorNoun;
+use crate::app::export::online::write_all;
+use crate::app::export::trailer::Trailer;
 use crate::app::language::builtin::{ALLOW_INCOMPLETE, REPLACE};
 use crate::app::language::command::ShellCommand;
 use crate::app::language::render;
@@ -21,10 +25,6 @@ use crate::app::language::syntax::quoted;
 use crate::app::options::usage;
 use crate::app::shell::output::warn;
 use crate::app::target::ShellTarget;
-use crate::app::transfer::export::write_all;
-use crate::app::transfer::import::{find_gap, read_all};
-use crate::app::transfer::noun::ActorNoun;
-use crate::app::transfer::trailer::Trailer;
 
 /// The name that stands for standard output, or standard input.
 const STANDARD: &str = "-";

@@ -34,7 +34,7 @@ use anyhow::Result;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use statekeeper::admin::{Answer, Question};
-use statekeeper::transfer::FOR_THE_SHELL;
+use statekeeper::export::FOR_THE_SHELL;
 use tokio::sync::RwLock;
 
 pub(crate) use self::output::{print, print_answer, print_error};

@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::{Answer, Question};
 use crate::encoding;
+use crate::export::kind_of;
 use crate::inspect::{LISTED_MAX, Listing, TopOrder};
 use crate::node::top::top_actors;
 use crate::node::{Node, jobs};
 use crate::protocol::types::{Key, NodeName, is_page};
 use crate::runtime::remote_command;
-use crate::transfer::kind_of;
 
 use super::{actor, status};
 

@@ -4,6 +4,7 @@
 
 use crate::call::{self, CallFailure, Transient};
 use crate::encoding;
+use crate::export::{SavedContent, SavedJob, SavedTimer};
 use crate::gen_server::send_result;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
@@ -13,7 +14,6 @@ use crate::protocol::sends::{SendChange, SendState};
 use crate::protocol::shard::{Backup, StateChange, TimerChange};
 use crate::protocol::snapshot::StoredTimer;
 use crate::protocol::types::{Epoch, Key};
-use crate::transfer::{SavedContent, SavedJob, SavedTimer};
 
 use super::activation::Instance;
 use super::contain::discard;
@@ -125,7 +125,7 @@ fn changes(
 ) -> Result<Done, CallFailure> {
     let is_deleted = content.send_state.as_ref().is_some_and(|it| it.is_deleted);
     let mut saved = content.send_state.take().unwrap_or_default();
-    // The calls of the sends belong to the types of their receivers: see `node/transfer.rs`.
+    // The calls of the sends belong to the types of their receivers: see `node/import.rs`.
     for call in saved.sends.iter_mut().flat_map(|it| &mut it.or_else) {
         values.fit(
             || "an 'or_else' call".to_owned(),

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::admin::{Answer, Question};
+use crate::export;
 use crate::protocol::engine::RefreshedRecord;
 use crate::protocol::types::{NodeId, NodeName};
-use crate::transfer;
 
 use crate::runtime::remote_command;
 use crate::runtime::shared::Shared;
@@ -56,12 +56,12 @@ impl ErasureRequest {
         let Question::Run { line, .. } = question else {
             return None;
         };
-        line.strip_prefix(PREFIX).map(transfer::decode)
+        line.strip_prefix(PREFIX).map(export::decode)
     }
 
     /// Sends the request to another member, and waits for its answer.
     pub(super) async fn send_to(&self, shared: &Shared, member: &NodeName) -> Answer {
-        let line = format!("{PREFIX}{}", transfer::encode(self));
+        let line = format!("{PREFIX}{}", export::encode(self));
         let mut retries = 0..RETRIES_MAX;
         loop {
             let reason = match remote_command::run(shared, member, line.clone()).await {

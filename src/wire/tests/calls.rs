@@ -4,14 +4,14 @@
 use super::recorded::{check_all_variants, check_codec};
 use crate::call::{self, CallFailure, DeadlockProbe, Transient};
 use crate::error::Crash;
+use crate::export::{
+    self, ExportCursor, Imported, Saved, SavedTimer, TransferReply, TransferRequest,
+};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::shard::requests;
 use crate::protocol::types::{NodeName, RequestId};
 use crate::trace::Trace;
-use crate::transfer::{
-    self, ExportCursor, Imported, Saved, SavedTimer, TransferReply, TransferRequest,
-};
 
 #[test]
 fn what_a_call_asks_is_read_and_written_as_recorded() {
@@ -119,11 +119,11 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
             generation: 3,
             number: 300,
         },
-        content: transfer::SavedContent {
+        content: export::SavedContent {
             state_version: 2,
             state: Blob::from(b"state"),
             timers: vec![timer],
-            ..transfer::SavedContent::default()
+            ..export::SavedContent::default()
         },
     }];
     let next = Some(ExportCursor {
@@ -193,9 +193,9 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
         ("Later", TransferReply::Later(why())),
     ];
     let words = [
-        ("ORDER", transfer::REQUEST_PREFIX.to_owned()),
-        ("FOR_THE_SHELL", transfer::FOR_THE_SHELL.to_owned()),
-        ("NOT_UNDERSTOOD", transfer::NOT_UNDERSTOOD.to_owned()),
+        ("ORDER", export::REQUEST_PREFIX.to_owned()),
+        ("FOR_THE_SHELL", export::FOR_THE_SHELL.to_owned()),
+        ("NOT_UNDERSTOOD", export::NOT_UNDERSTOOD.to_owned()),
     ];
     check_codec("transfer_orders", &orders);
     check_codec("transfer_replies", &replies);
@@ -205,11 +205,11 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
 #[test]
 fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
     let (actor_type, key) = ("account".to_owned(), "b".to_owned());
-    let send_state = transfer::SavedSendState {
+    let send_state = export::SavedSendState {
         is_deleted: true,
         stream: 1 << 62,
         last: 9,
-        sends: vec![transfer::SavedSend {
+        sends: vec![export::SavedSend {
             actor_type: actor_type.clone(),
             key: key.clone(),
             number: 8,
@@ -218,7 +218,7 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
             or_else: Some(Blob::from(b"another")),
             wants_result: false,
         }],
-        marks: vec![transfer::SavedHighWaterMark {
+        marks: vec![export::SavedHighWaterMark {
             actor_type: actor_type.clone(),
             key: key.clone(),
             stream: 7,
@@ -231,9 +231,9 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
         actor_type: actor_type.clone(),
         key: "a".to_owned(),
         version: call::Version::default(),
-        content: transfer::SavedContent {
+        content: export::SavedContent {
             send_state: Some(Box::new(send_state)),
-            ..transfer::SavedContent::default()
+            ..export::SavedContent::default()
         },
     };
     let export = TransferRequest::Export {
@@ -267,9 +267,9 @@ fn the_requests_around_a_paused_import_are_read_and_written_as_recorded() {
         actor_type: "account".to_owned(),
         key: "a".to_owned(),
         version: call::Version::default(),
-        content: transfer::SavedContent {
+        content: export::SavedContent {
             is_paused: true,
-            ..transfer::SavedContent::default()
+            ..export::SavedContent::default()
         },
     }];
     let replaces = false;

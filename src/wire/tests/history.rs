@@ -2,6 +2,7 @@
 
 use super::recorded::{check, check_all_variants, check_codec};
 use crate::call::{self, Operation};
+use crate::export::{self, Saved, SavedContent, SavedHistory, TransferRequest};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::engine::Request;
@@ -11,7 +12,6 @@ use crate::protocol::history::{
 };
 use crate::protocol::snapshot::{self, Snapshot, SnapshotContent};
 use crate::protocol::types::{ActorKind, Key};
-use crate::transfer::{self, Saved, SavedContent, SavedHistory, TransferRequest};
 
 const SEGMENT: SegmentId = SegmentId {
     nonce: 0xabcd,
@@ -63,8 +63,8 @@ fn what_stores_events_is_read_and_written_as_recorded() {
         })),
         ..Snapshot::default()
     });
-    let bytes = transfer::serialize(&backup);
-    let of_tagged = snapshot::read_history(&transfer::serialize(&tagged), HistoryQuery::Recent);
+    let bytes = export::serialize(&backup);
+    let of_tagged = snapshot::read_history(&export::serialize(&tagged), HistoryQuery::Recent);
     let backups = [("a history", backup), ("a tagged history", tagged)];
     check_codec("history_backups", &backups);
 

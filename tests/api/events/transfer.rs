@@ -1,6 +1,6 @@
 //! Events in exports and imports.
 
-use statekeeper::transfer::PAGE_TYPES;
+use statekeeper::export::PAGE_TYPES;
 
 use super::*;
 

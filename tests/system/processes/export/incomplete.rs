@@ -4,7 +4,7 @@
 use std::fs;
 
 use statekeeper::door::Question;
-use statekeeper::transfer::{self, TransferReply, TransferRequest};
+use statekeeper::export::{self, TransferReply, TransferRequest};
 use statekeeper::{BoxError, Node};
 use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::sandbox::Sandbox;
@@ -79,10 +79,10 @@ fn a_truncated_export_is_an_error_unless_the_option_accepts_it() -> Res {
 /// Answers like a node whose first export page lacks the actors of two missing nodes.
 async fn with_missing_nodes(node: Node, question: Question) -> statekeeper::door::Answer {
     let order = match &question {
-        Question::Run { line, .. } => line.strip_prefix(transfer::REQUEST_PREFIX),
+        Question::Run { line, .. } => line.strip_prefix(export::REQUEST_PREFIX),
         Question::Complete { .. } => None,
     };
-    let order = order.map(|word| transfer::decode(word.trim()));
+    let order = order.map(|word| export::decode(word.trim()));
     let answer = node.reply(question).await?;
     let Some(Ok(TransferRequest::Export {
         from: None,
@@ -92,11 +92,11 @@ async fn with_missing_nodes(node: Node, question: Question) -> statekeeper::door
     else {
         return Ok(answer);
     };
-    let mut reply: TransferReply = transfer::decode(&answer[0])?;
+    let mut reply: TransferReply = export::decode(&answer[0])?;
     if let TransferReply::Exported { missing, .. } = &mut reply {
         *missing = vec!["app@h2".to_owned(), "app@h3".to_owned()];
     }
-    Ok(vec![transfer::encode(&reply)])
+    Ok(vec![export::encode(&reply)])
 }
 
 #[tokio::test(flavor = "multi_thread")]

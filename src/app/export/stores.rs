@@ -6,8 +6,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
-use statekeeper::transfer::LOST_ACTORS;
-use statekeeper::transfer::stores::{Merge, StoppedStore};
+use statekeeper::export::LOST_ACTORS;
+use statekeeper::export::stores::{Merge, StoppedStore};
 
 use super::noun::ActorNoun;
 use super::output::Output;

@@ -3,7 +3,7 @@
 
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
-use statekeeper::transfer::SavedJob;
+use statekeeper::export::SavedJob;
 
 use crate::http::json;
 

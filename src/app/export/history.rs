@@ -3,7 +3,7 @@
 
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
-use statekeeper::transfer::{SavedEvent, SavedHistory, SavedSegment};
+use statekeeper::export::{SavedEvent, SavedHistory, SavedSegment};
 use statekeeper::{Position, Retention};
 
 use crate::http::json;

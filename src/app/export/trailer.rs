@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use statekeeper::transfer::LOST_ACTORS;
+use statekeeper::export::LOST_ACTORS;
 use statekeeper::untyped;
 
 /// The delimiters of one line. An export of a single line has both.

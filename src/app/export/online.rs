@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::mem;
 
-use statekeeper::transfer::{TransferReply, TransferRequest};
+use statekeeper::export::{TransferReply, TransferRequest};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::client::{TransferClient, run_blocking, unexpected};

@@ -4,7 +4,7 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use statekeeper::transfer::Saved;
+use statekeeper::export::Saved;
 
 use super::noun::ActorNoun;
 use crate::app::target::ShellTarget;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use rmpv::Value;
 use serde::{Deserialize, Deserializer, Serialize};
-use statekeeper::transfer::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedSendState, SavedTimer};
+use statekeeper::export::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedSendState, SavedTimer};
 use statekeeper::{Version, untyped};
 
 use super::history::ExportEvents;

@@ -8,7 +8,7 @@
 use std::collections::HashSet;
 
 use statekeeper::Version;
-use statekeeper::transfer::{
+use statekeeper::export::{
     BATCH_ACTORS_MAX, Imported, NOT_UNDERSTOOD, PAGE_TYPES, Saved, TransferReply, TransferRequest,
 };
 use tokio::task::{JoinError, JoinSet};

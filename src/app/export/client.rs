@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use statekeeper::admin::Question;
-use statekeeper::transfer::{self, TransferReply, TransferRequest};
+use statekeeper::export::{self, TransferReply, TransferRequest};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::app::target::ShellTarget;
@@ -36,9 +36,9 @@ impl<'a> TransferClient<'a> {
 
     /// Sends one request. An error is a text for the user.
     pub(super) async fn send(&self, request: &TransferRequest) -> Result<TransferReply, String> {
-        let line = format!("{} {}", transfer::REQUEST_PREFIX, transfer::encode(request));
+        let line = format!("{} {}", export::REQUEST_PREFIX, export::encode(request));
         let lines = self.run(line).await?;
-        transfer::decode(lines.first().map_or("", String::as_str))
+        export::decode(lines.first().map_or("", String::as_str))
     }
 
     /// The memory budget of the node. None if it has no limit, or does not tell.

@@ -4,7 +4,7 @@
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `export.rs`, `import.rs` | the two directions, on any writer or reader |
+//! | `online.rs`, `import.rs` | the two directions, on any writer or reader |
 //! | `stores.rs` | `--export-stores`, the offline export |
 //! | `line.rs` | the format: one actor as one line of JSON |
 //! | `job.rs` | the jobs in a line |
@@ -19,12 +19,12 @@
 //! | `client.rs` | sends the requests to the node, with retries |
 
 mod client;
-pub(crate) mod export;
 mod history;
 pub(crate) mod import;
 mod job;
 mod line;
 pub(crate) mod noun;
+pub(crate) mod online;
 mod output;
 mod progress;
 mod reader;

@@ -354,7 +354,7 @@ mod tests {
         let content = state.map_or(SnapshotContent::Nothing, |it| {
             SnapshotContent::State(vec![it].into())
         });
-        crate::transfer::serialize(&Snapshot {
+        crate::export::serialize(&Snapshot {
             content,
             ..Snapshot::default()
         })

@@ -1,228 +1,41 @@
-//! The node's side of `export` and `import`: see `transfer/mod.rs`.
-
-use std::collections::BTreeMap;
-use std::time::Duration;
+//! The node's side of `import`: see `export/mod.rs`.
 
 use futures_util::TryStreamExt;
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
-use tokio::time::timeout;
 
 use crate::call;
 use crate::call::unreadable::LOST;
 use crate::encoding;
-use crate::error::{CallError, names};
+use crate::error::CallError;
+use crate::export::{
+    self, BATCH_ACTORS_MAX, CONTENT_BYTES_MAX, Imported, Saved, SavedContent, TransferReply,
+    kind_of,
+};
 use crate::gen_server::history::pages::PageOwner;
 use crate::log::info;
 use crate::protocol::blob::Blob;
+use crate::protocol::codec;
 use crate::protocol::engine::{ListedBackup, Request, Selection};
 use crate::protocol::history::{HistoryQuery, HistorySlice};
-use crate::protocol::sends::pause::PAUSE_TIMEOUT;
 use crate::protocol::shard::{Backup, import_pause};
-use crate::protocol::stub::DAMAGED;
-use crate::protocol::types::{
-    ActorKind, Epoch, Key, KeyRef, Millis, NodeName, OLDEST_RELEASE, is_page,
-};
-use crate::protocol::{SHARDS, codec};
+use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, is_page};
 use crate::runtime::client::durable;
 use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shard::handle::shard_of;
-use crate::transfer::{
-    self, BATCH_ACTORS_MAX, CONTENT_BYTES_MAX, ExportCursor, Imported, LOST_ACTORS, Saved,
-    SavedContent, TransferReply, TransferRequest, kind_of,
-};
 
 use super::Node;
-use super::names::{next_range, scan};
-
-/// How long the request for a first page waits for the members to pause their sends.
-const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long the pause outlasts a first page that must be retried. The retry then needs no new
-/// echoes.
-const RETRY_WINDOW: Millis = Millis(1_000);
+use super::names::scan;
 
 impl Node {
-    /// Executes a transfer request. An error is permanent: no retry will succeed.
-    pub(super) async fn transfer(&self, request: TransferRequest) -> Result<TransferReply, String> {
-        if !matches!(request, TransferRequest::Export { .. }) {
-            let now = self.shared.lease.now();
-            self.shared.stats.imports.record_request(now);
-        }
-        match request {
-            TransferRequest::Export {
-                from,
-                allows_incomplete: true,
-                knows_sends: true,
-                knows_jobs: true,
-                knows_events: true,
-                knows_results,
-            } => self.export_paused(from, knows_results).await,
-            TransferRequest::Export { .. } => Err(format!(
-                "this shell is too old to export all that actors have; export with the shell of {OLDEST_RELEASE} or a later release"
-            )),
-            TransferRequest::Import { actors, replaces }
-            | TransferRequest::ImportWithSends { actors, replaces }
-            | TransferRequest::ImportWithJobs { actors, replaces }
-            | TransferRequest::ImportWithEvents { actors, replaces } => {
-                check_batch(actors.len())?;
-                let imports = actors.into_iter().map(|it| self.import_actor(it, replaces));
-                Ok(TransferReply::Imported(join_all(imports).await))
-            }
-            TransferRequest::Resume { actors } => {
-                check_batch(actors.len())?;
-                let resumes = actors
-                    .iter()
-                    .map(|(actor_type, key)| self.end_import(actor_type, key));
-                Ok(TransferReply::Imported(join_all(resumes).await))
-            }
-            TransferRequest::Begin => Ok(match self.shared.shard_that_serves(0) {
-                Ok(_) => TransferReply::Synced(self.shared.members.conditions().epoch.0),
-                Err(error) => TransferReply::Later(error.to_string()),
-            }),
-            TransferRequest::Sync(since) => self.sync_import(Epoch(since)).await,
-        }
-    }
-
-    /// Exports a page while the sends of all members are paused: see `protocol/src/sends/pause.rs`.
-    async fn export_paused(
-        &self,
-        cursor: Option<ExportCursor>,
-        knows_results: bool,
-    ) -> Result<TransferReply, String> {
-        let (sends, lease) = (&self.shared.sends, &self.shared.lease);
-        let id = cursor.map_or_else(|| rand::random::<u64>().max(1), |it| it.pause);
-        let renew = |time| sends.change_pause(|it| it.renew(id, lease.now() + time));
-        let awaited = match cursor {
-            None => self.begin_pause(id).await,
-            Some(_) => Vec::new(),
-        };
-        renew(PAUSE_TIMEOUT);
-        // The scan also runs without all echoes. It waits for the eviction of a lost member, and
-        // says why the cluster does not serve.
-        let reply = match self.export_page(cursor, id).await {
-            Ok(TransferReply::Exported { .. }) if !awaited.is_empty() => {
-                Ok(TransferReply::Later(format!(
-                    "these nodes have not paused their sends: {}",
-                    names(&awaited)
-                )))
-            }
-            Ok(TransferReply::Exported { actors, .. })
-                if !knows_results && actors.iter().any(|it| it.content.has_results_or_retries()) =>
-            {
-                Err("this shell is too old to export all that actors have; export with the shell of this node's release".to_owned())
-            }
-            reply => reply,
-        };
-        match reply {
-            Err(_) | Ok(TransferReply::Exported { next: None, .. }) => {
-                sends.change_pause(|it| it.end(id));
-            }
-            Ok(TransferReply::Later(_)) if cursor.is_none() => renew(RETRY_WINDOW),
-            Ok(_) => renew(PAUSE_TIMEOUT),
-        }
-        reply
-    }
-
-    /// Pauses the sends for a new export. Returns the members that have not echoed that in time.
-    async fn begin_pause(&self, id: u64) -> Vec<NodeName> {
-        let until = self.shared.lease.now() + PAUSE_TIMEOUT;
-        self.shared.sends.change_pause(|it| it.begin(id, until));
-        let mut pause = self.shared.sends.watch_export_pause();
-        let _ = timeout(ECHO_TIMEOUT, pause.wait_for(|it| it.awaited().is_empty())).await;
-        pause.borrow().awaited()
-    }
-
-    /// Exports a page. `pause` is the id of the export.
-    async fn export_page(
-        &self,
-        cursor: Option<ExportCursor>,
-        pause: u64,
-    ) -> Result<TransferReply, String> {
-        let (shard, from) = cursor.map_or((0, 0), |it| (it.shard as usize, it.from));
-        if shard >= SHARDS || from == u64::MAX {
-            return Err("this export has ended already".to_owned());
-        }
-        let page = match self
-            .shared
-            .keys(shard, ActorKind(0), from, Selection::backups())
-            .await
-        {
-            Ok(page) => page,
-            Err(error) => return Ok(TransferReply::Later(error.to_string())),
-        };
-        let view = self.view();
-        let cluster = view.cluster.0;
-        if cursor.is_some_and(|it| it.cluster != cluster) {
-            return Err(format!(
-                "{} is in another cluster now; export again",
-                self.name()
-            ));
-        }
-        let missing = view.missing_nodes();
-        let mut missing = Vec::from_iter(
-            missing
-                .iter()
-                .filter(|_| page.is_incomplete)
-                .map(ToString::to_string),
-        );
-        if page.is_incomplete && missing.is_empty() {
-            return Ok(TransferReply::Later(
-                "the missing nodes are just coming back".to_owned(),
-            ));
-        }
-        let backups = page.backups.ok_or(
-            "a member has answered without its actors; run the same release on every node",
-        )?;
-        let types = self.shared.type_names();
-        let mut has_met_sends = cursor.is_some_and(|it| it.has_met_sends);
-        let mut actors = Vec::with_capacity(backups.len());
-        for backup in &backups {
-            if *backup.data == *DAMAGED {
-                missing.push(LOST_ACTORS.to_owned());
-                continue;
-            }
-            let (actor, uses_sends) = saved(backup, &types)?;
-            has_met_sends |= uses_sends;
-            actors.push(actor);
-        }
-        if has_met_sends {
-            self.check_pause(pause)?;
-        }
-        let (shard, from) = next_range(shard, page.to);
-        let next = (shard < SHARDS).then_some(ExportCursor {
-            cluster,
-            shard: shard as u32,
-            from,
-            pause,
-            has_met_sends,
-        });
-        Ok(TransferReply::Exported {
-            actors,
-            next,
-            missing,
-        })
-    }
-
-    /// Checks that the sends have been paused since an export began.
-    fn check_pause(&self, id: u64) -> Result<(), String> {
-        match self.shared.sends.watch_export_pause().borrow().holds(id) {
-            true => Ok(()),
-            false => Err(format!(
-                "sends resumed before the export ended, so it would be inconsistent: its reader took no page for {} s, or its node or the cluster restarted or lost data",
-                PAUSE_TIMEOUT.0 / 1_000
-            )),
-        }
-    }
-
-    async fn import_actor(&self, saved: Saved, replaces: bool) -> Imported {
+    pub(super) async fn import_actor(&self, saved: Saved, replaces: bool) -> Imported {
         let mut content = saved.content;
         if let Err(reason) = check_content(&content) {
             return Imported::Refused(reason);
         }
         let of_sends = self.convert_sends(&mut content);
-        let request = call::import(replaces, &transfer::serialize(&content));
+        let request = call::import(replaces, &export::serialize(&content));
         let (actor_type, key) = (&saved.actor_type, &saved.key);
         let imported: Result<(bool, Option<String>), _> = match content.keeps_unreadable {
             true => self.ask_imported(actor_type, key, request).await,
@@ -260,7 +73,7 @@ impl Node {
     }
 
     /// Waits until the lines of an import that began in the epoch `since` are durable.
-    async fn sync_import(&self, since: Epoch) -> Result<TransferReply, String> {
+    pub(super) async fn sync_import(&self, since: Epoch) -> Result<TransferReply, String> {
         let conditions = self.shared.members.conditions();
         if since < conditions.rolled_back_at() {
             return Err("imported actors may be missing, since the cluster had a cold start or a possible loss meanwhile".to_owned());
@@ -280,7 +93,7 @@ impl Node {
 
     /// Resumes an actor. Deletes a page that its history does not have: the import has left that
     /// actor alone.
-    async fn end_import(&self, actor_type: &str, name: &str) -> Imported {
+    pub(super) async fn end_import(&self, actor_type: &str, name: &str) -> Imported {
         let key = Key::new(kind_of(actor_type), name);
         if is_page(key.kind()) && Key::check(name).is_ok() {
             let deleted = match self.is_orphan(&key).await {
@@ -422,24 +235,13 @@ fn check_content(content: &SavedContent) -> Result<(), String> {
     Ok(())
 }
 
-fn check_batch(actors: usize) -> Result<(), String> {
+pub(super) fn check_batch(actors: usize) -> Result<(), String> {
     match actors {
         0..=BATCH_ACTORS_MAX => Ok(()),
         _ => Err(format!(
             "got {actors} actors at once; expected at most {BATCH_ACTORS_MAX}"
         )),
     }
-}
-
-fn saved(
-    backup: &ListedBackup,
-    types: &BTreeMap<ActorKind, String>,
-) -> Result<(Saved, bool), String> {
-    let version = call::Version {
-        generation: backup.gen_.0,
-        number: backup.ver,
-    };
-    Saved::of_backup(&backup.key, version, &backup.data, types)
 }
 
 #[cfg(test)]
@@ -450,7 +252,7 @@ mod tests {
     fn timers_are_imported_only_if_the_shell_can_pause_them() {
         let mut content = SavedContent::default();
         assert_eq!(check_content(&content), Ok(()));
-        content.timers.push(transfer::SavedTimer {
+        content.timers.push(export::SavedTimer {
             name: String::new(),
             due_ms: 1,
             every_ms: 0,

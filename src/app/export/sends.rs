@@ -3,7 +3,7 @@
 
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
-use statekeeper::transfer::{SavedHighWaterMark, SavedSend};
+use statekeeper::export::{SavedHighWaterMark, SavedSend};
 
 use crate::http::json;
 
