@@ -1,0 +1,49 @@
+//! The repository of restore points. All its functions block, and none asks a node.
+//! `docs/backup_format.md` describes the files.
+//!
+//! ```text
+//!   actors ─▶ PointDraft ─▶ data files, index, then the manifest ─▶ PointReader ─▶ actors
+//! ```
+//! Files never change, and only its manifest makes a point exist. So commands need no lock, and an
+//! interrupted one leaves only files that no point refers to.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `draft.rs` | writes a point |
+//! | `parent.rs` | chooses the level and the parent of a new point |
+//! | `reader.rs` | reads and verifies points |
+//! | `retention.rs` | decides which points expire, and deletes them |
+//! | `choice.rs` | finds the point that a user means |
+//! | `index.rs` | the keys of a point, in memory and in its index file |
+//! | `lines.rs` | compressed files of lines, and the digest of a line |
+//! | `downloads.rs` | reads files in batches, and checks their hashes |
+//! | `handle.rs` | opens a repository, and lists it |
+//! | `catalog.rs` | the points of one listing, and their chains |
+//! | `manifest.rs` | the point manifest, and the names of the files |
+//! | `backend.rs`, `directory.rs`, `rclone.rs` | where the files are |
+
+mod backend;
+mod catalog;
+mod choice;
+mod directory;
+mod downloads;
+mod draft;
+mod handle;
+mod index;
+mod lines;
+mod manifest;
+mod parent;
+mod rclone;
+mod reader;
+mod retention;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use catalog::Catalog;
+pub(crate) use choice::{ChosenPoint, PointChoice};
+pub(crate) use draft::{FinishedPoint, PointDraft};
+pub(crate) use handle::Repository;
+pub(crate) use index::{IndexEntry, PointIndex};
+pub(crate) use manifest::{PointLevel, PointManifest, PointMark, format_time};
+pub(crate) use reader::{PointReader, verify_all};
+pub(crate) use retention::RetentionPolicy;
