@@ -28,11 +28,13 @@
 // | `start.rs`, `lifecycle.rs` | starts a node; runs it and shuts it down |
 // | `subcommands.rs` | `help`, `replay` and the like, which need no node |
 // | `remote.rs` | `--remsh` and the two-word commands, which ask a running node |
+// | `finder.rs` | finds that node |
 // | `status.rs` | `status`, which asks each node of this machine |
 // | `cluster.rs` | `--cluster`: more nodes, as child processes |
 // | `shell/`, `target.rs` | reads and executes commands, on this node or on another |
 // | `language/` | parses commands, and formats their results |
 // | `export/` | export and import |
+// | `backup/` | the `backup` commands |
 // | `web.rs`, `http_server/` | the node's HTTP listener, and the bounded server |
 // | `erlang.rs` | the options of the Erlang listener |
 // | `process/` | signals, job control, resource limits, systemd and containers |
@@ -43,11 +45,13 @@
 // with `http`. So they use only the public API of the library.
 
 mod actor_type;
+mod backup;
 mod builder;
 mod cluster;
 mod entry;
 mod erlang;
 mod export;
+mod finder;
 mod http_server;
 mod language;
 mod lifecycle;

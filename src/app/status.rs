@@ -84,6 +84,12 @@ impl ReportedStatus {
         state == "serving" || state.starts_with("serving; POSSIBLE LOSS")
     }
 
+    /// Whether the node lacks a quorum, or reports a possible loss.
+    pub(super) fn has_lost_members(&self) -> bool {
+        let state = self.state.as_deref().unwrap_or_default();
+        state.starts_with("suspended") || state.contains("POSSIBLE LOSS")
+    }
+
     /// The node's cluster. None while the node is joining, since its cluster may still change.
     pub(super) fn joined_cluster(&self) -> Option<&str> {
         let is_joining = self.state.as_ref().ok()?.starts_with("joining");

@@ -18,7 +18,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Sends transfer requests to one node.
-pub(super) struct TransferClient<'a> {
+pub(crate) struct TransferClient<'a> {
     place: &'a ShellTarget,
     retry_timeout: Duration,
     /// Since when the cluster has been refusing requests.
@@ -26,7 +26,7 @@ pub(super) struct TransferClient<'a> {
 }
 
 impl<'a> TransferClient<'a> {
-    pub(super) fn new(place: &'a ShellTarget) -> Self {
+    pub(crate) fn new(place: &'a ShellTarget) -> Self {
         Self {
             place,
             retry_timeout: FIRST_RETRY_TIMEOUT,
@@ -35,14 +35,14 @@ impl<'a> TransferClient<'a> {
     }
 
     /// Sends one request. An error is a text for the user.
-    pub(super) async fn send(&self, request: &TransferRequest) -> Result<TransferReply, String> {
+    pub(crate) async fn send(&self, request: &TransferRequest) -> Result<TransferReply, String> {
         let line = format!("{} {}", export::REQUEST_PREFIX, export::encode(request));
         let lines = self.run(line).await?;
         export::decode(lines.first().map_or("", String::as_str))
     }
 
     /// The memory budget of the node. None if it has no limit, or does not tell.
-    pub(super) async fn memory_max(&self) -> Option<usize> {
+    pub(crate) async fn memory_max(&self) -> Option<usize> {
         let counters = self.run("counters".to_owned()).await.ok()?;
         counters
             .iter()
@@ -69,13 +69,13 @@ impl<'a> TransferClient<'a> {
     }
 
     /// Records that a request has succeeded, which resets the retry timeout.
-    pub(super) fn record_progress(&mut self) {
+    pub(crate) fn record_progress(&mut self) {
         (self.retry_timeout, self.refused) = (LATER_RETRY_TIMEOUT, None);
     }
 
     /// Sleeps before the next retry. Returns `reason` as an error if the cluster has refused for
     /// too long.
-    pub(super) async fn pause(&mut self, reason: String) -> Result<(), String> {
+    pub(crate) async fn pause(&mut self, reason: String) -> Result<(), String> {
         if self.refused.get_or_insert_with(Instant::now).elapsed() > self.retry_timeout {
             return Err(reason);
         }
@@ -85,12 +85,12 @@ impl<'a> TransferClient<'a> {
 }
 
 /// The error text for a reply that does not match its request.
-pub(super) fn unexpected() -> String {
+pub(crate) fn unexpected() -> String {
     "the node sent an unexpected reply; run the same release on both sides".to_owned()
 }
 
 /// Converts a page on another thread, since that would block this one for milliseconds.
-pub(super) async fn run_blocking<T: Send + 'static>(
+pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
     let done = tokio::task::spawn_blocking(work).await;

@@ -81,7 +81,7 @@ struct ExportTimer {
 }
 
 /// Serializes an actor, and appends it as a line with its newline.
-pub(super) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> Result<(), String> {
+pub(crate) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> Result<(), String> {
     let Saved {
         actor_type,
         key,
@@ -142,7 +142,7 @@ pub(super) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> R
 }
 
 /// Parses the text of an actor, which begins in line `first`.
-pub(super) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
+pub(crate) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
     if text.contains(&0) || str::from_utf8(text).is_err() {
         return Err("it is not UTF-8 text; unpack the file, or save it as UTF-8".to_owned());
     }

@@ -4,7 +4,7 @@
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `online.rs`, `import.rs` | the two directions, on any writer or reader |
+//! | `online.rs`, `import/` | the two directions, on any writer or reader |
 //! | `stores.rs` | `--export-stores`, the offline export |
 //! | `line.rs` | the format: one actor as one line of JSON |
 //! | `job.rs` | the jobs in a line |
@@ -14,19 +14,23 @@
 //! | `split.rs` | finds the actors in a file that another tool may have reformatted |
 //! | `trailer.rs` | the header and the trailer, which reveal an incomplete export |
 //! | `output.rs` | writes the lines with the header and the trailer |
+//! | `pending.rs` | the temporary file of an export |
 //! | `progress.rs` | reports how far a long transfer has come |
 //! | `noun.rs` | the word for actors in the reports |
+//! | `fetch.rs` | fetches chosen actors |
 //! | `client.rs` | sends the requests to the node, with retries |
 
-mod client;
+pub(crate) mod client;
+pub(crate) mod fetch;
 mod history;
 pub(crate) mod import;
 mod job;
-mod line;
+pub(crate) mod line;
 pub(crate) mod noun;
 pub(crate) mod online;
-mod output;
-mod progress;
+pub(crate) mod output;
+pub(crate) mod pending;
+pub(crate) mod progress;
 mod reader;
 mod sends;
 mod split;

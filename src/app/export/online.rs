@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::mem;
 
+use statekeeper::export::backup::{BackupReply, BackupRequest};
 use statekeeper::export::{TransferReply, TransferRequest};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
@@ -46,7 +47,7 @@ pub(crate) async fn write_all(
                 client.pause(reason).await?;
                 continue;
             }
-            TransferReply::Imported(_) | TransferReply::Synced(_) => return Err(unexpected()),
+            _ => return Err(unexpected()),
         };
         client.record_progress();
         output = run_blocking(move || {
@@ -61,6 +62,25 @@ pub(crate) async fn write_all(
         }
         write(&mut output, to).await?;
     }
+}
+
+/// Why even a complete export of this cluster may be wrong. A node of 0.2.18 does not say.
+pub(crate) async fn cluster_warning(place: &ShellTarget) -> Option<&'static str> {
+    let request = TransferRequest::Backup(BackupRequest::Describe);
+    let reply = TransferClient::new(place).send(&request).await;
+    let Ok(TransferReply::Backup(BackupReply::Cluster(cluster))) = reply else {
+        return None;
+    };
+    if cluster.restoring_since.is_some() {
+        return Some(
+            "the cluster is in restore mode, so the export may mix restored actors with others; \
+             export again after the restore",
+        );
+    }
+    cluster.has_possible_loss.then_some(
+        "the cluster reports a possible loss, so actors may be missing or outdated; keep your \
+         earlier exports, and see 'alarm list'",
+    )
 }
 
 /// Moves the buffered lines to their destination.

@@ -13,7 +13,7 @@ use super::trailer::{Delimiters, Trailer};
 use crate::app::target::ShellTarget;
 
 /// An export that is being written. Without [`finish`](Self::finish) it has no trailer.
-pub(super) struct Output<W: Write> {
+pub(crate) struct Output<W: Write> {
     to: BufWriter<W>,
     held: Option<Saved>,
     /// This includes the held actor.
@@ -22,7 +22,7 @@ pub(super) struct Output<W: Write> {
 }
 
 impl<W: Write> Output<W> {
-    pub(super) fn new(to: W, noun: ActorNoun, place: Option<&ShellTarget>) -> Self {
+    pub(crate) fn new(to: W, noun: ActorNoun, place: Option<&ShellTarget>) -> Self {
         Self {
             to: BufWriter::with_capacity(1 << 16, to),
             held: None,
@@ -31,7 +31,7 @@ impl<W: Write> Output<W> {
         }
     }
 
-    pub(super) fn push(&mut self, actor: Saved) -> Result<(), String> {
+    pub(crate) fn push(&mut self, actor: Saved) -> Result<(), String> {
         self.write_held(None)?;
         self.progress.add(&actor);
         self.held = Some(actor);
@@ -40,13 +40,13 @@ impl<W: Write> Output<W> {
     }
 
     /// Flushes the lines so far, and returns their destination.
-    pub(super) fn flush(&mut self) -> Result<&mut W, String> {
+    pub(crate) fn flush(&mut self) -> Result<&mut W, String> {
         self.to.flush().map_err(|error| error.to_string())?;
         Ok(self.to.get_mut())
     }
 
     /// Writes the last line, and returns the trailer. An export without actors stays empty.
-    pub(super) fn finish(&mut self, missing: BTreeSet<String>) -> Result<Trailer, String> {
+    pub(crate) fn finish(&mut self, missing: BTreeSet<String>) -> Result<Trailer, String> {
         let count = self.count;
         let end = Trailer { count, missing };
         self.write_held(Some(end.clone()))?;

@@ -1,5 +1,5 @@
-//! Reports the progress of a long export or import on standard error. The process of a node uses
-//! its log instead, unless a person watches.
+//! Reports the progress of a long export, import or `backup` command on standard error. The
+//! process of a node uses its log instead, unless a person watches.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use crate::app::target::ShellTarget;
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Counts the actors of one transfer.
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// The verb of a report, such as "exported".
     verb: &'static str,
     noun: ActorNoun,
@@ -26,7 +26,7 @@ pub(super) struct Progress {
 
 impl Progress {
     /// `place` is the node that is asked, if there is one.
-    pub(super) fn new(verb: &'static str, noun: ActorNoun, place: Option<&ShellTarget>) -> Self {
+    pub(crate) fn new(verb: &'static str, noun: ActorNoun, place: Option<&ShellTarget>) -> Self {
         Self {
             verb,
             noun,
@@ -38,9 +38,19 @@ impl Progress {
         }
     }
 
+    /// The progress of a step of a `backup` command.
+    pub(crate) fn of(verb: &'static str) -> Self {
+        Self::new(verb, ActorNoun::Actor, None)
+    }
+
     /// Counts an actor, and reports if that is due.
-    pub(super) fn add(&mut self, actor: &Saved) {
-        match self.line_after(actor.content.approx_bytes(), self.began.elapsed()) {
+    pub(crate) fn add(&mut self, actor: &Saved) {
+        self.add_bytes(actor.content.approx_bytes());
+    }
+
+    /// Like [`add`](Self::add), for an actor of this size.
+    pub(crate) fn add_bytes(&mut self, bytes: usize) {
+        match self.line_after(bytes, self.began.elapsed()) {
             Some(line) if self.is_logged => {
                 tracing::info!(target: "statekeeper::journal", "{line}")
             }

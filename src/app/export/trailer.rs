@@ -16,7 +16,7 @@ use statekeeper::untyped;
 
 /// The delimiters of one line. An export of a single line has both.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Delimiters {
+pub(crate) struct Delimiters {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) export_start: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -14,8 +14,13 @@ pub const AFTER: &str = "--after";
 pub(crate) const REPLACE: &str = "--replace";
 /// The option that lets an import accept an incomplete export.
 pub(crate) const ALLOW_INCOMPLETE: &str = "--allow-incomplete";
+/// The option that lets an unreadable state replace a readable one.
+pub(crate) const ALLOW_UNREADABLE: &str = "--allow-unreadable";
 /// The option that prints a view as one JSON document.
 pub(crate) const AS_JSON: &str = "--json";
+
+/// The noun of the commands that only the command line has. `app/backup/` executes them.
+pub(crate) const BACKUP: &str = "backup";
 
 /// The command with which a shell fetches the warning of `wait_safe`, for standard error.
 pub(crate) const STOP_WARNING: &str = "stop_warning";
@@ -273,7 +278,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         erlang: "forget('node3@host').",
         example: "node forget node3",
         about: "vouches that nodes are gone for good",
-        details: "Vouches that nodes are gone for good, so that no node waits for them or for their stores. Data that only they had is lost.",
+        details: "Vouches that nodes are gone for good, so that no node waits for them or for their stores. Data that only they had is lost. If that may be so and you have a backup, use 'backup recover' instead, which keeps clients away until the actors are restored.",
         completes: &[Member],
         ..Verb::EMPTY
     },
@@ -299,6 +304,89 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         ..Verb::EMPTY
     },
     Verb {
+        name: "backup create",
+        group: Data,
+        arguments: "REPO [--every DURATION] [--full]",
+        unlisted: "[--keep-minutes N] [--keep-hours N] [--keep-days N]",
+        example: "backup create /mnt/backup --every 1m",
+        about: "writes a restore point, or one each minute",
+        details: "Writes a restore point of the running cluster into REPO, which is a directory \
+                  or rclone:REMOTE:PATH. Only changes are stored, unless you add --full. With \
+                  --every, it continues until it is stopped. With --every or a --keep option, old \
+                  points expire: the defaults are --keep-minutes 2880, --keep-hours 168 and \
+                  --keep-days 30.",
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "backup list",
+        group: Data,
+        arguments: "REPO [--json]",
+        example: "backup list rclone:s3:bucket/bank",
+        about: "lists the restore points",
+        details: "Lists the restore points of all clusters in REPO, the oldest first. It needs no \
+                  node.",
+        ..READ_ONLY
+    },
+    Verb {
+        name: "backup verify",
+        group: Data,
+        arguments: "REPO [--at TIME] [--point ID] [--all]",
+        example: "backup verify /mnt/backup --all",
+        about: "checks the files of a restore point",
+        details: "Reads a restore point, or all, and fails if a file is missing or damaged. It \
+                  needs no node. 'help backup restore' says how to choose a point.",
+        ..READ_ONLY
+    },
+    Verb {
+        name: "backup export",
+        group: Data,
+        arguments: "REPO FILE [--at TIME] [--point ID]",
+        example: "backup export /mnt/backup all.jsonl",
+        about: "writes a restore point as an export",
+        details: "Writes the actors of a restore point into a new file, as 'cluster export' does; \
+                  '-' is standard output. It needs no node. 'help backup restore' says how to \
+                  choose a point.",
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "backup restore",
+        group: Data,
+        arguments: "REPO [--at TIME] [--point ID] [--replace] [--dry-run]",
+        unlisted: "[--type TYPE] [--key KEY] [--prefix PREFIX] [--allow-unreadable]",
+        example: "backup restore /mnt/backup --type account --key ann --replace",
+        about: "restores the cluster, or some actors",
+        details: "Restores the newest restore point without a mark, or the newest such point at \
+                  or before a TIME such as 2027-01-01T14:05:00Z, or the point with an ID of \
+                  'backup list'. --type TYPE --key KEY restores one actor, and --prefix PREFIX \
+                  the keys that begin so, of one --type or of all. Otherwise all actors are \
+                  restored, and calls fail meanwhile. --replace overwrites existing actors, and a \
+                  whole restore then deletes those that the point lacks. --dry-run changes \
+                  nothing. --allow-unreadable also restores states that this release cannot read.",
+        synonyms: &["restore"],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "backup recover",
+        group: Data,
+        arguments: "REPO [--whole] [--merge] [--at TIME] [--point ID]",
+        unlisted: "[--allow-unreadable]",
+        example: "backup recover /mnt/backup --whole",
+        about: "recovers after the loss of too many stores",
+        details: "Stops waiting for lost stores, and restores a point while calls fail. --whole \
+                  returns all actors to the point, and keeps sends exactly once. --merge keeps \
+                  the newer of each surviving actor and its backup, so a send can be lost or \
+                  repeated. 'help backup restore' explains --at, --point and --allow-unreadable.",
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "backup abort",
+        group: Data,
+        about: "ends restore mode without finishing",
+        details: "Lets the cluster serve again after an interrupted restore or recovery. Some \
+                  actors may be restored and others not, so repeat that command if you can.",
+        ..Verb::EMPTY
+    },
+    Verb {
         name: "cluster export",
         alias: "export",
         group: Data,
@@ -307,7 +395,6 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         example: "cluster export all.jsonl",
         about: "writes all actors into a new file",
         details: "Writes each actor of the cluster as one line of JSON, while the cluster keeps serving. The file must not exist yet, and is on the machine of this shell; '-' is standard output. A name with spaces stands in double quotes.",
-        synonyms: &["backup"],
         ..Verb::EMPTY
     },
     Verb {
@@ -318,9 +405,8 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         erlang: "import(\"all.jsonl\").",
         example: "cluster import all.jsonl",
         about: "restores the actors of an export",
-        details: "Creates the actors of a file that 'cluster export' has written, in this cluster or another one. An existing actor stays as it is; with --replace it gets the state and the timers of the file. A truncated or incomplete export is an error; --allow-incomplete imports what it has.",
-        unlisted: "[--allow-incomplete]",
-        synonyms: &["restore"],
+        details: "Creates the actors of a file that 'cluster export' has written, in this cluster or another one. An existing actor stays as it is; with --replace it gets the state and the timers of the file. A truncated or incomplete export is an error; --allow-incomplete imports what it has. An unreadable state replaces a readable one only with --allow-unreadable.",
+        unlisted: "[--allow-incomplete] [--allow-unreadable]",
         ..Verb::EMPTY
     },
     Verb {
@@ -338,7 +424,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         group: Data,
         erlang: "accept_loss().",
         about: "continues although data may be lost",
-        details: "Resumes service if the nodes refuse requests because data may be lost (--on-possible-loss refuse), or wait for the disks of missing nodes: actors stored only there start afresh. If the nodes are already serving, it clears their notice POSSIBLE LOSS.",
+        details: "Resumes service if the nodes refuse requests because data may be lost (--on-possible-loss refuse), or wait for the disks of missing nodes: actors stored only there start afresh. If the nodes are already serving, it clears their notice POSSIBLE LOSS. If you have a backup, use 'backup recover' instead, which keeps clients away until the actors are restored.",
         ..Verb::EMPTY
     },
     Verb {

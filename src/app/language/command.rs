@@ -381,13 +381,14 @@ mod tests {
 
     #[test]
     fn an_own_command_replaces_a_noun_or_an_alias_and_leaves_the_other_name() {
-        let own = ["node", "top"].map(|name| Verb {
+        let own = ["backup", "node", "top"].map(|name| Verb {
             name,
             arguments: "[WORD]",
             ..Verb::EMPTY
         });
         let vocabulary = Vocabulary::new(&own);
         for (line, name) in [
+            ("backup create", "backup"),
             ("node leave", "node"),
             ("leave", "leave"),
             ("top ten", "top"),

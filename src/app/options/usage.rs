@@ -82,8 +82,8 @@ const EXAMPLES: [(&str, &str); 11] = [
     ),
     ("{} cluster status", "the members, and what is wrong"),
     (
-        "{} cluster export all.jsonl",
-        "a backup; 'cluster import' restores it",
+        "{} backup create DIR --every 1m",
+        "a restore point each minute",
     ),
     (
         "{} --remsh app_node2@host2",
@@ -117,6 +117,15 @@ pub(crate) fn short_program() -> String {
     let program = program();
     let name = program.rsplit('/').next();
     name.unwrap_or_default().to_owned()
+}
+
+/// A shell's answer to a command that only the command line has.
+pub(crate) fn not_in_shell(command: &str) -> String {
+    let program = program();
+    render::error(&format!(
+        "nothing was done: this command runs in a process of its own; in another terminal, see \
+         '{program} {command} --help'"
+    ))
 }
 
 /// The name of `start.sh`, if that started the binary.

@@ -10,9 +10,10 @@
 use statekeeper::NodeName;
 use statekeeper::admin::NO_COMMAND;
 
-use crate::app::language::builtin::REPLACEABLE;
+use crate::app::language::builtin::{BACKUP, REPLACEABLE};
 use crate::app::language::verb::Verb;
 use crate::app::language::{render, syntax};
+use crate::app::options::usage::not_in_shell;
 
 /// The answer to the built-in `node leave`. The shell must end with the node, but only the node
 /// knows whether `node` is a command of its application. Only a shell of 0.2.18 shows this text.
@@ -40,6 +41,9 @@ pub(super) fn with_alias(verb: &Verb, line: &str) -> Option<String> {
 
 /// The error for a command that a node lacks.
 pub(super) fn lacks(node: &NodeName, verb: &Verb) -> String {
+    if verb.noun() == Some(BACKUP) {
+        return not_in_shell(verb.name);
+    }
     let nearest = verb.supersedes.first().unwrap_or(&"help");
     render::error(&format!(
         "{node} lacks the command '{}': it runs an earlier release, or has a main of its own; \

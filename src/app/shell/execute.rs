@@ -11,13 +11,14 @@ use statekeeper::untyped::{self, Unanswered};
 use statekeeper::{Node, NodeName, Outcome, export};
 
 use crate::app::actor_type::{ActorAddress, TypeOperations};
-use crate::app::language::builtin::{AFTER, ID};
+use crate::app::language::builtin::{AFTER, BACKUP, ID};
 use crate::app::language::command::ShellCommand;
 use crate::app::language::complete::{self, Candidates};
 use crate::app::language::render;
 use crate::app::language::syntax::quoted;
 use crate::app::language::verb::Verb;
 use crate::app::language::vocabulary::Vocabulary;
+use crate::app::options::usage::not_in_shell;
 use crate::app::shell::compat::USE_LEAVE;
 use crate::app::shell::views::{self, ViewFormat};
 use crate::http::json;
@@ -169,6 +170,7 @@ impl Interpreter {
                 return Err(USE_LEAVE.to_owned());
             }
             ("leave", _) => render::left(node.leave_for_good().await)?,
+            (name, _) if name.starts_with(BACKUP) => return Err(not_in_shell(name)),
             // The shell handles this command itself.
             ("quit", _) => return Ok(Vec::new()),
             // The nodes of every application have the other commands.

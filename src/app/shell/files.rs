@@ -1,24 +1,23 @@
 //! The commands `export` and `import`. The shell runs them itself, because it has the file.
 //!
-//! An export gets its name only when it is complete and fsynced, so an interrupted one cannot be
-//! mistaken for a backup. A regular file is checked for completeness before anything is imported. A
-//! pipe can only be checked at its end.
+//! A regular file is checked for completeness and for unreadable states before anything is
+//! imported. A pipe can only be checked meanwhile.
 
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use statekeeper::admin::Answer;
-use tempfile::NamedTempFile;
 use tokio::io::AsyncSeekExt;
 use tokio::task::spawn_blocking;
 
-use crate::app::export::import::{find_gap, read_all};
+use crate::app::export::import::{ImportOptions, check_states, find_gap, read_all};
 use crate::app::export::noun::ActorNoun;
-use crate::app::export::online::write_all;
+use crate::app::export::online::{cluster_warning, write_all};
+use crate::app::export::pending::PendingFile;
 use crate::app::export::trailer::Trailer;
-use crate::app::language::builtin::{ALLOW_INCOMPLETE, REPLACE};
+use crate::app::language::builtin::{ALLOW_INCOMPLETE, ALLOW_UNREADABLE, REPLACE};
 use crate::app::language::command::ShellCommand;
 use crate::app::language::render;
 use crate::app::language::syntax::quoted;
@@ -30,12 +29,6 @@ use crate::app::target::ShellTarget;
 const STANDARD: &str = "-";
 /// Standard input, as a file.
 const INPUT: &str = "/dev/stdin";
-
-/// A temporary file beside the target. It is removed on drop.
-struct PendingFile {
-    file: NamedTempFile,
-    target: PathBuf,
-}
 
 /// Runs the command `export`.
 pub(super) async fn export(place: &ShellTarget, command: &ShellCommand) -> Answer {
@@ -61,6 +54,12 @@ pub(super) async fn export(place: &ShellTarget, command: &ShellCommand) -> Answe
             "{done}, but the export is incomplete: {gap}"
         )));
     }
+    if let Some(warning) = cluster_warning(place).await {
+        warn(warning);
+    }
+    if end.count == 0 {
+        warn("the cluster has no actors, so the export is empty; keep your earlier exports");
+    }
     Ok(Vec::from_iter((file != STANDARD).then_some(done)))
 }
 
@@ -72,11 +71,7 @@ async fn write_file(
     // This task creates and owns the temporary file, so that a signal removes it at once, even in
     // the middle of a write.
     let pending = PendingFile::new(target)?;
-    let file = pending
-        .file
-        .as_file()
-        .try_clone()
-        .map_err(|error| error.to_string())?;
+    let file = pending.writer()?;
     let end = write_all(place, noun, &mut tokio::fs::File::from_std(file)).await?;
     let finished = spawn_blocking(|| pending.finish()).await;
     finished
@@ -104,29 +99,40 @@ pub(super) async fn import(
         }
         name => Some(path(name)),
     };
-    let (mut input, gap) = open(path, !allows_incomplete).await.map_err(|error| {
+    let unread = |error: io::Error| {
         render::error(&format!(
             "nothing was imported, {file} cannot be read: {error}"
         ))
-    })?;
+    };
+    let (mut input, start) = open(path).await.map_err(unread)?;
     let name = if file == STANDARD {
         "standard input"
     } else {
         file
     };
-    if let Some(gap) = gap {
-        return Err(render::error(&format!(
-            "nothing was imported, {name} is incomplete: {gap}; use a complete export, or add {ALLOW_INCOMPLETE} to import what it has"
-        )));
+    if let Some(start) = start.filter(|_| !allows_incomplete) {
+        if let Some(gap) = find_gap(&mut input).await {
+            return Err(render::error(&format!(
+                "nothing was imported, {name} is incomplete: {gap}; use a complete export, or add {ALLOW_INCOMPLETE} to import what it has"
+            )));
+        }
+        input.seek(start).await.map_err(unread)?;
     }
-    let tally = read_all(place, noun, &mut input, replaces, allows_incomplete).await;
+    let options = ImportOptions {
+        replaces,
+        allows_incomplete,
+        allows_unreadable: command.option(ALLOW_UNREADABLE).is_some(),
+        needs_restore_mode: false,
+    };
+    if let Some(start) = start.filter(|_| replaces && !options.allows_unreadable) {
+        let checked = check_states(place, &mut input).await;
+        checked.map_err(|reason| render::error(&format!("nothing was imported: {reason}")))?;
+        input.seek(start).await.map_err(unread)?;
+    }
+    let tally = read_all(place, noun, &mut input, options).await;
     let tally = tally.map_err(|reason| render::error(&reason))?;
     let (done, check) = (tally.done(noun, replaces), &tally.check);
-    if let Some(lines) = tally.unreadable.describe() {
-        warn(&format!(
-            "imported, but unreadable in this release: {lines}; these parts wait for a release that can read them; see 'help unreadable'"
-        ));
-    }
+    tally.warning().inspect(|warning| warn(warning));
     let mut errors = Vec::from_iter(tally.refusals());
     match check.gap() {
         Some(gap) if allows_incomplete => warn(&format!("{name} is incomplete: {gap}")),
@@ -145,12 +151,8 @@ pub(super) async fn import(
     }
 }
 
-/// Opens an export, or standard input. If it is a regular file and `checks` is set, also returns
-/// why it is incomplete.
-async fn open(
-    path: Option<PathBuf>,
-    checks: bool,
-) -> io::Result<(tokio::fs::File, Option<String>)> {
+/// Opens an export, or standard input. For a regular file, also returns where the export begins.
+async fn open(path: Option<PathBuf>) -> io::Result<(tokio::fs::File, Option<io::SeekFrom>)> {
     let mut file = match path {
         Some(path) => tokio::fs::File::open(path).await?,
         // Opening `/dev/stdin` fails for a socket, and for a pipe or a file of another user.
@@ -160,41 +162,11 @@ async fn open(
     if kind.is_dir() {
         return Err(nix::errno::Errno::EISDIR.into());
     }
-    let mut gap = None;
-    if checks && kind.is_file() {
-        let start = file.stream_position().await?;
-        gap = find_gap(&mut file).await;
-        file.seek(io::SeekFrom::Start(start)).await?;
-    }
-    Ok((file, gap))
-}
-
-impl PendingFile {
-    fn new(target: PathBuf) -> Result<Self, String> {
-        if target.symlink_metadata().is_ok() {
-            return Err(
-                "it exists already; name another file, or '-' for standard output".to_owned(),
-            );
-        }
-        // Only its owner can read a temporary file.
-        let file = tempfile::Builder::new()
-            .prefix("export.")
-            .suffix(".part")
-            .tempfile_in(parent_dir(&target));
-        let file = file.map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => "its directory does not exist".to_owned(),
-            kind => format!("no file can be created in its directory: {kind}"),
-        })?;
-        Ok(Self { file, target })
-    }
-
-    fn finish(self) -> io::Result<()> {
-        self.file.as_file().sync_all()?;
-        self.file.persist_noclobber(&self.target)?;
-        // Some file systems cannot fsync a directory. The file is complete there, too.
-        let _ = File::open(parent_dir(&self.target)).and_then(|parent_dir| parent_dir.sync_all());
-        Ok(())
-    }
+    let start = match kind.is_file() {
+        true => Some(io::SeekFrom::Start(file.stream_position().await?)),
+        false => None,
+    };
+    Ok((file, start))
 }
 
 fn noun_of(command: &ShellCommand) -> ActorNoun {
@@ -202,11 +174,6 @@ fn noun_of(command: &ShellCommand) -> ActorNoun {
         "export" | "import" => ActorNoun::for_output(&io::stdout()),
         _ => ActorNoun::Actor,
     }
-}
-
-fn parent_dir(file: &Path) -> &Path {
-    let parent_dir = file.parent().filter(|it| !it.as_os_str().is_empty());
-    parent_dir.unwrap_or(Path::new("."))
 }
 
 /// Expands a leading `~`. No system shell has seen the name, so nothing has done that yet.

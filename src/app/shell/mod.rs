@@ -23,7 +23,7 @@ mod files;
 mod input;
 mod output;
 mod screen;
-mod views;
+pub(crate) mod views;
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal};
@@ -37,7 +37,7 @@ use statekeeper::admin::{Answer, Question};
 use statekeeper::export::FOR_THE_SHELL;
 use tokio::sync::RwLock;
 
-pub(crate) use self::output::{print, print_answer, print_error};
+pub(crate) use self::output::{print, print_answer, print_error, warn};
 use crate::app::language::builtin::STOP_WARNING;
 use crate::app::language::command::{ParseError, ShellCommand};
 use crate::app::language::pasted::is_blank;
@@ -404,7 +404,7 @@ async fn outcome_on_node(target: &ShellTarget, line: &str, typed: LineSource) ->
     let is_attached = matches!(target, ShellTarget::Remote(_));
     if is_attached && dispatch_name(&command) == "wait_safe" && answer.is_ok() {
         for warning in ask(STOP_WARNING).await.unwrap_or_default() {
-            output::warn(&warning);
+            warn(&warning);
         }
     }
     LineOutcome { answer, last }

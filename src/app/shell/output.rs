@@ -33,6 +33,6 @@ pub(crate) fn print_error(why: &str) {
 }
 
 /// Writes a warning to standard error, since scripts read the answer on standard output.
-pub(super) fn warn(text: &str) {
+pub(crate) fn warn(text: &str) {
     let _ = writeln!(io::stderr(), "warning: {}", render::one_line(text));
 }

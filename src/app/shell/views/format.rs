@@ -32,7 +32,7 @@ impl ViewFormat {
         }
     }
 
-    pub(super) fn list<T: Serialize>(
+    pub(crate) fn list<T: Serialize>(
         self,
         listing: &Listing<T>,
         columns: &[(&str, impl Fn(&T) -> String)],

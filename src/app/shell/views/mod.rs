@@ -14,14 +14,14 @@ pub(super) mod actor;
 mod columns;
 mod format;
 mod status;
-mod table;
-mod units;
+pub(crate) mod table;
+pub(crate) mod units;
 
 use serde_json::json;
 use statekeeper::Node;
 use statekeeper::admin::Answer;
 
-pub(super) use self::format::ViewFormat;
+pub(crate) use self::format::ViewFormat;
 pub(super) use self::status::shows_outage;
 use crate::app::language::command::ShellCommand;
 use crate::app::language::render;

@@ -10,7 +10,7 @@ const EMPTY: &str = "-";
 const COLUMN_WIDTH_MAX: usize = 48;
 
 /// A title, and the function that gives an item's cell.
-pub(super) type Column<T> = (&'static str, fn(&T) -> String);
+pub(crate) type Column<T> = (&'static str, fn(&T) -> String);
 
 /// One line of titles, and one line for each item, with control characters escaped. Nothing if
 /// there are no items.
@@ -44,7 +44,7 @@ pub(super) fn section(title: &str, lines: Vec<String>) -> Vec<String> {
 }
 
 /// Several names in one cell.
-pub(super) fn joined(names: impl IntoIterator<Item = impl ToString>) -> String {
+pub(crate) fn joined(names: impl IntoIterator<Item = impl ToString>) -> String {
     Vec::from_iter(names.into_iter().map(|name| name.to_string())).join(",")
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-pub(super) fn bytes(count: u64) -> String {
+pub(crate) fn bytes(count: u64) -> String {
     let units = [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
     scaled(count, "B", &units)
 }
@@ -19,7 +19,7 @@ pub(super) fn micros(count: u64) -> String {
     scaled(count, "us", &units)
 }
 
-pub(super) fn millis(count: u64) -> String {
+pub(crate) fn millis(count: u64) -> String {
     match count {
         0..1000 => format!("{count}ms"),
         _ => micros(count.saturating_mul(1000)),

@@ -1,0 +1,103 @@
+//! Finds a node for a `backup` command, and sends it typed requests. Each error is a text for the
+//! user.
+
+use statekeeper::export::backup::{
+    ActorVersion, BackupReply, BackupRequest, ClusterDescription, SHARDS,
+};
+use statekeeper::export::{NOT_UNDERSTOOD, TransferReply, TransferRequest};
+
+use crate::app::export::client::{TransferClient, unexpected};
+use crate::app::finder::NodeFinder;
+use crate::app::target::ShellTarget;
+
+/// The client of one node. Requests may run concurrently, and may be cancelled.
+#[derive(Clone)]
+pub(super) struct BackupClient {
+    target: ShellTarget,
+}
+
+impl BackupClient {
+    /// The client of a node that runs now.
+    pub(super) async fn connect(finder: &NodeFinder<'_>) -> Result<Self, String> {
+        let node = finder.find().await.map_err(|error| error.to_string())?;
+        let target = ShellTarget::Remote(node);
+        Ok(Self { target })
+    }
+
+    pub(super) fn target(&self) -> &ShellTarget {
+        &self.target
+    }
+
+    /// Sends a request once. The inner error says why the cluster cannot answer at the moment.
+    pub(super) async fn attempt(
+        &self,
+        request: BackupRequest,
+    ) -> Result<Result<BackupReply, String>, String> {
+        let client = TransferClient::new(&self.target);
+        match client.send(&TransferRequest::Backup(request)).await {
+            Ok(TransferReply::Backup(reply)) => Ok(Ok(reply)),
+            Ok(TransferReply::Later(reason)) => Ok(Err(reason)),
+            Ok(_) => Err(unexpected()),
+            Err(error) if error.contains(NOT_UNDERSTOOD) => Err(format!(
+                "{} runs a release without these backup commands; upgrade all members, and use \
+                 'cluster export' and 'cluster import' until then",
+                self.target.name()
+            )),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Sends a request, and retries for up to a minute while the cluster cannot answer.
+    pub(super) async fn request(&self, request: BackupRequest) -> Result<BackupReply, String> {
+        let mut retries = TransferClient::new(&self.target);
+        retries.record_progress();
+        loop {
+            match self.attempt(request.clone()).await? {
+                Ok(reply) => return Ok(reply),
+                Err(reason) => retries.pause(reason).await?,
+            }
+        }
+    }
+
+    pub(super) async fn describe(&self) -> Result<ClusterDescription, String> {
+        match self.request(BackupRequest::Describe).await? {
+            BackupReply::Cluster(description) => Ok(description),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Passes each page of the versions of all shards to `visit`.
+    pub(super) async fn versions(
+        &self,
+        mut visit: impl FnMut(VersionPage) -> Result<(), String>,
+    ) -> Result<(), String> {
+        for shard in 0..SHARDS as u32 {
+            let mut start = Some(0);
+            while let Some(from) = start {
+                let BackupReply::Versions {
+                    actors,
+                    next,
+                    is_incomplete,
+                } = self
+                    .request(BackupRequest::Versions { shard, from })
+                    .await?
+                else {
+                    return Err(unexpected());
+                };
+                visit(VersionPage {
+                    actors,
+                    is_incomplete,
+                })?;
+                start = next;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The actors of a range of keys.
+pub(super) struct VersionPage {
+    pub(super) actors: Vec<ActorVersion>,
+    /// Whether an absent actor may only be unavailable.
+    pub(super) is_incomplete: bool,
+}

@@ -1,0 +1,182 @@
+//! The arguments of the `backup` commands, those that need no node, and the warnings of an export.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use statekeeper_harness::accounts::{Accounts, actor_lines, balance};
+use statekeeper_harness::programs::{bank, dossiers};
+use statekeeper_harness::sandbox::{Ended, Sandbox, run};
+use statekeeper_harness::skipped::skipped;
+use statekeeper_harness::wait_for;
+
+fn typed(sandbox: &Sandbox, line: &str, input: &str) -> Ended {
+    let mut command = sandbox.command(bank());
+    command.args(line.split(' ')).current_dir(sandbox.path(""));
+    run(command, input)
+}
+
+fn points(bank: &Accounts) -> Value {
+    let list: Value = serde_json::from_str(&bank.output("backup list repo --json")).expect("JSON");
+    list["items"].clone()
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().expect("a string")
+}
+
+#[test]
+fn bad_arguments_are_explained_before_anything_is_touched() {
+    let sandbox = Sandbox::new();
+    let backup = |line: &str| typed(&sandbox, &format!("backup {line}"), "");
+    for (line, error) in [
+        ("create", "usage: backup create REPO"),
+        ("repo", "there are: backup create, backup list"),
+        ("create repo --every 0", "such as 1m"),
+        ("create repo --keep-days 0", "at least 1"),
+        ("restore repo --at 2020-01-01T14:05:00", "an offset"),
+        ("restore repo --at 2999-01-01T14:05:00Z", "in the future"),
+        ("verify repo --all --point x", "not both"),
+        ("restore repo --key ann", "--key needs --type"),
+        ("restore repo --type account", "needs --key or --prefix"),
+        ("restore repo --prefix=", "an empty --prefix"),
+        ("restore repo --type a --key b --prefix c", "not both"),
+        ("recover repo", "add --whole"),
+        ("recover repo --whole --merge", "not both"),
+        ("recover repo --whole --dry-run", "usage: backup recover"),
+    ] {
+        backup(line).assert_stderr(65, error);
+    }
+    for line in ["list repo", "verify repo --all", "export repo -"] {
+        backup(line).assert_stderr(1, "repo");
+    }
+    assert!(!sandbox.path("repo").exists());
+    fs::create_dir(sandbox.path("repo")).expect("a directory");
+    backup("verify repo --all").assert_stderr(1, "has no restore point");
+}
+
+#[test]
+fn a_node_may_be_named_backup_and_its_shell_points_to_the_command_line() {
+    let script = "view\nbackup create repo\n";
+    let ended = typed(&Sandbox::new(), "backup --no-disk", script);
+    assert!(ended.stdout.contains("members: backup@"), "{ended:?}");
+    ended.assert_stderr(1, "bank backup create --help'");
+}
+
+#[test]
+#[ignore = "slow"]
+fn points_are_listed_verified_and_exported_without_a_node() {
+    let bank = Accounts::start(2);
+    let sandbox = &bank.cluster.sandbox;
+    bank.run("cluster export -")
+        .assert_stderr(0, "has no actors");
+    for line in ["backup create repo", "backup create repo --full"] {
+        bank.call_each("k", 0..3, json!({"Deposit": 5}));
+        bank.output(line);
+    }
+    let online = bank.run("cluster export -");
+    assert_eq!(online.stderr, "");
+    bank.stop_all();
+
+    let first = &points(&bank)[0];
+    let [id, time, cluster] = ["id", "time", "cluster"].map(|field| text(&first[field]));
+    let table = bank.output("backup list repo");
+    let row = table.lines().nth(1).expect("a row");
+    let cells = Vec::from_iter(row.split_whitespace().take(5));
+    assert_eq!(cells, [id, time, cluster, "full", "3"]);
+    bank.run("backup verify repo --all")
+        .assert_stdout(0, "2 of 2 points are intact\n");
+    let earlier = bank.output(&format!("backup export repo - --at {time}"));
+    assert_eq!(balance(&actor_lines(&earlier), "k0"), Some(5));
+    bank.output("backup export repo all.jsonl");
+    bank.run(&format!("backup export repo all.jsonl --point {id}"))
+        .assert_stderr(1, "exists already");
+    let file = fs::read_to_string(sandbox.path("all.jsonl")).expect("the export");
+    assert_eq!(actor_lines(&file), actor_lines(&online.stdout));
+    assert!(file.contains(r#""export_end":{"count":3}"#), "{file}");
+
+    let index = sandbox.path(&format!("repo/{cluster}/{id}/index.jsonl.gz"));
+    fs::remove_file(index).expect("the index");
+    let listed = points(&bank);
+    assert!(text(&listed[0]["damage"]).contains("index.jsonl.gz"));
+    assert!(listed[1]["damage"].is_null());
+    assert!(bank.output("backup verify repo").contains("is intact"));
+    bank.run("backup verify repo --all")
+        .assert_stderr(1, "only 1 of 2");
+    bank.run(&format!("backup export repo bad.jsonl --point {id}"))
+        .assert_stderr(1, "index.jsonl.gz");
+    assert!(!sandbox.path("bad.jsonl").exists());
+}
+
+#[test]
+#[ignore = "slow"]
+fn exports_reveal_an_incomplete_point_and_a_possible_loss() {
+    let bank = Accounts::start(5);
+    bank.call_each("k", 0..40, json!({"Deposit": 5}));
+    bank.wait_safe();
+    bank.cluster.kill_at_once(&["d", "e"]);
+    wait_for("the survivors serve without some keys", || {
+        let export = bank.run("cluster export -");
+        export.stderr.contains("is incomplete").then_some(())
+    });
+    bank.run("backup create repo")
+        .assert_stderr(1, "incomplete");
+    let id = &points(&bank)[0]["id"];
+    bank.run(&format!("backup export repo part --point {}", text(id)))
+        .assert_stderr(0, "incomplete");
+    bank.run("cluster import part")
+        .assert_stderr(1, "were unavailable at its restore point");
+
+    bank.output("node forget d e");
+    let export = wait_for("the export is complete", || {
+        Some(bank.run("cluster export -")).filter(|export| export.code == Some(0))
+    });
+    export.assert_stderr(0, "warning: the cluster reports a possible loss");
+    bank.output("cluster accept-loss");
+    wait_for("the warning ends", || {
+        bank.run("cluster export -").stderr.is_empty().then_some(())
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_backup_ignores_a_hung_node_and_a_recovery_does_not_guess_its_cluster() {
+    let bank = Accounts::start(2);
+    bank.call("ann", json!({"Deposit": 5}));
+    bank.cluster.add("z");
+    bank.cluster.stop("z");
+    assert!(bank.output("backup create repo").starts_with("created "));
+    bank.cluster.cont("z");
+    bank.run("backup recover repo --whole")
+        .assert_stderr(1, "add --node");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_sql_recipe_of_the_manual_finds_overdrawn_accounts_among_other_types() {
+    if Command::new("duckdb").arg("--version").output().is_err() {
+        return skipped("the SQL recipe", "duckdb is not installed");
+    }
+    let bank = Accounts::start(2);
+    for (key, amount) in [("ann", -5), ("bob", 7), ("eve", -20)] {
+        bank.call(key, json!({"Deposit": amount}));
+    }
+    bank.call("bob", json!({"Emit": 20}));
+    let states = [json!(5), json!({"balance": "low"}), json!({"balance": -1})];
+    let others = states.map(|state| {
+        let version = json!({"generation": 1, "number": 1});
+        json!({"type": "other", "key": state.to_string(), "version": version, "state": state})
+    });
+    let imported = run(bank.command("cluster import -"), &json!(others).to_string());
+    assert_eq!(imported.code, Some(0), "{imported:?}");
+    bank.output("backup create repo");
+
+    let mut blocks = include_str!("../../../../docs/backup.md").split("```");
+    let recipe = blocks.find_map(|block| block.strip_prefix("sh\nbank backup export /mnt/backup"));
+    let script = format!("\"$0\" backup export repo >&2{}", recipe.expect("a recipe"));
+    let sandbox = &bank.cluster.sandbox;
+    let mut shell = sandbox.command("sh");
+    shell.args(["-ec", &script]).arg(dossiers());
+    shell.current_dir(sandbox.path(""));
+    run(shell, "").assert_stdout(0, "key,balance\neve,-20\nann,-5\n");
+}
