@@ -76,6 +76,9 @@ const LIMITS: &str = "
 | Candidates for | runtime/shard/top.rs | CANDIDATES_MAX * SHARDS |
 | Rows of a list | inspect/listing.rs | LISTED_MAX |
 | Secrets in the cookie file | net/auth/cookie.rs | SECRETS_MAX |
+| Time without progress in the pause | node/backup.rs | BACKUP_PAUSE_TIMEOUT |
+| Repetitions of that pause | app/backup/create/capture.rs | PAUSE_RETRIES |
+| Changes that the command holds | app/backup/create/capture.rs | PAUSE_BUFFER_BYTES_MAX |
 | Length of a secret | net/auth/cookie.rs | SECRET_MIN |
 | Request body | http/body.rs | BODY_MAX |
 | Time to send the body | http/body.rs | BODY_TIME_MAX |
