@@ -38,6 +38,7 @@ impl CallMode {
     }
 
     /// The mode of the handler that is running on this thread.
+    #[inline]
     pub(crate) fn current() -> Self {
         CURRENT.try_with(Self::clone).unwrap_or_default()
     }

@@ -248,7 +248,7 @@ impl RawHandle {
         let reading = meter.map(Meter::begin);
         let answer = match (request, self.retries) {
             (Ok((key, request)), None) => {
-                self.try_once(key, self.stamped(request, tries), tries)
+                self.try_once(key, &self.stamped(request, tries), tries)
                     .await
             }
             (Ok((key, request)), Some(time)) => Box::pin(self.try_for(key, request, time)).await,
@@ -287,18 +287,17 @@ impl RawHandle {
         let mut refusals = 0;
         let end_ms = self.transport.now_ms() + clock::ms_of(time);
         loop {
-            let operation = request.call();
             let mut request = self.stamped(request.clone(), Some(tries));
             let time_left = Duration::from_millis(end_ms.saturating_sub(self.transport.now_ms()));
             request.timeout_ms = clock::timeout_ms(time_left);
             let made_ms = request.made_ms;
-            let tried = pin!(self.try_once(key, request, Some(tries)));
+            let tried = pin!(self.try_once(key, &request, Some(tries)));
             let error = match select(tried, &mut over).await {
                 Either::Left((Err(error), _)) if self.should_retry(&error) => error,
                 Either::Left((known, _)) => return known,
                 Either::Right(_) => {
                     let timeout_ms = clock::ms_of(time);
-                    self.record_unanswered(operation, UnansweredCause::TimedOut(timeout_ms));
+                    self.record_unanswered(&request, UnansweredCause::TimedOut(timeout_ms));
                     return Err(tries.failed(CallError::Unknown { timeout_ms }, false, made_ms));
                 }
             };
@@ -335,13 +334,11 @@ impl RawHandle {
     async fn try_once(
         &self,
         key: KeyRef<'_>,
-        request: Request,
+        request: &Request,
         tries: Option<&Tries>,
     ) -> Result<Blob, CallError> {
         let made_ms = request.made_ms;
         let under_way = tries.map(|tries| tries.begin(made_ms));
-        let payload = request.payload.clone();
-        let operation = &payload[payload.len() - request.call().len()..];
         let mut outcome = self.send(key, request).await;
         if let Some(tries) = tries {
             outcome = outcome.map(|outcome| tries.unmarked(outcome));
@@ -352,11 +349,11 @@ impl RawHandle {
             outcome.and_then(|outcome| call::read_outcome(&outcome).map(drop).map(|()| outcome));
         match answered {
             Err(CallError::Overloaded) => {
-                self.record_unanswered(operation, UnansweredCause::Overloaded)
+                self.record_unanswered(request, UnansweredCause::Overloaded)
             }
             // A handler that passes on the timeout of its own call has counted as a failure.
             Err(CallError::Unknown { timeout_ms }) if !by_actor => {
-                self.record_unanswered(operation, UnansweredCause::TimedOut(timeout_ms));
+                self.record_unanswered(request, UnansweredCause::TimedOut(timeout_ms));
             }
             _ => {}
         }
@@ -367,16 +364,17 @@ impl RawHandle {
     }
 
     #[cold]
-    fn record_unanswered(&self, operation: &[u8], cause: UnansweredCause) {
+    fn record_unanswered(&self, request: &Request, cause: UnansweredCause) {
         self.transport.record_unanswered(UnansweredCall {
             spec: self.spec,
             key: &self.name,
-            operation,
+            operation: request.call(),
             cause,
         });
     }
 
-    async fn send(&self, key: KeyRef<'_>, request: Request) -> Result<Blob, CallError> {
+    /// The request is borrowed, since each `async fn` would copy it twice.
+    async fn send(&self, key: KeyRef<'_>, request: &Request) -> Result<Blob, CallError> {
         if let Some(handler) = &self.handler {
             let backed_up = handler.backed_up(&*self.transport, self.call_timeout);
             Box::pin(backed_up).await?;
@@ -386,9 +384,11 @@ impl RawHandle {
             None => None,
         };
         if self.is_durable {
-            return Box::pin(self.send_durable(key, request)).await;
+            return Box::pin(self.send_durable(key, request.clone())).await;
         }
-        let asked = self.transport.ask(key, request, self.call_timeout)?;
+        let asked = self
+            .transport
+            .ask(key, request.clone(), self.call_timeout)?;
         asked.outcome().await
     }
 

@@ -49,6 +49,8 @@ pub(crate) type ValueWriter<'a> = &'a mut dyn FnMut(&[&[u8]]) -> Vec<Option<Stub
 /// How many more bytes the value files may take.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ValueCapacity {
+    /// The size that the whole store can reach.
+    pub(crate) of_store: u64,
     pub(crate) for_offloading: u64,
     pub(crate) for_cleaning: u64,
 }

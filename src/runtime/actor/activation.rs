@@ -15,19 +15,23 @@ use super::usage::ActorUsage;
 use crate::runtime::membership::lease::SharedLease;
 use crate::runtime::shard::idle::WheelTime;
 
+/// No version is known to be backed up. No actor reaches this one.
+const NOT_BACKED_UP: (ClusterId, Epoch, u64) = (ClusterId(0), Epoch(0), u64::MAX);
+
 /// One activation of an actor on this node. Once it has ended, the shard discards the outcomes of
 /// its calls.
+///
+/// With the counts of its `Arc` it takes three cache lines, and a write needs only the first two.
 #[derive(Debug)]
+#[repr(C)]
 pub(crate) struct Instance {
     pub(crate) key: Key,
-    /// False in a simulation, which has no real keys.
-    pub(crate) has_secret_key: bool,
     /// The owner's generation.
     pub(crate) gen_: Epoch,
     /// When the actor was started or last handled a call.
     used: AtomicU64,
-    /// The version that all keepers have, and the view in which they are the keepers.
-    backed_up: Mutex<Option<(ClusterId, Epoch, u64)>>,
+    /// False in a simulation, which has no real keys.
+    pub(crate) has_secret_key: bool,
     has_ended: AtomicBool,
     failed_to_start: AtomicBool,
     /// Whether local clients may call the actor directly.
@@ -46,6 +50,8 @@ pub(crate) struct Instance {
     /// The [`Callers`]. Only the task that holds the actor writes them.
     callers: AtomicU64,
     pub(crate) usage: ActorUsage,
+    /// The version that all keepers have, and the view in which they are the keepers.
+    backed_up: Mutex<(ClusterId, Epoch, u64)>,
     /// Only the driver uses this.
     pub(crate) traffic: Mutex<Traffic>,
 }
@@ -86,7 +92,7 @@ impl Instance {
             has_secret_key: false,
             gen_,
             used: AtomicU64::new(now),
-            backed_up: Mutex::new(None),
+            backed_up: Mutex::new(NOT_BACKED_UP),
             has_ended: AtomicBool::new(false),
             failed_to_start: AtomicBool::new(false),
             is_open: AtomicBool::new(true),
@@ -107,6 +113,7 @@ impl Instance {
     }
 
     /// The key as logs, alarms and errors may show it.
+    #[inline]
     pub(crate) fn shown_key(&self) -> &str {
         match self.has_secret_key {
             true => SECRET,
@@ -143,6 +150,7 @@ impl Instance {
     }
 
     /// Counts a call of the handler. A timer's call has no caller.
+    #[inline]
     pub(crate) fn record_call(&self, caller: Option<Caller>) {
         self.callers
             .store(self.callers().after(caller).into(), Relaxed);
@@ -226,7 +234,7 @@ impl Instance {
     /// before another node can learn that it may own the actor.
     pub(crate) fn end(&self) {
         self.has_ended.store(true, Relaxed);
-        *lock(&self.backed_up) = None;
+        *lock(&self.backed_up) = NOT_BACKED_UP;
     }
 
     /// Whether the shard has ended the activation. Only the shard's driver calls this.
@@ -236,7 +244,7 @@ impl Instance {
 
     /// Records that all keepers of this view have this version.
     pub(crate) fn set_backed_up(&self, view: &View, ver: u64) {
-        *lock(&self.backed_up) = Some((view.cluster, view.epoch, ver));
+        *lock(&self.backed_up) = (view.cluster, view.epoch, ver);
     }
 
     /// Whether the actor may answer a read of this version by itself. All keepers must have the
@@ -245,8 +253,19 @@ impl Instance {
     /// that moment.
     pub(crate) fn may_answer(&self, ver: u64, lease: &SharedLease) -> bool {
         // The lock is released before the lease is read.
-        let backed_up = *lock(&self.backed_up);
-        backed_up
-            .is_some_and(|(cluster, epoch, known)| known == ver && lease.is_valid(cluster, epoch))
+        let (cluster, epoch, known) = *lock(&self.backed_up);
+        known == ver && lease.is_valid(cluster, epoch)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_instance_takes_three_cache_lines_and_a_write_needs_two() {
+        let arc_counts = 2 * size_of::<usize>();
+        assert!(arc_counts + size_of::<Instance>() <= 3 * 64);
+        assert!(arc_counts + std::mem::offset_of!(Instance, backed_up) <= 2 * 64);
     }
 }

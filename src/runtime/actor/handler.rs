@@ -316,7 +316,9 @@ fn failed<G: GenServer>(
     instance: &Instance,
 ) -> impl FnOnce(BoxError) -> CallFailure {
     |error| match CallFailure::of_handler(&*error, cx.last_failure()) {
-        CallFailure::Failed(reason) => CallFailure::Failed(instance.shown_text(&reason)),
+        CallFailure::Failed(reason) if instance.has_secret_key => {
+            CallFailure::Failed(instance.shown_text(&reason))
+        }
         failure => failure,
     }
 }

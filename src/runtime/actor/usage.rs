@@ -47,6 +47,7 @@ impl ActorUsage {
     }
 
     /// Records the end of a request, if it has run a handler.
+    #[inline]
     pub(super) fn end(&self, took: Duration, waited: Duration) {
         let Some((meter, index)) = self.current() else {
             return;

@@ -638,7 +638,10 @@ impl WriterThread {
     /// Updates the gauges, and logs when writes start or stop failing.
     fn report<T>(&mut self, result: Result<T, Error>) -> Option<T> {
         self.gauges.bytes.store(self.store.bytes(), Relaxed);
-        self.gauges.capacity.store(self.store.capacity(), Relaxed);
+        // A checkpoint that fails may not have measured the capacity.
+        if result.is_err() {
+            self.gauges.capacity.store(self.store.capacity(), Relaxed);
+        }
         let trouble = result.as_ref().err().map(|error| DiskTrouble {
             cause: error.to_string(),
             remedy: self.remedy(error),

@@ -96,6 +96,7 @@ impl WriterThread {
         damaged.extend(&self.truncated);
         let must_clean = &damaged | &self.files_to_rewrite();
         let (capacity, values) = (self.capacity(), self.store.values());
+        self.gauges.capacity.store(capacity.of_store, Relaxed);
         values.close_if(|number| damaged.contains(&number));
         let closed = values.closed();
         self.value_gc

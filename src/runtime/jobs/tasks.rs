@@ -311,7 +311,10 @@ impl JobStatus {
     }
 
     fn set_failure(&mut self, job: &StoredJob) {
-        self.last_error = (job.failures > 0).then(|| job.error.as_str().into());
+        let error = (job.failures > 0).then_some(job.error.as_str());
+        if self.last_error.as_deref() != error {
+            self.last_error = error.map(Into::into);
+        }
         self.retry_ms = job.retry_ms;
     }
 }

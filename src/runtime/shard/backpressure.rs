@@ -7,6 +7,7 @@
 //! The engine limits the bytes that it holds itself. This file limits the calls and outcomes that
 //! are queued in front of the engine.
 
+use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
@@ -115,6 +116,14 @@ impl ShardLoad {
         Queued { load, bytes }
     }
 
+    /// Drops these calls of this shard, with one atomic subtraction for all.
+    pub(crate) fn release_all(&self, calls: &mut Vec<Queued>) {
+        if !calls.is_empty() {
+            let bytes = calls.drain(..).map(|mut call| take(&mut call.bytes));
+            self.queued.fetch_sub(bytes.sum(), Relaxed);
+        }
+    }
+
     /// Whether a call is on its way to the engine.
     pub(crate) fn has_queued_calls(&self) -> bool {
         self.queued.load(Relaxed) > 0
@@ -173,7 +182,9 @@ impl Drop for WaitingGuard {
 
 impl Drop for Queued {
     fn drop(&mut self) {
-        self.load.queued.fetch_sub(self.bytes, Relaxed);
+        if self.bytes > 0 {
+            self.load.queued.fetch_sub(self.bytes, Relaxed);
+        }
     }
 }
 

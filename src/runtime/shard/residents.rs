@@ -158,8 +158,9 @@ impl ResidentTable {
     fn find(&self, key: KeyRef<'_>) -> Option<&Arc<dyn Resident>> {
         let hash = spread(key.hash());
         let is_it = |entry: &ResidentEntry| {
-            // This load prefetches the actor.
+            // These loads prefetch the actor, and the second cache line of its activation.
             black_box(Arc::strong_count(&entry.actor));
+            black_box(entry.instance.used());
             entry.hash == hash && key.is(&entry.instance.key)
         };
         self.actors.find(hash, is_it).map(|entry| &entry.actor)

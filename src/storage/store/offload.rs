@@ -49,6 +49,7 @@ impl Store {
         let free = total.saturating_sub(self.log_bytes());
         let for_log = budget.saturating_mul(LOG_RESERVE);
         ValueCapacity {
+            of_store: self.limit.0.min(total + self.values.bytes()),
             for_offloading: free.saturating_sub(for_log + CLEANING_RESERVE * file_bytes(budget)),
             // The next compaction frees more than the cleaning takes, so only that must fit, with
             // the writes that arrive meanwhile. Those may fill the memory, so cleaning slows down
