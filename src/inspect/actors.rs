@@ -27,7 +27,7 @@ pub struct ActorDetails {
     pub state_bytes: u64,
     /// How many requests wait in its mailbox.
     pub queue: u64,
-    /// The handler that it runs, if that has suspended.
+    /// The handler that it runs.
     pub running: Option<RunningHandler>,
     /// Its timers, the next one first.
     pub timers: Vec<ActorTimer>,
@@ -60,8 +60,8 @@ pub enum ActorResidency {
 pub struct RunningHandler {
     /// Its method, if the calls are an enum.
     pub method: Option<String>,
-    /// When it began to wait, in milliseconds since 1970.
-    pub since_ms: u64,
+    /// When it began to wait, in milliseconds since 1970. None if it has held its thread so far.
+    pub since_ms: Option<u64>,
 }
 
 /// A timer of an actor.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use crate::error::names;
+use crate::inspect::Listing;
 use crate::inspect::work::WaitingSends;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::sends::{CourierReport, WaitingPair};
@@ -16,9 +17,12 @@ use crate::util::clock;
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
 /// Lists the waiting sends, the oldest first.
-pub(super) fn waiting(shared: &Shared) -> Vec<WaitingSends> {
-    let pairs = report(shared, usize::MAX).pairs;
-    pairs.iter().map(describer(shared)).collect()
+pub(super) fn waiting(shared: &Shared) -> Listing<WaitingSends> {
+    let report = report(shared, usize::MAX);
+    Listing {
+        omitted: report.pairs_omitted,
+        ..Listing::of(report.pairs.iter().map(describer(shared)).collect())
+    }
 }
 
 /// The courier's report, with its oldest pairs. A node that leaves has stopped its courier, and
@@ -27,6 +31,7 @@ pub(super) fn report(shared: &Shared, pairs_max: usize) -> CourierReport {
     let mut report = shared.sends.report(pairs_max);
     if shared.lifecycle.is_leaving() {
         (report.waiting, report.pairs) = (0, Vec::new());
+        report.pairs_omitted = 0;
     }
     report
 }
@@ -99,7 +104,7 @@ fn pause(
         ))
     } else {
         is_exporting.then(|| {
-            "paused by an export, or by a member that has not said yet whether it exports"
+            "paused by an export or a backup, or by a member that has not said yet whether it exports"
                 .to_owned()
         })
     }

@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use crate::inspect::work::SlowHandler;
+use crate::inspect::{LISTED_MAX, Listing};
 use crate::log::warn;
 use crate::runtime::actor::suspensions::Suspension;
 use crate::runtime::shared::Shared;
@@ -11,9 +12,6 @@ use crate::util::clock;
 
 /// A handler is listed when it has run for this long.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
-
-/// The most handlers that are listed.
-const LISTED_MAX: usize = 1_000;
 
 impl SlowHandler {
     fn of(handler: &Suspension) -> Self {
@@ -47,9 +45,9 @@ impl SlowHandlerLog {
 }
 
 /// Lists the slow handlers, the oldest first.
-pub(super) fn list(shared: &Shared) -> Vec<SlowHandler> {
-    let slow = older_than(shared, SLOW_AFTER);
-    slow.iter().take(LISTED_MAX).map(SlowHandler::of).collect()
+pub(super) fn list(shared: &Shared) -> Listing<SlowHandler> {
+    let slow = Listing::of(older_than(shared, SLOW_AFTER)).truncated(LISTED_MAX);
+    slow.map(|handlers| handlers.iter().map(SlowHandler::of).collect())
 }
 
 /// The description and the advice for the alarm, if a handler has outlasted the call timeout.

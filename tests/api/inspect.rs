@@ -4,6 +4,7 @@
 #[path = "../programs/troubles.rs"]
 mod troubles;
 
+use std::sync::{Mutex, mpsc};
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use serde_json::json;
 use statekeeper::config::Config;
 use statekeeper::inspect::{ActorDetails, ActorResidency};
 use statekeeper::testing::Cluster;
-use statekeeper::{Answer, CallFilter, Context, GenServer, Inspector, Node, ReplyTo};
+use statekeeper::{Answer, BoxError, CallFilter, Context, GenServer, Inspector, Node, ReplyTo};
 use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use self::troubles::Account;
@@ -111,6 +112,7 @@ async fn each_node_shows_a_hung_actor_whole_and_the_status_names_its_troubles() 
         assert!(shown.queue >= 20 && shown.size_bytes > shown.state_bytes);
         let shown = json!(shown);
         assert_eq!(shown["running"]["method"], "report");
+        assert!(shown["running"]["since_ms"].is_u64());
         assert_eq!(shown["timers"][0]["method"], "reset");
         assert_eq!(shown["jobs"][0]["last_error"], "declined");
         assert_eq!(shown["sends"][0]["receiver_type"], "archive");
@@ -229,6 +231,78 @@ async fn a_long_list_begins_with_the_failing_job_and_counts_the_omitted_ones() -
     let job = &show(&node, "ann").await.jobs[0];
     assert_eq!(job.last_error.as_deref(), Some("declined"));
     assert_eq!(job.next_attempt_ms, None);
+    Ok(())
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Auditor(u64);
+
+#[statekeeper::actor(name = "auditor")]
+impl Auditor {
+    /// Makes a send to each of so many accounts, whose handler never ends.
+    fn audit(&mut self, cx: &Context<Self>, accounts: u32) -> Result<(), BoxError> {
+        for number in 0..accounts {
+            let account = cx.actor::<Account>(&number.to_string());
+            account.report(FOREVER_MS).send(cx)?;
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn long_lists_of_sends_and_handlers_count_the_omitted_ones() -> Res {
+    let builder = steady(Config::new("solo")).register(Account::actor());
+    let node = builder.register(Auditor::actor()).solo().start().await?;
+    node.actor::<Auditor>("ada").audit(1_002).await?;
+    until("two receivers are omitted", async || {
+        let sends = inspect(&node).sends().await;
+        (sends.items.len(), sends.omitted) == (1_000, 2)
+    })
+    .await;
+    until("two handlers are omitted", async || {
+        let handlers = inspect(&node).slow_handlers().await;
+        (handlers.items.len(), handlers.omitted) == (1_000, 2)
+    })
+    .await;
+    Ok(())
+}
+
+/// The next handler of a [`Turnstile`] blocks its thread until this channel is closed.
+static TURNSTILE: Mutex<Option<mpsc::Receiver<()>>> = Mutex::new(None);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Turnstile(u64);
+
+#[statekeeper::actor(name = "turnstile")]
+impl Turnstile {
+    fn pass(&mut self) {
+        if let Some(closed) = TURNSTILE.lock().expect("no panic").take() {
+            let _ = closed.recv_timeout(WAIT_TIMEOUT);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_handler_that_blocks_its_thread_is_shown() -> Res {
+    let builder = steady(Config::new("solo")).register(Turnstile::actor());
+    let node = builder.solo().start().await?;
+    let running = async || {
+        let shown = inspect(&node).actor("turnstile", "east").await;
+        json!(shown.expect("a type").running)
+    };
+    let east = node.actor::<Turnstile>("east");
+    east.pass().await?;
+    let (release, closed) = mpsc::channel();
+    *TURNSTILE.lock().expect("no panic") = Some(closed);
+    // An idle actor runs its handler on the caller's thread.
+    let caller = tokio::task::spawn_blocking(move || east.pass().cast());
+    until("the handler is shown", async || {
+        running().await == json!({"method": "pass", "since_ms": null})
+    })
+    .await;
+    drop(release);
+    caller.await??;
+    until("no handler is shown", async || running().await.is_null()).await;
     Ok(())
 }
 

@@ -20,6 +20,7 @@ use crate::protocol::sends::{QueuedSend, WaitingPair};
 use crate::protocol::snapshot::{self, Snapshot, SnapshotContent, StoredTimer};
 use crate::protocol::stub;
 use crate::protocol::types::{Key, NodeName};
+use crate::runtime::actor::activation::Instance;
 use crate::runtime::jobs::tasks::JobStatus;
 use crate::runtime::shard::handle::shard_of;
 use crate::runtime::shared::Shared;
@@ -45,8 +46,6 @@ pub(super) async fn local_copy(shared: &Shared, key: Key) -> Option<InspectedCop
     let resident = shard.residents.get(key.borrowed());
     // The first handler of an actor runs before it has a state.
     let has_work = resident.as_ref().is_some_and(|actor| actor.has_work());
-    let suspended = shared.this_node.suspensions.older_than(Duration::ZERO);
-    let running = suspended.iter().find(|handler| handler.key == key);
     copy.details = ActorDetails {
         residency: match copy.details.owner {
             Some(_) => ActorResidency::Active,
@@ -55,11 +54,8 @@ pub(super) async fn local_copy(shared: &Shared, key: Key) -> Option<InspectedCop
         },
         size_bytes: stub::snapshot_len(&data) as u64,
         state_bytes: stub::state_len(&data) as u64,
-        queue: resident.map_or(0, |actor| actor.queue_len() as u64),
-        running: running.map(|handler| RunningHandler {
-            method: handler.call.map(str::to_owned),
-            since_ms: handler.since_ms,
-        }),
+        queue: resident.as_ref().map_or(0, |actor| actor.queue_len()) as u64,
+        running: resident.and_then(|actor| running_handler(shared, actor.instance())),
         ..copy.details
     };
     copy.error = add_work(shared, &key, &data, &mut copy.details).await.err();
@@ -130,6 +126,17 @@ fn read_record(engine: &Engine, key: &Key, me: NodeName) -> Option<(InspectedCop
         },
     };
     Some((copy, data))
+}
+
+fn running_handler(shared: &Shared, actor: &Instance) -> Option<RunningHandler> {
+    let method = actor.usage.running()?;
+    let methods = actor.usage.meter.as_ref()?.names;
+    let suspended = shared.this_node.suspensions.older_than(Duration::ZERO);
+    let suspension = suspended.iter().find(|handler| handler.key == actor.key);
+    Some(RunningHandler {
+        method: methods.contains(&method).then(|| method.to_owned()),
+        since_ms: suspension.map(|handler| handler.since_ms),
+    })
 }
 
 /// Adds the timers, jobs and sends of a record.

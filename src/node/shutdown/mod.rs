@@ -281,7 +281,7 @@ async fn quiesce(shared: &Shared, time: Duration) {
     shared.for_all_shards(|| ToShard::Evacuate);
     let time_left = time.saturating_sub(EVACUATE_AFTER);
     if timeout(time_left, quiet).await.is_err() {
-        let slowest = slow_handlers::list(shared).into_iter().next();
+        let slowest = slow_handlers::list(shared).items.into_iter().next();
         let cause = slowest.map(|it| format!("; {it}")).unwrap_or_default();
         warn!(node = %shared.name, "some requests were still open after {QUIESCE_MAX:?}{cause}");
     }

@@ -11,6 +11,8 @@ pub struct CourierReport {
     pub waiting: u64,
     /// The pairs with the oldest sends under way, the oldest first. At most 1,000.
     pub pairs: Vec<WaitingPair>,
+    /// How many further pairs the courier has collected.
+    pub pairs_omitted: usize,
 }
 
 /// How the sends of a courier have ended. A send may be counted again after a failover.

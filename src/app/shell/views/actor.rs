@@ -131,8 +131,10 @@ fn text(whole: &WholeActor) -> Vec<String> {
     ];
     if let Some(handler) = &actor.running {
         let method = handler.method.as_deref().unwrap_or("a handler");
-        let time = age(time_of(handler.since_ms));
-        lines.push(format!("running: {method}, for {time}"));
+        lines.push(match handler.since_ms {
+            Some(since_ms) => format!("running: {method}, for {}", age(time_of(since_ms))),
+            None => format!("running: {method}, which holds its thread"),
+        });
     }
     lines.push(match &whole.state_error {
         Some(error) => format!("state:   (not read: {error})"),

@@ -81,14 +81,14 @@ export async function pollActor() {
 /** @type {(details: ActorDetails) => void} */
 function showDetails(details) {
   const { running, timers, jobs, sends, sends_omitted } = details;
+  const since = running?.since_ms ? `since ${moment(running.since_ms)}` : 'without an await';
   const sentences = details.residency === 'absent' ? ['No node that answered has this actor.'] : [
     placeInWords(details),
     `Version ${whole(details.version)} takes ${size(details.size_bytes)}, with a state of ${
       size(details.state_bytes)
     }.`,
     `Its queue has ${counted(details.queue, 'request', 'requests')}.`,
-    running &&
-    `It has been running ${running.method ?? 'a handler'} since ${moment(running.since_ms)}.`,
+    running && `It has been running ${running.method ?? 'a handler'} ${since}.`,
   ];
   $('#details').hidden = false;
   setOrHide($('#actor-error'), unansweredInWords(details.unanswered));
