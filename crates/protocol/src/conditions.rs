@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use crate::types::{ActorKind, Epoch, NodeId, NodeName};
+use crate::restore_mode::LatestRestore;
+use crate::types::{ActorKind, ClusterId, Epoch, NodeId, NodeName};
 use crate::view::View;
 
 /// How many members are remembered that have left, and how many that have outlived an eviction.
@@ -42,9 +43,14 @@ pub struct ClusterConditions {
     pub restored_at: Epoch,
     /// The actor types whose schema differs between members, as during an upgrade.
     pub mixed: Vec<ActorKind>,
+    /// See [`View::backup_id`].
+    pub backup_id: ClusterId,
+    /// The latest restore from a backup.
+    pub restore: Option<LatestRestore>,
     /// The lowest protocol level among the members. None before the first view.
     level: Option<u8>,
     lost_at: Epoch,
+    was_cold_start_lossy: bool,
     off_disk: Vec<ActorKind>,
 }
 
@@ -99,6 +105,9 @@ impl ClusterConditions {
             members: view.ids().cloned().collect(),
             level: members.clone().map(|member| member.level).min(),
             lost_at: view.lost_at(),
+            was_cold_start_lossy: view.restored().is_some_and(|restored| restored.is_lossy),
+            backup_id: view.backup_id(),
+            restore: view.latest_restore(),
             restored_at,
             off_disk: members.flat_map(|it| it.off_disk.clone()).collect(),
         }
@@ -129,6 +138,29 @@ impl ClusterConditions {
     /// The last epoch that may have begun with older versions than the epoch before it had.
     pub fn rolled_back_at(&self) -> Epoch {
         self.restored_at.max(self.lost_at)
+    }
+
+    /// The last epoch that began with a possible loss, also in a cold start.
+    pub fn possible_loss_at(&self) -> Epoch {
+        match self.was_cold_start_lossy {
+            true => self.rolled_back_at(),
+            false => self.lost_at,
+        }
+    }
+
+    /// The epoch in which restore mode began. None outside that mode.
+    pub fn restoring_since(&self) -> Option<Epoch> {
+        self.restore?.open_since()
+    }
+
+    /// Whether the cluster is in restore mode.
+    pub fn is_restoring(&self) -> bool {
+        self.restoring_since().is_some()
+    }
+
+    /// Whether the command that had restore mode in this epoch still has it.
+    pub fn admits_restore(&self, epoch: Epoch) -> bool {
+        self.is_restoring() && self.restore.is_some_and(|restore| !restore.fences(epoch))
     }
 
     /// Whether an actor of one of these types may have lost stable state since that epoch.

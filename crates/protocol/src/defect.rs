@@ -230,6 +230,18 @@ defects! {
     TimerKept,
     /// An imported actor fires a timer before its import has succeeded.
     PausedTimerFires,
+    /// A shard admits a call in restore mode.
+    CallInRestoreMode,
+    /// A pending request is retransmitted after restore mode has begun.
+    RequestOutlivesRestore,
+    /// The release of an actor for restore mode gives its record a new generation.
+    RestoreRaisesGeneration,
+    /// A courier keeps its deliveries across a restore.
+    CourierOutlivesRestore,
+    /// A recovery abandons stores one view before restore mode begins.
+    ServedBeforeRestoreMode,
+    /// A command takes restore mode over without fencing the previous one.
+    RestoreNotFenced,
     /// A repeating timer ends when its handler fails once.
     FailureEndsRepeats,
     /// A periodic timer loses its due tick when it is set again with the same period and phase.
@@ -240,6 +252,18 @@ defects! {
     TickRepeated,
     /// A home answers a key scan before its barrier is complete.
     ListBeforeBarrier,
+    /// Change tracking misses the write of an owner.
+    OwnedWriteUntracked,
+    /// Change tracking misses a write that a keeper stores.
+    KeptWriteUntracked,
+    /// Change tracking misses a new or replaced slot.
+    InsertionUntracked,
+    /// Change tracking misses a removed slot.
+    RemovalUntracked,
+    /// A cursor of change tracking stays valid in the next view.
+    CursorAcrossViews,
+    /// A cursor stays valid although later changes are forgotten.
+    CursorOutlivesChanges,
     /// An actor is passivated although a node watches for its next change.
     WatchedPassivates,
     /// A request follows a hint to a node that is no longer an active member.

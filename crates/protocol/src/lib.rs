@@ -95,6 +95,8 @@
 //! - **Key scan** (`engine/home/key_scan.rs`). The members list or count the keys of a range
 //!   together, within one view. Each covers the keys whose home it is. For an export they also list
 //!   the backups.
+//! - **Change tracking** (`engine/slots/changes.rs`). While a backup asks, a home notes the hashes
+//!   of its changed slots. A cursor lapses with its view, or when a later change is forgotten.
 //!
 //! # Views
 //!
@@ -343,6 +345,10 @@
 //! - **Outages** (`membership/recovery/outages.rs`). If more disks are missing than the backups
 //!   cover, a majority continues in an *outage*. It ends only when the stores return, or when an
 //!   operator or a configured timeout abandons them.
+//! - **Restore mode** (`restore_mode.rs`). While the view is in restore mode, only imports and key
+//!   scans run. No request or delivery from before the mode takes effect afterwards.
+//! - **Restore commands** (`membership/operator/restore.rs`). The view in which a recovery abandons
+//!   stores is in restore mode. A command that takes the mode over fences the previous one.
 //! - **Proof** (`engine/epoch/proof.rs`). During an outage, a key is served only if the members can
 //!   prove that they have its latest version, or that it never existed.
 //!
@@ -411,6 +417,7 @@ pub mod membership;
 pub mod memory;
 pub mod outage;
 pub mod placement;
+pub mod restore_mode;
 pub mod sends;
 pub mod shard;
 pub mod site;
@@ -423,3 +430,10 @@ pub mod view;
 /// barrier and stream of messages, so that a node works on several shards at once. The number
 /// belongs to the wire protocol: it is the same on every node.
 pub const SHARDS: usize = 4;
+
+/// The shard of the keys with this [hash](types::Key::hash).
+#[inline]
+pub fn shard_of_hash(hash: u64) -> u32 {
+    // Use the high bits, since the low bits index the hash tables within a shard.
+    (hash >> 32) as u32 % SHARDS as u32
+}

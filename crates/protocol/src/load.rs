@@ -7,7 +7,7 @@ use smol_str::SmolStr;
 use super::codec::is_default;
 use super::memory::Usage;
 use super::sends::pause::PauseReport;
-use super::types::{ActorKind, NodeName};
+use super::types::{ActorKind, ClusterId, NodeName};
 
 /// The load of one member.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
@@ -28,6 +28,20 @@ pub struct NodeLoad {
     /// The members that its cluster has lost. None if it knows of no loss.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lost: Option<LostMembers>,
+    /// The latest restore point that it knows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restore_point: Option<RestorePointAge>,
+}
+
+/// The age of a cluster's latest restore point.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct RestorePointAge {
+    /// The cluster of the point.
+    pub cluster: ClusterId,
+    /// Counts the reported points. The greatest is in force.
+    pub revision: u64,
+    /// The age when the ping was sent.
+    pub age_ms: u64,
 }
 
 /// The former members that vanished without leaving. Of two reports, the greater one is in force.

@@ -222,7 +222,12 @@ impl Placement {
 
     /// The member of rank 0, which has the directory entry of `key`.
     pub fn home(&self, key: &Key) -> Option<&NodeId> {
-        Some(&self.place_of(self.scores(key.hash()).max()?).id)
+        self.home_of_hash(key.hash())
+    }
+
+    /// The home of the keys with this hash.
+    pub(crate) fn home_of_hash(&self, hash: u64) -> Option<&NodeId> {
+        Some(&self.place_of(self.scores(hash).max()?).id)
     }
 
     /// The members other than `owner` that keep a copy: the first `backups` of them, and perhaps

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::codec::{self, UnknownFields};
 use super::outage::{Absent, Outage, Ranking, ReportedLoss};
+use super::restore_mode::LatestRestore;
 use super::site::Site;
 use super::types::{ClusterConfig, ClusterId, Epoch, Member, NodeId, NodeName, StoreId, ViewId};
 
@@ -54,6 +55,12 @@ pub struct Recovery {
     /// before the next one. Only newcomers read this.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub vanished: Vec<(NodeId, Option<Site>)>,
+    /// The latest restore from a backup.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub restore: Option<LatestRestore>,
+    /// The last epoch in which the cluster began empty, after all its nodes had lost their data.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub emptied_at: Epoch,
     /// Fields that later releases add.
     #[serde(default, deserialize_with = "codec::short")]
     pub later: UnknownFields,
@@ -231,6 +238,50 @@ impl View {
         let recovery = self.recovery.get_or_insert_default();
         (recovery.waits, recovery.restored) = (false, Some(restored));
         self
+    }
+}
+
+// Backups and restore mode.
+impl View {
+    /// The id of the cluster in a backup. A cluster that begins empty keeps its own id, but gets a
+    /// new one here, so that its restore points do not replace those of the lost data.
+    pub fn backup_id(&self) -> ClusterId {
+        ClusterId(self.cluster.0.wrapping_add(self.emptied_at().0))
+    }
+
+    /// See [`Recovery::emptied_at`].
+    pub fn emptied_at(&self) -> Epoch {
+        let recovery = self.recovery.as_ref();
+        recovery.map_or(Epoch(0), |recovery| recovery.emptied_at)
+    }
+
+    /// Records that the cluster began empty in this epoch, unless it did so later.
+    pub fn record_emptied(&mut self, epoch: Epoch) {
+        if epoch > self.emptied_at() {
+            self.recovery.get_or_insert_default().emptied_at = epoch;
+        }
+    }
+
+    /// See [`Recovery::restore`].
+    pub fn latest_restore(&self) -> Option<LatestRestore> {
+        self.recovery.as_ref()?.restore
+    }
+
+    /// The epoch in which restore mode began. None outside that mode.
+    pub fn restoring_since(&self) -> Option<Epoch> {
+        self.latest_restore()?.open_since()
+    }
+
+    /// Whether the cluster is in restore mode.
+    pub fn is_restoring(&self) -> bool {
+        self.restoring_since().is_some()
+    }
+
+    /// Records a restore, unless the view has a later one.
+    pub fn record_restore(&mut self, restore: Option<LatestRestore>) {
+        if restore > self.latest_restore() {
+            self.recovery.get_or_insert_default().restore = restore;
+        }
     }
 }
 

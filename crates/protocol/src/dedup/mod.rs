@@ -326,6 +326,18 @@ impl DedupWindow {
         }
     }
 
+    /// Forgets all client ids with their replies, since a restore takes their changes back. The
+    /// ids from nodes are evicted as usual, so no late duplicate of a forwarded request runs.
+    pub(crate) fn forget_client_ids(&mut self) {
+        let is_of_client = |entry: &DedupEntry<'_>| entry.once.is_some();
+        while self.evict_oldest(false, is_of_client).is_some() {}
+        if let Some(evicted) = &mut self.evicted {
+            evicted.replies.remove(&mut self.entries, is_of_client);
+            evicted.of_clients = OldIds::default();
+        }
+        self.evicted.take_if(|evicted| evicted.of_nodes.is_empty());
+    }
+
     /// Whether the window has ids that can expire, so that its clock must be advanced.
     pub fn has_expiring_ids(&self) -> bool {
         let evicted = self.evicted.as_ref();

@@ -358,6 +358,7 @@ impl Checkpoints {
     }
 
     fn attach(&mut self, now: Millis, view: &View) {
+        self.store.last_write = None;
         if !std::mem::replace(&mut self.store.has_memory, true) {
             self.complete_at = now;
         }

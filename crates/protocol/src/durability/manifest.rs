@@ -12,6 +12,7 @@ use smol_str::SmolStr;
 use super::progress::DiskProgress;
 use crate::codec;
 use crate::outage::{Outage, ReportedLoss};
+use crate::restore_mode::LatestRestore;
 use crate::site::Site;
 use crate::types::{ActorKind, ClusterId, Epoch, Member, NodeId, StoreId, ViewId};
 use crate::view::View;
@@ -57,6 +58,12 @@ pub struct Manifest {
     /// The open outages of the view.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub outages: Vec<Outage>,
+    /// The latest restore from a backup.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub restore: Option<LatestRestore>,
+    /// See [`View::emptied_at`].
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub emptied_at: Epoch,
 }
 
 /// A member's incarnation, as recorded in the manifest.
@@ -112,6 +119,18 @@ pub struct StoreInfo {
     pub has_memory: bool,
     /// Whether the node could read the records. None until it has finished trying.
     pub is_read: Option<bool>,
+    /// For messages only. None once this process writes to the store.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub last_write: Option<Box<StoreLastWrite>>,
+}
+
+/// When a store was last written, before its present node started.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct StoreLastWrite {
+    /// The time, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// The name of the store in its data directory.
+    pub store: SmolStr,
 }
 
 impl StoreInfo {
@@ -122,6 +141,7 @@ impl StoreInfo {
             summary,
             has_memory: false,
             is_read: None,
+            last_write: None,
         }
     }
 
@@ -224,6 +244,8 @@ impl Manifest {
         self.entries
             .drain(..self.entries.len().saturating_sub(ENTRIES_MAX));
         view.outages().clone_into(&mut self.outages);
+        self.restore = view.latest_restore();
+        self.emptied_at = view.emptied_at();
         self.learn_types(view);
     }
 

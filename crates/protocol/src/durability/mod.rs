@@ -62,7 +62,7 @@ pub use checkpoint::FAILED_AFTER;
 pub use compaction::Compaction;
 pub use drain::{CHAIN_MAX, DrainPhases, DrainStep};
 pub use interface::{Checkpoint, CheckpointResult, DiskStatus, Effect, Input, ShutdownMode};
-pub use manifest::{Manifest, MemberEntry, StoreInfo, StoreSummary};
+pub use manifest::{Manifest, MemberEntry, StoreInfo, StoreLastWrite, StoreSummary};
 pub use progress::DiskProgress;
 pub use recovery_plan::{Absence, RecoveryPlan};
 pub use rewrite::Rewrite;

@@ -27,9 +27,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::manifest::{Manifest, MemberEntry, StoreInfo};
+use super::manifest::{Manifest, MemberEntry, StoreInfo, StoreLastWrite};
 use crate::defect::{Defect, Planted};
 use crate::outage::{Absent, Outage};
+use crate::restore_mode::LatestRestore;
 use crate::site::{self, Site};
 use crate::types::{ClusterId, Epoch, NodeId, NodeName, StoreId};
 use crate::view::{Restored, View};
@@ -126,6 +127,17 @@ impl<'a> RecoveryPlan<'a> {
         self.latest
     }
 
+    /// The latest restore from a backup, according to the latest manifest.
+    pub fn latest_restore(&self) -> Option<LatestRestore> {
+        self.latest_manifest()?.restore
+    }
+
+    fn latest_manifest(&self) -> Option<&Manifest> {
+        let manifests = self.present.iter().map(|(_, store)| store.manifest());
+        let ours = manifests.filter(|manifest| manifest.is_of(self.cluster));
+        ours.max_by_key(|manifest| manifest.epoch)
+    }
+
     /// The view that recovers from these stores in `epoch`. `waiting` is the view that has waited
     /// for them.
     pub fn restore(&self, waiting: &View, epoch: Epoch) -> View {
@@ -148,6 +160,10 @@ impl<'a> RecoveryPlan<'a> {
             previous: self.incarnations(has_previous),
             changes: ours.map(|(_, it)| (it.id, it.manifest().changes)).collect(),
         });
+        if let Some(manifest) = self.latest_manifest() {
+            view.record_restore(manifest.restore);
+            view.record_emptied(manifest.emptied_at);
+        }
         if view.tracks_losses() {
             self.carry_losses(&mut view);
             if is_lossy {
@@ -179,6 +195,24 @@ impl<'a> RecoveryPlan<'a> {
             outdated.clear();
         }
         outdated
+    }
+
+    /// The stores from which older states may return, the oldest first. Empty unless data may be
+    /// lost, and some node has come without a current store. Even the latest store is listed then,
+    /// since all later ones may be gone.
+    pub fn old_stores(&self) -> Vec<(StoreLastWrite, NodeId)> {
+        let stores = self.present.iter().filter_map(|(incarnation, store)| {
+            let has_records = store.summary.has_records || store.summary.previous.is_some();
+            let write = store.last_write.as_deref()?;
+            let is_used = has_records && self.is_readable(store);
+            is_used.then(|| (write.clone(), (*incarnation).clone()))
+        });
+        let mut stores = Vec::from_iter(stores);
+        if !self.is_lossy() || self.behind().is_empty() {
+            stores.clear();
+        }
+        stores.sort();
+        stores
     }
 
     /// The incarnations whose memory is used.

@@ -509,9 +509,9 @@ impl Msg {
             Self::Forward { request, .. } => request.content_bytes(),
             Self::Patch(patch) => patch.delta.len(),
             Self::Offer { window, .. } => window.as_ref().map_or(0, |(window, _)| window.len()),
-            Self::ListKeys { selection, .. } => selection
-                .as_ref()
-                .map_or(0, |it| it.prefix.len() + it.after.len()),
+            Self::ListKeys { selection, .. } => {
+                selection.as_deref().map_or(0, Selection::content_bytes)
+            }
             Self::Keys { page, .. } => page.content_bytes(),
             Self::Reply {
                 answer: CallAnswer::Reply(bytes),

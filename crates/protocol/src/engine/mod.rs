@@ -71,7 +71,10 @@ pub use replication::refresh::RefreshedRecord;
 pub use request::{
     CallAnswer, Located, MailboxQueue, REQUEST_BYTES, Request, RequestKind, WorkClass,
 };
-pub use selection::{ListedBackup, Page, Selection};
+pub use selection::{
+    Capture, CapturePage, ChangeCursor, FETCH_HASHES_MAX, ListedBackup, ListedVersion, Page,
+    Selection,
+};
 pub use slots::{
     CheckpointEnd, CompactionShare, Holdings, LogReplay, PREFETCHED, RecordSink, RecoveredRecords,
     SLOT_BYTES, WindowUpdate,

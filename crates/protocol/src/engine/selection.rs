@@ -4,7 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::blob::Blob;
 use crate::codec::is_default;
-use crate::types::{Epoch, Key};
+use crate::types::{Epoch, Key, NodeId, ViewId};
+
+/// The most hashes that one key scan may name.
+pub const FETCH_HASHES_MAX: usize = 4_096;
 
 /// Which keys of an actor type a client wants. The default selects all.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
@@ -18,6 +21,31 @@ pub struct Selection {
     /// Whether the client wants the backups of all actors, of any type, instead of keys.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backups: bool,
+    /// Narrows a scan for backups. It needs protocol level 2.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub capture: Option<Capture>,
+}
+
+/// The data that a scan collects for a restore point: see `slots/changes.rs`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub enum Capture {
+    /// The versions of all available records, including tombstones.
+    Versions,
+    /// The backups of the keys with these hashes, which ascend.
+    Hashes(Vec<u64>),
+    /// The hashes that have changed since these cursors. None only starts the tracking.
+    Changes(Option<Vec<ChangeCursor>>),
+}
+
+/// A position in the changes of one shard of one member.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct ChangeCursor {
+    /// The member.
+    pub member: NodeId,
+    /// The view in which the cursor is valid.
+    pub view: ViewId,
+    /// The round of the first later change.
+    pub round: u64,
 }
 
 /// The keys of a range of hashes.
@@ -37,6 +65,37 @@ pub struct Page {
     /// after it has joined the pages. The page of a member has false, which takes no bytes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_incomplete: bool,
+    /// The answer to a [`Capture`], apart from its backups.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub capture: Option<Box<CapturePage>>,
+}
+
+/// The answer to a [`Capture`] for a range of hashes. The fields of other captures are empty.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct CapturePage {
+    /// The versions of the range.
+    pub versions: Vec<ListedVersion>,
+    /// The requested hashes whose keys wait in an outage.
+    pub unavailable: Vec<u64>,
+    /// The changed hashes.
+    pub changed: Vec<u64>,
+    /// The new cursor of each member that has answered.
+    pub cursors: Vec<ChangeCursor>,
+    /// Whether an old cursor has lapsed, so that changes may be missing.
+    pub has_lapsed: bool,
+}
+
+/// The version of a record, as the home of its key has it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct ListedVersion {
+    /// The key of the actor.
+    pub key: Key,
+    /// The generation of the record.
+    pub gen_: Epoch,
+    /// Its version.
+    pub ver: u64,
+    /// Whether the record is a tombstone.
+    pub is_tombstone: bool,
 }
 
 /// The backup of an actor, as the home of its key has it.
@@ -62,18 +121,28 @@ impl Page {
             count: Some(backups.len() as u64),
             backups: Some(backups),
             is_incomplete: false,
+            capture: None,
         }
     }
 
+    /// Adds the answer to a [`Capture`].
+    pub(super) fn with(self, capture: CapturePage) -> Self {
+        let capture = Some(Box::new(capture));
+        Self { capture, ..self }
+    }
+
     /// A page of backups without those from the hash `to` on. Any other page stays as it is.
-    pub(super) fn truncated(self, to: u64) -> Self {
-        match self.backups {
-            Some(mut backups) => {
-                backups.retain(|it| it.key.hash() < to);
-                Self::of_backups(to, backups)
-            }
-            None => Self { to, ..self },
+    pub(super) fn truncated(mut self, to: u64) -> Self {
+        if let Some(backups) = &mut self.backups {
+            backups.retain(|backup| backup.key.hash() < to);
+            self.count = Some(backups.len() as u64);
         }
+        if let Some(capture) = &mut self.capture {
+            capture.versions.retain(|listed| listed.key.hash() < to);
+            capture.unavailable.retain(|hash| *hash < to);
+            capture.changed.retain(|hash| *hash < to);
+        }
+        Self { to, ..self }
     }
 
     /// About how many bytes its keys and backups have.
@@ -83,7 +152,27 @@ impl Page {
             .iter()
             .flatten()
             .map(|it| size_of::<ListedBackup>() + it.data.len());
-        self.keys.len() * size_of::<Key>() + of_backups.sum::<usize>()
+        let of_capture = self.capture.as_ref().map_or(0, |capture| {
+            size_of_val(&capture.versions[..])
+                + size_of_val(&capture.unavailable[..])
+                + size_of_val(&capture.changed[..])
+                + size_of_val(&capture.cursors[..])
+        });
+        self.keys.len() * size_of::<Key>() + of_backups.sum::<usize>() + of_capture
+    }
+}
+
+impl Capture {
+    /// Validates a capture that a peer or a command has sent.
+    ///
+    /// # Errors
+    /// The part that is invalid.
+    pub fn check(&self) -> Result<(), &'static str> {
+        match self {
+            Self::Hashes(hashes) if hashes.len() > FETCH_HASHES_MAX => Err("too many hashes"),
+            Self::Hashes(hashes) if !hashes.is_sorted_by(|a, b| a < b) => Err("unsorted hashes"),
+            Self::Versions | Self::Hashes(_) | Self::Changes(_) => Ok(()),
+        }
     }
 }
 
@@ -94,6 +183,24 @@ impl Selection {
             backups: true,
             ..Self::default()
         }
+    }
+
+    /// Selects data for a restore point.
+    pub fn of_capture(capture: Capture) -> Self {
+        Self {
+            capture: Some(capture),
+            ..Self::backups()
+        }
+    }
+
+    /// About how many bytes its names, hashes and cursors have.
+    pub(super) fn content_bytes(&self) -> usize {
+        let of_capture = match &self.capture {
+            Some(Capture::Hashes(hashes)) => size_of_val(&hashes[..]),
+            Some(Capture::Changes(Some(cursors))) => size_of_val(&cursors[..]),
+            Some(Capture::Versions | Capture::Changes(None)) | None => 0,
+        };
+        self.prefix.len() + self.after.len() + of_capture
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
@@ -131,12 +238,21 @@ impl Selection {
             all.extend(more);
             all
         });
+        let capture = one.capture.zip(other.capture).map(|(mut all, more)| {
+            all.versions.extend(more.versions);
+            all.unavailable.extend(more.unavailable);
+            all.changed.extend(more.changed);
+            all.cursors.extend(more.cursors);
+            all.has_lapsed |= more.has_lapsed;
+            all
+        });
         Page {
             to: one.to.max(other.to),
             keys,
             count: Some(count),
             backups,
             is_incomplete: one.is_incomplete || other.is_incomplete,
+            capture,
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::messages::Msg;
 use crate::durability::{self, Absence};
+use crate::restore_mode::RestoreModeCommand;
 use crate::types::{ClusterId, Epoch, Member, Millis, NodeId, NodeName, ViewId};
 use crate::view::View;
 
@@ -49,6 +50,8 @@ pub enum Input {
         /// Identifies the command in its answer.
         token: u64,
     },
+    /// The operator begins or ends restore mode.
+    Restore(RestoreModeCommand),
     /// The operator wants this node to leave gracefully. The data plane is already quiescent.
     Leave {
         /// Whether the node will never return under its name.

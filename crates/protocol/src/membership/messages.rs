@@ -88,6 +88,9 @@ pub enum Msg {
     },
     /// The sender does not know the kind of a message from the receiver.
     NotKnown(NotKnown),
+    /// The sender follows the receiver, and passes on its operator's command to recover from a
+    /// backup. Only the receiver knows whom the cluster waits for.
+    Recover,
 }
 
 /// The answer to a ping.

@@ -33,7 +33,7 @@
 //! | Which nodes belong to another cluster? | `joining/foreign.rs` |
 //! | When may a node bootstrap a cluster, or continue without a majority? | `joining/bootstrap.rs` |
 //! | Whom does a node ask to join, and whom does a member admit? | `joining/join.rs`, `joining/admission.rs` |
-//! | What do an operator's commands do? | `operator/connect.rs`, `operator/forget.rs`, `operator/leave.rs` |
+//! | What do an operator's commands do? | `operator/connect.rs`, `operator/forget.rs`, `operator/leave.rs`, `operator/restore.rs` |
 //! | Which messages are invalid? | `validate.rs` |
 //!
 //! The other files have no rule: `interface.rs` defines the inputs and effects, `messages.rs` the

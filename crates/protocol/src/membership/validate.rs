@@ -10,6 +10,7 @@ use crate::agreement;
 use crate::dedup::INCARNATION_MAX;
 use crate::durability::StoreInfo;
 use crate::outage::{OUTAGES_MAX, Outage, RANKINGS_MAX, Ranking, ReportedLoss};
+use crate::restore_mode::LatestRestore;
 use crate::types::{Epoch, Member, NodeId, OLDEST_RELEASE};
 use crate::view::{LOSSES_MAX, View};
 
@@ -75,6 +76,7 @@ pub(super) fn check_view(view: &View) -> Result<(), String> {
             "reports a loss in epoch {after}; expected one that has begun"
         ));
     }
+    check_restore(epoch, view.latest_restore()).or_else(wrong)?;
     let lists = restored.into_iter().flat_map(|it| {
         [
             &it.disks,
@@ -140,6 +142,16 @@ fn check_losses(epoch: Epoch, losses: &[ReportedLoss], outages: &[Outage]) -> Re
     ))
 }
 
+/// Checks the restore in a view or a manifest of `epoch`.
+fn check_restore(epoch: Epoch, restore: Option<LatestRestore>) -> Result<(), String> {
+    match restore {
+        Some(restore) if restore.since > epoch || restore.fences(epoch) => Err(format!(
+            "has the restore {restore:?}; expected one that has begun"
+        )),
+        Some(_) | None => Ok(()),
+    }
+}
+
 /// Checks that the view in `step`, if any, can follow the one that `me` has `installed`.
 pub(super) fn check_step(
     step: &agreement::Msg,
@@ -194,6 +206,7 @@ pub(super) fn check_hello(hello: &Hello) -> Result<(), String> {
     }
     if let Some(manifest) = store.map(StoreInfo::manifest) {
         check_losses(manifest.epoch, &manifest.losses, &manifest.outages)
+            .and_then(|()| check_restore(manifest.epoch, manifest.restore))
             .map_err(|what| format!("the manifest in a hello {what}"))?;
     }
     let lists = [

@@ -23,6 +23,7 @@ use super::report::{CourierReport, SendCounts, WaitingPair};
 use super::window::SendWindow;
 use crate::defect::{Defect, Planted};
 use crate::maps::KeyMap;
+use crate::restore_mode::LatestRestore;
 use crate::types::{DurableSince, Key};
 
 /// How many ticks a receipt waits for the sender's next send.
@@ -122,6 +123,7 @@ pub struct Courier {
     awaited: Option<Vec<(Key, UnstableFact)>>,
     logs: VecDeque<CourierEffect>,
     counts: SendCounts,
+    restore: Option<LatestRestore>,
     planted: Planted,
 }
 
@@ -156,6 +158,7 @@ impl Courier {
             awaited: None,
             logs: VecDeque::new(),
             counts: SendCounts::default(),
+            restore: None,
             planted,
         }
     }
@@ -186,9 +189,25 @@ impl Courier {
         }
     }
 
+    /// Takes the latest restore of the view. If that has changed, the courier drops all its work,
+    /// and returns true. The driver must then answer no earlier effect.
+    #[must_use]
+    pub fn set_restore(&mut self, restore: Option<LatestRestore>) -> bool {
+        let drops = restore != self.restore && !self.planted.has(Defect::CourierOutlivesRestore);
+        if drops {
+            let before = std::mem::replace(self, Self::new(self.planted));
+            self.held.max = before.held.max;
+            self.counts = before.counts;
+            self.restore = restore;
+        }
+        drops
+    }
+
     /// Handles one input.
     pub fn handle(&mut self, input: CourierInput) {
         match input {
+            CourierInput::Wake { .. }
+                if self.restore.and_then(LatestRestore::open_since).is_some() => {}
             CourierInput::Wake { actor, has_marks } => {
                 let backlog = self.actors.get_or_insert(&actor, Backlog::default);
                 backlog.wants_marks |= has_marks;
@@ -276,7 +295,8 @@ impl Courier {
             .chain(omitted)
             .sum();
         // A driver asks at every tick, so only the reported pairs are sorted.
-        if pairs.len() > REPORTED_MAX {
+        let pairs_omitted = pairs.len().saturating_sub(REPORTED_MAX);
+        if pairs_omitted > 0 {
             pairs.select_nth_unstable_by_key(REPORTED_MAX, |(order, _)| *order);
             pairs.truncate(REPORTED_MAX);
         }
@@ -287,6 +307,7 @@ impl Courier {
         CourierReport {
             counts: self.counts,
             waiting,
+            pairs_omitted,
             pairs: Vec::from_iter(listed.map(|(from, to, pair)| WaitingPair {
                 from: from.clone(),
                 to: to.clone(),

@@ -4,7 +4,8 @@
 use super::*;
 use crate::blob::Blob;
 use crate::conditions::ClusterConditions;
-use crate::defect::Planted;
+use crate::defect::{Defect, Planted, breaks};
+use crate::restore_mode::{LatestRestore, RestoreEnd};
 use crate::types::{ActorKind, ClusterId, DurableSince, Epoch, Key, Member, NodeId};
 use crate::view::{Recovery, View};
 
@@ -443,4 +444,22 @@ fn fan_outs_share_the_number_of_offloaded_receivers_that_fit() {
         asked.batches_max
     };
     assert_eq!(["a", "b", "a"].map(&mut collect), [100, 100, 50].map(Some));
+}
+
+#[test]
+fn a_courier_settles_nothing_from_before_a_restore() {
+    breaks(Defect::CourierOutlivesRestore, |planted| {
+        // An evicted node may see only the end of the restore.
+        [None, Some(RestoreEnd::Finished)].into_iter().all(|end| {
+            let mut pair = TwoActors::new();
+            pair.courier = Courier::for_checks(planted);
+            assert_eq!(pair.send(1), ["collect", "deliver"]);
+            let begun = LatestRestore::new(Epoch(2));
+            let _ = pair
+                .courier
+                .set_restore(Some(LatestRestore { end, ..begun }));
+            (0..3).all(|_| pair.step(CourierInput::Tick).is_empty())
+                && pair.send(1).is_empty() == end.is_none()
+        })
+    });
 }

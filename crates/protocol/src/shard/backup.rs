@@ -321,6 +321,13 @@ impl Backup {
         self.needs_version |= !self.planted.has(Defect::ErasureWithoutVersion);
     }
 
+    /// Forgets the ids of clients, for a restore. The outcome of the current request makes a
+    /// version.
+    pub fn forget_client_ids(&mut self) {
+        self.dedup.forget_client_ids();
+        self.needs_version = true;
+    }
+
     /// Makes a version with this evidence, which includes the attempt that is about to begin.
     ///
     /// # Errors
@@ -738,6 +745,15 @@ mod tests {
         let (backup, first) = called_often();
         let known = first.map(|request| backup.deduplicate(&request));
         assert_eq!(known, [Some(Retry::Executed), Some(Retry::Failed)]);
+    }
+
+    #[test]
+    fn a_restore_forgets_the_old_and_the_latest_client_ids() {
+        let (mut backup, _) = called_often();
+        backup.forget_client_ids();
+        let after = commit(&mut backup, 400, &[0]);
+        assert!((1..400).all(|id| backup.deduplicate(&with_id(id)).is_none()));
+        assert!(backup.deduplicate(&after).is_some());
     }
 
     #[test]

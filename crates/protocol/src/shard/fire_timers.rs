@@ -20,7 +20,7 @@ pub(super) struct TimerDispatcher {
 impl TimerDispatcher {
     /// Calls the actors whose timers are due, or that need a wake-up, if this node is their home.
     pub(super) fn fire_due(&self, now_ms: u64, engine: &mut Engine, out: &mut Out) {
-        if self.is_stopped {
+        if self.is_stopped || engine.view().is_restoring() {
             return;
         }
         for key in engine.due_wake_ups() {

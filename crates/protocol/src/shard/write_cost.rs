@@ -5,7 +5,7 @@ use crate::defect::{Defect, Planted};
 use crate::engine::SLOT_BYTES;
 use crate::history::StoredHistory;
 use crate::memory::WriteCost;
-use crate::sends::SendChange;
+use crate::sends::{SendChange, SendState};
 use crate::types::{Key, is_page};
 
 /// A change that its actor has not committed yet.
@@ -80,9 +80,18 @@ impl PendingWrite<'_> {
     fn beside_state(&self) -> usize {
         let change = self.change;
         let of_history = change.history.as_ref().map_or(0, |it| it.growth);
-        // A high-water mark needs no credit. It is no larger than the credit of its outbox entry,
-        // and is forgotten soon after that is freed.
-        let of_sends = change.send_change.growth() - change.send_change.mark_bytes();
+        let of_sends = match &change.send_change {
+            // An import replaces the send state. Its pause takes a few bytes without credit, or a
+            // full cluster could not be restored.
+            SendChange::Import(next) => {
+                let empty = SendState::default();
+                let before = self.backup.send_state().unwrap_or(&empty);
+                next.weight().saturating_sub(before.weight())
+            }
+            // A high-water mark needs no credit. It is no larger than the credit of its outbox
+            // entry, and is forgotten soon after that is freed.
+            other => other.growth() - other.mark_bytes(),
+        };
         of_history + of_sends + self.backup.jobs().growth(&change.jobs)
     }
 }
@@ -142,6 +151,30 @@ mod tests {
         assert_eq!(cost(state(2_000)), Some((2_050, 0)));
         assert_eq!(cost(state(500)), Some((550, 0)));
         assert_eq!(cost(StateChange::Deleted), None);
+    }
+
+    #[test]
+    fn an_import_that_only_pauses_its_actor_adds_nothing() {
+        let state = || StateChange::State(Blob::from(b"state"));
+        let mut backup = Backup::read(&Blob::EMPTY, 0).expect("a new actor");
+        let written = backup.write(&Request::default(), b"", state(), Vec::new(), || 0);
+        written.expect("it fits");
+        let paused = SendState {
+            is_paused: true,
+            ..SendState::default()
+        };
+        let write = PendingWrite {
+            key: &Key::new(ActorKind(1), "a"),
+            backup: &backup,
+            change: &BackupChange {
+                state: state(),
+                send_change: SendChange::Import(Box::new(paused)),
+                ..BackupChange::default()
+            },
+            entry_bytes: 0,
+            planted: Planted::NONE,
+        };
+        assert!(write.cost(0).is_none());
     }
 
     #[test]

@@ -111,6 +111,11 @@ impl Probation {
         self.waiting.remove(at).map(|outbound| outbound.pending)
     }
 
+    /// Removes the requests that were not sent yet.
+    pub(crate) fn take_waiting(&mut self) -> VecDeque<Outbound> {
+        std::mem::take(&mut self.waiting)
+    }
+
     /// Records a new view, in which copies may be missing.
     fn hold(&mut self) {
         (self.is_synced, self.trial, self.since) = (false, None, None);
@@ -219,7 +224,7 @@ impl TrialRunner<'_> {
     /// A node that only lacks a quorum keeps these requests, as it keeps its forwarded ones.
     pub(crate) fn refuse(&mut self, out: &mut dyn Effects) {
         if !self.router.cx.layout.serves() {
-            for Outbound { pending, .. } in std::mem::take(&mut self.probation.waiting) {
+            for Outbound { pending, .. } in self.probation.take_waiting() {
                 self.router
                     .pending_requests
                     .finish(pending, CallAnswer::Unknown, out);

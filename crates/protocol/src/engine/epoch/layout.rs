@@ -173,7 +173,12 @@ impl Layout {
 
     /// Whether this node is the home of `key` in this view.
     pub(crate) fn is_home(&self, key: &Key) -> bool {
-        self.placement.home(key) == Some(&self.me)
+        self.is_home_of_hash(key.hash())
+    }
+
+    /// Whether this node is the home of the keys with this hash.
+    pub(crate) fn is_home_of_hash(&self, hash: u64) -> bool {
+        self.placement.home_of_hash(hash) == Some(&self.me)
     }
 
     /// Whether this node was the home of `key` from its last complete barrier up to the previous

@@ -72,9 +72,14 @@ impl Proof {
         if !self.concerns(key.kind()) || self.trusts_any_copy && gen_.is_some() {
             return false;
         }
+        self.is_lacking_for_hash(key.hash(), gen_)
+    }
+
+    /// The same for a key with this hash whose actor type is on the disks.
+    pub(crate) fn is_lacking_for_hash(&self, hash: u64, gen_: Option<Epoch>) -> bool {
         self.outages.iter().any(|(outage, placements)| {
             let has_no_witness = |(placement, backups): &(Placement, usize)| {
-                let witnesses = placement.first(key.hash(), *backups);
+                let witnesses = placement.first(hash, *backups);
                 witnesses.iter().all(|id| outage.misses(id))
             };
             gen_ < Some(outage.since) && placements.iter().any(has_no_witness)

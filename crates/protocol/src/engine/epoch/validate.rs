@@ -13,6 +13,7 @@ use super::context::StepContext;
 use super::layout::Layout;
 use crate::defect::Defect;
 use crate::engine::messages::{Msg, Report};
+use crate::engine::selection::Capture;
 use crate::stub;
 use crate::types::{Epoch, Key, KeyRef, NodeId};
 
@@ -135,6 +136,13 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
         )),
         Msg::Delegate(delegated) => is_position(layout, "a Delegate", delegated.caller),
         Msg::KeeperReply { owner, .. } => is_position(layout, "a KeeperReply", *owner),
+        Msg::ListKeys {
+            selection: Some(selection),
+            ..
+        } => {
+            let checked = selection.capture.iter().try_for_each(Capture::check);
+            checked.map_err(|what| format!("got a ListKeys with {what}; expected a valid capture"))
+        }
         Msg::NotKnown(unknown) => Err(format!(
             "got the answer that message type {} is not known; expected that a member knows all messages of this release",
             unknown.kind

@@ -24,21 +24,26 @@
 //!
 //! During an outage, a scan omits the unavailable keys, and reports that it is incomplete.
 //!
+//! For a restore point, a scan lists only versions, changed hashes, or the backups of given hashes:
+//! see `capture.rs`.
+//!
 //! Rule: **Key scan** (directory).
 //!
-//! [`KeyScans`] owns the running scans. [`Lister`] reads the context and the slots, and loads
-//! stubs.
+//! [`KeyScans`] owns the running scans. [`Lister`] reads the context and the slots, loads stubs,
+//! and begins the rounds of change tracking.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use super::capture;
+use crate::SHARDS;
 use crate::defect::Defect;
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::Msg;
 use crate::engine::request::CallAnswer;
-use crate::engine::selection::{ListedBackup, Page, Selection};
-use crate::engine::slots::{LoadFor, NotLoaded, Slots};
+use crate::engine::selection::{Capture, CapturePage, ListedBackup, Page, Selection};
+use crate::engine::slots::{LoadFor, NotLoaded, Slot, Slots};
 use crate::snapshot::{is_stateless, is_tombstone};
 use crate::stub::{self, DAMAGED};
 use crate::types::{ActorKind, Key, NodeId};
@@ -125,9 +130,13 @@ impl Lister<'_> {
         if self.scans.by_token.len() >= SCANS_MAX {
             return out.answer(token, CallAnswer::Overloaded);
         }
+        let to = match selection.capture {
+            Some(Capture::Hashes(_) | Capture::Changes(_)) => u64::MAX,
+            Some(Capture::Versions) | None => self.end(from, PAGE_KEYS),
+        };
         let scan = KeyScan {
             kind,
-            hashes: from..self.end(from, PAGE_KEYS),
+            hashes: from..to,
             selection,
             since: self.cx.tick,
             retry_at: 0,
@@ -163,14 +172,37 @@ impl Lister<'_> {
         if !leased || !knows_all || !cx.layout.has_enough_members() {
             return None;
         }
+        let mut bytes_max = cx.headroom.for_page.unwrap_or(usize::MAX);
+        if selection.capture.is_some() {
+            if !cx.layout.view().has_level(2) {
+                return None;
+            }
+            // A backup scans all shards at once.
+            bytes_max /= SHARDS;
+        }
+        let bytes_max = bytes_max.min(BACKUPS_BYTES_MAX);
         let (from, indexed_to) = (asked.start, self.end(asked.start, INDEXED_KEYS));
-        let mut to = asked.end.min(self.end(from, 2 * PAGE_KEYS));
+        let mut to = asked.end;
         // A complete barrier implies that the sweep has ended.
-        let actors = self
-            .slots
-            .scan(from..to, indexed_to)
+        let records: Box<dyn Iterator<Item = (Key, &Slot)>> = match &selection.capture {
+            Some(Capture::Changes(since)) => {
+                let since = since.as_deref();
+                return Some(capture::changes(cx, self.slots, since, asked, bytes_max));
+            }
+            Some(Capture::Hashes(hashes)) => {
+                let table = self.slots.unswept();
+                let hashes = hashes.iter().filter(|hash| asked.contains(hash));
+                Box::new(hashes.flat_map(move |hash| table.with_hash(*hash)))
+            }
+            Some(Capture::Versions) | None => {
+                to = to.min(self.end(from, 2 * PAGE_KEYS));
+                Box::new(self.slots.scan(from..to, indexed_to))
+            }
+        };
+        let wants_versions = selection.capture == Some(Capture::Versions);
+        let actors = records
             .filter(|(key, slot)| match selection.backups {
-                true => !is_tombstone(slot.data()),
+                true => wants_versions || !is_tombstone(slot.data()),
                 false => key.kind() == kind && !is_stateless(slot.data()),
             })
             .filter(|(key, _)| selection.has(key.name()) && cx.layout.is_home(key))
@@ -178,7 +210,9 @@ impl Lister<'_> {
         if !selection.backups {
             return Some(selection.page(to, actors.map(|(key, _)| key).collect()));
         }
-        let bytes_max = BACKUPS_BYTES_MAX.min(cx.headroom.for_page.unwrap_or(usize::MAX));
+        if wants_versions {
+            return Some(capture::versions(actors, to, bytes_max));
+        }
         let (mut versions, mut bytes) = (Vec::<(Key, _)>::new(), 0);
         for (key, slot) in actors {
             bytes += key.name().len() + stub::snapshot_len(slot.data());
@@ -211,7 +245,17 @@ impl Lister<'_> {
                 data,
             }
         });
-        Some(Page::of_backups(to, backups.collect()))
+        let page = Page::of_backups(to, backups.collect());
+        let Some(Capture::Hashes(hashes)) = &selection.capture else {
+            return Some(page);
+        };
+        let is_unavailable = |hash: &u64| {
+            (from..to).contains(hash) && capture::is_unavailable(cx, self.slots, *hash)
+        };
+        Some(page.with(CapturePage {
+            unavailable: hashes.iter().copied().filter(is_unavailable).collect(),
+            ..CapturePage::default()
+        }))
     }
 
     /// Handles the answer of a member.
@@ -360,6 +404,7 @@ mod tests {
             keys,
             count: Some(count),
             backups: None,
+            capture: None,
         }
     }
 

@@ -29,6 +29,8 @@ impl Engine {
             return;
         };
         let view = self.cx.layout.view();
+        let changes_restore = view.latest_restore() != before.latest_restore();
+        self.is_restoring = view.is_restoring();
         self.cx.lost.install(&before, view, recovered.is_some());
         self.cx.proof = Proof::of(self.cx.layout.view(), self.cx.planted);
         if recovered.is_some() {
@@ -73,8 +75,14 @@ impl Engine {
         if let Some(recovered) = recovered {
             self.slots.restore(recovered, &mut release, out);
         }
+        if changes_restore {
+            self.slots.release_all(&self.cx, &mut release, out);
+        }
         self.slots
             .install(&self.cx, change, was_complete, &mut release, out);
+        if changes_restore {
+            self.end_requests_for_restore(out);
+        }
 
         // Our own messages of the old view are void, too. So we retransmit every unanswered request
         // and query.

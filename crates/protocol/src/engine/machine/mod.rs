@@ -4,7 +4,7 @@
 //!
 //! `steps` handles inputs, `install` view changes, and `receive` messages. `queries` serves the
 //! driver, `disk` the checkpoints and durable replies, `stubs` offloading, `memory` the waits for
-//! memory, and `inspect` the tests.
+//! memory, `restore_mode` a restore, and `inspect` the tests.
 
 mod disk;
 mod inspect;
@@ -12,6 +12,7 @@ mod install;
 mod memory;
 mod queries;
 mod receive;
+mod restore_mode;
 mod steps;
 mod stubs;
 
@@ -75,6 +76,8 @@ pub struct Engine {
     purged: Epoch,
     /// Whether the node abandons missing stores after a timeout.
     abandons_stores: bool,
+    /// Whether the view is in restore mode. Each request reads this.
+    is_restoring: bool,
 }
 
 /// An owned state or a record, as the driver sees it.
@@ -98,6 +101,7 @@ impl Engine {
         let (issuer, reply_cache) = (Issuer::new(&me, shard), ReplyCache::new());
         Self {
             pending_requests: PendingRequests::new(issuer, reply_cache, pending_max),
+            is_restoring: view.is_restoring(),
             cx: StepContext {
                 layout: Layout::new(me, view, backups),
                 barrier: Barrier::completed(),
@@ -169,6 +173,11 @@ impl Engine {
         out: &mut dyn Effects,
     ) {
         let swept = self.touch(&key, out);
+        if self.is_restoring
+            && let Some(answer) = self.refusal_in_restore_mode(&request)
+        {
+            return origin.answer(answer, out);
+        }
         let Some(pending) = self.intake().accept(swept, origin, request, out) else {
             return;
         };

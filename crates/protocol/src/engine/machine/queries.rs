@@ -66,7 +66,7 @@ impl Engine {
 
     /// About how much memory the slots take.
     pub fn stored_bytes(&self) -> usize {
-        self.slots.bytes()
+        self.slots.bytes() + self.slots.tracked_bytes()
     }
 
     /// How many actors this shard has, owned or copied.

@@ -1,5 +1,5 @@
 //! The slot table, with its derived counters and indexes: the number of under-replicated keys, the
-//! lagging keys, the timers, the dirty records and the offloaded ones.
+//! lagging keys, the timers, and the dirty, the offloaded and the changed records.
 //!
 //! A stored slot changes only through a method of [`Inventory`], [`OwnedSlot`] or [`KeptRecord`],
 //! and each of these methods updates the derived data. So no rule has to count.
@@ -7,11 +7,13 @@
 use std::collections::BTreeSet;
 use std::ops::Deref;
 
+use super::changes::ChangeTracker;
 use super::dirty::DirtyRecords;
 use super::pending_patches::RecordChange;
 use super::retained::Retained;
 use super::slot::{Acks, ActorStatus, Dirty, InstallStamp, Own, Rec, RecordState, Slot};
 use crate::blob::Blob;
+use crate::defect::Defect;
 use crate::delta::Delta;
 use crate::engine::containers::hash_range::HashRange;
 use crate::engine::containers::lagging::Lagging;
@@ -57,6 +59,7 @@ struct Derived {
     offloaded: OffloadIndex,
     /// The hashes that a key scan is reading.
     scanned: HashRange,
+    changes: ChangeTracker,
     /// None on a node without a disk.
     dirty: Option<Box<DirtyRecords>>,
 }
@@ -247,6 +250,14 @@ impl Inventory {
         (&mut self.derived.scanned, &self.table)
     }
 
+    pub(super) fn changes(&self) -> &ChangeTracker {
+        &self.derived.changes
+    }
+
+    pub(super) fn changes_mut(&mut self) -> &mut ChangeTracker {
+        &mut self.derived.changes
+    }
+
     /// Stores a slot that is reconciled with the installed view. Returns the previous slot.
     pub(super) fn insert(&mut self, key: &Key, slot: Slot) -> Option<Slot> {
         self.insert_with(key, slot, false)
@@ -276,6 +287,7 @@ impl Inventory {
         }
         *slot.dirty_mut() = flag;
         derived.scanned.add(key.hash());
+        derived.changes.note(key.hash(), Defect::InsertionUntracked);
         derived.add_data(key, &slot);
         derived.enter(&mut slot);
         let is_unacknowledged =
@@ -327,6 +339,8 @@ impl Inventory {
 
     pub(super) fn remove(&mut self, key: &Key) -> Option<Slot> {
         let slot = self.table.remove(key)?;
+        let changes = &mut self.derived.changes;
+        changes.note(key.hash(), Defect::RemovalUntracked);
         if !self.derived.timers.is_empty() {
             self.derived.timers.remove(key);
         }
@@ -518,6 +532,8 @@ impl OwnedSlot<'_> {
         self.derived
             .index(|| self.key.clone(), &data, needed_wake_ups);
         self.own.ver += 1;
+        let changes = &mut self.derived.changes;
+        changes.note(self.key.hash(), Defect::OwnedWriteUntracked);
         self.remember(data);
     }
 
@@ -637,6 +653,8 @@ impl KeptRecord<'_> {
         );
         let needed_wake_ups = self.derived.needed_wake_ups(&self.rec.data);
         self.rec.ver = ver;
+        let changes = &mut self.derived.changes;
+        changes.note(self.key.hash(), Defect::KeptWriteUntracked);
         let change = RecordChange {
             old: &self.rec.data,
             new: data,

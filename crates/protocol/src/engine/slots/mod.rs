@@ -13,12 +13,13 @@
 //!   slot (the entry of one key)              prefetch (warms the CPU cache for a batch)
 //!   file_order (lists stubs by their places) replay (applies the entries of a log)
 //!   rereads (before a lost key is discarded) pending_patches (the changes that the log lacks)
-//!   stub_repair (when repair offers stubs)
+//!   stub_repair (when repair offers stubs)   changes (the hashes that a backup must read again)
 //! ```
 //!
 //! After an install, a slot may still reflect the old view. So a rule names a slot by a [`Swept`]
 //! key, and only [`Slots::touch`] creates one.
 
+mod changes;
 mod dirty;
 mod file_order;
 mod inventory;
@@ -59,6 +60,7 @@ use crate::delta::Delta;
 use crate::snapshot::is_tombstone;
 use crate::stub::{self, OFFLOAD_BYTES_MIN};
 use crate::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
+use changes::ChangeTracker;
 use inventory::Inventory;
 use loads::Loads;
 use offload::Offloads;
@@ -470,6 +472,15 @@ impl Slots {
         index.of(range).flat_map(|hash| table.with_hash(hash))
     }
 
+    pub(super) fn changes(&mut self) -> &mut ChangeTracker {
+        self.inventory.changes_mut()
+    }
+
+    /// The memory of change tracking. [`bytes`](Self::bytes) omits it, since each copy calls that.
+    pub(super) fn tracked_bytes(&self) -> usize {
+        self.inventory.changes().bytes()
+    }
+
     /// Prefetches the memory that the next steps with these keys will need.
     pub(super) fn prefetch<'a>(&self, keys: impl Iterator<Item = KeyRef<'a>>) {
         prefetch::prefetch_keys(self.inventory.table(), keys);
@@ -588,6 +599,7 @@ impl Slots {
         let was_reconciled = was_complete && !cx.planted.has(Defect::DoneWithoutAcks);
         let growth = change.growth.filter(|_| was_reconciled);
         self.loads.clear();
+        self.changes().install(cx);
         self.end_deferrals(cx);
         self.prove_owned(cx, release, out);
         self.take_back(cx);
@@ -728,12 +740,40 @@ impl Slots {
         if cx.proof.is_needless() {
             return;
         }
+        let version = |key: &Key, own: &Own| {
+            let is_lacking = cx.proof.is_lacking(key, Some(own.gen_));
+            is_lacking.then_some((cx.layout.epoch(), own.ver))
+        };
+        self.release_owned(version, release, out);
+    }
+
+    /// Releases all keys for restore mode, just before an install. Each record gets the version of
+    /// a passivation.
+    pub(super) fn release_all(
+        &mut self,
+        cx: &StepContext,
+        release: ReleaseActor<'_>,
+        out: &mut dyn Effects,
+    ) {
+        let version = |_: &Key, own: &Own| match cx.planted.has(Defect::RestoreRaisesGeneration) {
+            true => Some((cx.layout.epoch(), own.ver)),
+            false => Some((own.gen_, own.ver + 1)),
+        };
+        self.release_owned(version, release, out);
+    }
+
+    /// Releases each owned key for which `version` returns the version of its record.
+    fn release_owned(
+        &mut self,
+        version: impl Fn(&Key, &Own) -> Option<(Epoch, u64)>,
+        release: ReleaseActor<'_>,
+        out: &mut dyn Effects,
+    ) {
         let slots = self.inventory.table().unsorted();
-        let lacking =
-            slots.filter(|(key, slot)| slot.as_own().is_some() && slot.lacks_proof(cx, key));
-        for key in lacking.map(|(key, _)| key).collect::<Vec<_>>() {
+        let released = slots.filter_map(|(key, slot)| Some((version(&key, slot.as_own()?)?, key)));
+        for ((gen_, ver), key) in released.collect::<Vec<_>>() {
             let own = self.inventory.table().get(&key).and_then(Slot::as_own);
-            let rec = own.map(|own| Rec::without_owner(cx.layout.epoch(), own.ver, &own.data));
+            let rec = own.map(|own| Rec::without_owner(gen_, ver, &own.data));
             if let Some(Slot::Own(own)) =
                 rec.and_then(|it| self.inventory.insert(&key, Slot::Rec(it)))
             {

@@ -120,9 +120,11 @@ impl Slots {
         self.loads.is_congested() && !self.repair.stubs.is_held()
     }
 
-    /// Counts a tick for the loads, the scrub and the index of key scans.
+    /// Counts a tick for the loads, the scrub, the index of key scans and change tracking.
     pub(crate) fn tick(&mut self, cx: &StepContext, out: &mut dyn Effects) {
         self.inventory.for_scan().0.tick();
+        let slots = self.inventory.table().len();
+        self.changes().tick(cx, slots);
         let mut loader = Loader {
             cx,
             loads: &mut self.loads,

@@ -240,12 +240,19 @@ impl Members {
         if !has_stores && self.losses.refuse_bootstrap(facts, former) {
             return;
         }
-        let view = join::bootstrap_view(facts, latest, &mut self.rng);
+        let mut view = join::bootstrap_view(facts, latest, &mut self.rng);
         self.facts.role = Role::Member;
         if has_stores {
+            // Restore mode keeps older releases out of the waiting view, too.
+            let restore = self.stores().plan_for(view.cluster).latest_restore();
+            let restore = restore.filter(|restore| !restore.fences(view.epoch));
             self.facts.view = view.waiting();
+            self.facts.view.record_restore(restore);
             self.install_disks(out);
         } else {
+            if former.is_some() {
+                view.record_emptied(view.epoch);
+            }
             self.facts.view = view;
             out.push(Effect::Bootstrapped { former });
         }

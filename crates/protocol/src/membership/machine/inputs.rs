@@ -16,6 +16,7 @@ use crate::membership::operator::leave::PendingLeave;
 use crate::membership::recovery::outages::{self, LossCommand};
 use crate::membership::validate;
 use crate::membership::views::gossip;
+use crate::restore_mode::RestoreModeCommand;
 use crate::types::{Epoch, Member, Millis, NodeId, NodeName};
 
 /// The interval, in heartbeats, at which an [`Effect::Identify`] is retried.
@@ -84,6 +85,7 @@ impl Members {
             }
             Input::Forget { names, token } => self.on_forget(&names, token, out),
             Input::AcceptLoss { token } => self.on_accept_loss(token, out),
+            Input::Restore(command) => self.on_restore(command, out),
             Input::Leave { for_good, token } => match self.leave {
                 Some(_) => out.push(answer(token, Err(CommandFailure::NotMember))),
                 None => self.leave = Some(PendingLeave::new(facts.now, for_good, token)),
@@ -176,6 +178,10 @@ impl Members {
                 handed_over,
                 for_good,
             } => self.on_farewell(from, handed_over.then_some(epoch), for_good, out),
+            // A member has the command itself, so this message is late.
+            Msg::Recover if self.facts.view.contains(from) => {}
+            Msg::Recover if matches!(self.facts.role, Role::Following(_)) => {}
+            Msg::Recover => self.on_restore(RestoreModeCommand::Recover, out),
             Msg::NotKnown(NotKnown { kind, .. }) => {
                 return Err(format!(
                     "the peer does not know membership messages of kind {kind}; expected it to know all kinds of this release"

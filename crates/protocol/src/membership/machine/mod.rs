@@ -21,6 +21,7 @@ use super::liveness::serving::Serving;
 use super::operator::connect::Connects;
 use super::operator::forget::Forgets;
 use super::operator::leave::PendingLeave;
+use super::operator::restore::PendingRestore;
 use super::recovery::cold_start::{ColdStart, VisibleStores};
 use super::recovery::loss::Losses;
 use super::recovery::outages::Outages;
@@ -72,6 +73,7 @@ pub struct Members {
 
     connects: Connects,
     forgets: Forgets,
+    restore_mode: PendingRestore,
     leave: Option<PendingLeave>,
     disks: Durability,
     restore: ColdStart,
@@ -205,6 +207,7 @@ impl Members {
             admission: Admission::default(),
             connects: Connects::default(),
             forgets: Forgets::default(),
+            restore_mode: PendingRestore::default(),
             leave: None,
             disks: Durability::new(None, facts.planted),
             restore: ColdStart::default(),

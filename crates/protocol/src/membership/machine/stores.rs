@@ -1,11 +1,12 @@
 //! Drives the durability rules, and carries out the cold start decisions of `cold_start.rs`.
 
 use super::Members;
-use crate::durability::{self, Absence, Manifest, ShutdownMode, StoreInfo};
-use crate::membership::interface::{Effect, StoreWait};
+use crate::durability::{self, Absence, Manifest, ShutdownMode, StoreInfo, StoreLastWrite};
+use crate::membership::interface::{Effect, StoreWait, send};
 use crate::membership::joining::admission::twin_of;
-use crate::membership::messages::Role;
+use crate::membership::messages::{Msg, Role};
 use crate::membership::recovery::{cold_start, outages};
+use crate::restore_mode::RestoreModeCommand;
 use crate::types::{Member, NodeId, NodeName};
 use crate::view::View;
 
@@ -47,6 +48,13 @@ impl Members {
         waits.sort_by(|a, b| a.0.cmp(&b.0));
         waits.dedup_by(|later, first| later.0 == first.0);
         waits
+    }
+
+    /// The stores from which older states may return if the wait for stores ends now.
+    pub fn old_stores(&self) -> Vec<(StoreLastWrite, NodeId)> {
+        let stores = self.stores();
+        let plan = stores.are_needed().then(|| stores.plan()).flatten();
+        plan.map_or_else(Vec::new, |plan| plan.old_stores())
     }
 
     /// Whether the [waits](Self::waits) for absent stores will time out, within a minute.
@@ -108,7 +116,58 @@ impl Members {
         let abandoned = abandoned
             .iter()
             .filter_map(|incarnation| self.silent_incarnation_of(&incarnation.name));
-        for incarnation in abandoned.chain(replaced).collect::<Vec<_>>() {
+        self.vouch_for(abandoned.chain(replaced).collect(), out);
+    }
+
+    /// Takes a command about restore mode: see `operator/restore.rs`.
+    pub(super) fn on_restore(&mut self, command: RestoreModeCommand, out: &mut Vec<Effect>) {
+        self.restore_mode.set(&self.facts, command);
+        if command != RestoreModeCommand::Recover {
+            return;
+        }
+        if let Role::Following(leader) = &self.facts.role {
+            return out.push(send(leader, Msg::Recover));
+        }
+        // Without disks, each member refuses by itself.
+        if let Some(epoch) = self.losses.refusing()
+            && self.facts.view.is_restoring()
+        {
+            self.losses.accept_until(&self.facts, epoch, out);
+        }
+        self.vouch_for(self.silent_awaited(), out);
+    }
+
+    /// The incarnations that this node waits for, and does not hear.
+    fn silent_awaited(&self) -> Vec<NodeId> {
+        let facts = &self.facts;
+        let looks = facts.role == Role::Looking;
+        // A node that has just started, or sees no store of a cluster, may yet meet the survivors.
+        let has_listened = facts.now - facts.joined >= facts.timings().suspicion;
+        if looks && !(has_listened && self.stores().are_needed() && self.stores().plan().is_some())
+        {
+            return Vec::new();
+        }
+        let bootstrap = self.bootstrap();
+        let awaited = self.awaited();
+        let unmet = bootstrap
+            .to_ask()
+            .filter(|_| looks || bootstrap.is_led_by_me());
+        let names = awaited.iter().map(|(id, _)| &id.name).chain(unmet);
+        let mut silent = Vec::from_iter(names.filter_map(|name| self.silent_incarnation_of(name)));
+        // A quorum evicts its silent members, which needs nobody to vouch.
+        silent.retain(|id| !facts.view.contains(id));
+        let is_heard = |id: &&NodeId| {
+            **id == facts.me.id || self.health.heard_lately(facts, id) && !facts.dead.contains(id)
+        };
+        if !facts.is_quorum(facts.view.ids().filter(is_heard)) {
+            silent.extend(facts.view.ids().filter(|id| !is_heard(id)).cloned());
+        }
+        silent
+    }
+
+    /// Counts these incarnations as dead, and stops waiting for their names.
+    fn vouch_for(&mut self, incarnations: Vec<NodeId>, out: &mut Vec<Effect>) {
+        for incarnation in incarnations {
             for id in self
                 .contacts
                 .other_names_of(&incarnation)

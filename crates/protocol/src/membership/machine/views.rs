@@ -9,6 +9,7 @@ use crate::membership::dead::DEAD_MAX;
 use crate::membership::interface::Effect;
 use crate::membership::joining::record;
 use crate::membership::operator::leave;
+use crate::membership::operator::restore::PendingRestore;
 use crate::membership::recovery::loss::ViewTransition;
 use crate::membership::validate;
 use crate::membership::views::desired_view::{self, DesiredView, Needs, ViewPlanner};
@@ -23,7 +24,10 @@ impl Members {
         if self.disks.is_full_shutdown() {
             return;
         }
-        let restored = self.restore.next_view(self.stores(), self.rng.seed());
+        let abandons = self.restore_mode.abandons(&self.facts, &self.hellos);
+        let restored = self
+            .restore
+            .next_view(self.stores(), abandons, self.rng.seed());
         let (facts, health) = (&self.facts, &self.health);
         let joiner = self
             .admission
@@ -40,14 +44,15 @@ impl Members {
         let recovered = self
             .outages
             .next_view(facts, self.restore.limits(), is_durable);
+        let of_restore = self.restore_mode.next_view(facts, &self.hellos);
         let all_follow = self.bootstrap().all_follow();
         self.vote.let_survivors_decide(all_follow);
         let agreement = self.vote.agreement();
         let needs = Needs {
             joiner,
             restored,
-            recovered,
-            is_commanded: self.outages.has_commands(),
+            is_commanded: self.outages.has_commands() || of_restore.is_some(),
+            recovered: recovered.or(of_restore),
             leaves: self.leave.is_some() && leave::wants_to_be_marked(facts),
             has_voted: agreement.voted(),
             after_loss: all_follow
@@ -74,6 +79,7 @@ impl Members {
                 view.members.extend(group.into_iter().cloned());
                 view.members.sort();
             }
+            self.restore_mode.begin_in(facts, &mut view);
             DesiredView { view, ..desired }
         });
         if let Some(next) = self
@@ -187,6 +193,7 @@ impl Members {
         self.heartbeat.install();
         self.hellos.hear_all(facts.now);
         self.planner = ViewPlanner::default();
+        self.restore_mode = PendingRestore::default();
         self.turn.install();
         self.vote = Vote::new(facts);
         self.outvoted = None;

@@ -3,3 +3,4 @@
 pub(super) mod connect;
 pub(super) mod forget;
 pub(super) mod leave;
+pub(super) mod restore;

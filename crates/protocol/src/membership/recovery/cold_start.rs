@@ -242,8 +242,14 @@ impl ColdStart {
             && (plan.has_survivor() || self.awaited_in(&plan).is_empty())
     }
 
-    /// The restored view, once the installed view awaits no further store.
-    pub(crate) fn next_view(&self, stores: VisibleStores<'_>, random: u64) -> Option<View> {
+    /// The restored view, once the installed view awaits no further store, or this node
+    /// `abandons` the awaited ones.
+    pub(crate) fn next_view(
+        &self,
+        stores: VisibleStores<'_>,
+        abandons: bool,
+        random: u64,
+    ) -> Option<View> {
         let Facts {
             me, view, planted, ..
         } = stores.facts;
@@ -254,12 +260,13 @@ impl ColdStart {
         let refuses = needs_acceptance(&plan, view.cluster_config.on_possible_loss);
         let waits = !self.awaited_in(&plan).is_empty() && !planted.has(Defect::FirstStoresRestore);
         let is_outdated = stores.plan_for(view.cluster).latest() > plan.latest();
-        if (waits || refuses || is_outdated) && !self.is_accepted {
+        let is_accepted = self.is_accepted || abandons;
+        if (waits || refuses || is_outdated) && !is_accepted {
             return None;
         }
         let epoch = plan.last_epoch().max(view.epoch).after_stop(random, &me.id);
         let mut next = plan.restore(view, epoch);
-        if let Some(recovery) = next.recovery.as_mut().filter(|_| self.is_accepted) {
+        if let Some(recovery) = next.recovery.as_mut().filter(|_| is_accepted) {
             recovery.outages.clear();
         }
         Some(next)

@@ -299,16 +299,20 @@ impl Losses {
             .map(|(epoch, _)| epoch);
         let result = match self.refusing.into_iter().chain(theirs).max().or(reported) {
             Some(epoch) => {
-                self.on_accepted(epoch);
-                // A node that misses this message keeps refusing or reporting, and an operator can
-                // accept the loss on that node.
-                let all = facts.links.ids();
-                out.extend(all.map(|id| send(id, Msg::LossAccepted { epoch })));
+                self.accept_until(facts, epoch, out);
                 Ok(())
             }
             None => Err(CommandFailure::NoLoss),
         };
         out.push(Effect::Answer { token, result });
+    }
+
+    /// Accepts all losses up to `epoch`, here and on the linked nodes. A node that misses the
+    /// message keeps refusing or reporting, and an operator can accept the loss on that node.
+    pub(crate) fn accept_until(&mut self, facts: &Facts, epoch: Epoch, out: &mut Vec<Effect>) {
+        self.on_accepted(epoch);
+        let all = facts.links.ids();
+        out.extend(all.map(|id| send(id, Msg::LossAccepted { epoch })));
     }
 
     /// Records that an operator has accepted all losses up to `epoch`.

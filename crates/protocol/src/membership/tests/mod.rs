@@ -14,6 +14,8 @@ pub(super) use net::*;
 
 mod alone;
 mod net;
+mod restore_mode;
+pub(super) mod stores;
 
 /// The guardian of the node `gone` reports its death to the nodes at `places`.
 pub(crate) fn witness(net: &mut Net, gone: usize, places: &[usize]) {

@@ -38,7 +38,7 @@ pub(crate) struct Needs<'a> {
     pub(crate) after_loss: Option<Epoch>,
     /// The restored view, once the installed view awaits no further store.
     pub(crate) restored: Option<View>,
-    /// The view in which a loss or an outage changes.
+    /// The view in which a loss, an outage or restore mode changes.
     pub(crate) recovered: Option<View>,
     /// Whether an operator's command on this node asks for `recovered`, so that no other member
     /// will propose it.

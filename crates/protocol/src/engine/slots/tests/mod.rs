@@ -1,6 +1,7 @@
 //! Tests the bounds of loads, and how offloading meets checkpoints and restores. The model of a
 //! shard and the simulation check its safety.
 
+mod capture;
 mod patches;
 
 use super::file_order::FileOrder;
