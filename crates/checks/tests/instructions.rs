@@ -10,7 +10,7 @@ use std::process::Command;
 
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::codec;
-use statekeeper_protocol::engine::{CallAnswer, Msg, Ran};
+use statekeeper_protocol::engine::{CallAnswer, Capture, Msg, Ran, Selection};
 use statekeeper_protocol::shard::{
     Effect, Input, Leased, OpenLinks, Settings, Shard, ShardFrame, requests,
 };
@@ -26,6 +26,10 @@ const MEASURED: f64 = 9_400.0;
 const TOLERANCE: f64 = 0.1;
 /// The variable that tells the process under valgrind how many writes it makes.
 const WRITES: &str = "BUDGET_WRITES";
+/// The variable that tells that process to track changes, as for a backup.
+const TRACKS: &str = "BUDGET_TRACKS";
+/// The factor by which change tracking may raise the count.
+const TRACKED_RATIO_MAX: f64 = 1.05;
 
 const PLAYERS: u64 = 1_000;
 /// This many requests are submitted before their messages are delivered.
@@ -47,15 +51,19 @@ struct Pair {
 )]
 fn a_write_stays_within_its_budget_of_instructions() -> Res<()> {
     if let Ok(writes) = env::var(WRITES) {
-        return run(writes.parse()?);
+        return run(writes.parse()?, env::var(TRACKS)?.parse()?);
     }
     if Command::new("valgrind").arg("--version").output().is_err() {
         skipped::skipped("instructions of the protocol", "there is no valgrind");
         return Ok(());
     }
-    let (short, long) = (2_000, 6_000);
-    let each = (instructions(long)? - instructions(short)?) / f64::from(long - short);
-    println!("{each:.0} instructions per write");
+    let each = instructions_per_write(false)?;
+    let ratio = instructions_per_write(true)? / each;
+    println!("{each:.0} instructions per write, and {ratio:.3} times as many with change tracking");
+    assert!(
+        ratio > 1.0 && ratio <= TRACKED_RATIO_MAX,
+        "a tracked write takes {ratio:.3} times the instructions of another"
+    );
     assert!(
         (each / MEASURED - 1.0).abs() <= TOLERANCE,
         "a write takes {each:.0} instructions, not {MEASURED}; if that is intended, change MEASURED"
@@ -63,12 +71,18 @@ fn a_write_stays_within_its_budget_of_instructions() -> Res<()> {
     Ok(())
 }
 
+fn instructions_per_write(tracks: bool) -> Res<f64> {
+    let (short, long) = (2_000, 6_000);
+    Ok((instructions(long, tracks)? - instructions(short, tracks)?) / f64::from(long - short))
+}
+
 /// Counts the instructions of a process that makes this many writes.
-fn instructions(writes: u32) -> Res<f64> {
+fn instructions(writes: u32, tracks: bool) -> Res<f64> {
     let run = Command::new("valgrind")
         .args(["--tool=callgrind", "--callgrind-out-file=/dev/null"])
         .arg(env::current_exe()?)
         .env(WRITES, writes.to_string())
+        .env(TRACKS, tracks.to_string())
         .output()?;
     let said = String::from_utf8_lossy(&run.stderr);
     match said.lines().find_map(|it| it.split_once("Collected : ")) {
@@ -78,7 +92,7 @@ fn instructions(writes: u32) -> Res<f64> {
 }
 
 /// Gives that many rewards, and fails if one of them is not acknowledged.
-fn run(rewards: u64) -> Res<()> {
+fn run(rewards: u64, tracks: bool) -> Res<()> {
     let ids = ["a@h", "b@h"].map(|name| NodeId::new(name, 1));
     let view = View {
         recovery: None,
@@ -101,6 +115,9 @@ fn run(rewards: u64) -> Res<()> {
         answered: 0,
     };
     let kind = ActorKind::of("player");
+    if tracks {
+        pair.start_tracking(kind)?;
+    }
     let keys: Vec<Key> = (0..usize::try_from(PLAYERS)?)
         .map(|number| Key::new(kind, format!("player{number:010}")))
         .collect();
@@ -125,6 +142,22 @@ fn run(rewards: u64) -> Res<()> {
 }
 
 impl Pair {
+    fn start_tracking(&mut self, kind: ActorKind) -> Res<()> {
+        let input = Input::List {
+            token: 0,
+            kind,
+            from: 0,
+            selection: Box::new(Selection {
+                backups: true,
+                capture: Some(Capture::Changes(None)),
+                ..Selection::default()
+            }),
+        };
+        self.shards[0].handle(self.lease, input);
+        self.carry_out(0)?;
+        self.deliver()
+    }
+
     fn deliver(&mut self) -> Res<()> {
         while self.send(0, 1)? | self.send(1, 0)? {}
         Ok(())
@@ -156,7 +189,7 @@ impl Pair {
     fn carry_out(&mut self, at: usize) -> Res<()> {
         while let Some(effect) = self.shards[at].next_effect() {
             match effect {
-                Effect::Start { .. } => {}
+                Effect::Start { .. } | Effect::Listed { .. } => {}
                 Effect::Run { key, gen_, .. } => {
                     self.points += 1;
                     // A state that begins with 0 would be that of a deleted player.

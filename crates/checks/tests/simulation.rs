@@ -14,7 +14,9 @@ use std::thread;
 
 use crate::sim::run::{Counts, Simulate, run};
 use crate::sim::runner::{format_failure, run_all};
-use crate::sim::{activations, memory, moves, outages, power, resident, upgrade, workflows};
+use crate::sim::{
+    activations, backups, memory, moves, outages, power, resident, upgrade, workflows,
+};
 use statekeeper_harness::depth::at_depth;
 use statekeeper_protocol::defect::Planted;
 
@@ -166,6 +168,10 @@ const BACKLOG_CASES: [&str; 6] = [
 ];
 const BACKLOG_SEEDS: u64 = 16;
 
+/// The same for the runs with a backup.
+const BACKUP_CASES: [&str; 3] = ["restore points", "lapsed cursors", "truncated pages"];
+const BACKUP_SEEDS: u64 = 32;
+
 const RESIDENT_SEEDS: u64 = 16;
 
 /// Twelve consecutive seeds have each source of work under each condition.
@@ -227,6 +233,20 @@ fn a_crash_at_the_resident_barrier_loses_no_write() {
     match run_all(seeds, |seed| resident::run(seed, Planted::NONE, count == 1)) {
         Ok(total) => {
             assert!(total.contains_key("crashes at the resident barrier") || count < RESIDENT_SEEDS)
+        }
+        Err((seed, failure)) => panic!("{}", format_failure(seed, &failure)),
+    }
+}
+
+#[test]
+fn backups_miss_no_change() {
+    let seeds = seeds::choose(at_depth(3, BACKUP_SEEDS, DEEP_FACTOR * BACKUP_SEEDS));
+    let count = seeds.end - seeds.start;
+    match run_all(seeds, |seed| backups::run(seed, Planted::NONE, count == 1)) {
+        Ok(total) => {
+            println!("{count} seeds: {total:#?}");
+            let has_all_cases = BACKUP_CASES.iter().all(|case| total.contains_key(case));
+            assert!(has_all_cases || count < BACKUP_SEEDS);
         }
         Err((seed, failure)) => panic!("{}", format_failure(seed, &failure)),
     }

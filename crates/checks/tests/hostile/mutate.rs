@@ -8,7 +8,8 @@ use statekeeper_protocol::codec;
 use statekeeper_protocol::dedup::OpenIds;
 use statekeeper_protocol::delta::{Delta, DeltaPiece};
 use statekeeper_protocol::engine::{
-    CallAnswer, DelegatedReply, KeyVersion, Located, Msg, Page, Patch, Report, Request, Selection,
+    CallAnswer, Capture, DelegatedReply, KeyVersion, Located, Msg, Page, Patch, Report, Request,
+    Selection,
 };
 use statekeeper_protocol::types::{ActorKind, Epoch, Key, NodeId, RequestId};
 
@@ -324,6 +325,13 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
             selection: Some(Box::new(Selection {
                 most: Some(number(rng, 3)),
                 backups: token.is_multiple_of(2),
+                capture: match key.hash().wrapping_add(ver) % 8 {
+                    0 => Some(Capture::Versions),
+                    1 => Some(Capture::Hashes(vec![token, key.hash()])),
+                    2 => Some(Capture::Changes(None)),
+                    3 => Some(Capture::Changes(Some(Vec::new()))),
+                    _ => None,
+                },
                 ..Selection::default()
             })),
         },
@@ -335,6 +343,7 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
                 keys: vec![key; rng.between(0, 300) as usize],
                 count: number(rng, 3).checked_sub(1),
                 backups: token.is_multiple_of(2).then(Vec::new),
+                capture: token.is_multiple_of(3).then(Box::default),
             },
         },
         18 => Msg::Patch(Patch {

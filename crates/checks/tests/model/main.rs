@@ -3,6 +3,7 @@
 //! searches: see [`search::Size`]. A planted defect is found at every depth.
 
 mod attempts;
+mod change_tracking;
 mod data;
 mod drain;
 mod durability;
@@ -16,6 +17,7 @@ mod log_patches;
 mod loose;
 mod mailbox;
 mod outage;
+mod restore_mode;
 mod rewrite;
 mod roster;
 mod search;

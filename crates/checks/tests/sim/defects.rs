@@ -10,7 +10,7 @@ use statekeeper_protocol::defect::{Defect, Planted};
 
 use super::cluster::Cluster;
 use super::run::{Simulate, run};
-use super::{activations, memory, moves, outages, power, resident, workflows};
+use super::{activations, backups, memory, moves, outages, power, resident, workflows};
 use crate::seeds::number;
 
 /// The test reads this file when it runs, so a new seed needs no build.
@@ -66,6 +66,7 @@ fn is_found(defect: Defect, recorded: &Recorded) -> bool {
     // The slower the runs, the fewer are tried.
     let (simulate, tries_max): (Simulate, u64) = match kind.as_str() {
         "clusters" => (run, 2_000),
+        "backups" => (backups::run, 128),
         "moves" => (moves::run, 1_000),
         "full_members" => (memory::run, 1_000),
         "disks" => (power::run, 500),

@@ -26,6 +26,7 @@
 //! - The runs of [`workflows`] have other actors and clients, with sends, jobs, timers and events.
 //! - [`resident`] crashes nodes while offloaded records lack copies.
 //! - Each of those runs may begin with an [`upgrade`]. `defects.rs` shows that the runs can fail.
+//! - The runs of [`backups`] make restore points all the time.
 //! - The runs of [`activations`] have many offloaded actors, and a small driver of their own.
 //! - `overload.rs` has one actor that gets more calls than it can handle, and no faults.
 
@@ -34,6 +35,7 @@
 pub mod activations;
 pub mod actor;
 pub mod actors;
+pub mod backups;
 pub mod calls;
 pub mod clients;
 pub mod cluster;
