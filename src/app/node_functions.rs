@@ -96,7 +96,8 @@ impl Node {
     /// sends of the export.
     ///
     /// # Errors
-    /// As for [`import`](Self::import).
+    /// As for [`import`](Self::import). A line is also invalid if its state is unreadable at a
+    /// known schema version, and would replace a readable one. To import it, delete that actor.
     pub async fn import_replacing(
         &self,
         mut from: impl AsyncRead + Send + Unpin,
@@ -160,8 +161,11 @@ impl Node {
         from: &mut (dyn AsyncRead + Send + Unpin),
         replaces: bool,
     ) -> Result<ImportCounts, TransferError> {
-        let tally =
-            import::read_all(&self.as_target(), ActorNoun::Server, from, replaces, false).await;
+        let options = import::ImportOptions {
+            replaces,
+            ..Default::default()
+        };
+        let tally = import::read_all(&self.as_target(), ActorNoun::Server, from, options).await;
         let tally = tally.map_err(TransferError)?;
         let gap = tally.check.gap().map(|gap| {
             format!("the input is incomplete: {gap}; import a complete export to get the rest")

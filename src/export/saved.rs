@@ -12,9 +12,10 @@ use crate::call::Version;
 use crate::encoding;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec::is_default;
+use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::history::EXPIRY_TIMER;
 use crate::protocol::snapshot::{self, Snapshot};
-use crate::protocol::types::{ActorKind, Key};
+use crate::protocol::types::{ActorKind, Epoch, Key};
 
 /// One exported actor.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -54,6 +55,25 @@ pub struct SavedContent {
     /// An export never sets this.
     #[serde(default, skip_serializing_if = "is_default")]
     pub keeps_unreadable: bool,
+    /// Whether an unreadable state may replace a readable one. An export never sets this.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub allows_unreadable: bool,
+    /// The epoch in which the importing command got restore mode, which it must still have. The
+    /// actor then forgets its call ids, and deletes no page, since the restore decides about each
+    /// page itself. An export never sets this.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restore_epoch: Option<u64>,
+}
+
+/// The state of a [`Saved`], for a check whether its type can read it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SavedState {
+    /// As in [`Saved`].
+    pub actor_type: String,
+    /// As in [`SavedContent`].
+    pub state_version: u32,
+    /// As in [`SavedContent`].
+    pub state: Blob,
 }
 
 /// A timer of a [`SavedContent`].
@@ -155,6 +175,22 @@ impl SavedContent {
     pub(crate) fn has_results_or_retries(&self) -> bool {
         let has_results = self.send_state.as_ref().is_some_and(|it| it.has_results());
         has_results || self.jobs.iter().any(|it| it.retry_of.is_some())
+    }
+
+    /// Fails if this belongs to a restore that no longer has restore mode.
+    pub(crate) fn check_fence(&self, conditions: &ClusterConditions) -> Result<(), String> {
+        match self.restore_epoch {
+            Some(epoch) if !conditions.admits_restore(Epoch(epoch)) => {
+                Err("another command has ended restore mode, or taken it over".to_owned())
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Whether the actor has no state, but only sends or high-water marks.
+    pub fn is_deleted(&self) -> bool {
+        let send_state = self.send_state.as_ref();
+        send_state.is_some_and(|send_state| send_state.is_deleted)
     }
 
     /// Whether an import sets a timer: one of the actor, or the one that drops its old events.

@@ -1,16 +1,19 @@
 //! The node's side of `import`: see `export/mod.rs`.
 
+use std::collections::BTreeSet;
+
 use futures_util::TryStreamExt;
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
+use tokio::time::timeout;
 
 use crate::call;
 use crate::call::unreadable::LOST;
 use crate::encoding;
 use crate::error::CallError;
 use crate::export::{
-    self, BATCH_ACTORS_MAX, CONTENT_BYTES_MAX, Imported, Saved, SavedContent, TransferReply,
-    kind_of,
+    self, BATCH_ACTORS_MAX, CONTENT_BYTES_MAX, Imported, Saved, SavedContent, SavedState,
+    TransferReply, kind_of,
 };
 use crate::gen_server::history::pages::PageOwner;
 use crate::log::info;
@@ -26,12 +29,18 @@ use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shard::handle::shard_of;
 
 use super::Node;
+use super::inspect::query::NodeQuery;
 use super::names::scan;
+
+/// Nobody can delete an actor in restore mode, as the text of [`CallError::Full`] advises.
+const FULL_IN_RESTORE_MODE: &str =
+    "the cluster has no memory for it; if a repetition fails too, add a node or raise --memory-max";
 
 impl Node {
     pub(super) async fn import_actor(&self, saved: Saved, replaces: bool) -> Imported {
         let mut content = saved.content;
-        if let Err(reason) = check_content(&content) {
+        let fenced = content.check_fence(&self.shared.members.conditions());
+        if let Err(reason) = check_content(&content).and(fenced) {
             return Imported::Refused(reason);
         }
         let of_sends = self.convert_sends(&mut content);
@@ -72,6 +81,46 @@ impl Node {
         unreadable
     }
 
+    /// Why each of these states is unreadable. A host checks those whose type this node lacks.
+    pub(super) async fn check_states(
+        &self,
+        states: Vec<SavedState>,
+    ) -> Result<Vec<Option<String>>, String> {
+        if !self.shared.members.conditions().has_level(2) {
+            return Ok(vec![None; states.len()]);
+        }
+        let mut reasons = self.check_hosted_states(&states).await;
+        let mut types = self.view().hosts;
+        types.retain(|name, hosts| {
+            let is_of_type = |state: &SavedState| kind_of(&state.actor_type) == kind_of(name);
+            !hosts.contains(self.name()) && states.iter().any(is_of_type)
+        });
+        let query = NodeQuery::CheckStates(states);
+        for host in BTreeSet::from_iter(types.values().filter_map(|hosts| hosts.first())) {
+            let reply = timeout(self.shared.config.call_timeout, query.ask(self, host)).await;
+            let of_host: Vec<Option<String>> = reply
+                .unwrap_or_else(|elapsed| Err(elapsed.to_string()))
+                .map_err(|reason| format!("{host} has not checked the states: {reason}"))?;
+            for (reason, other) in reasons.iter_mut().zip(of_host) {
+                *reason = reason.take().or(other);
+            }
+        }
+        Ok(reasons)
+    }
+
+    /// Like [`check_states`](Self::check_states), for the types of this node.
+    pub(super) async fn check_hosted_states(&self, states: &[SavedState]) -> Vec<Option<String>> {
+        let mut reasons = Vec::new();
+        for saved in states {
+            let hosted = self.shared.types.get(&kind_of(&saved.actor_type));
+            let checked =
+                hosted.map(|hosted| hosted.check_state(saved.state_version, &saved.state));
+            reasons.push(checked.and_then(Result::err));
+            tokio::task::yield_now().await;
+        }
+        reasons
+    }
+
     /// Waits until the lines of an import that began in the epoch `since` are durable.
     pub(super) async fn sync_import(&self, since: Epoch) -> Result<TransferReply, String> {
         let conditions = self.shared.members.conditions();
@@ -92,10 +141,11 @@ impl Node {
     }
 
     /// Resumes an actor. Deletes a page that its history does not have: the import has left that
-    /// actor alone.
+    /// actor alone. In restore mode the command does that, without activating the actor.
     pub(super) async fn end_import(&self, actor_type: &str, name: &str) -> Imported {
         let key = Key::new(kind_of(actor_type), name);
-        if is_page(key.kind()) && Key::check(name).is_ok() {
+        let is_restoring = self.shared.members.conditions().is_restoring();
+        if is_page(key.kind()) && !is_restoring && Key::check(name).is_ok() {
             let deleted = match self.is_orphan(&key).await {
                 Ok(true) => self.ask::<bool>(key.borrowed(), call::delete()).await,
                 other => other,
@@ -180,6 +230,9 @@ impl Node {
                 Imported::Refused(format!(
                     "no node hosts the type '{actor_type}', only: {hosted}"
                 ))
+            }
+            CallError::Full if self.shared.members.conditions().is_restoring() => {
+                Imported::Refused(FULL_IN_RESTORE_MODE.to_owned())
             }
             CallError::Full => Imported::Refused(error.to_string()),
             CallError::PossibleLoss(nodes) if nodes.is_empty() && self.view().status.answers() => {

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::app::target::ShellTarget;
 
-/// The retry timeouts of the first request and of later ones. A transfer that has begun outlasts
+/// The retry timeouts of the first request and of later ones. A command that has begun outlasts
 /// the loss of a node.
 const FIRST_RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 const LATER_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -17,7 +17,7 @@ const LATER_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Sends transfer requests to one node.
+/// Sends the requests of an export, an import or a backup to one node.
 pub(crate) struct TransferClient<'a> {
     place: &'a ShellTarget,
     retry_timeout: Duration,

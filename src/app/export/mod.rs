@@ -1,6 +1,6 @@
-//! Export and import, for backup and restore. They run where the file is: they fetch actors from a
-//! node, or send them, a page at a time. The shell's commands and the functions of `Node` both use
-//! this module. `--export-stores` needs no node.
+//! Export and import. They run where the file is: they fetch actors from a node, or send them, a
+//! page at a time. The shell's commands, the functions of `Node` and the `backup` commands use this
+//! module. `--export-stores` needs no node.
 //!
 //! | file | job |
 //! | --- | --- |
@@ -15,7 +15,7 @@
 //! | `trailer.rs` | the header and the trailer, which reveal an incomplete export |
 //! | `output.rs` | writes the lines with the header and the trailer |
 //! | `pending.rs` | the temporary file of an export |
-//! | `progress.rs` | reports how far a long transfer has come |
+//! | `progress.rs` | reports the progress of a long command |
 //! | `noun.rs` | the word for actors in the reports |
 //! | `fetch.rs` | fetches chosen actors |
 //! | `client.rs` | sends the requests to the node, with retries |

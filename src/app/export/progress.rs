@@ -12,7 +12,7 @@ use crate::app::target::ShellTarget;
 /// The time before the first report, and between two reports.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Counts the actors of one transfer.
+/// Counts the actors of one command, or of one of its steps.
 pub(crate) struct Progress {
     /// The verb of a report, such as "exported".
     verb: &'static str,

@@ -194,7 +194,10 @@ mod tests {
             offered("call room hall1 Look -"),
             (21, vec!["--as".into(), "--id".into()])
         );
-        assert_eq!(offered("import f --replace ").1, ["--allow-incomplete"]);
+        assert_eq!(
+            offered("import f --replace ").1,
+            ["--allow-incomplete", "--allow-unreadable"]
+        );
         assert_eq!(offered("help vi"), (5, vec!["view".into()]));
     }
 

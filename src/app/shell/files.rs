@@ -122,7 +122,7 @@ pub(super) async fn import(
         replaces,
         allows_incomplete,
         allows_unreadable: command.option(ALLOW_UNREADABLE).is_some(),
-        needs_restore_mode: false,
+        restore_epoch: None,
     };
     if let Some(start) = start.filter(|_| replaces && !options.allows_unreadable) {
         let checked = check_states(place, &mut input).await;

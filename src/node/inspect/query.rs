@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::{Answer, Question};
 use crate::encoding;
-use crate::export::kind_of;
+use crate::export::{SavedState, kind_of};
 use crate::inspect::{LISTED_MAX, Listing, TopOrder};
 use crate::node::top::top_actors;
-use crate::node::{Node, jobs};
+use crate::node::{Node, jobs, sends, slow_handlers};
 use crate::protocol::types::{Key, NodeName, is_page};
 use crate::runtime::remote_command;
 
@@ -39,6 +39,8 @@ pub(crate) enum NodeQuery {
     Actor(String, String),
     /// Let the tasks of that actor's jobs ask it for their next attempt.
     WakeJobs(String, String),
+    /// Why it cannot read each of these imported states.
+    CheckStates(Vec<SavedState>),
 }
 
 impl NodeQuery {
@@ -85,8 +87,8 @@ impl NodeQuery {
             Self::Methods => listed(node.method_stats()),
             Self::Top(order, limit) => listed(top_actors(shared, *order, *limit)),
             Self::Jobs => encode(&jobs::most_urgent(shared)),
-            Self::Sends => listed(node.waiting_sends()),
-            Self::SlowHandlers => listed(node.slow_handlers()),
+            Self::Sends => encode(&sends::waiting(shared)),
+            Self::SlowHandlers => encode(&slow_handlers::list(shared)),
             Self::Unreadable => listed(node.unreadable()),
             Self::Types => {
                 let own = shared.types.iter().filter(|(kind, _)| !is_page(**kind));
@@ -95,6 +97,7 @@ impl NodeQuery {
             Self::Actor(actor_type, key) => {
                 encode(&actor::local_copy(shared, key_of(actor_type, key)?).await)
             }
+            Self::CheckStates(states) => encode(&node.check_hosted_states(states).await),
             Self::WakeJobs(actor_type, key) => {
                 shared.jobs().wake(&key_of(actor_type, key)?);
                 encode(&())

@@ -30,6 +30,14 @@ fn queries_are_written_as_recorded() {
             "wake jobs",
             NodeQuery::WakeJobs("till".into(), "ann".into()),
         ),
+        (
+            "check states",
+            NodeQuery::CheckStates(vec![crate::export::SavedState {
+                actor_type: "till".into(),
+                state_version: 2,
+                state: b"state".into(),
+            }]),
+        ),
     ];
     let read = |bytes: &[u8]| {
         let line = String::from_utf8(bytes.to_vec()).ok()?;
@@ -50,7 +58,7 @@ fn replies_are_written_as_recorded() {
     let mut copy = InspectedCopy::default();
     copy.details.running = Some(RunningHandler {
         method: Some("pay".into()),
-        since_ms: 2,
+        since_ms: Some(2),
     });
     copy.details.timers.push(ActorTimer {
         name: "reminder".into(),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ractor::ActorCell;
 
 use crate::call::method_meter::TypeMeter;
+use crate::encoding;
 use crate::gen_server::{GenServer, convert_call, signatures, type_spec};
 use crate::inspect::TypeInfo;
 use crate::protocol::blob::Blob;
@@ -16,7 +17,7 @@ use crate::util::panics::caught;
 
 use super::activation::Instance;
 use super::active::ActiveActor;
-use super::hosting::Hosting;
+use super::hosting::{AnyHandlers, Hosting};
 use super::slot::ActorSlot;
 use crate::runtime::shard::handle::ShardHandle;
 use crate::runtime::shard::residents::Resident;
@@ -38,6 +39,8 @@ pub(crate) trait HostedType: Send + Sync {
     fn redact(&self, state: &mut dyn Any) -> Result<(), &'static str>;
     /// Converts an imported call if it does not deserialize as it is.
     fn convert_call(&self, call: &Blob) -> Result<Blob, String>;
+    /// Checks that an imported state can be read or converted, unless its version is later.
+    fn check_state(&self, version: u32, state: &[u8]) -> Result<(), String>;
     /// The figures of its methods.
     fn meter(&self) -> &Arc<TypeMeter>;
     /// The restart policy of its actors.
@@ -131,6 +134,15 @@ impl<G: GenServer> HostedType for Hosted<G> {
     fn convert_call(&self, call: &Blob) -> Result<Blob, String> {
         let fitted = caught(|| convert_call::<G>(call));
         fitted.unwrap_or_else(|| Err("its deserialization panics".to_owned()))
+    }
+
+    fn check_state(&self, version: u32, state: &[u8]) -> Result<(), String> {
+        if version > G::VERSION {
+            return Ok(());
+        }
+        let state = encoding::join_state(version, state)?;
+        let checked = caught(|| self.hosting.handlers.convert_state(&state).map(drop));
+        checked.unwrap_or_else(|| Err("its deserialization panics".to_owned()))
     }
 
     fn meter(&self) -> &Arc<TypeMeter> {

@@ -1,6 +1,7 @@
 //! Applies the state, the timers, the sends, the jobs and the history of an import to an actor. No
 //! handler runs. A value that does not deserialize as it is gets an exact conversion. If that fails
-//! too, an exported actor keeps the value as it is, and any other line is refused.
+//! too, an exported actor keeps the value as it is, and any other line is refused. An unreadable
+//! state of a known schema version replaces a readable one only if the import allows that.
 
 use crate::call::{self, CallFailure, Transient};
 use crate::encoding;
@@ -66,6 +67,13 @@ impl Live {
             codec::read(content).map_err(|_| call::of_another_release())?;
         let exists = exists(&self.backup, &content);
         let are_kept = content.keeps_unreadable;
+        // The request may have passed its node's check before another command took over.
+        let fenced = content.check_fence(&this_node.transport.conditions());
+        fenced.map_err(CallFailure::Codec)?;
+        let is_restore = content.restore_epoch.is_some();
+        let is_guarded = !content.allows_unreadable
+            && content.state_version <= hosting.version
+            && this_node.transport.conditions().has_level(2);
         let answer = |unreadable: Option<String>| match are_kept {
             true => Done::answering(&(exists, unreadable)),
             false => Done::answering(&exists),
@@ -88,17 +96,35 @@ impl Live {
             .map(|it| it.into_stored(&instance.key));
         let history = history.transpose().map_err(CallFailure::Codec)?;
         let mut done = changes(hosting, &self.backup, content, epoch, &mut values)?;
+        let unreadable_state = match (&values.first, &done.change.state) {
+            (Some(_), StateChange::State(state)) => hosting.handlers.check_state(state).err(),
+            _ => None,
+        };
+        let is_readable = |state: &Blob| hosting.handlers.check_state(state).is_ok();
+        if let Some(reason) = &unreadable_state
+            && is_guarded
+            && self.backup.state().is_some_and(is_readable)
+        {
+            return Err(CallFailure::Codec(format!(
+                "an unreadable state would replace a readable one: {reason}; correct it, delete \
+                 the actor first, or add --allow-unreadable"
+            )));
+        }
         if history.is_some() || self.backup.history().is_some() {
             let edit = HistoryEdit::Replace(history.unwrap_or_default());
             self.editor(hosting, instance, this_node)
                 .edit(&mut done, edit)?;
         }
+        if is_restore {
+            self.backup.forget_client_ids();
+            if let Some(history) = &mut done.change.history {
+                history.send_change = SendChange::None;
+            }
+        }
         // The next call reloads the state from the backup.
         discard(self.state.take());
         this_node.unreadable.forget(&instance.key);
-        if let (Some(_), StateChange::State(state)) = (&values.first, &done.change.state)
-            && let Err(reason) = hosting.handlers.check_state(state)
-        {
+        if let (Some(reason), StateChange::State(state)) = (unreadable_state, &done.change.state) {
             unreadable::of_state(hosting, at, state, &reason);
         }
         let reply = answer(values.first)?.reply;
@@ -123,7 +149,7 @@ fn changes(
     epoch: Epoch,
     values: &mut UnreadableValues,
 ) -> Result<Done, CallFailure> {
-    let is_deleted = content.send_state.as_ref().is_some_and(|it| it.is_deleted);
+    let is_deleted = content.is_deleted();
     let mut saved = content.send_state.take().unwrap_or_default();
     // The calls of the sends belong to the types of their receivers: see `node/import.rs`.
     for call in saved.sends.iter_mut().flat_map(|it| &mut it.or_else) {
