@@ -1,9 +1,7 @@
 //! Finds a node for a `backup` command, and sends it typed requests. Each error is a text for the
 //! user.
 
-use statekeeper::export::backup::{
-    ActorVersion, BackupReply, BackupRequest, ClusterDescription, SHARDS,
-};
+use statekeeper::export::backup::{BackupReply, BackupRequest, ClusterDescription, VersionPage};
 use statekeeper::export::{NOT_UNDERSTOOD, TransferReply, TransferRequest};
 
 use crate::app::export::client::{TransferClient, unexpected};
@@ -66,38 +64,14 @@ impl BackupClient {
         }
     }
 
-    /// Passes each page of the versions of all shards to `visit`.
-    pub(super) async fn versions(
-        &self,
-        mut visit: impl FnMut(VersionPage) -> Result<(), String>,
-    ) -> Result<(), String> {
-        for shard in 0..SHARDS as u32 {
-            let mut start = Some(0);
-            while let Some(from) = start {
-                let BackupReply::Versions {
-                    actors,
-                    next,
-                    is_incomplete,
-                } = self
-                    .request(BackupRequest::Versions { shard, from })
-                    .await?
-                else {
-                    return Err(unexpected());
-                };
-                visit(VersionPage {
-                    actors,
-                    is_incomplete,
-                })?;
-                start = next;
-            }
+    /// The versions of a range of one shard, from the hash `from` on.
+    pub(super) async fn versions(&self, shard: u32, from: u64) -> Result<VersionPage, String> {
+        match self
+            .request(BackupRequest::Versions { shard, from })
+            .await?
+        {
+            BackupReply::Versions(page) => Ok(page),
+            _ => Err(unexpected()),
         }
-        Ok(())
     }
-}
-
-/// The actors of a range of keys.
-pub(super) struct VersionPage {
-    pub(super) actors: Vec<ActorVersion>,
-    /// Whether an absent actor may only be unavailable.
-    pub(super) is_incomplete: bool,
 }

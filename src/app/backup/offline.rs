@@ -8,8 +8,8 @@ use serde::Serialize;
 use statekeeper::inspect::Listing;
 
 use super::repository::{
-    self, Catalog, ChosenPoint, PointChoice, PointLevel, PointMark, PointReader, Repository,
-    format_time,
+    self, Catalog, ChosenPoint, NO_POINT, PointChoice, PointLevel, PointMark, PointReader,
+    Repository, format_time,
 };
 use crate::app::export::client::run_blocking;
 use crate::app::export::noun::ActorNoun;
@@ -54,6 +54,9 @@ struct ListedPoint {
 pub(super) fn list(repository: &Repository, format: ViewFormat) -> Result<(), String> {
     let catalog = repository.catalog()?;
     warn_of_unreadable(&catalog);
+    if catalog.points.is_empty() && catalog.unreadable.is_empty() {
+        warn(NO_POINT);
+    }
     let points = catalog.points.iter().map(|point| ListedPoint {
         id: point.id.clone(),
         time: format_time(point.time_ms),
@@ -96,7 +99,7 @@ pub(super) fn verify_all(repository: &Repository) -> Result<(), String> {
     }
     let done = format!("{intact} of {count} points are intact");
     match count {
-        0 => Err(format!("{repository} has no restore point; check its name")),
+        0 => Err(NO_POINT.to_owned()),
         _ if intact == count => print_result(&[done]),
         _ => Err(format!(
             "only {done}; 'backup create --full' writes a point that needs no earlier one"

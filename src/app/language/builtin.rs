@@ -383,7 +383,8 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         group: Data,
         about: "ends restore mode without finishing",
         details: "Lets the cluster serve again after an interrupted restore or recovery. Some \
-                  actors may be restored and others not, so repeat that command if you can.",
+                  actors may be restored and others not, and after a recovery lost ones start \
+                  from init or an older replica. So repeat that command if you can.",
         ..Verb::EMPTY
     },
     Verb {

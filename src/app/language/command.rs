@@ -130,6 +130,10 @@ impl fmt::Display for ParseError {
             Self::Usage(verb) => match (verb.usage(), verb.arguments, verb.example) {
                 (usage, "", _) => write!(f, "usage: {usage}, and nothing after it"),
                 (usage, _, "") => write!(f, "usage: {usage}"),
+                (usage, _, example) if !verb.unlisted.is_empty() => {
+                    let more = verb.unlisted;
+                    write!(f, "usage: {usage} {more}, for example: {example}")
+                }
                 (usage, _, example) => write!(f, "usage: {usage}, for example: {example}"),
             },
             Self::Meant { why, meant } => write!(f, "{why}: type {meant}"),

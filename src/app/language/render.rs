@@ -279,7 +279,7 @@ mod tests {
                 "members: a@h b@h (leaving) c@h",
                 "state: suspended",
                 "waiting for: c@h",
-                "POSSIBLE LOSS: since epoch 3: d@h,e@h vanished at once or had unusable stores; what only they held is lost; 'accept_loss' ends this notice",
+                "POSSIBLE LOSS: since epoch 3: d@h,e@h vanished at once or had unusable stores; what only they held is lost; 'backup recover' restores it from a backup, or 'accept_loss' ends this notice",
             ]
         );
     }

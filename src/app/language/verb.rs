@@ -20,7 +20,7 @@ pub struct Verb {
     /// Its arguments: `REQUIRED`, `[OPTIONAL]`, `SEVERAL...`, `[--flag]` and `[--option VALUE]`.
     /// The value `N` must be a number, `DURATION` a duration, and `a|b` one of these words.
     pub arguments: &'static str,
-    /// More options, which only the details mention.
+    /// More options, which the list of commands omits.
     pub unlisted: &'static str,
     /// The same as a call in Erlang's syntax, or empty.
     pub erlang: &'static str,

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use super::catalog::Catalog;
 use super::manifest::{LATER_FORMAT, PointManifest, format_time, time_of_id};
 
-const OTHER_POINTS: &str = "see `backup list`, and choose a point with --point";
+pub(crate) const NO_POINT: &str = "the repository has no restore point; name it exactly as for \
+    'backup create', not a directory in it or the remote behind its encryption";
+const OTHER_POINTS: &str = "see 'backup list', and choose a point with --point";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum PointChoice {
@@ -45,8 +47,11 @@ impl Catalog {
         }
         let skips_damage = !warnings.is_empty();
         let manifest = chosen.cloned().ok_or_else(|| match at_ms {
-            _ if self.points.is_empty() => "the repository has no restore point; check its name, or make one with `backup create`".to_owned(),
-            Some(at_ms) => format!("no restore point without a mark is from {} or earlier; {OTHER_POINTS}", format_time(at_ms)),
+            _ if self.points.is_empty() => NO_POINT.to_owned(),
+            Some(at_ms) => format!(
+                "no restore point without a mark is from {} or earlier; {OTHER_POINTS}",
+                format_time(at_ms)
+            ),
             None => format!("all restore points are marked; {OTHER_POINTS}"),
         })?;
         let marked = self.points.iter().filter(|point| !point.marks.is_empty());
@@ -54,7 +59,8 @@ impl Catalog {
         if let Some(point) = skipped.max_by_key(|point| point.time_ms) {
             let marks = point.mark_names();
             warnings.push(format!(
-                "newer points are skipped because they are marked; to use the last one ({marks}), give --point {}",
+                "newer points are skipped because they are marked; to use the last one ({marks}), \
+                 give --point {}",
                 point.id
             ));
         }

@@ -154,7 +154,7 @@ impl PointDraft {
     /// The actors that the draft has with this hash.
     pub(crate) fn versions(&self, hash: u64) -> Vec<(Key, Version)> {
         let Some(actors) = self.buffer.get(&hash) else {
-            let entries = self.index.range(hash..=hash);
+            let entries = self.index.with_hash(hash);
             return Vec::from_iter(entries.map(|(key, entry)| (key.clone(), entry.version)));
         };
         let key = |actor: &Saved| key_of(&actor.actor_type, &actor.key).ok();

@@ -30,7 +30,9 @@ impl Repository {
                 .is_some_and(|first| first.contains([':', ',']))
         };
         // The text is not quoted, since it may have credentials.
-        let usage = "a repository is a directory, or rclone:REMOTE:PATH with a remote from `rclone config`; write ./ before a directory with a colon or a comma in its name";
+        let usage = "a repository is a directory, or rclone:REMOTE:PATH with a remote from \
+                     'rclone config'; write ./ before a directory with a colon or a comma \
+                     in its name";
         match text.strip_prefix("rclone:") {
             Some(remote) if is_remote(remote) && remote.contains(':') => {
                 let remote = RcloneRemote(remote.to_owned());

@@ -5,7 +5,6 @@
 //! index yields the difference from any possible parent, without a copy of that parent's index.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -94,14 +93,11 @@ impl PointIndex {
         self.entries.iter().map(|((_, key), entry)| (key, entry))
     }
 
-    pub(crate) fn range(
-        &self,
-        hashes: RangeInclusive<u64>,
-    ) -> impl Iterator<Item = (&Key, &IndexEntry)> {
+    pub(super) fn with_hash(&self, hash: u64) -> impl Iterator<Item = (&Key, &IndexEntry)> {
         let lowest = Key::new([0; 4].into(), "");
         self.entries
-            .range((*hashes.start(), lowest)..)
-            .take_while(move |((hash, _), _)| hash <= hashes.end())
+            .range((hash, lowest)..)
+            .take_while(move |((other, _), _)| *other == hash)
             .map(|((_, key), entry)| (key, entry))
     }
 

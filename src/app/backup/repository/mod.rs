@@ -40,7 +40,7 @@ mod retention;
 mod tests;
 
 pub(crate) use catalog::Catalog;
-pub(crate) use choice::{ChosenPoint, PointChoice};
+pub(crate) use choice::{ChosenPoint, NO_POINT, PointChoice};
 pub(crate) use draft::{FinishedPoint, PointDraft};
 pub(crate) use handle::Repository;
 pub(crate) use index::{IndexEntry, PointIndex};

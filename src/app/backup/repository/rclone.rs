@@ -150,7 +150,8 @@ impl RcloneRemote {
             reason = reason.replace(word, "…");
         }
         Err(format!(
-            "rclone cannot {verb} {shown} ({reason}); check the remote's configuration, and that its server runs"
+            "rclone cannot {verb} {shown} ({reason}); check the remote's configuration, \
+             and that its server runs"
         ))
     }
 
@@ -158,7 +159,8 @@ impl RcloneRemote {
     fn check_password(&self, listing: &RcloneRun) -> Result<(), String> {
         if listing.output.is_empty() && listing.log.contains("undecryptable") {
             return Err(format!(
-                "the names in {} {UNDECRYPTABLE}; check the remote's password, or give a new remote an empty directory",
+                "the names in {} {UNDECRYPTABLE}; check the remote's password, \
+                 or give a new remote an empty directory",
                 self.shown()
             ));
         }

@@ -216,10 +216,11 @@ fn explain(error: PointError, catalog: &Catalog, point: &PointManifest) -> Strin
         .find(|other| !catalog.ancestry(other).any(has_file));
     let advice = match earlier {
         Some(earlier) => format!("try the earlier --point {}", earlier.id),
-        None => "`backup verify --all` shows whether another point is intact".to_owned(),
+        None => "'backup verify --all' shows whether another point is intact".to_owned(),
     };
     format!(
-        "the restore point {} cannot be used: {damage}; {advice}. If the cluster is healthy, make a new point with `backup create --full`",
+        "the restore point {} cannot be used: {damage}; {advice}. \
+         If the cluster is healthy, make a new point with 'backup create --full'",
         point.id
     )
 }

@@ -44,6 +44,9 @@ pub(super) fn text(status: &ClusterStatus) -> Vec<String> {
     ];
     lines.extend(table(&status.nodes, NODES));
     lines.extend(status.unanswered.iter().map(unanswered));
+    if let Some(age) = status.restore_point_age_ms.map(millis) {
+        lines.extend([String::new(), format!("last restore point: {age} ago")]);
+    }
     let mut problems = alarms(status);
     if problems.is_empty() && status.serving < count {
         let advice = "'--remsh NODE --eval view' shows what a node waits for";

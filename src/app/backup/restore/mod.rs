@@ -1,0 +1,337 @@
+//! `backup restore`, `backup recover` and `backup abort`.
+//!
+//! ```text
+//!   survey ─▶ verify ─┬─▶ begin restore mode ─▶ survey ─▶ list ─▶ import ─▶ resume ─▶ end the mode
+//!                     └─▶ a partial restore: ───────────▶ list ─▶ import ─▶ resume
+//! ```
+//!
+//! - *Nothing changes before all files are verified.* The first survey also runs while the cluster
+//!   serves, so the second one fetches only the records that have changed since.
+//! - *A whole restore keeps sends exactly once.* Each outbox and each high-water mark becomes that
+//!   of the point, or is removed. A receiver keeps its floor. That only renumbers the sends for
+//!   which it has no mark, and the point has no effect of those.
+//! - *A repetition is safe.* The command stores no progress. A kept record is never activated, so
+//!   the generation of a record shows whether an interrupted run has touched it.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `options.rs` | the options, and the actors that a restore concerns |
+//! | `survey.rs` | compares the cluster with the point |
+//! | `decision.rs` | the action for one key |
+//! | `plan.rs` | the actions for all keys, and their listing |
+//! | `apply.rs` | verifies the point, and carries out a plan |
+//! | `mode.rs` | begins and ends restore mode |
+
+mod apply;
+mod decision;
+mod mode;
+mod options;
+mod plan;
+mod survey;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use statekeeper::export::backup::{ClusterDescription, Key};
+
+use super::client::BackupClient;
+use super::offline;
+use super::repository::{PointChoice, PointManifest, PointReader, Repository, format_time};
+use crate::app::export::client::run_blocking;
+use crate::app::shell::{print, print_error, warn};
+
+use decision::{ListingReason, RestoreContext};
+pub(crate) use options::{RestoreOptions, RestoreScope};
+use plan::RestorePlan;
+use survey::ClusterSurvey;
+
+const UNAVAILABLE: &str = "some actors are unavailable, since nodes are missing; start those, or \
+    use 'backup recover' if their stores are lost";
+const NOTHING_LOST: &str = "the cluster has lost nothing since this point; choose a point before \
+    the loss with --at, or go back to this one with 'backup restore --replace'";
+const UNFINISHED: &str = "the cluster is in restore mode; repeat the command that began it, or \
+    end the mode with 'backup abort'";
+const NO_SUCH_ACTOR: &str = "the point has no such actor; check the type and the key, or choose \
+    another point with --at";
+const SENDS_IN_DOUBT: &str = "sends between the restored actors and others may be lost or \
+    repeated; only a whole restore keeps them exactly once";
+
+/// One run of the command.
+struct PointRestore<'a> {
+    client: &'a BackupClient,
+    options: RestoreOptions,
+    point: Arc<PointManifest>,
+    reader: Arc<PointReader>,
+    survey: ClusterSurvey,
+    /// The keys that were available during an outage, so that their records are the latest.
+    proven: BTreeSet<Key>,
+}
+
+/// Runs `backup restore` or `backup recover`.
+pub(super) async fn run(
+    client: &BackupClient,
+    repository: Repository,
+    choice: PointChoice,
+    options: RestoreOptions,
+) -> Result<(), String> {
+    let opened = run_blocking(move || offline::open(&repository, &choice)).await;
+    let (chosen, reader) = opened.map_err(unchanged)?;
+    let point = chosen.manifest;
+    print_error(&format!(
+        "using point {} of {}",
+        point.id,
+        format_time(point.time_ms)
+    ));
+    let mut restore = PointRestore {
+        client,
+        options,
+        point,
+        reader: Arc::new(reader),
+        survey: ClusterSurvey::default(),
+        proven: BTreeSet::new(),
+    };
+    let before = client.describe().await.map_err(unchanged)?;
+    let prepared = restore.prepare(&before).await;
+    let cluster = prepared.map_err(|reason| match before.restoring_since {
+        Some(_) => format!("{}; {UNFINISHED}", unchanged(reason)),
+        None => unchanged(reason),
+    })?;
+    if restore.options.is_dry_run {
+        let plan = restore.plan(&cluster)?;
+        print_error(&format!(
+            "dry run, which changes nothing: {}",
+            plan.counts()
+        ));
+        return plan.print(&restore.options);
+    }
+    let counts = match restore.options.scope.is_partial() {
+        true => restore.run_partial(&cluster).await?,
+        false => restore.run_in_mode(&cluster).await?,
+    };
+    let done = format!("restored from {}: {counts}", restore.point.id);
+    match restore.options.scope {
+        // Their standard output has only the list.
+        RestoreScope::Prefix { .. } | RestoreScope::RecoverMerge => print_error(&done),
+        _ => _ = print(&[done]),
+    }
+    Ok(())
+}
+
+/// Runs `backup abort`.
+pub(super) async fn abort(client: &BackupClient) -> Result<(), String> {
+    let cluster = client.describe().await?;
+    let done = if cluster.restoring_since.is_none() {
+        if !cluster.serves {
+            return Err(format!(
+                "nothing was changed: {} does not serve, and so cannot tell whether the cluster is \
+                 in restore mode; 'cluster status' shows why",
+                client.target().name()
+            ));
+        }
+        "the cluster is not in restore mode"
+    } else {
+        mode::end(client, None, false).await?;
+        warn(
+            "some actors may be restored and others not, and those that a recovery has not reached \
+             may be lost; new points will have this mixture, so restore again with the same \
+             --point, or keep this state with 'cluster resume-import'",
+        );
+        "restore mode has ended"
+    };
+    print(&[done.to_owned()]).map_err(|error| error.to_string())
+}
+
+impl PointRestore<'_> {
+    /// Makes all checks that need no restore mode.
+    async fn prepare(
+        &mut self,
+        cluster: &ClusterDescription,
+    ) -> Result<ClusterDescription, String> {
+        let scope = self.options.scope.clone();
+        if scope.is_partial() && cluster.restoring_since.is_some() {
+            return Err("a partial restore needs a cluster that serves".to_owned());
+        } else if scope == RestoreScope::Whole && !cluster.missing.is_empty() {
+            return Err(UNAVAILABLE.to_owned());
+        }
+        self.survey.is_incomplete = true;
+        if cluster.serves || !scope.is_recovery() {
+            self.update_survey().await?;
+            self.plan(cluster)?;
+        }
+        // The scan of an outage lists only the keys with a proof, unless it has ended meanwhile.
+        if self.survey.is_incomplete && cluster.serves && !cluster.missing.is_empty() {
+            let available = self.survey.available_keys(self.client, self.reader.index());
+            let available = available.await?;
+            if self.client.describe().await?.missing == cluster.missing {
+                self.proven = available;
+            }
+        }
+        apply::verify(
+            self.client.target(),
+            &self.reader,
+            &self.survey,
+            &self.options,
+        )
+        .await?;
+        self.client.describe().await
+    }
+
+    /// Returns the counts.
+    async fn run_partial(&self, cluster: &ClusterDescription) -> Result<String, String> {
+        let plan = self.plan(cluster).map_err(unchanged)?;
+        plan.print(&self.options).map_err(unchanged)?;
+        warn(SENDS_IN_DOUBT);
+        let applied = apply::apply(
+            self.client.target(),
+            &self.reader,
+            &plan,
+            &self.options,
+            None,
+        );
+        let mut importer = applied.await.map_err(|reason| {
+            format!(
+                "the restore is unfinished: {reason}; the restored actors stay paused; fix that, \
+                 and repeat the command with --point {}",
+                self.point.id
+            )
+        })?;
+        importer.resume().await.map_err(|reason| {
+            format!(
+                "the actors are restored, but some may stay paused: {reason}; fix that, and run \
+                 'cluster resume-import'"
+            )
+        })?;
+        Ok(plan.counts())
+    }
+
+    /// Returns the counts.
+    async fn run_in_mode(&mut self, before: &ClusterDescription) -> Result<String, String> {
+        let client = self.client;
+        let id = self.point.id.clone();
+        let unfinished = |reason| {
+            format!(
+                "the restore is unfinished: {reason}; while 'alarm list' shows restore_mode, all \
+                 calls fail; fix the cause and repeat the command with --point {id}, or see \
+                 'help backup abort'"
+            )
+        };
+        let is_recovery = self.options.scope.is_recovery();
+        if is_recovery && !before.missing.is_empty() {
+            print_error(&format!(
+                "abandoning the stores of {}",
+                before.missing.join(", ")
+            ));
+        }
+        print_error("entering restore mode: all calls fail until this command has succeeded");
+        let mut cluster = mode::begin(client, is_recovery).await.map_err(unfinished)?;
+        // Without stores, the beginning of the mode has accepted the loss.
+        cluster.lost_at = cluster.lost_at.max(before.lost_at);
+        let epoch = Some(cluster.epoch);
+        self.complete_survey().await.map_err(unfinished)?;
+        // Clients may return if no actor is in doubt, and no command has changed one.
+        let is_sound = |reason: &str| {
+            let was_serving = before.serves && before.restoring_since.is_none();
+            let context = self.context(&cluster);
+            let mut actors = self.survey.actors.values();
+            (reason == NOTHING_LOST || !is_recovery && was_serving)
+                && !actors.any(|actor| context.has_touched(actor.record))
+        };
+        let plan = match self.plan(&cluster) {
+            Err(reason) if is_sound(&reason) => {
+                mode::end(client, epoch, false).await.map_err(unfinished)?;
+                return Err(unchanged(reason));
+            }
+            plan => plan.map_err(unfinished)?,
+        };
+        let steps = async {
+            plan.print(&self.options)?;
+            if self.options.scope == RestoreScope::RecoverMerge {
+                warn_of_merge(&plan, &id);
+            }
+            let mut importer =
+                apply::apply(client.target(), &self.reader, &plan, &self.options, epoch).await?;
+            importer.resume().await
+        };
+        steps.await.map_err(unfinished)?;
+        let ended = mode::end(client, epoch, is_recovery).await;
+        ended.map_err(unfinished)?;
+        Ok(plan.counts())
+    }
+
+    /// Repeats the survey in restore mode, where it must be complete.
+    async fn complete_survey(&mut self) -> Result<(), String> {
+        self.update_survey().await?;
+        // A record that was only unavailable must not count as damaged.
+        if !self.survey.unread_hashes().is_empty() {
+            self.update_survey().await?;
+        }
+        match self.survey.is_incomplete {
+            true => Err(UNAVAILABLE.to_owned()),
+            false => Ok(()),
+        }
+    }
+
+    async fn update_survey(&mut self) -> Result<(), String> {
+        let index = self.reader.index();
+        self.survey
+            .update(self.client, index, &self.options.scope)
+            .await
+    }
+
+    fn context(&self, cluster: &ClusterDescription) -> RestoreContext {
+        // A cluster without stores forgets an accepted loss, so a recovery takes the user's word.
+        let has_lost = cluster.lost_at != self.point.lost_at
+            || cluster.has_possible_loss
+            || self.options.scope.is_recovery() && !cluster.has_stores;
+        let lost_at = match cluster.lost_at {
+            0 => u64::MAX,
+            epoch => epoch,
+        };
+        RestoreContext {
+            is_same_cluster: cluster.cluster == self.point.cluster,
+            lost_at: has_lost.then_some(lost_at),
+            restoring_since: cluster.restoring_since,
+        }
+    }
+
+    /// The plan for the latest survey, or why the command refuses it.
+    fn plan(&self, cluster: &ClusterDescription) -> Result<RestorePlan<'_>, String> {
+        let scope = &self.options.scope;
+        let context = self.context(cluster);
+        let plan = RestorePlan::new(
+            self.reader.index(),
+            &self.survey,
+            scope,
+            context,
+            &self.proven,
+        );
+        if scope.is_recovery() && context.is_intact() {
+            return Err(NOTHING_LOST.to_owned());
+        } else if scope.is_partial() && !plan.steps.values().any(|step| step.action.imports()) {
+            plan.print(&self.options)?;
+            return Err(NO_SUCH_ACTOR.to_owned());
+        }
+        plan.check_allowed(&self.options).map(|()| plan)
+    }
+}
+
+fn warn_of_merge(plan: &RestorePlan<'_>, point: &str) {
+    let mut reasons = plan.steps.values().filter_map(|step| step.reason);
+    warn(&format!(
+        "the {} listed actors may have gone back or returned; actors that were created after the \
+         point may be lost, and cannot be listed",
+        reasons.clone().count()
+    ));
+    warn(SENDS_IN_DOUBT);
+    if reasons.any(|reason| reason == ListingReason::UsedAfterLoss) {
+        warn(&format!(
+            "the actors with the reason used_after_loss are kept, but may have started from init \
+             or from an older replica; check each, and if necessary run 'backup restore REPO \
+             --point {point} --type TYPE --key KEY --replace'"
+        ));
+    }
+}
+
+fn unchanged(reason: String) -> String {
+    format!("nothing was restored: {reason}")
+}
