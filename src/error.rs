@@ -300,8 +300,8 @@ pub enum CallError {
         "this node is alone: start another one, or 'connect' it to one, since a backup needs two"
     )]
     Alone,
-    /// Too few members answer for a quorum, or the request needs a disk or a repair that the
-    /// message names. Not carried out.
+    /// Too few members answer for a quorum, or the request needs a disk, a repair or the end of a
+    /// restore, which the message names. Not carried out.
     #[doc(alias = "no quorum")]
     #[error("suspended: {}", waits_for(.0))]
     Suspended(Vec<NodeName>),
@@ -312,7 +312,7 @@ pub enum CallError {
     /// yet. Not carried out. With disks, only the calls and lists that need the [missing
     /// nodes](crate::ViewInfo::missing_nodes) fail, and only until those nodes are back. If it
     /// names no node, the actor may be [damaged](crate::guide::offloading#damage) on all disks.
-    #[error("refused, something may be lost{} nodes with disks bring it back when they start, so try again later; 'accept_loss' goes on without it", cause_of_loss(.0))]
+    #[error("refused, something may be lost{} nodes with disks bring it back when they start, so try again later; 'backup recover' restores it from a backup, and 'accept_loss' goes on without it", cause_of_loss(.0))]
     PossibleLoss(Vec<NodeName>),
     /// This node is leaving or has left. Not carried out; call another node.
     #[error("this node is leaving; ask another node")]

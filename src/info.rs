@@ -193,7 +193,9 @@ impl fmt::Display for ViewInfo {
             let (epoch, nodes) = (epoch.0, vanished(nodes, ","));
             let result = match self.status {
                 Status::Joining => STILL_AWAITED,
-                _ => "what only they held is lost; 'accept_loss' ends this notice",
+                _ => {
+                    "what only they held is lost; 'backup recover' restores it from a backup, or 'accept_loss' ends this notice"
+                }
             };
             write!(f, "\nPOSSIBLE LOSS: since epoch {epoch}: {nodes}; {result}")?;
         }
@@ -237,13 +239,13 @@ impl fmt::Display for TimerInfo {
 }
 
 /// The advice for a possible loss while the whole cluster waits for disks.
-pub(crate) const STILL_AWAITED: &str = "start all nodes with their data directories; 'accept_loss' gives up what only the missing ones have";
+pub(crate) const STILL_AWAITED: &str = "start all nodes with their data directories; 'backup recover' restores lost actors from a backup, or 'accept_loss' gives up what only the missing ones have";
 
 /// Describes the consequences of these nodes being missing, and what to do.
 pub(crate) fn outage(missing: &[NodeName]) -> String {
     let names = Vec::from_iter(missing.iter().map(NodeName::as_str));
     format!(
-        "some actors are unavailable, since their latest state may be only on the disks of {}; start these nodes with their data directories, and the actors come back; if they are gone for good, 'forget {}' or 'accept_loss' gives their data up",
+        "some actors are unavailable, since their latest state may be only on the disks of {}; start these nodes with their data directories, and the actors come back; if they are gone for good, run 'backup recover'; without a backup, 'forget {}' or 'accept_loss' gives their data up",
         names.join(", "),
         names.join(" ")
     )

@@ -147,6 +147,11 @@ pub struct Vitals {
     /// lacks the space. None if it has no disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_capacity: Option<u64>,
+    /// The age of the cluster's latest restore point without a mark. None until `backup create` has
+    /// reported one, and again after a full shutdown.
+    #[doc(alias = "backup")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restore_point_age_ms: Option<u64>,
 }
 
 /// A former member that the cluster lacks: see
@@ -337,6 +342,8 @@ pub enum AlarmKind {
     MemberMissing,
     /// The fsyncs of this node keep taking a second or more.
     DiskSlow,
+    /// The cluster refuses all calls until a restore from a backup has ended.
+    RestoreMode,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -371,6 +378,7 @@ impl AlarmKind {
         Self::LoadsFailing,
         Self::MemberMissing,
         Self::DiskSlow,
+        Self::RestoreMode,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -401,6 +409,7 @@ impl AlarmKind {
             Self::LoadsFailing => "loads_failing",
             Self::MemberMissing => "member_missing",
             Self::DiskSlow => "disk_slow",
+            Self::RestoreMode => "restore_mode",
             Self::Other => "other",
         }
     }

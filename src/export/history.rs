@@ -121,6 +121,17 @@ impl SavedHistory {
         Ok(history)
     }
 
+    /// The keys of the archived pages.
+    pub fn pages(&self) -> impl Iterator<Item = Key> {
+        self.segments.iter().flat_map(|segment| {
+            let id = SegmentId {
+                nonce: u64::from_str_radix(&segment.id, 16).unwrap_or_default(),
+                is_on_disk: segment.on_disk,
+            };
+            (segment.first_page..=segment.last.page()).map(move |index| id.key(index))
+        })
+    }
+
     /// The approximate size in bytes.
     pub(super) fn approx_bytes(&self) -> usize {
         let of_events = self.events.iter().map(|it| it.value.len() + 32);

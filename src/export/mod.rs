@@ -11,8 +11,10 @@
 //! Shells and nodes of adjacent releases are compatible: `tests/wire` pins these bytes.
 //!
 //! `saved.rs` has the exported form of an actor, `sends.rs` that of its sends, `job.rs` that of its
-//! jobs, and `history.rs` that of its events. `stores.rs` has the offline export.
+//! jobs, and `history.rs` that of its events. `stores.rs` has the offline export, and `backup.rs`
+//! the requests of the `backup` commands.
 
+pub mod backup;
 mod history;
 mod job;
 mod saved;
@@ -31,7 +33,7 @@ use crate::protocol::snapshot::BACKUP_BYTES_MAX;
 pub use crate::protocol::types::PAGE_TYPES;
 pub use history::{SavedEvent, SavedHistory, SavedSegment};
 pub use job::SavedJob;
-pub use saved::{Saved, SavedContent, SavedTimer};
+pub use saved::{Saved, SavedContent, SavedState, SavedTimer};
 pub use sends::{SavedHighWaterMark, SavedSend, SavedSendState};
 pub(crate) use type_names::{kind_of, name_of};
 
@@ -119,6 +121,10 @@ pub enum TransferRequest {
     /// Waits until all changes are durable, if the members have disks. It fails if a change may
     /// have been lost since this epoch. The reply is [`TransferReply::Synced`].
     Sync(u64),
+    /// A request of a `backup` command.
+    Backup(backup::BackupRequest),
+    /// Asks which of these states are unreadable. It touches no actor, and needs no quorum.
+    CheckStates(Vec<SavedState>),
 }
 
 /// A node's reply to a [`TransferRequest`].
@@ -140,6 +146,11 @@ pub enum TransferReply {
     Later(String),
     /// The epoch since which the cluster has lost nothing.
     Synced(u64),
+    /// The reply to [`TransferRequest::Backup`].
+    Backup(backup::BackupReply),
+    /// For each checked state, why its type cannot read it. None also for a type without a host,
+    /// and for a later schema version.
+    CheckedStates(Vec<Option<String>>),
 }
 
 /// The pagination cursor of an export.

@@ -178,6 +178,11 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             seconds(it.disk_behind_ms),
         ),
         (
+            "restore_point_age_seconds",
+            "The age of the cluster's latest restore point without a mark.",
+            seconds(it.restore_point_age_ms),
+        ),
+        (
             "disk_sync_seconds",
             "The median latency of the latest fsyncs.",
             seconds(it.disk_sync_ms),

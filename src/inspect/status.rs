@@ -23,6 +23,8 @@ pub struct ClusterStatus {
     pub problem_count: usize,
     /// How many of the nodes serve.
     pub serving: usize,
+    /// The age of the latest restore point without a mark, if one was reported.
+    pub restore_point_age_ms: Option<u64>,
     /// The members and the missing nodes, sorted by name.
     pub nodes: Vec<NodeSummary>,
     /// The alarms of all nodes, the most severe first.

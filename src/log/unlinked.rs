@@ -23,6 +23,9 @@ static REASONS: Mutex<Reasons> = Mutex::new(BTreeMap::new());
 /// For each node of this process, the peers for which its wait times out within a minute.
 static BRIEF_WAITS: Mutex<BTreeMap<String, Vec<String>>> = Mutex::new(BTreeMap::new());
 
+/// For each node of this process, the warning about old stores that ending its wait would use.
+static OLD_STORES: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
+
 type Reasons = BTreeMap<String, BTreeMap<String, Reason>>;
 
 /// Why a dial failed.
@@ -80,6 +83,8 @@ pub(crate) enum Why {
     DiskFailed,
     /// The node is a member, and lists no keys until the repair has ended.
     Repairing,
+    /// The node is a member of a cluster in restore mode.
+    Restoring,
 }
 
 impl Why {
@@ -125,6 +130,7 @@ impl Why {
                 "no listing is complete until the offloaded actors have all their replicas again"
                     .to_owned()
             }
+            Self::Restoring => "the cluster is in restore mode".to_owned(),
             Self::ReadingStore => "the store is still being read".to_owned(),
             Self::ClonedStore => {
                 "that node has a copy of this node's data directory, as on a cloned machine"
@@ -163,9 +169,10 @@ impl Why {
             Self::OldStore => format!("restart {it} with the right data directory (a backup must replace the data directories of all nodes), or see in the log there whether records were set aside; if no newer store exists, as with copies from different moments, type 'accept_loss' in a node's shell (--remsh) once all nodes run, to go on with the newest copy of each actor"),
             Self::OtherCluster => "give each node its own directory, or type 'leave' on the one that is to change its cluster, and start it again".to_owned(),
             Self::Repairing => "calls work meanwhile; list again when 'wait_safe' has succeeded".to_owned(),
+            Self::Restoring => "try again when the restore from a backup has ended; see 'alarm list'".to_owned(),
             Self::ReadingStore => "wait a moment".to_owned(),
             Self::ClonedStore => "let one node keep it, and start each other one with a new, empty data directory (--data); delete nothing, since the nodes may share one directory, as on NFS with nolock".to_owned(),
-            Self::OutdatedStore | Self::DamagedStore => "type 'accept_loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back, and to go back in time, a backup must replace the data directories of all nodes".to_owned(),
+            Self::OutdatedStore | Self::DamagedStore => "run 'backup recover' if you have a backup, or else type 'accept_loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back, and to go back in time, a backup must replace the data directories of all nodes".to_owned(),
             Self::DiskFailed => format!("see the log there, and make room or stop {it}"),
         }
     }
@@ -195,6 +202,7 @@ impl Why {
             | Self::ReadingStore
             | Self::ClonedStore
             | Self::Repairing
+            | Self::Restoring
             | Self::DiskFailed => false,
         }
     }
@@ -217,6 +225,7 @@ impl Why {
                 | Self::ClonedStore
                 | Self::DiskFailed
                 | Self::Repairing
+                | Self::Restoring
         )
     }
 
@@ -279,6 +288,14 @@ pub(crate) fn record_brief_wait(node: &str, peers: Vec<String>) {
     };
 }
 
+/// Records the warning about the old stores that `node` would use without the awaited ones.
+pub(crate) fn record_old_stores(node: &str, warning: Option<String>) {
+    match warning {
+        None => lock(&OLD_STORES).remove(node),
+        Some(warning) => lock(&OLD_STORES).insert(node.to_owned(), warning),
+    };
+}
+
 /// Clears the reason that [`record_wait`] recorded.
 pub(crate) fn end_wait(node: &str, peer: &str) {
     let is_wait = |why: Why| why.is_linked() || why == Why::StoreNeeded;
@@ -299,6 +316,7 @@ pub(crate) fn clear(node: &str, peer: &str) {
 /// Clears all reasons of a node that has stopped.
 pub(crate) fn forget(node: &str) {
     record_brief_wait(node, Vec::new());
+    record_old_stores(node, None);
     missing_links::record(node, Vec::new());
     lock(&REASONS).retain(|_, of_peer| {
         of_peer.remove(node);
@@ -349,20 +367,33 @@ pub(crate) fn lines<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String>
 
 /// Explains which peers a node waits for, why, and what to do about it.
 pub(crate) fn waits_for<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    let texts: Vec<String> = groups(names).iter().map(Group::text).collect();
+    let groups = groups(names);
+    let texts: Vec<String> = groups.iter().map(Group::text).collect();
+    let warning = old_stores_suffix(&groups);
     match &texts[..] {
         [] => "waiting for a majority to answer; try again".to_owned(),
-        texts => format!("waiting for {}", texts.join("; and for ")),
+        texts => format!("waiting for {}{warning}", texts.join("; and for ")),
     }
 }
 
 /// One `forget` command for all of these nodes that may be gone for good.
 pub(crate) fn forget_advice<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<String> {
-    let gone = groups(names).into_iter().filter(Group::may_be_gone);
+    let groups = groups(names);
+    let warning = old_stores_suffix(&groups);
+    let gone = groups.into_iter().filter(Group::may_be_gone);
     let gone = Vec::from_iter(gone.flat_map(|group| group.names)).join(" ");
     (!gone.is_empty()).then(|| {
-        format!("advice: start the awaited nodes with their data directories; if they are gone for good, 'node forget {gone}' goes on without what only they had")
+        format!("advice: start the awaited nodes with their data directories; if they are gone for good, 'backup recover' restores lost actors from a backup, or 'node forget {gone}' goes on without what only they had{warning}")
     })
+}
+
+/// The warning about old stores of a node that waits for these peers, as the end of a message.
+fn old_stores_suffix(groups: &[Group<'_>]) -> String {
+    let peers = || groups.iter().flat_map(|group| &group.names);
+    let mut warnings = lock(&OLD_STORES).clone().into_iter();
+    let found = warnings.find(|(node, _)| peers().any(|peer| reason(node, peer).is_some()));
+    let suffix = found.map(|(_, warning)| format!("; if the cluster goes on now, {warning}"));
+    suffix.unwrap_or_default()
 }
 
 /// Nodes that are not linked for the same reason.

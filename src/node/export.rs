@@ -17,19 +17,22 @@ use crate::protocol::types::{ActorKind, Epoch, Millis, NodeName, OLDEST_RELEASE}
 
 use super::Node;
 use super::import::check_batch;
-use super::names::{next_range, scan};
+use super::names::next_range;
 
 /// How long the request for a first page waits for the members to pause their sends.
-const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long the pause outlasts a first page that must be retried. The retry then needs no new
 /// echoes.
 const RETRY_WINDOW: Millis = Millis(1_000);
 
 impl Node {
-    /// Executes a transfer request. An error is permanent: no retry will succeed.
+    /// Executes a request of an export, an import or a backup. An error is permanent.
     pub(super) async fn transfer(&self, request: TransferRequest) -> Result<TransferReply, String> {
-        if !matches!(request, TransferRequest::Export { .. }) {
+        if !matches!(
+            request,
+            TransferRequest::Export { .. } | TransferRequest::Backup(_)
+        ) {
             let now = self.shared.lease.now();
             self.shared.stats.imports.record_request(now);
         }
@@ -64,7 +67,12 @@ impl Node {
                 Ok(_) => TransferReply::Synced(self.shared.members.conditions().epoch.0),
                 Err(error) => TransferReply::Later(error.to_string()),
             }),
+            TransferRequest::CheckStates(states) => {
+                let checked = self.check_states(states).await;
+                Ok(checked.map_or_else(TransferReply::Later, TransferReply::CheckedStates))
+            }
             TransferRequest::Sync(since) => self.sync_import(Epoch(since)).await,
+            TransferRequest::Backup(request) => self.backup(request).await,
         }
     }
 
@@ -78,7 +86,7 @@ impl Node {
         let id = cursor.map_or_else(|| rand::random::<u64>().max(1), |it| it.pause);
         let renew = |time| sends.change_pause(|it| it.renew(id, lease.now() + time));
         let awaited = match cursor {
-            None => self.begin_pause(id).await,
+            None => self.begin_pause(id, PAUSE_TIMEOUT, ECHO_TIMEOUT).await,
             Some(_) => Vec::new(),
         };
         renew(PAUSE_TIMEOUT);
@@ -108,12 +116,18 @@ impl Node {
         reply
     }
 
-    /// Pauses the sends for a new export. Returns the members that have not echoed that in time.
-    async fn begin_pause(&self, id: u64) -> Vec<NodeName> {
-        let until = self.shared.lease.now() + PAUSE_TIMEOUT;
+    /// Pauses the sends for a new export or restore point. Returns the members that have not echoed
+    /// that within `wait`.
+    pub(super) async fn begin_pause(
+        &self,
+        id: u64,
+        lifetime: Millis,
+        wait: Duration,
+    ) -> Vec<NodeName> {
+        let until = self.shared.lease.now() + lifetime;
         self.shared.sends.change_pause(|it| it.begin(id, until));
         let mut pause = self.shared.sends.watch_export_pause();
-        let _ = timeout(ECHO_TIMEOUT, pause.wait_for(|it| it.awaited().is_empty())).await;
+        let _ = timeout(wait, pause.wait_for(|it| it.awaited().is_empty())).await;
         pause.borrow().awaited()
     }
 
@@ -200,7 +214,8 @@ impl Node {
     }
 }
 
-fn saved(
+/// The exported form of a backup, and whether its actor uses sends.
+pub(super) fn saved(
     backup: &ListedBackup,
     types: &BTreeMap<ActorKind, String>,
 ) -> Result<(Saved, bool), String> {

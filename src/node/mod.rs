@@ -20,10 +20,12 @@
 //! | `inspect/` | the views of the whole cluster, for the shell and the dashboard |
 //! | `admin.rs`, `commands.rs` | the admin socket, and its built-in commands |
 //! | `export.rs`, `import.rs` | the node's side of `export` and `import` |
+//! | `restore_mode.rs` | begins and ends restore mode |
 //! | `faults.rs` | fault injection for tests |
 
 mod admin;
 mod alarms;
+mod backup;
 pub(crate) mod builder;
 mod commands;
 mod disks;
@@ -35,6 +37,7 @@ mod jobs;
 pub(crate) mod names;
 mod platform;
 pub(crate) mod rebalance;
+mod restore_mode;
 mod sends;
 mod shutdown;
 mod slow_handlers;

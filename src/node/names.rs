@@ -139,7 +139,7 @@ impl Names {
             prefix: self.prefix.clone(),
             after: after.to_owned(),
             most,
-            backups: false,
+            ..Selection::default()
         }
     }
 

@@ -18,7 +18,7 @@ use crate::guardian::Guardian;
 use crate::host::boot;
 use crate::host::names::PeerSpec;
 use crate::host::registry::{NameClaim, Registry};
-use crate::log::warn;
+use crate::log::{info, warn};
 use crate::net::auth::cookie::Cookie;
 use crate::net::auth::incarnation;
 use crate::net::{Net, NetConfig, Partitions};
@@ -38,6 +38,7 @@ use crate::runtime::membership::MembersActor;
 use crate::runtime::membership::address_book::AddressBook;
 use crate::runtime::membership::solo::{self, SoloActor};
 use crate::runtime::network::CONTROL_LANE;
+use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::sends::courier;
 use crate::runtime::shard::net_events::NetEventRouter;
 use crate::runtime::shard::runner::{self, Runner, ShardActor};
@@ -264,6 +265,8 @@ impl Node {
         runners: &[Arc<Runner>],
     ) -> Result<StoreInfo, StartError> {
         let shared = &self.shared;
+        let dir = store.store_dir().dir().display();
+        info!(target: TARGET, node = %shared.name, "this node uses the store {dir}");
         let writer = DiskWriter::start(
             shared.name.clone(),
             (store, store_info.manifest().clone()),

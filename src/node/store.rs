@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::config;
 use crate::error::StartError;
 use crate::log::warn;
-use crate::protocol::durability::StoreInfo;
+use crate::protocol::durability::{StoreInfo, StoreLastWrite};
 use crate::protocol::types::NodeName;
 use crate::runtime::disk_writer::log_damage;
 use crate::runtime::report::cluster_log::TARGET;
@@ -88,7 +88,12 @@ impl DiskOptions {
                 store.store_dir().dir().display()
             )));
         }
-        let store_info = StoreInfo::new(store.store_dir().id(), contents.found);
+        let dir = store.store_dir().dir();
+        let mut store_info = StoreInfo::new(store.store_dir().id(), contents.found);
+        store_info.last_write = contents.written_ms.map(|time_ms| {
+            let store = dir.file_name().unwrap_or_default().to_string_lossy().into();
+            Box::new(StoreLastWrite { time_ms, store })
+        });
         Ok(Some((store, store_info)))
     }
 }

@@ -35,6 +35,7 @@ impl Node {
         let report = sends::report(shared, 1);
         let (jobs, job_counts) = (jobs::summary(shared), &shared.jobs().counts);
         let sync_latency = shared.disk.writer().map(DiskWriter::sync_latency);
+        let restore_point = lock(&stats.restore_point).latest(shared.lease.now());
         let ledger = memory.ledger();
         let (usage, offload) = (ledger.own(), shared.offload_counts());
         Vitals {
@@ -100,6 +101,7 @@ impl Node {
             work_behind_ms: lag::behind_ms(shared),
             missing_members: self.missing_members(),
             disk_sync_ms: sync_latency.map(clock::ms_of),
+            restore_point_age_ms: restore_point.map(|point| point.age_ms),
             loads: shared
                 .disk
                 .writer()
@@ -177,7 +179,7 @@ impl Node {
     /// [the reasons](crate::guide::troubleshooting#sends-wait).
     #[doc(alias = "outbox")]
     pub fn waiting_sends(&self) -> Vec<WaitingSends> {
-        sends::waiting(&self.shared)
+        sends::waiting(&self.shared).items
     }
 
     /// Lists the [jobs](crate::Job) of this node's active actors, the oldest first. Beyond those
@@ -192,7 +194,7 @@ impl Node {
     /// [the consequences](crate::guide::actors#slow-handlers).
     #[doc(alias = "busy actors")]
     pub fn slow_handlers(&self) -> Vec<SlowHandler> {
-        slow_handlers::list(&self.shared)
+        slow_handlers::list(&self.shared).items
     }
 
     /// Sums the record counts of all shards.

@@ -35,6 +35,7 @@ const KEYLESS_ALARMS: &[AlarmKind] = &[
     AlarmKind::ActorsNearLimit,
     AlarmKind::CertificateExpiry,
     AlarmKind::ImportPaused,
+    AlarmKind::RestoreMode,
     AlarmKind::WorkBehind,
 ];
 

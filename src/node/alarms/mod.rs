@@ -125,6 +125,7 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::SlowHandler
         | AlarmKind::PoisonMessage
         | AlarmKind::LoadsFailing
+        | AlarmKind::RestoreMode
         | AlarmKind::Other => Duration::ZERO,
     }
 }
@@ -134,13 +135,14 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
     match kind {
         AlarmKind::NoMajority => match view.status {
             Status::Suspended | Status::Joining => Some(format!(
-                "this node answers nobody: {}",
-                waits_for(&view.waiting_for)
+                "this node answers nobody: {}{}",
+                waits_for(&view.waiting_for),
+                recovery_advice(shared, view)
             )),
             Status::Alone => should_serve.then(|| CallError::Alone.to_string()),
             Status::Serving | Status::Syncing | Status::Refusing | Status::Leaving => None,
         },
-        AlarmKind::PossibleLoss => possible_loss(view),
+        AlarmKind::PossibleLoss => Some(possible_loss(view)? + &old_stores(shared, view).unwrap_or_default()),
         AlarmKind::CopyMissing => {
             let is_syncing = view.status == Status::Syncing;
             let no_headroom = is_syncing.then(|| limits::no_headroom_for_copies(shared));
@@ -174,6 +176,10 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
             let (at, text) = lock(&shared.this_node.attempts.last_dropped).clone()?;
             (at.elapsed() < POISON_ALARM).then_some(text)
         }
+        AlarmKind::RestoreMode => shared.members.conditions().is_restoring().then(|| {
+            "the cluster is in restore mode, and refuses all calls; if 'backup restore' or 'backup recover' no longer runs, repeat it, or run 'backup abort' to serve the actors as they are".to_owned()
+        }),
+        AlarmKind::ImportPaused if shared.members.conditions().is_restoring() => None,
         AlarmKind::ImportPaused => import_paused(shared),
         AlarmKind::Unreadable => unreadable::cause(shared),
         AlarmKind::WorkBehind => lag::work_behind(shared),
@@ -183,6 +189,15 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::MemberMissing => members::missing(shared, view),
         AlarmKind::DiskSlow => disk::slow_syncs(shared),
         AlarmKind::Other => None,
+    }
+}
+
+/// The addition to the advice to forget nodes, if that can lose actors.
+fn recovery_advice(shared: &Shared, view: &ViewInfo) -> &'static str {
+    let are_many = view.waiting_for.len() as u64 > shared.stats.backups.load(Relaxed);
+    match are_many && shared.disk.writer().is_some() {
+        true => "; if their stores are lost and you have a backup, run 'backup recover' instead",
+        false => "",
     }
 }
 
@@ -202,14 +217,22 @@ fn possible_loss(view: &ViewInfo) -> Option<String> {
     match view.status {
         _ if !missing.is_empty() => Some(info::outage(&missing)),
         Status::Refusing => Some(
-            "this node answers nobody, since something may be lost; start the lost nodes if they have disks, or type 'accept_loss'".to_owned(),
+            "this node answers nobody, since something may be lost; start the lost nodes if they have disks, run 'backup recover', or type 'accept_loss'".to_owned(),
         ),
         _ if view.possible_loss.is_empty() => None,
         Status::Joining => Some(format!("{vanished}; {}", info::STILL_AWAITED)),
         _ => Some(format!(
-            "{vanished}, and what only they held is lost; 'accept_loss' ends this alarm"
+            "{vanished}, and what only they held is lost; 'backup recover' restores it from a backup, or 'accept_loss' ends this alarm"
         )),
     }
+}
+
+/// The end of the alarm about a loss after which old stores were used.
+fn old_stores(shared: &Shared, view: &ViewInfo) -> Option<String> {
+    let (used_in, warning) = lock(&shared.stats.old_stores).clone()?;
+    let mut losses = view.possible_loss.iter();
+    let is_reported = losses.any(|(epoch, _)| *epoch == used_in);
+    is_reported.then(|| format!("; {warning}"))
 }
 
 fn copy_missing(view: &ViewInfo, backups: u64) -> Option<String> {

@@ -59,6 +59,8 @@ pub(super) fn merge(
     let mut unhealthy = BTreeSet::from_iter(silent.map(|row| row.node.clone()));
 
     let serving = vitals.items.iter().filter(|row| row.item.is_ready).count();
+    let ages = vitals.items.iter().map(|row| row.item.restore_point_age_ms);
+    let restore_point_age_ms = ages.flatten().min();
     let mut nodes = Vec::new();
     for OnNode { node, item } in vitals.items {
         if !item.is_ready {
@@ -88,6 +90,7 @@ pub(super) fn merge(
         is_healthy: problem_count == 0,
         problem_count,
         serving,
+        restore_point_age_ms,
         nodes,
         alarms,
         problems,

@@ -177,6 +177,10 @@ impl Shared {
         if !info.other_cookie.is_empty() {
             return CallError::OtherCookie(info.other_cookie.clone());
         }
+        if info.status.answers() && self.members.conditions().is_restoring() {
+            unlinked::record_wait(self.name.as_str(), self.name.as_str(), Why::Restoring);
+            return CallError::Suspended(vec![self.name.clone()]);
+        }
         CallError::Suspended(info.waiting_for.clone())
     }
 }

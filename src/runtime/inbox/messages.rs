@@ -13,6 +13,7 @@ use crate::protocol::engine::{
     BarrierProgress, Engine, MailboxReport, Offloaded, Ran, RecoveredRecords, RefreshedRecord,
     Request, Selection,
 };
+use crate::protocol::restore_mode::RestoreModeCommand;
 use crate::protocol::shard::Cast;
 use crate::protocol::stub::Stub;
 use crate::protocol::types::{ActorKind, Epoch, Key, Member, NodeId, NodeName};
@@ -213,6 +214,8 @@ pub(crate) enum ToMembers {
     },
     /// The operator accepts a possible loss.
     AcceptLoss { reply_tx: CommandReplySender },
+    /// The operator begins or ends restore mode.
+    Restore(RestoreModeCommand),
     /// The operator wants the node to leave, perhaps for good.
     Leave {
         for_good: bool,

@@ -309,6 +309,7 @@ impl MembersActor {
                     self.effects(s, Input::AcceptLoss { token })
                 });
             }
+            ToMembers::Restore(command) => self.step(s, Input::Restore(command)),
             ToMembers::Leave { for_good, reply_tx } => {
                 self.command(s, reply_tx, None, |s, token| {
                     self.effects(s, Input::Leave { for_good, token })

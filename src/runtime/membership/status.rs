@@ -10,7 +10,7 @@ use crate::protocol::types::{Millis, NodeName};
 
 use super::{MembersActor, MembersState, info_of, storage_driver};
 use crate::runtime::report::cluster_log::{self, ClusterState, LogLine};
-use crate::runtime::report::config_log;
+use crate::runtime::report::{config_log, old_stores};
 
 impl MembersActor {
     /// The node's status. The node counts as suspended only after a whole lease duration without a
@@ -108,7 +108,7 @@ impl MembersActor {
 
     /// Records why this node waits for the stores of other nodes, for all messages that name those
     /// nodes.
-    fn record_waits(&self, s: &MembersState, status: Status) {
+    fn record_waits(&self, s: &mut MembersState, status: Status) {
         let (me, mut waits) = (self.shared.name.as_str(), s.machine.waits());
         // A node that has just started takes no store for missing: its peers may be serving.
         if status == Status::Joining && !s.machine.view().waits() && !self.refuses(s, status) {
@@ -118,6 +118,11 @@ impl MembersActor {
             if waits.iter().all(|(awaited, _)| awaited != name) {
                 unlinked::end_wait(me, name.as_str());
             }
+        }
+        let stores = s.machine.old_stores();
+        unlinked::record_old_stores(me, old_stores::warning(&stores));
+        if !stores.is_empty() {
+            s.storage.old_stores = stores;
         }
         let brief = waits.iter().filter(|_| s.machine.waits_run_out());
         unlinked::record_brief_wait(me, brief.map(|(name, _)| name.to_string()).collect());

@@ -11,15 +11,17 @@ use tokio::sync::oneshot;
 use crate::error;
 use crate::log::{info, one_line, unlinked, warn};
 use crate::protocol::SHARDS;
-use crate::protocol::durability::{DiskStatus, Effect, Input};
+use crate::protocol::durability::{DiskStatus, Effect, Input, StoreLastWrite};
 use crate::protocol::engine::RecoveredRecords;
 use crate::protocol::types::{ActorKind, Epoch, NodeId};
 use crate::protocol::view::{Restored, View};
 use crate::util::clock::Utc;
+use crate::util::sync::lock;
 
 use crate::runtime::disk_writer::{DiskWriter, WriterCommand};
 use crate::runtime::inbox::messages::{Loaded, ToDisks, ToMembers, ToShard};
 use crate::runtime::report::cluster_log::TARGET;
+use crate::runtime::report::old_stores;
 use crate::runtime::shared::Shared;
 
 /// Holds the recovered records and the pending durable calls. Each reply sender belongs to a client
@@ -28,6 +30,8 @@ use crate::runtime::shared::Shared;
 pub(super) struct StorageDriver {
     /// The records read from this node's disk, while its view waits for stores.
     loaded: Option<Box<Loaded>>,
+    /// The old stores that were present during the last wait for stores.
+    pub(super) old_stores: Vec<(StoreLastWrite, NodeId)>,
     /// The clients of the batch that is being made durable. None if no batch is in progress.
     in_flight: Option<Vec<oneshot::Sender<bool>>>,
     /// The epoch of their calls.
@@ -136,6 +140,7 @@ impl StorageDriver {
                 let loaded = loaded.filter(|_| has_disk);
                 if let Some(restored) = view.restored() {
                     log_restored(shared, restored, loaded.as_deref(), has_memory);
+                    report_old_stores(shared, restored, take(&mut self.old_stores));
                 }
                 loaded.iter().for_each(|it| log_unhosted(shared, view, it));
                 let recovered_by_shard = loaded.map_or_else(empty, |it| it.recovered);
@@ -242,6 +247,9 @@ fn log_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, h
     }) = loaded.filter(|_| !has_memory)
     else {
         let own = match has_memory {
+            true if restored.is_lossy => {
+                "this node has not stopped, but has only some of the actors"
+            }
             true => "this node has not stopped; of those that have, the last second may be missing",
             false => "this node brings nothing",
         };
@@ -256,6 +264,20 @@ fn log_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, h
         Some(ms) => {
             warn!(target: TARGET, node = %shared.name, "{text}, and did not shut down cleanly: its disk was last written at {}, and later changes may be missing; if the disk kept up, they are those of the last second", Utc(ms))
         }
+    }
+}
+
+/// Logs which of these old stores a recovery with a possible loss has used, and keeps the warning
+/// for the alarm.
+fn report_old_stores(
+    shared: &Shared,
+    restored: &Restored,
+    mut stores: Vec<(StoreLastWrite, NodeId)>,
+) {
+    stores.retain(|(_, node)| restored.disks.contains(node) && !restored.memories.contains(node));
+    if let Some(warning) = old_stores::warning(&stores).filter(|_| restored.is_lossy) {
+        warn!(target: TARGET, node = %shared.name, "{warning}");
+        *lock(&shared.stats.old_stores) = Some((restored.epoch, warning));
     }
 }
 

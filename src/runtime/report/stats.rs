@@ -6,7 +6,7 @@ use std::sync::{Mutex, OnceLock};
 
 use crate::call::meter::Meters;
 use crate::http_stats::HttpStats;
-use crate::protocol::types::NodeId;
+use crate::protocol::types::{Epoch, NodeId};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
 use crate::vitals::Alarm;
@@ -14,6 +14,7 @@ use crate::vitals::Alarm;
 use super::cluster_log::{self, Departure};
 use super::config_log;
 use super::imports::RunningImports;
+use super::restore_point::RestorePointTracker;
 
 /// The statistics of one node.
 #[derive(Default)]
@@ -32,6 +33,9 @@ pub(crate) struct NodeStats {
     /// a missing one.
     pub(crate) may_lack_copies: AtomicBool,
     pub(crate) imports: RunningImports,
+    pub(crate) restore_point: Mutex<RestorePointTracker>,
+    /// The epoch of the last loss after which old stores were used, and the warning about them.
+    pub(crate) old_stores: Mutex<Option<(Epoch, String)>>,
     /// The active alarms.
     pub(crate) alarms: Mutex<Vec<Alarm>>,
 }

@@ -52,21 +52,9 @@ async fn drive(shared: &Shared) {
     // An idle courier needs one more tick, for its report.
     let (mut needs_tick, mut next_sync) = (false, Instant::now());
     loop {
+        let mut woken = Vec::new();
         tokio::select! {
-            woken = shared.sends.take_woken() => {
-                if !needs_tick {
-                    courier.set_receivers_max(shared.memory().receivers_max());
-                }
-                for (actor, has_marks) in woken {
-                    let key = actor.borrowed();
-                    let resident = shared.shards[shard_of(key)].residents.get(key);
-                    courier.handle(CourierInput::Wake { actor, has_marks });
-                    if let Some(instance) = resident.as_ref().map(|it| it.instance()) {
-                        courier.set_backup_bytes(&instance.key, instance.bytes());
-                    }
-                }
-                needs_tick = true;
-            }
+            taken = shared.sends.take_woken() => woken = taken,
             Some(input) = unconstrained(open.next()) => courier.handle(input),
             _ = ticks.tick(), if needs_tick => {
                 courier.set_bytes_max(shared.memory().for_courier());
@@ -74,6 +62,21 @@ async fn drive(shared: &Shared) {
                 courier.handle(CourierInput::Tick);
                 *lock(&shared.sends.report) = courier.report();
                 needs_tick = !courier.is_idle();
+            }
+        }
+        if courier.set_restore(shared.members.conditions().restore) {
+            open.clear();
+        }
+        if !woken.is_empty() && !needs_tick {
+            courier.set_receivers_max(shared.memory().receivers_max());
+            needs_tick = true;
+        }
+        for (actor, has_marks) in woken {
+            let key = actor.borrowed();
+            let resident = shared.shards[shard_of(key)].residents.get(key);
+            courier.handle(CourierInput::Wake { actor, has_marks });
+            if let Some(instance) = resident.as_ref().map(|it| it.instance()) {
+                courier.set_backup_bytes(&instance.key, instance.bytes());
             }
         }
         // Once tokio's budget for a task is spent, each poll of a ready reply would be in vain.
@@ -203,6 +206,6 @@ async fn await_stable(shared: &Shared, since: DurableSince, begin: Instant) -> R
     }
     let mut paused = shared.sends.watch_paused();
     let resumed = timeout(PAUSE_WAIT_MAX, paused.wait_for(|it| !it)).await;
-    let is_paused = |_| "sends are paused for an export".to_owned();
+    let is_paused = |_| "sends are paused for an export or a backup".to_owned();
     resumed.map(drop).map_err(is_paused)
 }

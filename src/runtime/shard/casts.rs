@@ -75,6 +75,10 @@ pub(crate) fn spawn_durable(shard: Arc<ShardHandle>, key: Key, version: Version,
         if let Some(earlier) = earlier {
             let _ = earlier.await;
         }
+        // A restore may have undone the change while it waited for the disks.
+        let restore = transport.conditions().restore;
+        let is_undone = restore.is_some_and(|restore| version.generation < restore.since.0);
+        let durable = if is_undone { Err(CallError::Lost) } else { durable };
         let sent = durable.map(|()| send(&shard.this_node, casts));
         drop(begun);
         if let Entry::Occupied(mut last) = lock(&shard.durable_casts).entry(key.clone())

@@ -15,12 +15,12 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task;
 
-use crate::protocol::SHARDS;
 use crate::protocol::engine::{
     CallAnswer, Engine, Holdings, Located, OffloadCounts, Page, REQUEST_BYTES, Request, SENDS,
     Selection, WorkLag,
 };
 use crate::protocol::shard::requests;
+use crate::protocol::shard_of_hash;
 use crate::protocol::types::{ActorKind, Key, KeyRef};
 use crate::protocol::view::View;
 
@@ -39,8 +39,7 @@ use crate::runtime::this_node::ThisNode;
 
 /// The index of the shard that a key belongs to.
 pub(crate) fn shard_of(key: KeyRef<'_>) -> usize {
-    // Use the high bits, since the low bits index the hash tables within a shard.
-    (key.hash() >> 32) as usize % SHARDS
+    shard_of_hash(key.hash()) as usize
 }
 
 /// The statistics of the actors of one shard.
@@ -66,7 +65,7 @@ pub(crate) struct ActorCounts {
 
 /// The state that the clients, actors and driver of one shard share.
 pub(crate) struct ShardHandle {
-    /// The index of the shard, from 0 to [`SHARDS`] - 1.
+    /// The index of the shard, below [`SHARDS`](crate::protocol::SHARDS).
     pub(crate) index: usize,
     pub(crate) this_node: Arc<ThisNode>,
     pub(crate) inbox: Inbox<ToShard>,

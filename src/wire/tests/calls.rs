@@ -281,3 +281,21 @@ fn the_requests_around_a_paused_import_are_read_and_written_as_recorded() {
     check_codec("transfer_pause", &requests);
     check_codec("transfer_synced", &[("Synced", TransferReply::Synced(300))]);
 }
+
+#[test]
+fn the_requests_of_a_guarded_import_are_read_and_written_as_recorded() {
+    let content = export::SavedContent {
+        allows_unreadable: true,
+        restore_epoch: Some(300),
+        ..export::SavedContent::default()
+    };
+    check_codec("import_flags", &[("Content", content)]);
+    let request = TransferRequest::CheckStates(vec![export::SavedState {
+        actor_type: "account".to_owned(),
+        state_version: 2,
+        state: Blob::from(b"state"),
+    }]);
+    check_codec("import_check", &[("CheckStates", request)]);
+    let reply = TransferReply::CheckedStates(vec![None, Some("why".to_owned())]);
+    check_codec("import_checked", &[("CheckedStates", reply)]);
+}

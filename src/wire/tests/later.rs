@@ -167,6 +167,7 @@ enum ToMembers {
     _LossAccepted,
     _Farewell,
     NotKnown(NotKnown),
+    _Recover,
     /// A new kind of request.
     ReadStore {
         token: u64,
@@ -262,7 +263,7 @@ fn a_new_kind_of_request_is_refused_by_its_token() {
         panic!("{heard:?}");
     };
     let answer = control(&membership::Msg::NotKnown(what));
-    let kind = 11;
+    let kind = 12;
     let refused = ToMembers::NotKnown(NotKnown { kind, token });
     assert_eq!(codec::read(&answer[1..]), Ok(refused));
 }

@@ -3,7 +3,9 @@
 use super::super::*;
 use super::recorded::check;
 use super::samples::{id, somewhere};
-use crate::protocol::load::{Activity, JobLoad, LostGroup, LostMembers, MemberRole, NodeLoad};
+use crate::protocol::load::{
+    Activity, JobLoad, LostGroup, LostMembers, MemberRole, NodeLoad, RestorePointAge,
+};
 use crate::protocol::memory::Usage;
 use crate::protocol::sends::pause::PauseReport;
 use crate::protocol::types::{Member, Millis};
@@ -50,6 +52,7 @@ fn load() -> NodeLoad {
         import_ms: 0,
         stalled_rebalance: 0,
         lost: None,
+        restore_point: None,
     }
 }
 
@@ -97,6 +100,12 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
         revision: 17,
         groups: vec![(role, group)],
     });
+    let mut with_point = load();
+    with_point.restore_point = Some(RestorePointAge {
+        cluster: ClusterId(20),
+        revision: 21,
+        age_ms: 22,
+    });
     let (view, asked) = (degraded_view(), epoch);
     let samples = [
         ("Ping: load", ping(load())),
@@ -106,6 +115,7 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
         ("Ping: jobs", ping(with_jobs)),
         ("Ping: stalled rebalance", ping(stalled)),
         ("Ping: lost members", ping(with_lost)),
+        ("Ping: restore point", ping(with_point)),
     ];
     check("load", &samples, control, |bytes| read_control(bytes).ok());
 }

@@ -5,6 +5,7 @@ use super::recorded::{check_all_variants, check_codec};
 use super::samples::{id, member, progress, restored_view, somewhere, store_info, view};
 use crate::protocol::agreement::{self, Ballot};
 use crate::protocol::membership::{Hello, JoinRefusal, Role};
+use crate::protocol::restore_mode::{LatestRestore, RestoreEnd};
 use crate::protocol::types::{Millis, NodeName, ViewId};
 use crate::protocol::view::View;
 
@@ -56,6 +57,19 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
         store_info.summary.manifest.losses = vec![(Epoch(4), vec![id("d@h"), id("e@h")])];
         hello.store = Some(Box::new(store_info));
     }
+    let since = Epoch(2);
+    let mut restores = shows.clone();
+    if let membership::Msg::Hello(hello) = &mut restores {
+        let mut store_info = store_info();
+        store_info.summary.manifest.restore = Some(LatestRestore::new(since));
+        hello.store = Some(Box::new(store_info));
+    }
+    let with_restore = |end| {
+        let mut view = view();
+        let taken = Some((Epoch(3), 70_000));
+        view.record_restore(Some(LatestRestore { since, taken, end }));
+        membership::Msg::ViewIs { view, asked: epoch }
+    };
     let accepted = Some((ballot.clone(), view()));
     let sent = Millis(70_000);
     let pong = membership::Pong { epoch, sent };
@@ -155,6 +169,17 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
             membership::Msg::Refused(JoinRefusal::Evicted { known: 1 << 40 }),
         ),
         ("LossAccepted", membership::Msg::LossAccepted { epoch }),
+        ("Recover", membership::Msg::Recover),
+        ("ViewIs: restore mode", with_restore(None)),
+        (
+            "ViewIs: restore finished",
+            with_restore(Some(RestoreEnd::Finished)),
+        ),
+        (
+            "ViewIs: restore aborted",
+            with_restore(Some(RestoreEnd::Aborted)),
+        ),
+        ("Greeting: a store in restore mode", restores),
         (
             "Farewell",
             membership::Msg::Farewell {

@@ -6,6 +6,7 @@
 //! | `samples.rs`, `calls.rs`, `frames.rs`, `load.rs`, `members.rs`, `stored.rs` | the messages that those files record |
 //! | `later.rs` | compatibility with what a later release may add |
 
+mod backup;
 mod calls;
 mod frames;
 mod history;

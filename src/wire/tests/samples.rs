@@ -301,7 +301,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
                     prefix: "a".to_owned(),
                     after: "ab".to_owned(),
                     most: Some(300),
-                    backups: false,
+                    ..Selection::default()
                 })),
             },
         ),
@@ -320,6 +320,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
             Msg::Keys {
                 token,
                 page: Page {
+                    capture: None,
                     is_incomplete: false,
                     to: 1 << 61,
                     keys: Vec::new(),
@@ -338,6 +339,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
             Msg::Keys {
                 token,
                 page: Page {
+                    capture: None,
                     is_incomplete: false,
                     to: 1 << 61,
                     keys: vec![key("ac")],
@@ -351,6 +353,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
             Msg::Keys {
                 token,
                 page: Page {
+                    capture: None,
                     is_incomplete: false,
                     to: u64::MAX,
                     keys: vec![key("a"), key("b")],

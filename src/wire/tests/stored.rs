@@ -8,6 +8,7 @@ use crate::protocol::attempts::{AttemptLog, Evidence, MessageId};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::dedup::{DEDUP_WINDOW_LEN, DedupWindow, Fingerprint, Ids};
+use crate::protocol::durability::StoreLastWrite;
 use crate::protocol::engine::{DelegatedReply, Msg, Request};
 use crate::protocol::jobs::{JobTable, StoredJob};
 use crate::protocol::outage::{Absent, Outage};
@@ -165,6 +166,16 @@ fn what_durable_calls_add_to_messages_is_read_and_written_as_recorded() {
 }
 
 #[test]
+fn the_last_write_of_a_store_is_read_and_written_as_recorded() {
+    let mut store = store_info();
+    store.last_write = Some(Box::new(StoreLastWrite {
+        time_ms: 70_000,
+        store: "a~2.disk".into(),
+    }));
+    check_codec("last_write", &[("StoreInfo: last write", store)]);
+}
+
+#[test]
 fn losses_and_outages_are_read_and_written_as_recorded() {
     let (mut view, mut store) = (restored_view(), store_info());
     view.members[0].knows_outages = true;
@@ -191,4 +202,13 @@ fn losses_and_outages_are_read_and_written_as_recorded() {
     store.summary.manifest.enter(&view);
     (store.summary.is_damaged, store.summary.previous) = (true, Some(Epoch(4)));
     check_codec("outages", &[("a view and a store", (view, store))]);
+}
+
+#[test]
+fn a_cluster_that_began_empty_is_read_and_written_as_recorded() {
+    let mut view = restored_view();
+    let mut store = store_info();
+    view.record_emptied(Epoch(2));
+    store.summary.manifest.enter(&view);
+    check_codec("emptied", &[("a view and a store", (view, store))]);
 }

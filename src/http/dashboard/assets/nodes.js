@@ -4,7 +4,7 @@
 import { request } from './api.js';
 import { cluster, labelOf, nodes, total } from './cluster.js';
 import { $, arrange, disable, fill, isDisabled, setOrHide, setText } from './dom.js';
-import { counted, SHORT, some } from './format.js';
+import { counted, SHORT, some, timeSpan } from './format.js';
 
 /** The minimum width of a node's column, in rem. */
 const COLUMN_MIN = 5.25;
@@ -22,7 +22,7 @@ const STATES = {
   'suspended': ['lost', 'Cannot reach a majority of the nodes, and serves no requests.'],
   'refusing': [
     'lost',
-    'Data may be lost. Serves no requests until the lost nodes return or an operator runs cluster accept-loss.',
+    'Data may be lost. Serves no requests until the lost nodes return or an operator runs backup recover or cluster accept-loss.',
   ],
   'unreachable': ['lost', 'Is a member, but did not report its metrics in time.'],
   'missing': ['lost', 'Was lost, and has not returned. Start it, replace it, or run node forget.'],
@@ -53,12 +53,14 @@ function headline() {
 
 export function showSummary() {
   const [passivated, missing] = [total('at_rest'), total('copies_missing')];
+  const ages = cluster.nodes.flatMap((node) => node.vitals?.restore_point_age_ms ?? []);
   const sentences = [
     `${counted(total('awake'), 'actor is', 'actors are')} active, with ${
       counted(total('kept'), 'replica', 'replicas')
     } on other nodes.`,
     passivated > 0 && `Passivated actors have ${counted(passivated, 'replica', 'replicas')}.`,
     missing > 0 && `${counted(missing, 'actor is', 'actors are')} under-replicated.`,
+    ages.length > 0 && `The last restore point is ${timeSpan(Math.min(...ages))} old.`,
   ];
   setText($('#serving'), headline());
   setText($('#totals'), sentences.filter(Boolean).join(' '));

@@ -33,6 +33,7 @@ interface Vitals extends Record<VitalsCount, number> {
   disk_behind_ms: number | null;
   disk_capacity?: number | null;
   disk_sync_ms?: number | null;
+  restore_point_age_ms?: number;
   alarms: Alarm[];
   calls: CallCounts[];
   loads: Histogram;
@@ -85,7 +86,7 @@ interface Sends extends Record<'sender_type' | 'sender' | 'receiver', string> {
 type ActorTimer = { name: string; method: string | null; due_ms: number; every_ms: number | null };
 interface ActorDetails extends Place, Record<'size_bytes' | 'state_bytes' | 'queue' | 'sends_omitted', number> {
   residency: string;
-  running: { method: string | null; since_ms: number } | null;
+  running: { method: string | null; since_ms: number | null } | null;
   timers: ActorTimer[];
   jobs: Job[];
   sends: Sends[];

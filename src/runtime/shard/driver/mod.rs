@@ -473,7 +473,15 @@ impl Driver {
         if view.leaving.contains(&self.shared.me()) && self.is_drained() {
             self.actors.retire();
         }
+        // Only the engine refuses calls in restore mode, so none may go directly to an actor.
+        if view.is_restoring() {
+            self.handle.residents.set_open(false);
+        }
         self.step(Input::Install { view, left });
+        let engine = self.shard.engine();
+        if !engine.view().is_restoring() && !engine.is_quiescing() {
+            self.handle.residents.set_open(true);
+        }
     }
 
     fn tick(&mut self) {
@@ -692,7 +700,7 @@ impl Driver {
             .stored_bytes
             .store(self.shard.engine().stored_bytes(), Relaxed);
         handle.active_bytes.store(self.actors.bytes(), Relaxed);
-        round.seen.clear();
+        handle.load.release_all(&mut round.seen);
         handle.load.take_outcomes(take(&mut round.outcomes));
         self.pending
             .prefetch(round.answers.iter().map(|(token, _)| *token));
