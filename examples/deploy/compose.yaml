@@ -1,21 +1,21 @@
-# Three nodes behind a load balancer, on one machine. In this directory:
+# Three nodes behind a load balancer, with a backup, on one machine. In this directory:
 #
 #   (umask 077; set -C; printf 'COOKIE=%s\nTOKEN=%s\n' $(openssl rand -hex 32) $(openssl rand -hex 16) >.env)
 #   docker compose up --wait
 #   docker compose exec game statekeeper cluster status
 #
 # Clients call http://127.0.0.1:8080 with the token, or http://balancer:8080 from other services of
-# this file. In your own project, name .env in .gitignore and in .dockerignore.
+# this file. In your own project, name .env and backups in .gitignore and in .dockerignore.
 #
-# .env may also set NODES, their number; MEMORY and DISK, the limits of each; and PUBLISH, the
-# address of the load balancer. docs/deploy.md has the commands to scale, upgrade, rotate the
-# secrets, back up and restore, and the changes for podman-compose.
+# .env may also set NODES, their number; MEMORY and DISK, the limits of each; PUBLISH, the address
+# of the load balancer; and BACKUPS or REPO, the place of the backup. docs/deploy.md has the commands
+# to scale, upgrade, rotate the secrets, restore and recover, and the changes for podman-compose.
 #
 # 'docker compose down' and 'up' lose nothing: the actors are in the volume, which only
-# 'down --volumes' deletes. For a full shutdown, use 'docker compose stop'. After 'cluster stop',
-# Docker restarts the nodes.
+# 'down --volumes' deletes. Even that keeps the backup. For a full shutdown, use
+# 'docker compose stop'. After 'cluster stop', Docker restarts the nodes.
 #
-# Swarm does rolling updates by itself. It needs four changes:
+# Swarm does rolling updates by itself. It needs five changes:
 #
 # - There, 'game' is one virtual address for all nodes, so write tasks.STACK_game in '--connect'
 #   and in SERVICE, with the name of your stack. Not tasks.game: while no node runs, that is looked
@@ -25,6 +25,8 @@
 #   {external: true} in the last section. Give both 'gid: "65532"' in place of 'group_add'.
 # - Delete the nodes' 'healthcheck', so that the image checks /healthz. Swarm lists only healthy containers
 #   under that name, and kills the others.
+# - Delete 'backup-directory' and 'delete-store'. In 'backup', delete 'depends_on' and 'pull_policy',
+#   set REPO to a remote, and add a placement constraint for a machine that runs a node.
 #
 # Each machine of a swarm has a volume of its own. So after a full shutdown, each machine needs as
 # many replicas as it had before.
@@ -92,6 +94,61 @@ services:
       interval: 5s
       retries: 720
     restart: unless-stopped
+
+  # Writes a restore point each minute. 'docker compose run --rm backup' runs the other 'backup'
+  # commands. It is no node, and reaches any of them through its admin socket in the volume.
+  backup:
+    image: statekeeper
+    pull_policy: never # 'game' builds it
+    entrypoint: ["statekeeper", "backup"]
+    command: ["create", "${REPO:-/backups/points}", "--every", "1m"]
+    environment: {RCLONE_CONFIG: /backups/rclone.conf}
+    # The backup is in a directory of the machine, since 'down --volumes' would delete a volume.
+    volumes: ["data:/var/lib/statekeeper:ro", "${BACKUPS:-./backups}:/backups:z"]
+    depends_on: {backup-directory: {condition: service_completed_successfully}}
+    # The image's check is for a node. 'cluster status' and the metrics have the age of the last point.
+    healthcheck: {disable: true}
+    restart: unless-stopped
+    # The command keeps all keys in memory. Raise this beyond two million actors.
+    deploy: {resources: {limits: {memory: 1g}}}
+
+  # Docker creates a missing directory for root, so this gives the repository to the image's user.
+  backup-directory:
+    image: statekeeper
+    pull_policy: never
+    user: "0"
+    network_mode: none
+    entrypoint: ["busybox", "sh", "-ec"]
+    command: ["busybox mkdir -p -m 700 /backups/points; busybox chown 65532:65532 /backups/points"]
+    volumes: ["${BACKUPS:-./backups}:/backups:z"]
+    healthcheck: {disable: true}
+
+  # 'docker compose run --rm delete-store ID' deletes the records of a removed container. Run it only
+  # after 'wait_safe', as docs/deploy.md does. Records that were set aside stay.
+  delete-store:
+    image: statekeeper
+    pull_policy: never
+    profiles: [tools] # 'up' does not run it
+    network_mode: none
+    entrypoint:
+      - busybox
+      - sh
+      - -ec
+      - |
+        for store in /var/lib/statekeeper/*.disk; do
+            if busybox grep -qxF "node app@$${1:0:12}" $$store/folder && [ -d $$store/records ]; then
+                # After an interruption, the next node of this store deletes 'trash'.
+                busybox mv $$store/records $$store/trash
+                busybox rm -r $$store/trash
+                echo "deleted the records in $$store"
+                exit
+            fi
+        done
+        echo "no store has records of the container '$$1'; nothing was deleted" >&2
+        exit 1
+      - delete-store
+    volumes: ["data:/var/lib/statekeeper"]
+    healthcheck: {disable: true}
 
 configs:
   haproxy: {file: haproxy.cfg}

@@ -10,6 +10,11 @@
 # app-metrics-token: see servicemonitor.yaml. Both read the key 'token'. The nodes read 'accepted',
 # which has two lines while you rotate the token.
 #
+# The backup begins once this secret exists. The file must define a remote called 'backup', as an
+# 'alias' or a 'crypt' of your bucket. Keep a copy of it elsewhere: a restore needs it.
+#
+#   kubectl create secret generic app-backup --from-file=rclone.conf
+#
 # In a new cluster, rename the headless service 'game', for example to 'game-nodes': in its own
 # metadata, in 'serviceName' and in 'args'. '.game' is a public top-level domain, so while a pod is
 # missing, the others look up its name on the internet. A StatefulSet cannot change 'serviceName'.
@@ -60,11 +65,11 @@ spec:
   updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector: {matchLabels: {app: game}}
   template:
-    metadata: {labels: {app: game}}
+    metadata: {labels: {app: game}, annotations: {kubectl.kubernetes.io/default-container: node}}
     spec:
       terminationGracePeriodSeconds: 30 # a node drains for 3 s, and then needs 9 s at most
       shareProcessNamespace: false # as process 1, the node lets its guardian report a crash
-      # With the container's settings, this meets the Pod Security Standard 'restricted'.
+      # With the containers' settings, this meets the Pod Security Standard 'restricted'.
       securityContext: {runAsNonRoot: true, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
@@ -131,10 +136,43 @@ spec:
             - {name: token, mountPath: /etc/statekeeper-http, readOnly: true}
             - {name: metrics-token, mountPath: /etc/statekeeper-metrics, readOnly: true}
             - {name: data, mountPath: /var/lib/statekeeper}
+        # Writes a restore point each minute, in the first pod only. In the others it sleeps, and is
+        # the place for 'backup restore' and 'backup recover'. A pod of its own would have to mount a
+        # node's volume for the admin socket, and would keep that node from changing its machine.
+        - name: backup
+          image: statekeeper # the same as above
+          # A pod is not ready while one of its containers is down. So the shell outlasts the command,
+          # and 'ulimit' (in KiB) ends the command before the memory limit ends the container. Raise
+          # both limits beyond two million actors.
+          command:
+            - busybox
+            - sh
+            - -c
+            - |
+              trap 'kill $!; wait; exit 0' TERM
+              ulimit -d 800000
+              while :; do
+                  if [ "${POD##*-}" = 0 ] && [ -e "$RCLONE_CONFIG" ]; then
+                      statekeeper backup create rclone:backup:game --every 1m & wait
+                  fi
+                  busybox sleep 10 & wait
+              done
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          resources:
+            requests: {cpu: 100m, memory: 1Gi}
+            limits: {memory: 1Gi}
+          env:
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: STATEKEEPER_DATA, value: /var/lib/statekeeper/nodes}
+            - {name: RCLONE_CONFIG, value: /etc/statekeeper-backup/rclone.conf}
+          volumeMounts:
+            - {name: backup, mountPath: /etc/statekeeper-backup, readOnly: true}
+            - {name: data, mountPath: /var/lib/statekeeper, readOnly: true}
       volumes:
         - {name: cookie, secret: {secretName: app-cookie, defaultMode: 0440}}
         - {name: token, secret: {secretName: app-token, defaultMode: 0440}}
         - {name: metrics-token, secret: {secretName: app-metrics-token, defaultMode: 0440}}
+        - {name: backup, secret: {secretName: app-backup, defaultMode: 0440, optional: true}}
   # The store of each node. 32 times the memory limit holds ten times that limit in offloaded
   # records. docs/sizing.md has the rule, and the IOPS that the storage class must offer. A
   # StatefulSet cannot change this size: docs/deploy.md says how to enlarge existing volumes.

@@ -1,7 +1,7 @@
 #!/bin/sh
 # The rolling update for kubernetes.yaml. Run it after each change of the pods:
 #
-#   kubectl set image statefulset/app node=IMAGE   # or 'apply', 'rollout undo', 'rollout restart'
+#   kubectl set image statefulset/app '*=IMAGE'    # or 'apply', 'rollout undo', 'rollout restart'
 #   ./rollout.sh                                   # options such as --namespace go to kubectl
 #
 # It deletes one outdated pod at a time, and Kubernetes creates it again from the new template. A

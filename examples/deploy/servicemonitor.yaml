@@ -39,3 +39,9 @@ spec:
         - alert: StatekeeperNodeMissing
           expr: (count(up{job="statekeeper"}) or vector(0)) < 3
           for: 1m
+        # The limit must exceed the interval of the backup, plus the time that a full point takes.
+        - alert: StatekeeperBackupOld
+          expr: >-
+            min by (job) (statekeeper_restore_point_age_seconds{job="statekeeper"}) > 900
+            or absent(statekeeper_restore_point_age_seconds{job="statekeeper"})
+          for: 5m

@@ -9,7 +9,7 @@ use statekeeper_harness::programs::binary;
 use statekeeper_harness::sandbox::{Ended, Sandbox, run};
 use statekeeper_harness::skipped::skipped;
 
-use super::files::{self, Container, UNIT};
+use super::files::{self, BACKUP_UNIT, Container, UNIT};
 
 /// How long a node may take to stop after its drain, as the guide promises.
 const LEAVE_MAX: Duration = Duration::from_secs(9);
@@ -30,25 +30,29 @@ fn check(what: &str, probe: &[&str], checker: &[&str]) {
     let checked = run(checker);
     assert_eq!(checked.code, Some(0), "{checked:?}");
     assert!(
-        !checked.stderr.contains("statekeeper.service:"),
+        !["statekeeper.service:", "statekeeper-backup.service:"]
+            .iter()
+            .any(|unit| checked.stderr.contains(unit)),
         "{checked:?}"
     );
 }
 
 #[test]
 #[ignore = "slow"]
-fn systemd_knows_every_setting_of_the_unit() {
+fn systemd_knows_every_setting_of_the_units() {
     // The validator checks that the binary exists.
     let sandbox = Sandbox::new();
-    let unit = sandbox.path("statekeeper.service");
-    fs::write(&unit, UNIT.replace("/usr/local/bin/statekeeper", binary())).expect("a file");
-    let unit = unit.to_string_lossy();
-    let checker = ["systemd-analyze", "verify", "--man=no", &unit];
-    check(
-        "the unit for systemd",
-        &["systemd-analyze", "--version"],
-        &checker,
-    );
+    for (name, text) in [("statekeeper", UNIT), ("statekeeper-backup", BACKUP_UNIT)] {
+        let unit = sandbox.path(&format!("{name}.service"));
+        fs::write(&unit, text.replace("/usr/local/bin/statekeeper", binary())).expect("a file");
+        let unit = unit.to_string_lossy();
+        let checker = ["systemd-analyze", "verify", "--man=no", &unit];
+        check(
+            "the unit for systemd",
+            &["systemd-analyze", "--version"],
+            &checker,
+        );
+    }
 }
 
 #[test]

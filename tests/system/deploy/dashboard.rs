@@ -42,12 +42,21 @@ fn the_dashboard_shows_each_metric_and_label_of_a_node_and_no_other() {
     );
 }
 
-/// Scrapes a node that has a lease, a disk and a call, since a node omits the metrics of features
-/// that it does not use.
+/// Scrapes a node that has a lease, a disk, a call and a restore point, since a node omits the
+/// metrics of features that it does not use.
 fn metrics_of_a_node() -> String {
     let cluster = Cluster::start_in(Sandbox::new(), 2, with_http);
     assert_eq!(cluster.node("a").reward("player1", 1), "1");
     assert_eq!(cluster.node("a").ask("wait_safe"), "ok");
+    let repository = cluster.sandbox.path("points");
+    let create = [
+        "backup",
+        "create",
+        &repository.to_string_lossy(),
+        "--node",
+        "a",
+    ];
+    assert_eq!(cluster.sandbox.run(&create, "").code, Some(0));
     wait_for("the node has measured its state", || {
         let response = Request::new("GET /metrics").send(http_addr(&cluster.sandbox, "a"));
         let metrics = response.and_then(|mut it| it.text()).expect("the metrics");

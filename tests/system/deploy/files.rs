@@ -10,6 +10,8 @@ use serde_json::Value;
 use serde_yaml_ng::Deserializer;
 
 pub(super) const UNIT: &str = include_str!("../../../examples/deploy/statekeeper.service");
+pub(super) const BACKUP_UNIT: &str =
+    include_str!("../../../examples/deploy/statekeeper-backup.service");
 pub(super) const IMAGE: &str = include_str!("../../../examples/deploy/Containerfile");
 const COMPOSE: &str = include_str!("../../../examples/deploy/compose.yaml");
 const KUBERNETES: &str = include_str!("../../../examples/deploy/kubernetes.yaml");
@@ -151,7 +153,7 @@ pub(super) fn endpoint() -> Value {
     resource("ServiceMonitor", "game")["spec"]["endpoints"][0].clone()
 }
 
-/// The name of each secret that the pods mount, and its directory.
+/// The name of each secret that the nodes mount, and its directory.
 pub(super) fn secret_mounts() -> Vec<(String, String)> {
     let (spec, node) = (pod_spec(), pod());
     let mount = |volume: &Value| {
@@ -160,7 +162,8 @@ pub(super) fn secret_mounts() -> Vec<(String, String)> {
         (secret.to_owned(), word(&mount["mountPath"]).to_owned())
     };
     let volumes = spec["volumes"].as_array().expect("a list");
-    volumes.iter().map(mount).collect()
+    let of_node = volumes.iter().filter(|volume| volume["name"] != "backup");
+    of_node.map(mount).collect()
 }
 
 /// The grace period of each platform: how long it lets a node stop before it kills the node.
@@ -266,15 +269,20 @@ fn pod_port(name: &Value) -> u64 {
 }
 
 /// The item of a list that has that name.
-fn named<'a>(list: &'a Value, name: &Value) -> &'a Value {
+pub(super) fn named<'a>(list: &'a Value, name: &Value) -> &'a Value {
     let mut items = list.as_array().expect("a list").iter();
     let item = items.find(|it| it["name"] == *name);
     item.unwrap_or_else(|| panic!("no {name} in {list}"))
 }
 
-/// The container of the pods.
+/// The node's container in the pods.
 pub(super) fn pod() -> Value {
     pod_spec()["containers"][0].clone()
+}
+
+/// The container of the backup in the pods.
+pub(super) fn sidecar() -> Value {
+    pod_spec()["containers"][1].clone()
 }
 
 pub(super) fn pod_spec() -> Value {
@@ -314,7 +322,7 @@ fn json(text: &str) -> Value {
     values.next().expect("a value").expect("JSON")
 }
 
-fn words(list: &Value) -> Vec<String> {
+pub(super) fn words(list: &Value) -> Vec<String> {
     let list = list.as_array().expect("a list");
     list.iter().map(|it| word(it).to_owned()).collect()
 }

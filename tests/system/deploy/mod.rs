@@ -9,6 +9,7 @@
 //! ```
 //! `docker/` runs the image and the compose file in a real engine.
 
+mod backup;
 mod checkers;
 mod clients;
 mod containers;

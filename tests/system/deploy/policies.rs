@@ -57,7 +57,7 @@ fn the_image_runs_on_the_debian_release_that_builds_it() {
 /// Git evaluates both files. Docker reads a pattern in the same way if it begins with `/` or `**/`.
 #[test]
 fn the_secrets_of_the_files_stay_out_of_git_and_of_the_build_context() {
-    let secrets = ".env cookie token statekeeper.pem statekeeper.pem.key".split(' ');
+    let secrets = ".env backups cookie token statekeeper.pem statekeeper.pem.key".split(' ');
     let secrets = secrets.flat_map(|name| [name.to_owned(), format!("examples/deploy/{name}")]);
     let secrets: String = secrets.map(|path| path + "\n").collect();
     for file in [

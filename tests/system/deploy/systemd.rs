@@ -11,7 +11,7 @@ use statekeeper_harness::skipped::skipped;
 use statekeeper_harness::{lock, wait_until};
 
 use super::Platform;
-use super::files::{NO_DRAIN, UNIT, as_user};
+use super::files::{BACKUP_UNIT, NO_DRAIN, UNIT, as_user};
 use super::machine::{COOKIE, Machines, give, write, write_names};
 
 /// The names that the unit lists, and two more.
@@ -82,12 +82,17 @@ impl Systemd {
             &format!("{TARGET}Wants=statekeeper.service\n"),
         );
         unit("statekeeper.service", UNIT);
+        unit("statekeeper-backup.service", BACKUP_UNIT);
         let log = format!("StandardError=append:/var/log/{name}");
         let settings = format!(
             "[Service]\n{log}\nEnvironment={NO_DRAIN}\n{}\n",
             self.settings
         );
         unit("statekeeper.service.d/test.conf", &settings);
+        unit(
+            "statekeeper-backup.service.d/test.conf",
+            &format!("[Service]\n{log}\n"),
+        );
 
         let systemd = ["sh", "-c", BOOT, "systemd.sh", &self.group(name)];
         self.machines.start(name, cable, &root, &systemd);

@@ -68,6 +68,11 @@ begin nonroot 65532
 packages libc6 libgcc-s1
 end distroless
 
+# The test's repository is a directory, so it never runs this program.
+begin root 0
+install -D /dev/null "$root/usr/local/bin/rclone"
+end rclone
+
 begin haproxy 99
 programs /usr/sbin/haproxy
 packages libgcc-s1

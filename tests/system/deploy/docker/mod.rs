@@ -1,6 +1,7 @@
 //! Builds the image and runs the compose file in a real Docker engine, with the commands of the
 //! manual. Clients with a ledger call through the load balancer all the time.
 
+mod backup;
 mod budget;
 mod engine;
 mod ledger;
@@ -75,27 +76,12 @@ fn the_compose_file_loses_and_repeats_nothing() {
     rotation.remove_old_secrets();
     without_failure("a rolling upgrade", &|| upgrade(project, "3"));
     rotation.old_secrets_are_refused();
-    // The volume now has more stores than members.
+    // The volume now has more store directories than members.
     compose("docker compose stop; docker compose start");
     compose("docker compose up --wait --force-recreate");
 
-    let before = ledger.acknowledged();
-    let mut after = before;
-    ledger.through(|| {
-        project.follow_manual("Back up");
-        after = ledger.acknowledged();
-    });
-    project.follow_manual("Restore");
-    let restored = ledger.totals();
-    for (client, total) in restored.iter().enumerate() {
-        // An export may have one reward whose reply was still under way.
-        let exported = before[client]..=after[client] + 1;
-        assert!(exported.contains(total), "{total} is not in {exported:?}");
-    }
-    ledger.roll_back(restored);
-    assert_eq!(ledger.through(|| ()), [""; 0]);
-    let volumes = format!("docker volume ls --quiet --filter name={}", project.name);
-    assert_eq!(project.sh(&volumes).lines().count(), 2, "the old one stays");
+    backup::recover_from_the_loss_of_two_stores(project, &ledger);
+    backup::restore_after_the_loss_of_all_stores(project, &ledger);
 }
 
 fn each_node_has_the_budget_of_its_container(project: &Project, token: &str) {
@@ -157,6 +143,7 @@ fn scale(project: &Project, recipe: &str, count: usize) {
     project.set("NODES", &count.to_string());
     project.follow_manual(recipe);
     assert_eq!(project.nodes().len(), count);
+    assert_eq!(backup::store_count(project), count, "no spare store stays");
 }
 
 fn upgrade(project: &Project, release: &str) {
@@ -165,7 +152,13 @@ fn upgrade(project: &Project, release: &str) {
     project.follow_manual("Replace");
     let new = project.nodes();
     assert!(new.len() == old.len() && new.iter().all(|it| !old.contains(it)));
-    for node in new {
+    assert_eq!(
+        backup::store_count(project),
+        new.len(),
+        "no spare store stays"
+    );
+    let backup = project.sh("docker compose ps --quiet backup");
+    for node in new.into_iter().chain([backup]) {
         let label = format!("docker inspect --format '{{{{.Config.Labels.release}}}}' {node}");
         assert_eq!(project.sh(&label), release);
     }

@@ -16,7 +16,8 @@ use super::engine::unique_name;
 pub(super) const MANUAL: &str = include_str!("../../../../docs/deploy.md");
 
 /// The base images of the files, and the names of their stand-ins.
-const BASE_IMAGES: [(&str, &str, &str); 4] = [
+const BASE_IMAGES: [(&str, &str, &str); 5] = [
+    ("Containerfile", "docker.io/rclone/rclone:1", "rclone"),
     (
         "Containerfile",
         "docker.io/library/rust:1-slim-trixie",
@@ -57,7 +58,7 @@ impl Project {
         let (name, clone) = (&project.name, env!("CARGO_MANIFEST_DIR"));
         fs::create_dir_all(project.file("")).expect("a directory");
         project.sh(&format!(
-            "tar -c -C '{clone}' --exclude ./target --exclude ./.git . | tar -x -C ../.."
+            "tar -c -C '{clone}' --exclude ./target --exclude ./.git --exclude backups . | tar -x -C ../.."
         ));
         // Only the depth `deep` compiles in the container.
         let binary = at_depth(binary(), binary(), "");
@@ -70,14 +71,18 @@ impl Project {
             let text = text.replace(original, &format!("localhost/{name}/{stand_in}"));
             fs::write(project.file(file), text).expect("a file");
         }
+        let image = format!("localhost/{name}/game");
         // No DNS query leaves the project. A busy machine must not cost a node its lease. The
         // containers of an interrupted test must not return after a reboot.
         let changes = json!({"name": name, "services": {
+            "backup": {"dns": "127.0.0.1", "restart": "no", "image": image},
+            "backup-directory": {"image": image},
+            "delete-store": {"image": image},
             "balancer": {"dns": "127.0.0.1", "restart": "no"},
             "game": {
                 "dns": "127.0.0.1",
                 "restart": "no",
-                "image": format!("localhost/{name}/game"),
+                "image": image,
                 "build": {"labels": {"release": "${RELEASE:-1}"}},
                 "environment": {"STATEKEEPER_LEASE": "8000", "STATEKEEPER_SUSPICION": "10000"},
             },
