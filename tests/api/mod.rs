@@ -1,11 +1,13 @@
 //! The library, as applications use it.
 
 mod actors;
+mod backup_requests;
 mod between_actors;
 mod cluster;
 mod deadlocks;
 pub(crate) mod disks;
 mod events;
+mod export;
 mod hall;
 mod handlers;
 mod harmless;
@@ -28,5 +30,4 @@ mod sends;
 mod simulated;
 mod slow_handlers;
 mod stop_check;
-mod transfer;
 mod upgrades;

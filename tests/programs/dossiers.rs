@@ -1,6 +1,8 @@
 //! The application of the tests of work on offloaded actors. Each piece of work has a number, and
 //! each dossier lists the work that has reached it.
 
+mod accounts;
+
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::PathBuf;
@@ -236,6 +238,9 @@ fn hosting<const VERSION: u32>(app: App) -> App {
 
 fn main() -> std::process::ExitCode {
     app::main(async |options| {
+        if std::env::var_os("ACCOUNTS").is_some() {
+            return Ok(accounts::hosting(App::new(options)));
+        }
         Ok(match shared_file("migration").exists() {
             true => hosting::<1>(App::new(options)),
             false => hosting::<0>(App::new(options)),

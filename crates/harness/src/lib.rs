@@ -23,6 +23,8 @@ pub mod rng;
 pub mod skipped;
 
 #[cfg(feature = "nodes")]
+pub mod accounts;
+#[cfg(feature = "nodes")]
 pub mod advice;
 #[cfg(feature = "nodes")]
 pub mod bench;

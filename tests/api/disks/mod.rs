@@ -12,6 +12,7 @@ mod patches;
 mod recorded;
 mod recorded_patches;
 mod recorded_work;
+mod restore_mode;
 mod sizes;
 mod solo;
 mod stops;

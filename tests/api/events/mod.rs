@@ -1,10 +1,10 @@
 //! Events on real nodes and in the simulation. This file has the actor of these tests.
 
 mod disks;
+mod export;
 mod reading;
 mod simulated;
 mod survival;
-mod transfer;
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -6,6 +6,8 @@ use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
+use statekeeper::export::backup::BackupRequest;
+use statekeeper::export::{self, TransferRequest};
 use statekeeper::http::{Http, Token};
 use statekeeper::http_stats::CertificateValidity;
 use statekeeper::testing::Cluster;
@@ -87,6 +89,12 @@ async fn each_metric_has_a_row_with_its_type_and_labels() -> Result<(), BoxError
             not_before_s: 0,
             not_after_s: 1,
         }));
+    let report = export::encode(&TransferRequest::Backup(BackupRequest::Report {
+        cluster: nodes[0].view().cluster.0,
+        time_ms: 1,
+    }));
+    let words = [export::REQUEST_PREFIX, &report];
+    nodes[0].run_command(&words).await?;
     // Some metrics appear only after the first checkpoint, or the first measurement.
     let (mut code, deadline) = (Facts::new(), Instant::now() + Duration::from_secs(20));
     while table.keys().any(|name| !code.contains_key(name)) && Instant::now() < deadline {

@@ -5,6 +5,7 @@
 //! failed test prints the last exchanges of its shells, and the logs of its nodes.
 
 mod application;
+mod backup;
 mod bank;
 mod cluster;
 mod disks;

@@ -16,11 +16,6 @@ fn typed(sandbox: &Sandbox, line: &str, input: &str) -> Ended {
     run(command, input)
 }
 
-fn points(bank: &Accounts) -> Value {
-    let list: Value = serde_json::from_str(&bank.output("backup list repo --json")).expect("JSON");
-    list["items"].clone()
-}
-
 fn text(value: &Value) -> &str {
     value.as_str().expect("a string")
 }
@@ -33,6 +28,7 @@ fn bad_arguments_are_explained_before_anything_is_touched() {
         ("create", "usage: backup create REPO"),
         ("repo", "there are: backup create, backup list"),
         ("create repo --every 0", "such as 1m"),
+        ("create repo --keep-weeks 2", "[--keep-days N]"),
         ("create repo --keep-days 0", "at least 1"),
         ("restore repo --at 2020-01-01T14:05:00", "an offset"),
         ("restore repo --at 2999-01-01T14:05:00Z", "in the future"),
@@ -53,6 +49,7 @@ fn bad_arguments_are_explained_before_anything_is_touched() {
     assert!(!sandbox.path("repo").exists());
     fs::create_dir(sandbox.path("repo")).expect("a directory");
     backup("verify repo --all").assert_stderr(1, "has no restore point");
+    backup("list repo").assert_stderr(0, "has no restore point");
 }
 
 #[test]
@@ -78,7 +75,7 @@ fn points_are_listed_verified_and_exported_without_a_node() {
     assert_eq!(online.stderr, "");
     bank.stop_all();
 
-    let first = &points(&bank)[0];
+    let first = &bank.points("repo")[0];
     let [id, time, cluster] = ["id", "time", "cluster"].map(|field| text(&first[field]));
     let table = bank.output("backup list repo");
     let row = table.lines().nth(1).expect("a row");
@@ -97,7 +94,7 @@ fn points_are_listed_verified_and_exported_without_a_node() {
 
     let index = sandbox.path(&format!("repo/{cluster}/{id}/index.jsonl.gz"));
     fs::remove_file(index).expect("the index");
-    let listed = points(&bank);
+    let listed = bank.points("repo");
     assert!(text(&listed[0]["damage"]).contains("index.jsonl.gz"));
     assert!(listed[1]["damage"].is_null());
     assert!(bank.output("backup verify repo").contains("is intact"));
@@ -121,7 +118,7 @@ fn exports_reveal_an_incomplete_point_and_a_possible_loss() {
     });
     bank.run("backup create repo")
         .assert_stderr(1, "incomplete");
-    let id = &points(&bank)[0]["id"];
+    let id = &bank.points("repo")[0]["id"];
     bank.run(&format!("backup export repo part --point {}", text(id)))
         .assert_stderr(0, "incomplete");
     bank.run("cluster import part")

@@ -1,9 +1,11 @@
 //! A member is identified by its store, even if its host has a new name and address at each start,
 //! as a container has.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use nix::sys::signal::Signal;
 use statekeeper_harness::node::{Node, Spec};
 use statekeeper_harness::sandbox::Sandbox;
 use statekeeper_harness::{wait_for, wait_until};
@@ -100,6 +102,79 @@ fn nodes_of_one_short_name_share_a_data_directory_and_come_back_on_other_hosts()
         }
     }
     assert!(data.join("app~2.disk").exists() && !data.join("app~3.disk").exists());
+}
+
+/// The cluster is scaled from four nodes to three. Then all but the survivors are lost with their
+/// stores, and one of their replacements takes the store of the fourth.
+fn lose_stores_beside_a_spare_one(survivors: usize) {
+    let sandbox = Arc::new(Sandbox::new());
+    let data = sandbox.path("data");
+    let mut hosts = Vec::new();
+    // The nodes share one log.
+    let start = |spec: Spec| {
+        let log_len = sandbox.log("app").len();
+        let node = Node::start(&sandbox, spec);
+        let store = wait_for("the log names the store", || {
+            let log = sandbox.log("app");
+            let (_, rest) = log[log_len..].split_once("this node uses the store ")?;
+            Some(PathBuf::from(rest.split_whitespace().next()?))
+        });
+        (node, store)
+    };
+    let specs = on_new_hosts(&mut hosts, &[("app", &*data); 4]);
+    let (mut nodes, stores): (Vec<Node>, Vec<PathBuf>) = specs.iter().cloned().map(start).unzip();
+    let reward_all = |members: usize| {
+        wait_until("all are members", || {
+            nodes[0].view().members.len() == members
+        });
+        assert_eq!(nodes[0].ask("wait_safe"), "ok");
+        (0..30).for_each(|number| drop(nodes[0].reward(&format!("player{number}"), 1)));
+    };
+    reward_all(4);
+    assert!(nodes[3].terminate().success());
+    reward_all(3);
+    nodes[survivors..3]
+        .iter()
+        .for_each(|node| node.signal(Signal::SIGSTOP));
+    for index in survivors..3 {
+        nodes[index].kill9();
+        fs::remove_dir_all(&stores[index]).expect("a store");
+    }
+    nodes.truncate(survivors);
+    let replacements = on_new_hosts(&mut hosts, &vec![("app", &*data); 3 - survivors]);
+    let spare = stores[3].file_name().expect("a name").display();
+    let taker = &replacements[0].name;
+    let warning =
+        format!("actors may go back to their states in {spare} of {taker} (last written at 2");
+    nodes.extend(replacements.into_iter().map(|spec| start(spec).0));
+
+    let has_warning = |kind: &str| {
+        let mut alarms = nodes[0].lines("alarms").into_iter();
+        alarms.any(|alarm| alarm.contains(kind) && alarm.contains(&warning))
+    };
+    wait_until("the wait names the store", || has_warning("no_majority"));
+    wait_until("the cluster goes on", || {
+        for lost in &specs[survivors..] {
+            nodes[0].lines(&format!("forget {}", lost.name));
+        }
+        nodes[0].view().state == "serving"
+    });
+    wait_until("the alarm names the store", || has_warning("possible_loss"));
+    let log = sandbox.log("app");
+    assert!(log.contains(&format!(": {warning}")), "{log}");
+    assert!(!log.contains("the last second may be missing"), "{log}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_spare_store_is_named_after_the_loss_of_two_stores() {
+    lose_stores_beside_a_spare_one(1);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_spare_store_is_named_after_the_loss_of_all_others() {
+    lose_stores_beside_a_spare_one(0);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::{fs, thread};
 use serde_json::{Value, json};
 use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::http::{Request, http_addr, sample, with_http};
-use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::sandbox::{Sandbox, run};
 use statekeeper_harness::{memory, programs, wait_until};
 
 pub(super) const BUDGET: u64 = 64 << 20;
@@ -72,6 +72,18 @@ impl Dossiers {
 
     pub(super) fn ask(&self, command: &str) -> String {
         self.cluster.node("a").lines(command).join("\n")
+    }
+
+    /// Runs a `backup` command beside the first node, and returns its standard output.
+    pub(super) fn backup(&self, arguments: &str) -> String {
+        let mut command = self.cluster.sandbox.command(programs::dossiers());
+        command.arg("backup").args(arguments.split(' '));
+        command.env("STATEKEEPER_DATA", self.cluster.data("a"));
+        command.env("SHARED_DIR", self.file(""));
+        command.current_dir(self.file(""));
+        let ended = run(command, "");
+        assert_eq!(ended.code, Some(0), "backup {arguments}: {}", ended.stderr);
+        ended.stdout
     }
 
     /// Gives each of these actors an order, from so many clients on each of two nodes.

@@ -3,7 +3,7 @@
 //!
 //! - no process exceeds its budget
 //! - the work ends, and takes effect exactly once
-//! - each write of a bystander succeeds at its first try
+//! - each write of a bystander succeeds at its first try, except beside a restore
 //!
 //! The depth `deep` runs all cells, and `ONLY=timers` one row. A new source of work gets a row.
 
@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use statekeeper_harness::depth::at_depth;
 use statekeeper_harness::{WAIT_TIMEOUT, wait_for, wait_until};
 
@@ -33,10 +33,13 @@ struct Source {
 /// take as long as the work, and still must not fail.
 const SOURCES_OF_CLIENTS: [&str; 2] = ["calls", "calls of handlers"];
 
+/// This source has no bystander, since restore mode refuses all calls.
+const RESTORE: &str = "restore";
+
 /// About so many actors can be active at once.
 const ACTIVE_MAX: usize = 150;
 
-const SOURCES: [Source; 10] = [
+const SOURCES: [Source; 12] = [
     Source {
         name: "calls",
         prepare: |_, _| {},
@@ -121,6 +124,21 @@ const SOURCES: [Source; 10] = [
         },
     },
     Source {
+        name: "backup",
+        prepare: |nodes, work| nodes.call_all(&json!("Do"), work),
+        run: back_up_all,
+    },
+    Source {
+        name: RESTORE,
+        prepare: |nodes, work| {
+            nodes.call_all(&json!("Do"), work);
+            nodes.backup("create repository");
+            // The restore must take this second effect back.
+            nodes.call_all(&json!("Do"), work);
+        },
+        run: |nodes, _| _ = nodes.backup("restore repository --replace"),
+    },
+    Source {
         name: "migration",
         prepare: |nodes, work| {
             fs::write(nodes.file("migration"), work.to_string()).expect("a file");
@@ -142,6 +160,17 @@ fn set_timers(nodes: &Dossiers, work: u8, delay: Duration) {
         &json!({"SetTimer": due.expect("a time").as_secs() + 3}),
         work,
     );
+}
+
+fn back_up_all(nodes: &Dossiers, work: u8) {
+    nodes.backup("create repository");
+    let has_work = |line: &&str| {
+        let actor: Value = serde_json::from_str(line).expect("a line of JSON");
+        let done = actor["state"]["done"].as_array();
+        done.is_some_and(|done| done.contains(&json!(work)))
+    };
+    let export = nodes.backup("export repository -");
+    assert_eq!(export.lines().filter(has_work).count(), ACTORS);
 }
 
 /// Only active actors move, so this makes as many busy at a time as fit.
@@ -250,12 +279,12 @@ fn check_cell(nodes: &Dossiers, condition: Condition, source: &Source, work: u8)
         .contains(&source.name)
         .then_some(WAIT_TIMEOUT);
     let stall = || nodes.stall_one_disk(|| thread::sleep(Duration::from_millis(200)));
-    let run = || {
-        beside(
-            || nodes.write_as_bystander(timeout),
-            || (source.run)(nodes, work),
-        )
+    let write = || {
+        if source.name != RESTORE {
+            nodes.write_as_bystander(timeout);
+        }
     };
+    let run = || beside(write, || (source.run)(nodes, work));
     match condition {
         Condition::SlowDisk => beside(stall, run),
         _ => run(),

@@ -48,6 +48,7 @@ fn the_dashboard_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player()
     lose_nodes_under_load(&mut browser, &sandbox);
     call_an_odd_player(&mut browser, &sandbox, &address);
     show_the_capacity(&mut browser);
+    show_a_restore_point(&mut browser, &sandbox);
     fit_a_phone(&mut browser);
     assert_eq!(browser.complaints, [""; 0]);
 
@@ -101,6 +102,13 @@ fn start_cluster(sandbox: &Sandbox) -> (KillOnDrop, String) {
         Some(line.to_owned())
     });
     (cluster, address)
+}
+
+fn show_a_restore_point(browser: &mut Browser, sandbox: &Sandbox) {
+    let repository = sandbox.path("points");
+    let created = sandbox.run(&["backup", "create", &repository.to_string_lossy()], "");
+    assert_eq!(created.code, Some(0), "{created:?}");
+    browser.wait_text("#totals", "The last restore point is ");
 }
 
 fn lose_nodes_under_load(browser: &mut Browser, sandbox: &Sandbox) {
