@@ -8,10 +8,11 @@
 //! `cargo bench --no-run` prints in a clone of that release. If that has several benchmark targets,
 //! add `--bench scale`. `--old-has-disks` gives that release disks too, so that the result is the
 //! difference between the releases. `--start` measures the cold start instead of the pairs.
+//! With `--tracked`, both kinds have disks, and the second tracks its changes as for a backup.
 //!
 //! ```text
 //!   cargo bench -- disk [--pairs N] [--players N] [--in-flight N,N] [--seconds N]
-//!     [--old PATH [--old-has-disks]] [--control] [--forwarded] [--start]
+//!     [--old PATH [--old-has-disks]] [--control] [--forwarded] [--start] [--tracked]
 //! ```
 
 use std::path::PathBuf;
@@ -29,9 +30,18 @@ const PLAYERS_AT_START: usize = 1_500_000;
 
 pub(crate) fn run() -> Res<()> {
     let values = format!("{} --old", pairs::OPTIONS);
-    let options = Options::parse(&values, "--control --forwarded --start --old-has-disks")?;
+    let flags = "--control --forwarded --start --old-has-disks --tracked";
+    let options = Options::parse(&values, flags)?;
     if options.has("--start") {
         return cold_start();
+    }
+    if options.has("--tracked") {
+        let tracked = Settings {
+            has_disk: true,
+            tracks_changes: true,
+            ..Settings::new(true)
+        };
+        return pairs::compare(&options, [role(true), tracked.role()], "change tracking");
     }
     let mut without = role(options.has("--old-has-disks"));
     without.program = options.text("--old").map(PathBuf::from);

@@ -4,6 +4,7 @@
 
 mod allocations;
 mod allocator;
+mod backup;
 mod balance;
 mod capacity;
 mod cluster;
@@ -48,6 +49,7 @@ const BENCHMARKS: &[Benchmark] = &[
     ("memory", memory::run, "bytes per actor"),
     ("capacity", capacity::run, "a cluster whose memory is full"),
     ("offload", offload::run, "a cluster that holds ten times its memory"),
+    ("backup", backup::run, "restore points of a million keys under transfers, and a restore"),
     ("overload", overload::run, "answered against offered calls, up to ten times the capacity"),
     ("disk", disk::run, "the overhead of disks, and a cold start"),
     ("large", large::run, "calls to an actor with a large state"),

@@ -21,7 +21,10 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Request;
+use statekeeper::admin::Question;
 use statekeeper::config::Config;
+use statekeeper::export::backup::{BackupRequest, SHARDS};
+use statekeeper::export::{self, TransferRequest};
 use statekeeper::http::{Http, Service, Token};
 use statekeeper::{Node, ReplyTo, Status};
 use tower::ServiceExt;
@@ -49,6 +52,8 @@ pub struct Settings {
     pub has_disk: bool,
     /// Whether each node has the HTTP API, and is monitored through it.
     pub has_http: bool,
+    /// Whether the nodes track their changes, as for a backup.
+    pub tracks_changes: bool,
 }
 
 impl Settings {
@@ -65,6 +70,7 @@ impl Settings {
         let mut words = format!("{} {}", self.idle_ms, self.shared);
         words.extend(self.has_disk.then_some(" disk"));
         words.extend(self.has_http.then_some(" door"));
+        words.extend(self.tracks_changes.then_some(" tracked"));
         Role::new("node", words)
     }
 
@@ -164,6 +170,9 @@ async fn start(name: &str, settings: &[&str]) -> Res<Node> {
         let service = Http::new(&node, token.clone()).service();
         tokio::spawn(poll_http(service, token, name == "n0"));
     }
+    if extras.contains(&"tracked") && name == "n0" {
+        tokio::spawn(poll_changes(node.clone()));
+    }
     Ok(node)
 }
 
@@ -202,6 +211,25 @@ async fn poll_http(service: Service, token: Token, has_dashboard: bool) {
             let request = request.body(Body::empty()).expect("it is a request");
             let Ok(response) = service.clone().oneshot(request).await;
             assert!(response.status().is_success(), "{response:?}");
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+}
+
+/// Keeps the change tracking of all members on, also across new views.
+async fn poll_changes(node: Node) {
+    node.wait_for(|view| view.status == Status::Serving).await;
+    loop {
+        for shard in 0..SHARDS as u32 {
+            let request = TransferRequest::Backup(BackupRequest::Changes {
+                shard,
+                from: 0,
+                since: None,
+            });
+            let line = format!("{} {}", export::REQUEST_PREFIX, export::encode(&request));
+            let person = false;
+            let reply = node.reply(Question::Run { line, person }).await;
+            reply.expect("the request is valid");
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
