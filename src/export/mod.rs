@@ -33,7 +33,7 @@ use crate::protocol::snapshot::BACKUP_BYTES_MAX;
 pub use crate::protocol::types::PAGE_TYPES;
 pub use history::{SavedEvent, SavedHistory, SavedSegment};
 pub use job::SavedJob;
-pub use saved::{Saved, SavedContent, SavedState, SavedTimer};
+pub use saved::{FENCED, Saved, SavedContent, SavedState, SavedTimer};
 pub use sends::{SavedHighWaterMark, SavedSend, SavedSendState};
 pub(crate) use type_names::{kind_of, name_of};
 

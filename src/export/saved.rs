@@ -17,6 +17,9 @@ use crate::protocol::history::EXPIRY_TIMER;
 use crate::protocol::snapshot::{self, Snapshot};
 use crate::protocol::types::{ActorKind, Epoch, Key};
 
+/// Why a request of a restore is refused, if its command no longer has restore mode.
+pub const FENCED: &str = "another command has ended restore mode, or taken it over";
+
 /// One exported actor.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Saved {
@@ -180,9 +183,7 @@ impl SavedContent {
     /// Fails if this belongs to a restore that no longer has restore mode.
     pub(crate) fn check_fence(&self, conditions: &ClusterConditions) -> Result<(), String> {
         match self.restore_epoch {
-            Some(epoch) if !conditions.admits_restore(Epoch(epoch)) => {
-                Err("another command has ended restore mode, or taken it over".to_owned())
-            }
+            Some(epoch) if !conditions.admits_restore(Epoch(epoch)) => Err(FENCED.to_owned()),
             Some(_) | None => Ok(()),
         }
     }

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::Node;
 use crate::error::{CallError, waits_for};
+use crate::export::FENCED;
 use crate::export::backup::BackupFailure::{Permanent, Temporary};
 use crate::export::backup::{BackupReply, BackupResult, ClusterDescription};
 use crate::info::DiskInfo;
@@ -130,7 +131,7 @@ impl Node {
         } else {
             return Ok(());
         };
-        Err(Permanent(format!("no actor was changed, since {reason}")))
+        Err(Permanent(reason))
     }
 
     /// Checks that the restore of the epoch `since` is still the latest, and has lost no import.
@@ -138,10 +139,7 @@ impl Node {
         let conditions = self.shared.members.conditions();
         let own = conditions.restore.filter(|restore| !restore.fences(since));
         let reason = match own.map(|restore| restore.end) {
-            None => {
-                let reason = "another command has taken the restore over; let that one finish";
-                return Err(Permanent(reason.to_owned()));
-            }
+            None => return Err(Permanent(FENCED.to_owned())),
             Some(Some(RestoreEnd::Aborted)) => {
                 "restore mode has ended before the restore, so clients may have used partly restored actors"
             }

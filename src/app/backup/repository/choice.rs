@@ -112,14 +112,17 @@ impl Catalog {
         if candidates.is_empty() {
             return Ok(Some(chosen));
         }
-        let mut text = "the repository has points of several clusters; choose one:".to_owned();
-        for point in candidates.iter().map(|(point, _)| *point).chain([chosen]) {
+        let points = candidates.iter().map(|(point, _)| *point).chain([chosen]);
+        let options = Vec::from_iter(points.map(|point| {
             let time = format_time(point.time_ms);
-            text += &format!(
-                "\n  --point {}  (cluster {:016x}, {time}, actors: {})",
+            format!(
+                "--point {} (cluster {:016x}, {time}, actors: {})",
                 point.id, point.cluster, point.actors
-            );
-        }
-        Err(text)
+            )
+        }));
+        Err(format!(
+            "the repository has points of several clusters; choose {}",
+            options.join(", or ")
+        ))
     }
 }

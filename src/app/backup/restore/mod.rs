@@ -31,8 +31,11 @@ mod survey;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
+use statekeeper::export::FENCED;
 use statekeeper::export::backup::{ClusterDescription, Key};
+use tokio::time::sleep;
 
 use super::client::BackupClient;
 use super::offline;
@@ -44,6 +47,8 @@ use decision::{ListingReason, RestoreContext};
 pub(crate) use options::{RestoreOptions, RestoreScope};
 use plan::RestorePlan;
 use survey::ClusterSurvey;
+
+const SERVING_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const UNAVAILABLE: &str = "some actors are unavailable, since nodes are missing; start those, or \
     use 'backup recover' if their stores are lost";
@@ -153,17 +158,11 @@ impl PointRestore<'_> {
         } else if scope == RestoreScope::Whole && !cluster.missing.is_empty() {
             return Err(UNAVAILABLE.to_owned());
         }
-        self.survey.is_incomplete = true;
-        if cluster.serves || !scope.is_recovery() {
-            self.update_survey().await?;
-            self.plan(cluster)?;
-        }
-        // The scan of an outage lists only the keys with a proof, unless it has ended meanwhile.
-        if self.survey.is_incomplete && cluster.serves && !cluster.missing.is_empty() {
-            let available = self.survey.available_keys(self.client, self.reader.index());
-            let available = available.await?;
-            if self.client.describe().await?.missing == cluster.missing {
-                self.proven = available;
+        match scope.is_recovery() {
+            true => self.survey_before_recovery(cluster).await?,
+            false => {
+                self.update_survey().await?;
+                self.plan(cluster)?;
             }
         }
         apply::verify(
@@ -174,6 +173,43 @@ impl PointRestore<'_> {
         )
         .await?;
         self.client.describe().await
+    }
+
+    /// Surveys the actors that a majority still serves. Just after a loss, the survivors may serve
+    /// until their leases end.
+    async fn survey_before_recovery(&mut self, before: &ClusterDescription) -> Result<(), String> {
+        let client = self.client;
+        let suspended = async {
+            while client.describe().await?.serves {
+                sleep(SERVING_POLL_INTERVAL).await;
+            }
+            Ok::<_, String>(())
+        };
+        let is_surveyed = before.serves
+            && tokio::select! {
+                surveyed = self.update_survey() => surveyed.map(|()| true)?,
+                ended = suspended => ended.map(|()| false)?,
+            };
+        if !is_surveyed {
+            self.survey = ClusterSurvey::default();
+            self.survey.is_incomplete = true;
+            return Ok(());
+        }
+        // The scan of an outage lists only the keys with a proof, unless that has changed meanwhile.
+        let mut available = BTreeSet::new();
+        if self.survey.is_incomplete && !before.missing.is_empty() {
+            let index = self.reader.index();
+            available = self.survey.available_keys(client, index).await?;
+        }
+        let cluster = client.describe().await?;
+        if cluster.missing == before.missing {
+            self.proven = available;
+        }
+        match self.plan(&cluster) {
+            // An interrupted run has left the mode on, and this one ends it.
+            Err(reason) if reason == NOTHING_LOST && cluster.restoring_since.is_some() => Ok(()),
+            plan => plan.map(drop),
+        }
     }
 
     /// Returns the counts.
@@ -208,7 +244,10 @@ impl PointRestore<'_> {
     async fn run_in_mode(&mut self, before: &ClusterDescription) -> Result<String, String> {
         let client = self.client;
         let id = self.point.id.clone();
-        let unfinished = |reason| {
+        let unfinished = |reason: String| {
+            if reason.contains(FENCED) {
+                return format!("{FENCED}; a repetition of this one would undo its result");
+            }
             format!(
                 "the restore is unfinished: {reason}; while 'alarm list' shows restore_mode, all \
                  calls fail; fix the cause and repeat the command with --point {id}, or see \
@@ -223,7 +262,15 @@ impl PointRestore<'_> {
             ));
         }
         print_error("entering restore mode: all calls fail until this command has succeeded");
-        let mut cluster = mode::begin(client, is_recovery).await.map_err(unfinished)?;
+        let mut cluster = match mode::begin(client, is_recovery).await {
+            Ok(cluster) => cluster,
+            Err(reason) => {
+                return Err(match client.describe().await {
+                    Ok(now) if now.serves && now.restoring_since.is_none() => unchanged(reason),
+                    Ok(_) | Err(_) => unfinished(reason),
+                });
+            }
+        };
         // Without stores, the beginning of the mode has accepted the loss.
         cluster.lost_at = cluster.lost_at.max(before.lost_at);
         let epoch = Some(cluster.epoch);

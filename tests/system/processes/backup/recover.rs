@@ -295,3 +295,21 @@ fn a_cluster_without_disks_that_refuses_after_a_loss_is_recovered() {
     assert!(list.contains("missing"), "{list}");
     assert_eq!(total(&bank.export()), ACCOUNTS as i64);
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_recovery_that_begins_while_the_survivor_has_its_lease_succeeds() {
+    let bank = Accounts::start(3);
+    bank.call("ann", json!({"Deposit": 1}));
+    bank.output("backup create repo");
+    bank.wait_safe();
+    // The guardians of frozen nodes report nothing, so the survivor goes on until its lease ends.
+    bank.cluster.stop("b");
+    bank.cluster.stop("c");
+    let mut command = bank.spawn("recover", "backup recover repo --whole --node a");
+    let sandbox = &bank.cluster.sandbox;
+    sandbox.wait_logged("recover", "entering restore mode");
+    bank.cluster.add_all(lose_two(&bank));
+    assert!(command.wait_for_end().success());
+    assert_eq!(bank.call("ann", json!("Read")), 1);
+}

@@ -224,7 +224,7 @@ fn a_second_restore_fences_the_first() {
         new.cluster
             .sandbox
             .log("killed")
-            .contains("another command")
+            .contains("would undo its result")
     );
     assert_eq!(total(&new.export()), 2_000);
 }
@@ -244,7 +244,7 @@ fn a_restore_does_not_stop_a_cluster_with_a_failed_disk() {
         view.concat().contains("given up")
     });
     bank.run("backup restore repo --replace --node a")
-        .assert_stderr(1, "a restore needs all disks");
+        .assert_stderr(1, "nothing was restored: a restore needs all disks");
     assert_eq!(bank.call("ann", json!({"Deposit": 1})), 2);
 }
 
