@@ -195,7 +195,7 @@ impl PointRestore<'_> {
             self.survey.is_incomplete = true;
             return Ok(());
         }
-        // The scan of an outage lists only the keys with a proof, unless that has changed meanwhile.
+        // The scan of an outage lists only the keys with a proof, unless the outage has changed.
         let mut available = BTreeSet::new();
         if self.survey.is_incomplete && !before.missing.is_empty() {
             let index = self.reader.index();
