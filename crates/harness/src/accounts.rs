@@ -120,8 +120,8 @@ impl Accounts {
         actor_lines(&self.output("cluster export -"))
     }
 
-    /// The same, once all sends have arrived and their receivers have forgotten them. Only those
-    /// of `PayNobody` remain.
+    /// The actors of the cluster, once all sends have arrived and their receivers have forgotten
+    /// them. Only the sends of `PayNobody` remain.
     #[track_caller]
     pub fn settled_export(&self) -> ActorLines {
         let is_stuck = |send: &Value| send["key"] == "nobody";

@@ -90,7 +90,7 @@ impl ImportTally {
         }
     }
 
-    /// That imported actors have not been resumed, for a message. None if there are none.
+    /// The notice that imported actors are still paused. None if no actor is.
     pub(crate) fn paused(&self) -> Option<String> {
         let text = "the imported timers, jobs and sends stay paused until the import is repeated and succeeds, or until 'resume_imported'";
         self.has_paused.then(|| text.to_owned())

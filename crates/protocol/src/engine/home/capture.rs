@@ -1,5 +1,5 @@
 //! A home's answers to the key scans of a backup: versions, changed hashes and unavailable hashes.
-//! They load no stub. `key_scan.rs` runs the scan, and `slots/changes.rs` has the argument.
+//! These answers load no stub. `key_scan.rs` runs the scan; `slots/changes.rs` has the argument.
 
 use std::ops::Range;
 
