@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::app::language::verb::{CommandScope, Verb};
 use crate::app::options::Options;
+use crate::app::shell::print_error;
 use crate::app::status::{ReportedStatus, STATUS_MAX, local_nodes};
 
 /// How long a read-only command waits for the status of further nodes, once one has reported.
@@ -20,6 +21,18 @@ const FURTHER_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an attached shell waits for a node that does not run yet, and its polling interval.
 const APPEAR_MAX: Duration = Duration::from_secs(1);
 const APPEAR_POLL: Duration = Duration::from_millis(20);
+/// How long a recovery waits for the survivors to notice the loss, and its polling interval.
+const LOSS_DETECTION_TIMEOUT: Duration = Duration::from_secs(60);
+const LOSS_DETECTION_POLL: Duration = Duration::from_millis(500);
+
+const RECOVER: &str = "backup recover";
+
+/// Why no node can be chosen at the moment.
+#[derive(Debug, thiserror::Error)]
+#[error("a node here is joining or does not answer, so its cluster is unknown; {advice}")]
+struct UnknownCluster {
+    advice: String,
+}
 
 /// Finds a node for one command. A service does that again for each attempt.
 pub(super) struct NodeFinder<'a> {
@@ -34,7 +47,26 @@ impl NodeFinder<'_> {
     pub(super) async fn find(&self) -> Result<Attached> {
         match self.name {
             Some(name) => find_named(name, self.options).await,
+            None if self.verb.name == RECOVER => self.choose_survivor().await,
             None => choose(self.verb, self.scope, self.options).await,
+        }
+    }
+
+    /// Just after a loss, the survivors serve until their leases end. Until then, nothing tells the
+    /// replacements from the nodes of another cluster.
+    async fn choose_survivor(&self) -> Result<Attached> {
+        let deadline = Instant::now() + LOSS_DETECTION_TIMEOUT;
+        let mut has_reported = false;
+        loop {
+            match choose(self.verb, self.scope, self.options).await {
+                Err(error) if error.is::<UnknownCluster>() && Instant::now() < deadline => {
+                    if !std::mem::replace(&mut has_reported, true) {
+                        print_error("waiting: a node here is joining or does not answer");
+                    }
+                    sleep(LOSS_DETECTION_POLL).await;
+                }
+                chosen => return chosen,
+            }
         }
     }
 }
@@ -94,7 +126,7 @@ async fn choose(verb: &Verb, scope: CommandScope, options: &Options) -> Result<A
     }
     let have_all_answered = reports.len() == nodes.len();
     // The replacements of lost nodes cannot join before a recovery, so only the survivors count.
-    if verb.name == "backup recover" && reports.iter().any(ReportedStatus::has_lost_members) {
+    if verb.name == RECOVER && reports.iter().any(ReportedStatus::has_lost_members) {
         reports.retain(|report| report.has_lost_members() || report.joined_cluster().is_some());
     }
     let is_one_cluster = have_all_answered
@@ -102,7 +134,7 @@ async fn choose(verb: &Verb, scope: CommandScope, options: &Options) -> Result<A
             .windows(2)
             .all(|pair| pair[0].cluster == pair[1].cluster);
     if !is_harmless && !is_one_cluster {
-        bail!("a node here is joining or does not answer, so its cluster is unknown; {advice}");
+        bail!(UnknownCluster { advice });
     }
     let best = reports.iter().min_by_key(|report| {
         (

@@ -41,6 +41,7 @@ use super::client::BackupClient;
 use super::offline;
 use super::repository::{PointChoice, PointManifest, PointReader, Repository, format_time};
 use crate::app::export::client::run_blocking;
+use crate::app::process::signals::Signals;
 use crate::app::shell::{print, print_error, warn};
 
 use decision::{ListingReason, RestoreContext};
@@ -56,6 +57,9 @@ const NOTHING_LOST: &str = "the cluster has lost nothing since this point; choos
     the loss with --at, or go back to this one with 'backup restore --replace'";
 const UNFINISHED: &str = "the cluster is in restore mode; repeat the command that began it, or \
     end the mode with 'backup abort'";
+const INTERRUPTED: &str = "the restore was interrupted, and may have changed some actors; while \
+    'alarm list' shows restore_mode or import_paused, repeat the command with the same --point, or \
+    see 'help backup abort'";
 const NO_SUCH_ACTOR: &str = "the point has no such actor; check the type and the key, or choose \
     another point with --at";
 const SENDS_IN_DOUBT: &str = "sends between the restored actors and others may be lost or \
@@ -72,8 +76,27 @@ struct PointRestore<'a> {
     proven: BTreeSet<Key>,
 }
 
-/// Runs `backup restore` or `backup recover`.
+/// Runs `backup restore` or `backup recover`, until it ends or a signal arrives.
 pub(super) async fn run(
+    client: &BackupClient,
+    repository: Repository,
+    choice: PointChoice,
+    options: RestoreOptions,
+) -> Result<(), String> {
+    let mut signals = Signals::new().map_err(|error| format!("cannot handle signals: {error}"))?;
+    let is_dry_run = options.is_dry_run;
+    tokio::select! {
+        restored = restore(client, repository, choice, options) => restored,
+        signal = signals.any() => {
+            if !is_dry_run {
+                print_error(INTERRUPTED);
+            }
+            std::process::exit(signal.code())
+        }
+    }
+}
+
+async fn restore(
     client: &BackupClient,
     repository: Repository,
     choice: PointChoice,
@@ -205,11 +228,11 @@ impl PointRestore<'_> {
         if cluster.missing == before.missing {
             self.proven = available;
         }
-        match self.plan(&cluster) {
-            // An interrupted run has left the mode on, and this one ends it.
-            Err(reason) if reason == NOTHING_LOST && cluster.restoring_since.is_some() => Ok(()),
-            plan => plan.map(drop),
+        // If an interrupted run has left the mode on, this one goes on to end it.
+        if self.is_needless_recovery(&cluster) && cluster.restoring_since.is_some() {
+            return Ok(());
         }
+        self.plan(&cluster).map(drop)
     }
 
     /// Returns the counts.
@@ -276,15 +299,15 @@ impl PointRestore<'_> {
         let epoch = Some(cluster.epoch);
         self.complete_survey().await.map_err(unfinished)?;
         // Clients may return if no actor is in doubt, and no command has changed one.
-        let is_sound = |reason: &str| {
+        let is_sound = || {
             let was_serving = before.serves && before.restoring_since.is_none();
             let context = self.context(&cluster);
             let mut actors = self.survey.actors.values();
-            (reason == NOTHING_LOST || !is_recovery && was_serving)
+            (self.is_needless_recovery(&cluster) || !is_recovery && was_serving)
                 && !actors.any(|actor| context.has_touched(actor.record))
         };
         let plan = match self.plan(&cluster) {
-            Err(reason) if is_sound(&reason) => {
+            Err(reason) if is_sound() => {
                 mode::end(client, epoch, false).await.map_err(unfinished)?;
                 return Err(unchanged(reason));
             }
@@ -341,20 +364,24 @@ impl PointRestore<'_> {
         }
     }
 
+    fn is_needless_recovery(&self, cluster: &ClusterDescription) -> bool {
+        self.options.scope.is_recovery() && self.context(cluster).is_intact()
+    }
+
     /// The plan for the latest survey, or why the command refuses it.
     fn plan(&self, cluster: &ClusterDescription) -> Result<RestorePlan<'_>, String> {
+        if self.is_needless_recovery(cluster) {
+            return Err(NOTHING_LOST.to_owned());
+        }
         let scope = &self.options.scope;
-        let context = self.context(cluster);
         let plan = RestorePlan::new(
             self.reader.index(),
             &self.survey,
             scope,
-            context,
+            self.context(cluster),
             &self.proven,
         );
-        if scope.is_recovery() && context.is_intact() {
-            return Err(NOTHING_LOST.to_owned());
-        } else if scope.is_partial() && !plan.steps.values().any(|step| step.action.imports()) {
+        if scope.is_partial() && !plan.steps.values().any(|step| step.action.imports()) {
             plan.print(&self.options)?;
             return Err(NO_SUCH_ACTOR.to_owned());
         }

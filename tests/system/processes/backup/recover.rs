@@ -5,6 +5,8 @@ use std::fs;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use statekeeper::export::backup::BackupRequest;
+use statekeeper::export::{self, TransferReply, TransferRequest};
 use statekeeper_harness::accounts::{Accounts, ActorLines, balance, total};
 use statekeeper_harness::clients::ClientLoop;
 use statekeeper_harness::node::Spec;
@@ -311,5 +313,45 @@ fn a_recovery_that_begins_while_the_survivor_has_its_lease_succeeds() {
     sandbox.wait_logged("recover", "entering restore mode");
     bank.cluster.add_all(lose_two(&bank));
     assert!(command.wait_for_end().success());
+    assert_eq!(bank.call("ann", json!("Read")), 1);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_recovery_waits_until_it_can_tell_the_survivor_from_the_other_nodes() {
+    let bank = Accounts::start(3);
+    bank.call("ann", json!({"Deposit": 1}));
+    bank.output("backup create repo");
+    bank.wait_safe();
+    bank.cluster.stop("b");
+    bank.cluster.stop("c");
+    let mut command = bank.spawn("recover", "backup recover repo --whole");
+    let sandbox = &bank.cluster.sandbox;
+    sandbox.wait_logged("recover", "waiting: a node here is joining");
+    bank.cluster.add_all(lose_two(&bank));
+    let status = command.wait_for_end();
+    assert!(status.success(), "{}", sandbox.log("recover"));
+    assert_eq!(bank.call("ann", json!("Read")), 1);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_repetition_of_a_needless_and_interrupted_recovery_ends_restore_mode() {
+    let bank = Accounts::start(2);
+    bank.output("backup create repo");
+    bank.call("ann", json!({"Deposit": 1}));
+    // This is all that the interrupted command has done.
+    let begin = export::encode(&TransferRequest::Backup(BackupRequest::BeginRestore {
+        command: 1,
+        abandons: true,
+    }));
+    wait_until("restore mode has begun", || {
+        let line = format!("{} {begin}", export::REQUEST_PREFIX);
+        let reply = export::decode(&bank.cluster.node("a").lines(&line)[0]);
+        matches!(reply, Ok(TransferReply::Backup(_)))
+    });
+    assert!(bank.try_call("a", "ann", &json!("Read")).is_err());
+    bank.run("backup recover repo --whole")
+        .assert_stderr(1, "nothing was restored: the cluster has lost nothing");
     assert_eq!(bank.call("ann", json!("Read")), 1);
 }

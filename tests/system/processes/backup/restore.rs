@@ -188,7 +188,13 @@ fn an_abort_lets_a_partly_restored_cluster_serve() {
     old.output("backup create repo");
     let new = Accounts::start(2);
     let repository = old.cluster.sandbox.path("repo");
-    kill_after_first_imports(&new, &format!("backup restore {}", repository.display()));
+    let restore = format!("backup restore {}", repository.display());
+    let mut command = freeze_after_first_imports(&new, &restore);
+    command.signal(Signal::SIGTERM);
+    command.signal(Signal::SIGCONT);
+    assert!(!command.wait_for_end().success());
+    let log = new.cluster.sandbox.log("killed");
+    assert!(log.contains("the restore was interrupted"), "{log}");
     new.run("cluster export -")
         .assert_stderr(0, "may mix restored actors with others");
     new.run("backup create repo")
