@@ -267,6 +267,10 @@ impl Usage {
 /// after deletes, and a node that relied on it alone would refuse writes for ever. So the bytes
 /// that the node has freed count as reusable, until the resident size falls or the node allocates
 /// them again. All other memory, such as the application's own, counts in full.
+///
+/// The estimate errs only upwards. A buffer that comes and goes first counts as used, and its
+/// return to the kernel then counts as that of reusable memory. These errors add up, until
+/// [`Gauge::correct`] removes them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Gauge {
     resident: u64,
@@ -288,6 +292,11 @@ impl Gauge {
             reusable: reusable.min(resident.saturating_sub(counted)),
         };
         resident - self.reusable
+    }
+
+    /// Takes a measurement: the allocator has at least so many free bytes that are resident.
+    pub fn correct(&mut self, reusable: u64) {
+        self.reusable = self.reusable.max(reusable);
     }
 }
 
@@ -994,6 +1003,24 @@ mod tests {
         );
         assert_eq!(gauge.sample(650, 500), 650, "the allocator returns it");
         assert_eq!(gauge.sample(750, 600), 750);
+    }
+
+    #[test]
+    fn a_measurement_removes_the_error_that_buffers_leave_in_the_gauge() {
+        let mut gauge = Gauge::default();
+        gauge.sample(900, 800);
+        assert_eq!(gauge.sample(900, 300), 400);
+        for _ in 0..10 {
+            gauge.sample(920, 300);
+            gauge.sample(900, 300);
+        }
+        assert_eq!(gauge.sample(900, 300), 600);
+        gauge.correct(500);
+        assert_eq!(gauge.sample(900, 300), 400);
+        gauge.correct(0);
+        assert_eq!(gauge.sample(900, 300), 400, "it is only a lower bound");
+        gauge.correct(800);
+        assert_eq!(gauge.sample(900, 300), 300, "the records stay in use");
     }
 
     #[test]

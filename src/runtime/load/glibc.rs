@@ -2,7 +2,8 @@
 //!
 //! A [`trim`] is thorough, but holds the heap's lock until it has visited every gap. A [`sweep`]
 //! allocates the gaps, discards their pages without that lock, and frees them again. So it delays
-//! other threads only as any allocation does, whatever the size of the heap.
+//! other threads only as any allocation does, whatever the size of the heap. It also measures the
+//! gaps, which `mallinfo2` would do under the lock.
 
 #![expect(unsafe_code, reason = "these functions have no safe wrapper")]
 
@@ -11,10 +12,13 @@ use std::hint::black_box;
 use std::ops::Range;
 use std::sync::LazyLock;
 use std::time::Duration;
-use std::{fs, iter, thread};
+use std::{fs, thread};
 
 /// A sweep takes larger gaps in pieces of this size.
 const BLOCK_BYTES_MAX: usize = 1 << 20;
+
+/// A sweep ignores smaller gaps, so that its list takes at most 3 % of what it measures.
+const BLOCK_BYTES_MIN: usize = 512;
 
 /// The heap's lock is not fair, so a sweep pauses whenever it has freed so many blocks.
 const BATCH: usize = 256;
@@ -47,18 +51,20 @@ pub(super) fn trim() {
     malloc_trim(0);
 }
 
-/// Returns most free pages. With several arenas, only a trim reaches all of them.
-pub(super) fn sweep() {
-    let Some(heap) = main_arena().filter(|_| *HAS_ONE_ARENA) else {
-        return trim();
-    };
+/// Discards most free pages, and returns how many free bytes stay resident, since they share their
+/// pages with blocks in use. With several arenas, it does nothing and returns none.
+pub(super) fn sweep() -> Option<u64> {
+    let heap = main_arena().filter(|_| *HAS_ONE_ARENA)?;
     let page = rustix::param::page_size();
     let mut held = Vec::new();
+    let mut resident = 0;
     // The header of each block keeps a page resident, so the large blocks come first.
     let mut bytes = BLOCK_BYTES_MAX;
-    while bytes > page {
-        let blocks = iter::from_fn(|| HeapBlock::within(&heap, bytes));
-        held.extend(blocks.inspect(|block| block.discard_pages(page)));
+    while bytes >= BLOCK_BYTES_MIN {
+        while let Some(block) = HeapBlock::within(&heap, bytes) {
+            resident += bytes - block.discard_pages(page);
+            held.push(block);
+        }
         bytes -= bytes / 16;
     }
     while !held.is_empty() {
@@ -67,6 +73,7 @@ pub(super) fn sweep() {
         drop(HeapBlock::within(&heap, page));
         thread::sleep(BATCH_PAUSE);
     }
+    Some(resident as u64)
 }
 
 /// Whether the global allocator serves this thread from the main arena.
@@ -104,13 +111,15 @@ impl HeapBlock {
         (heap.contains(&start.addr()) && start.addr() + bytes <= heap.end).then_some(block)
     }
 
-    fn discard_pages(&self, page: usize) {
+    /// Returns the bytes of the pages that lie wholly inside this block.
+    fn discard_pages(&self, page: usize) -> usize {
         let first = self.start.addr().next_multiple_of(page);
         let end = (self.start.addr() + self.bytes) / page * page;
         if first < end {
             // SAFETY: These pages lie wholly inside this block. After a failure they only stay.
             unsafe { madvise(self.start.with_addr(first), end - first, MADV_DONTNEED) };
         }
+        end.saturating_sub(first)
     }
 }
 

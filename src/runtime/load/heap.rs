@@ -6,6 +6,10 @@
 //!
 //! A trim stops the heartbeats, on whichever thread it runs. So a heap that is large for the lease
 //! is swept instead.
+//!
+//! Gaps that are smaller than a page stay resident, as between the stubs of offloaded records. The
+//! gauge counts them as reusable, but with each trim it mistakes more of them for memory in use. So
+//! from time to time a sweep measures them, also in a small heap.
 
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -17,6 +21,10 @@ use crate::protocol::memory::{PASSIVATE, Usage};
 /// A trim is due when the memory that belongs to no actor has grown by this percentage of the
 /// budget.
 const GROWTH_PERCENT: u64 = 2;
+
+/// The gaps are measured when the memory in use that belongs to no actor has grown by this
+/// percentage of the budget.
+const MEASUREMENT_PERCENT: u64 = 5;
 
 /// A node that refuses copies or delays activations also trims after this many samples. A buffer
 /// that was in use at the last trim may be free now, and no figure shows that.
@@ -39,30 +47,54 @@ pub(super) struct HeapTrimmer {
     paused_until: Option<Instant>,
     /// The largest resident size so far. A trim also visits the gaps that are no longer resident.
     peak_bytes: u64,
-    /// The running sweep, which returns the end of its pause.
-    sweep: Option<JoinHandle<Instant>>,
+    /// The least memory in use that belonged to no actor since the last sweep.
+    least_uncounted: Option<u64>,
+    /// The running sweep, which returns its measurement and the end of its pause.
+    sweep: Option<JoinHandle<(Option<u64>, Instant)>>,
 }
 
 impl HeapTrimmer {
-    /// Takes a sample, and trims the heap or begins a sweep if that is due.
-    pub(super) fn sample(&mut self, usage: &Usage, lease: Duration) {
+    /// Takes a sample, and trims the heap or begins a sweep if that is due. After a sweep, returns
+    /// the free bytes that stay resident.
+    pub(super) fn sample(&mut self, usage: &Usage, lease: Duration) -> Option<u64> {
         self.peak_bytes = self.peak_bytes.max(usage.resident);
         if let Some(sweep) = self.sweep.take_if(|sweep| sweep.is_finished()) {
-            self.paused_until = sweep.join().ok();
+            let (reusable, paused_until) = sweep.join().ok()?;
+            self.paused_until = Some(paused_until);
+            self.least_uncounted = None;
+            return reusable;
         }
+        let needs_measurement = self.needs_measurement(usage);
         let is_paused = self.paused_until.is_some_and(|end| Instant::now() < end);
         if !self.is_due(usage) || is_paused || self.sweep.is_some() {
-            return;
+            return None;
         }
         self.least_unexplained = None;
         self.throttled_samples = 0;
-        if u128::from(self.peak_bytes) <= lease.as_millis() * TRIMMED_BYTES_PER_LEASE_MS {
-            self.paused_until = Some(run_paced(glibc::trim));
-        } else {
-            // If no thread starts, the pages stay until the next sweep is due.
-            let thread = thread::Builder::new().name("heap-sweep".into());
-            self.sweep = thread.spawn(|| run_paced(glibc::sweep)).ok();
+        let is_small =
+            u128::from(self.peak_bytes) <= lease.as_millis() * TRIMMED_BYTES_PER_LEASE_MS;
+        if is_small && !needs_measurement {
+            self.paused_until = Some(run_paced(glibc::trim).1);
+            return None;
         }
+        let release = move || {
+            let reusable = glibc::sweep();
+            if is_small || reusable.is_none() {
+                glibc::trim();
+            }
+            reusable
+        };
+        // If no thread starts, the pages stay until the next sweep is due.
+        let thread = thread::Builder::new().name("heap-sweep".into());
+        self.sweep = thread.spawn(move || run_paced(release)).ok();
+        None
+    }
+
+    fn needs_measurement(&mut self, usage: &Usage) -> bool {
+        let uncounted = usage.used.saturating_sub(usage.stored + usage.active);
+        let least = self.least_uncounted.unwrap_or(uncounted).min(uncounted);
+        self.least_uncounted = Some(least);
+        uncounted >= least + usage.watermark(MEASUREMENT_PERCENT)
     }
 
     fn is_due(&mut self, usage: &Usage) -> bool {
@@ -83,11 +115,11 @@ impl HeapTrimmer {
     }
 }
 
-/// Runs a trim or a sweep, and returns when the next one may begin.
-fn run_paced(release: fn()) -> Instant {
+/// Runs a trim or a sweep. Returns its result, and when the next one may begin.
+fn run_paced<T>(release: impl FnOnce() -> T) -> (T, Instant) {
     let began = Instant::now();
-    release();
-    began + began.elapsed() * PAUSE_FACTOR
+    let result = release();
+    (result, began + began.elapsed() * PAUSE_FACTOR)
 }
 
 #[cfg(test)]
@@ -95,7 +127,7 @@ mod tests {
     use super::*;
 
     /// Samples a throttled node that once had this size, until its free pages are due.
-    fn sweep_after(peak_mib: u64, lease_ms: u64) -> Option<JoinHandle<Instant>> {
+    fn sweep_after(peak_mib: u64, lease_ms: u64) -> Option<JoinHandle<(Option<u64>, Instant)>> {
         let mut trimmer = HeapTrimmer::default();
         let mut usage = Usage {
             budget: 1 << 40,
@@ -118,19 +150,60 @@ mod tests {
         assert!(sweep_after(600, 2_000).is_none());
     }
 
-    /// The test re-executes itself, to be alone in a process with one arena.
+    /// Runs the named test again, alone in a process with one arena. Returns whether this is that
+    /// process.
+    #[cfg(all(target_os = "linux", target_env = "gnu", not(feature = "mimalloc")))]
+    fn is_alone(test: &str) -> bool {
+        const INSIDE: &str = "STATEKEEPER_TEST_INSIDE";
+        if std::env::var_os(INSIDE).is_some() {
+            return true;
+        }
+        let ended = std::process::Command::new(std::env::current_exe().expect("this program"))
+            .arg(test)
+            .envs([(INSIDE, "1"), ("MALLOC_ARENA_MAX", "1")])
+            .output()
+            .expect("it starts");
+        let stdout = String::from_utf8_lossy(&ended.stdout);
+        assert!(stdout.contains("1 passed"), "{ended:?}");
+        false
+    }
+
+    #[test]
+    #[cfg(all(target_os = "linux", target_env = "gnu", not(feature = "mimalloc")))]
+    fn small_gaps_are_measured_when_the_memory_of_no_actor_has_grown() {
+        if !is_alone("small_gaps_are_measured") {
+            return;
+        }
+        let mut blocks = vec![vec![7_u8; 2_500]; 16_000];
+        for freed in blocks.iter_mut().step_by(2) {
+            *freed = Vec::new();
+        }
+        let mut trimmer = HeapTrimmer::default();
+        let mut measured_at = |used| {
+            let usage = Usage {
+                budget: 1_000,
+                used,
+                refuses_copies: true,
+                ..Usage::default()
+            };
+            trimmer.paused_until = None;
+            let lease = Duration::from_secs(1);
+            let early = (0..THROTTLED_SAMPLES).find_map(|_| trimmer.sample(&usage, lease));
+            while trimmer.sweep.as_ref().is_some_and(|it| !it.is_finished()) {
+                thread::yield_now();
+            }
+            early.or_else(|| trimmer.sample(&usage, lease))
+        };
+        assert_eq!([measured_at(100), measured_at(149)], [None, None]);
+        let gaps = measured_at(150).expect("a measurement");
+        assert!((18_000_000..22_000_000).contains(&gaps), "{gaps}");
+        assert_eq!(measured_at(150), None);
+    }
+
     #[test]
     #[cfg(all(target_os = "linux", target_env = "gnu", not(feature = "mimalloc")))]
     fn a_sweep_returns_the_gaps_and_keeps_the_blocks_between_them() {
-        const INSIDE: &str = "STATEKEEPER_TEST_INSIDE";
-        if std::env::var_os(INSIDE).is_none() {
-            let ended = std::process::Command::new(std::env::current_exe().expect("this program"))
-                .arg("a_sweep_returns_the_gaps")
-                .envs([(INSIDE, "1"), ("MALLOC_ARENA_MAX", "1")])
-                .output()
-                .expect("it starts");
-            let stdout = String::from_utf8_lossy(&ended.stdout);
-            assert!(stdout.contains("1 passed"), "{ended:?}");
+        if !is_alone("a_sweep_returns_the_gaps") {
             return;
         }
         let block = vec![7_u8; 50_000];
@@ -141,7 +214,8 @@ mod tests {
         let process = crate::config::memory::RssReader::open().expect("Linux");
         let before = process.bytes().expect("a size");
         let sweep = sweep_after(600, 1_000).expect("a sweep");
-        sweep.join().expect("it ends");
+        let (resident, _) = sweep.join().expect("it ends");
+        assert!(resident < Some(6_000_000), "{resident:?}");
         let after = process.bytes().expect("a size");
         assert!(after + 15_000_000 < before, "from {before} to {after}");
         assert!(blocks.iter().skip(1).step_by(2).all(|kept| *kept == block));

@@ -355,6 +355,11 @@ impl NodeMemory {
         });
     }
 
+    /// Takes the free resident bytes that a sweep of the heap has measured.
+    pub(super) fn correct_gauge(&self, reusable: u64) {
+        lock(&self.state).gauge.correct(reusable);
+    }
+
     /// The limits of a shard. None before the first sample.
     pub(crate) fn limits(&self) -> Option<MemoryLimits> {
         lock(&self.state).limits.clone()

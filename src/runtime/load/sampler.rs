@@ -72,7 +72,9 @@ impl LoadSampler {
         counts.offloadable = shared.can_offload().then_some(offload.offloadable_bytes);
         memory.sample(&me, counts, status == Status::Syncing, &disks);
         let lease = Duration::from_millis(shared.config.timings.lease.0);
-        self.heap.sample(&memory.usage(), lease);
+        if let Some(reusable) = self.heap.sample(&memory.usage(), lease) {
+            memory.correct_gauge(reusable);
+        }
         shared
             .jobs()
             .permits
