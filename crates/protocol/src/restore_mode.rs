@@ -30,6 +30,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::defect::{Defect, Planted};
 use crate::types::Epoch;
 
 /// The latest restore of a cluster. The greater of two values is the later one.
@@ -60,6 +61,15 @@ impl LatestRestore {
             taken: None,
             end: None,
         }
+    }
+
+    /// Gives the mode to the command with this id, in the view of this epoch.
+    pub fn take_over(&mut self, epoch: Epoch, command: u64, planted: Planted) {
+        let taken_at = match planted.has(Defect::RestoreNotFenced) {
+            true => self.since,
+            false => epoch,
+        };
+        self.taken = Some((taken_at, command));
     }
 
     /// Whether a command that had the mode in this epoch has lost it to another.

@@ -1,12 +1,16 @@
 //! B2: in restore mode only the import changes an actor, and no earlier request runs after it.
 //!
 //! Shipped engines share one key. Clients write at any moment before the end of the mode, and each
-//! node installs the two views at its own time. Links keep their order, and deliver at any time.
+//! node installs the views at its own time. Links keep their order, and deliver at any time.
 //! The import follows the barrier. Without one, the restore leaves the actor alone.
+//!
+//! An earlier command may have had the mode first. It does not notice the takeover, and sends its
+//! import at any time.
 
 use std::collections::VecDeque;
 
 use statekeeper_protocol::blob::Blob;
+use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::engine::{CallAnswer, Effect, Engine, IMPORT, Input, Msg, Ran};
 use statekeeper_protocol::restore_mode::{LatestRestore, RestoreEnd};
@@ -19,13 +23,14 @@ use crate::roster::{Place, member, place};
 use crate::search::{Searchable, Size, check};
 
 const BEGUN: Epoch = Epoch(2);
-const ENDED: Epoch = Epoch(3);
 
-/// The token of a request is also its payload, and the state that it writes.
+/// The token of a request also ends its payload, and is the state that it writes.
 const FIRST_WRITE: u8 = b'a';
+const EARLIER_IMPORT: u8 = b'E';
 
 const ONLY_IMPORTS: &str = "no write of a client runs after its node has installed the mode";
 const GENERATION: &str = "only the import raises the generation";
+const FENCING: &str = "no import of the earlier command runs after the barrier of the takeover";
 const TRUTHFUL: &str = "a refused write has not run";
 const SETTLES: &str = "all requests end, and the copies have the last acknowledged state";
 
@@ -33,6 +38,9 @@ const SETTLES: &str = "all requests end, and the copies have the last acknowledg
 struct RestoreModel {
     nodes: usize,
     writes: u8,
+    /// The epoch from which the last command has the mode. If it is after [`BEGUN`], an earlier
+    /// command has had it.
+    taken: Epoch,
     planted: Planted,
 }
 
@@ -46,6 +54,7 @@ struct RestoreWorld {
     ran: Vec<u8>,
     answers: Vec<(u8, CallAnswer)>,
     has_late_write: bool,
+    has_late_import: bool,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -61,14 +70,31 @@ fn key() -> Key {
 }
 
 impl RestoreModel {
+    fn ended(&self) -> Epoch {
+        self.taken.next()
+    }
+
     fn view(&self, epoch: Epoch) -> View {
         let mut view = View::alone(ClusterId(1), member(0));
         view.members = (0..self.nodes).map(member).collect();
         view.epoch = epoch;
-        let end = (epoch == ENDED).then_some(RestoreEnd::Finished);
-        let begun = LatestRestore::new(BEGUN);
-        view.record_restore((epoch >= BEGUN).then_some(LatestRestore { end, ..begun }));
+        let mut restore = LatestRestore::new(BEGUN);
+        if epoch >= self.taken {
+            restore.take_over(self.taken, 1, self.planted);
+        }
+        restore.end = (epoch == self.ended()).then_some(RestoreEnd::Finished);
+        view.record_restore((epoch >= BEGUN).then_some(restore));
         view
+    }
+
+    /// Whether the owner's check of the fencing token lets this request run.
+    fn admits(&self, owner: &Engine, token: u8) -> bool {
+        let conditions = ClusterConditions::default().next(&member(0).id, owner.view(), &[], 0);
+        match token {
+            EARLIER_IMPORT => conditions.admits_restore(BEGUN),
+            IMPORT => conditions.admits_restore(self.taken),
+            _ => true,
+        }
     }
 }
 
@@ -100,7 +126,7 @@ impl RestoreWorld {
                         send(to, copy.to_msg(key));
                     }
                 }
-                Effect::Run { request, .. } => self.mailboxes[node].push_back(request.payload[0]),
+                Effect::Run { request, .. } => self.mailboxes[node].extend(request.payload.last()),
                 Effect::Stop { .. } => self.mailboxes[node].clear(),
                 Effect::Answer { token, answer } => self.answers.push((token as u8, answer)),
                 Effect::Broken(reason) | Effect::Refused { reason, .. } => panic!("{reason}"),
@@ -166,25 +192,30 @@ impl Model for RestoreModel {
             ran: Vec::new(),
             answers: Vec::new(),
             has_late_write: false,
+            has_late_import: false,
         }]
     }
 
     fn actions(&self, world: &RestoreWorld, steps: &mut Vec<RestoreStep>) {
         let mut writes = FIRST_WRITE..FIRST_WRITE + self.writes;
         let write = writes.find(|token| !world.asked.contains(token));
-        let has_ended = world.engines.iter().any(|engine| engine.epoch() == ENDED);
+        let has_ended = world.engines.iter().any(|it| it.epoch() == self.ended());
+        let has_earlier_import = self.taken > BEGUN && !world.asked.contains(&EARLIER_IMPORT);
         let has_import = world.asked.contains(&IMPORT);
         for (node, engine) in world.engines.iter().enumerate() {
-            let is_ready = engine.epoch() == BEGUN && engine.is_complete();
+            let is_ready = engine.epoch() == self.taken && engine.is_complete();
             let may_end = is_ready && has_import == world.is_acknowledged(IMPORT);
-            if engine.epoch() < ENDED {
+            if engine.epoch() < self.ended() {
                 steps.extend(write.map(|token| RestoreStep::Ask(node, token)));
-                if engine.epoch() < BEGUN || may_end || has_ended {
+                if engine.epoch() < self.taken || may_end || has_ended {
                     steps.push(RestoreStep::Install(node));
                 }
             }
             if is_ready && !has_import && !has_ended {
                 steps.push(RestoreStep::Ask(node, IMPORT));
+            }
+            if has_earlier_import && engine.epoch() >= BEGUN && engine.is_complete() {
+                steps.push(RestoreStep::Ask(node, EARLIER_IMPORT));
             }
             if !world.mailboxes[node].is_empty() {
                 steps.push(RestoreStep::Handle(node));
@@ -201,7 +232,10 @@ impl Model for RestoreModel {
             RestoreStep::Ask(node, token) => {
                 world.asked.push(token);
                 world.asked.sort_unstable();
-                let request = requests::plain(Blob::from(&[token]));
+                let request = requests::plain(match token {
+                    EARLIER_IMPORT => Blob::from(&[IMPORT, token]),
+                    _ => Blob::from(&[token]),
+                });
                 world.step(
                     node,
                     Input::Request {
@@ -215,11 +249,22 @@ impl Model for RestoreModel {
             RestoreStep::Handle(node) => {
                 let token = world.mailboxes[node].pop_front()?;
                 let gen_ = world.engines[node].owns(&key).expect("only an owner runs");
-                world.has_late_write |= token != IMPORT && world.engines[node].epoch() >= BEGUN;
-                world.ran.push(token);
-                let ran = Ran::Done {
-                    reply: Blob::EMPTY,
-                    data: Some(Blob::from(&[token])),
+                let is_import = [IMPORT, EARLIER_IMPORT].contains(&token);
+                world.has_late_write |= !is_import && world.engines[node].epoch() >= BEGUN;
+                let ran = if self.admits(&world.engines[node], token) {
+                    let is_taken = |it: &Engine| it.epoch() >= self.taken && it.is_complete();
+                    world.has_late_import |=
+                        token == EARLIER_IMPORT && world.engines.iter().any(is_taken);
+                    world.ran.push(token);
+                    Ran::Done {
+                        reply: Blob::EMPTY,
+                        data: Some(Blob::from(&[token])),
+                    }
+                } else {
+                    Ran::Done {
+                        reply: Blob::from(b"fenced"),
+                        data: None,
+                    }
                 };
                 world.step(node, Input::Ran { key, gen_, ran });
             }
@@ -240,8 +285,11 @@ impl Model for RestoreModel {
         vec![
             Property::<Self>::always(ONLY_IMPORTS, |_, world| !world.has_late_write),
             Property::<Self>::always(GENERATION, |_, world| {
-                world.asked.contains(&IMPORT) || world.copies().all(|(gen_, _)| gen_ < BEGUN)
+                let imports = [IMPORT, EARLIER_IMPORT];
+                imports.iter().any(|token| world.asked.contains(token))
+                    || world.copies().all(|(gen_, _)| gen_ < BEGUN)
             }),
+            Property::<Self>::always(FENCING, |_, world| !world.has_late_import),
             Property::<Self>::always(TRUTHFUL, |_, world| {
                 let is_refused =
                     |token: &u8| world.answers.contains(&(*token, CallAnswer::NotServing));
@@ -250,10 +298,11 @@ impl Model for RestoreModel {
             Property::<Self>::always(SETTLES, |_, world| !world.is_quiet() || world.is_settled()),
             Property::<Self>::sometimes(
                 "an import replaces a write of unknown outcome",
-                |_, world| {
-                    world.answers.contains(&(FIRST_WRITE, CallAnswer::Unknown))
+                |model, world| {
+                    let is_unknown = |token| world.answers.contains(&(token, CallAnswer::Unknown));
+                    (is_unknown(FIRST_WRITE) || is_unknown(EARLIER_IMPORT))
                         && world.is_acknowledged(IMPORT)
-                        && world.engines[0].epoch() == ENDED
+                        && world.engines[0].epoch() == model.ended()
                 },
             ),
         ]
@@ -266,8 +315,21 @@ fn scenario(nodes: usize, writes: u8, planted: impl Into<Planted>) -> RestoreMod
     RestoreModel {
         nodes,
         writes,
+        taken: BEGUN,
         planted: planted.into(),
     }
+}
+
+fn takeover(planted: impl Into<Planted>) -> RestoreModel {
+    RestoreModel {
+        taken: BEGUN.next(),
+        ..scenario(2, 0, planted)
+    }
+}
+
+#[test]
+fn a_command_that_has_lost_the_mode_imports_nothing() {
+    check(takeover(Planted::NONE), Size::Small);
 }
 
 #[test]
@@ -292,4 +354,5 @@ fn each_planted_defect_touches_an_actor_in_restore_mode() {
     ] {
         crate::search::assert_violates(scenario(2, 1, defect), invariant);
     }
+    crate::search::assert_violates(takeover(Defect::RestoreNotFenced), FENCING);
 }

@@ -55,11 +55,7 @@ impl PendingRestore {
                 restore.end = Some(end);
             }
             (RestoreModeCommand::TakeOver(id), Some(restore)) if !restore.is_taken_by(id) => {
-                let taken_at = match facts.planted.has(Defect::RestoreNotFenced) {
-                    true => restore.since,
-                    false => next.epoch,
-                };
-                restore.taken = Some((taken_at, id));
+                restore.take_over(next.epoch, id, facts.planted);
             }
             _ => {}
         }
