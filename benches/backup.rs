@@ -67,12 +67,12 @@ pub(crate) fn run() -> Res<()> {
     measure_service(&bank, points, every)?;
     measure_lapse(&bank)?;
     // The restart also ends the load.
-    restart_each(&bank)?;
+    cold_start(&bank)?;
     check_points(&bank, points, keys)?;
 
     measure_command(&bank, "backup create repo")?;
     call_idle(&bank, keys / 10, &json!("Read"));
-    restart_each(&bank)?;
+    cold_start(&bank)?;
     let line = measure_command(&bank, "backup create repo")?;
     verdict(
         line.contains("changed 0,"),
@@ -241,20 +241,27 @@ fn call_idle(bank: &Accounts, count: u64, order: &Value) {
     }
 }
 
-fn restart_each(bank: &Accounts) -> Res<()> {
-    for name in NODES {
-        let node = bank.cluster.take(name);
-        node.signal(Signal::SIGTERM);
-        wait(|| node.exit_status().is_some())?;
-        bank.cluster.restart(&node);
-        wait_safe(bank)?;
+/// A rolling restart would add three repairs of all records.
+fn cold_start(bank: &Accounts) -> Res<()> {
+    let began = Instant::now();
+    let nodes = NODES.map(|name| bank.cluster.take(name));
+    // The node may end before its answer is complete.
+    let _ = nodes[0].try_ask("stop_all");
+    wait(|| nodes.iter().all(|node| node.exit_status().is_some()))?;
+    for node in nodes {
+        bank.cluster.spawn(node.spec.clone());
     }
+    wait_safe(bank)?;
+    println!("full shutdown and cold start: {:.1?}", began.elapsed());
     Ok(())
 }
 
 fn wait_safe(bank: &Accounts) -> Res<()> {
     for node in bank.cluster.nodes() {
-        wait(|| node.view().members == NODES)?;
+        wait(|| {
+            node.view_within(STEP_TIMEOUT)
+                .is_some_and(|view| view.members == NODES)
+        })?;
         wait(|| {
             node.ask_within("wait_safe", STEP_TIMEOUT)
                 .is_some_and(|lines| lines == ["ok"])
