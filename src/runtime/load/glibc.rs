@@ -17,10 +17,10 @@ use std::{fs, thread};
 /// A sweep takes larger gaps in pieces of this size.
 const BLOCK_BYTES_MAX: usize = 1 << 20;
 
-/// A sweep ignores smaller gaps, so that its list takes at most 3 % of what it measures.
+/// A measurement ignores smaller gaps, so that its list takes at most 3 % of what it measures.
 const BLOCK_BYTES_MIN: usize = 512;
 
-/// The heap's lock is not fair, so a sweep pauses whenever it has freed so many blocks.
+/// The heap's lock is not fair, so a sweep pauses whenever it has taken or freed so many blocks.
 const BATCH: usize = 256;
 const BATCH_PAUSE: Duration = Duration::from_micros(100);
 
@@ -52,18 +52,23 @@ pub(super) fn trim() {
 }
 
 /// Discards most free pages, and returns how many free bytes stay resident, since they share their
-/// pages with blocks in use. With several arenas, it does nothing and returns none.
-pub(super) fn sweep() -> Option<u64> {
+/// pages with blocks in use. Only if it `measures` does it visit gaps that are smaller than a page.
+/// With several arenas, it does nothing and returns none.
+pub(super) fn sweep(measures: bool) -> Option<u64> {
     let heap = main_arena().filter(|_| *HAS_ONE_ARENA)?;
     let page = rustix::param::page_size();
+    let bytes_min = if measures { BLOCK_BYTES_MIN } else { page };
     let mut held = Vec::new();
     let mut resident = 0;
     // The header of each block keeps a page resident, so the large blocks come first.
     let mut bytes = BLOCK_BYTES_MAX;
-    while bytes >= BLOCK_BYTES_MIN {
+    while bytes >= bytes_min {
         while let Some(block) = HeapBlock::within(&heap, bytes) {
             resident += bytes - block.discard_pages(page);
             held.push(block);
+            if held.len().is_multiple_of(BATCH) {
+                thread::sleep(BATCH_PAUSE);
+            }
         }
         bytes -= bytes / 16;
     }

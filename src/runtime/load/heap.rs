@@ -47,21 +47,21 @@ pub(super) struct HeapTrimmer {
     paused_until: Option<Instant>,
     /// The largest resident size so far. A trim also visits the gaps that are no longer resident.
     peak_bytes: u64,
-    /// The least memory in use that belonged to no actor since the last sweep.
+    /// The least memory in use that belonged to no actor since the last measurement.
     least_uncounted: Option<u64>,
     /// The running sweep, which returns its measurement and the end of its pause.
     sweep: Option<JoinHandle<(Option<u64>, Instant)>>,
 }
 
 impl HeapTrimmer {
-    /// Takes a sample, and trims the heap or begins a sweep if that is due. After a sweep, returns
-    /// the free bytes that stay resident.
+    /// Takes a sample, and trims the heap or begins a sweep if that is due. After a sweep that has
+    /// measured the gaps, returns their resident bytes.
     pub(super) fn sample(&mut self, usage: &Usage, lease: Duration) -> Option<u64> {
         self.peak_bytes = self.peak_bytes.max(usage.resident);
         if let Some(sweep) = self.sweep.take_if(|sweep| sweep.is_finished()) {
             let (reusable, paused_until) = sweep.join().ok()?;
             self.paused_until = Some(paused_until);
-            self.least_uncounted = None;
+            self.least_uncounted.take_if(|_| reusable.is_some());
             return reusable;
         }
         let needs_measurement = self.needs_measurement(usage);
@@ -78,11 +78,11 @@ impl HeapTrimmer {
             return None;
         }
         let release = move || {
-            let reusable = glibc::sweep();
+            let reusable = glibc::sweep(needs_measurement);
             if is_small || reusable.is_none() {
                 glibc::trim();
             }
-            reusable
+            needs_measurement.then_some(reusable.unwrap_or(0))
         };
         // If no thread starts, the pages stay until the next sweep is due.
         let thread = thread::Builder::new().name("heap-sweep".into());
@@ -214,8 +214,7 @@ mod tests {
         let process = crate::config::memory::RssReader::open().expect("Linux");
         let before = process.bytes().expect("a size");
         let sweep = sweep_after(600, 1_000).expect("a sweep");
-        let (resident, _) = sweep.join().expect("it ends");
-        assert!(resident < Some(6_000_000), "{resident:?}");
+        sweep.join().expect("it ends");
         let after = process.bytes().expect("a size");
         assert!(after + 15_000_000 < before, "from {before} to {after}");
         assert!(blocks.iter().skip(1).step_by(2).all(|kept| *kept == block));
