@@ -108,25 +108,30 @@ fn measure_service(bank: &Accounts, points: usize, every: u64) -> Res<()> {
     report_load(bank, "without a backup", &mut began)?;
     let service = bank.spawn("service", &format!("backup create repo --every {every}s"));
     let log = || bank.cluster.sandbox.log("service");
-    let mut is_met = true;
+    let mut failed = 0;
     for number in 1..=points {
         wait(|| log().matches("created ").count() >= number)?;
         println!("point {number} after {:.1?}", began.elapsed());
         // The sends of the pause must arrive before they count.
         sleep(Duration::from_secs(every) / 10);
-        is_met &= report_load(bank, &format!("point {number}"), &mut began)?;
+        failed += report_load(bank, &format!("point {number}"), &mut began)?;
     }
     println!(
         "{}peak of the command: {} MiB",
         log(),
         peak_mib(service.0.id())
     );
-    verdict(is_met, "no send takes more than 1 s, and no call fails");
+    verdict(failed == 0, "no call fails");
+    let pause_ms = |point: &Value| point["pause_ms"].as_u64().unwrap_or(u64::MAX);
+    verdict(
+        bank.points("repo").iter().map(pause_ms).max() <= Some(1_000),
+        "no pause of sends takes more than 1 s",
+    );
     Ok(())
 }
 
-/// Prints the figures since the last report. Returns whether they meet the target.
-fn report_load(bank: &Accounts, phase: &str, began: &mut Instant) -> Res<bool> {
+/// Prints the figures since the last report. Returns how many calls have failed.
+fn report_load(bank: &Accounts, phase: &str, began: &mut Instant) -> Res<u64> {
     let texts = NODES.map(|node| bank.http(node, "POST /figures", &Value::Null));
     let nodes = texts.iter().map(|text| serde_json::from_str(text));
     let nodes = nodes.collect::<Result<Vec<Value>, _>>()?;
@@ -140,7 +145,7 @@ fn report_load(bank: &Accounts, phase: &str, began: &mut Instant) -> Res<bool> {
         peak_of_nodes_mib(bank)
     );
     *began = Instant::now();
-    Ok(failed == 0 && longest_ms <= 1_000)
+    Ok(failed)
 }
 
 /// Freezes the command first, to confirm that it dies within its pause.
