@@ -370,17 +370,9 @@ pub(crate) fn waits_for<'a>(names: impl IntoIterator<Item = &'a str>) -> String 
     let groups = groups(names);
     let texts: Vec<String> = groups.iter().map(Group::text).collect();
     let warning = old_stores_suffix(&groups);
-    let gone = groups.iter().filter(|group| group.may_be_gone());
-    let recovery = match gone.map(|group| group.names.len()).sum::<usize>() {
-        0 | 1 => "",
-        _ => "; if several stores are lost and you have a backup, use 'backup recover' instead",
-    };
     match &texts[..] {
         [] => "waiting for a majority to answer; try again".to_owned(),
-        texts => format!(
-            "waiting for {}{recovery}{warning}",
-            texts.join("; and for ")
-        ),
+        texts => format!("waiting for {}{warning}", texts.join("; and for ")),
     }
 }
 
@@ -513,8 +505,7 @@ mod tests {
             waits_for(["b@unlinked", "d@unlinked", "c@unlinked"]),
             "waiting for b@unlinked, c@unlinked: nobody listens at h:1, h:2; start them there, or correct the address, \
              or type 'forget b@unlinked c@unlinked' in a node's shell (--remsh) if they are gone for good; \
-             and for d@unlinked: a living node has the same name, at h:3 or connected to it; start each node under a name of its own; \
-             if several stores are lost and you have a backup, use 'backup recover' instead"
+             and for d@unlinked: a living node has the same name, at h:3 or connected to it; start each node under a name of its own"
         );
         clear("a@unlinked", "b@unlinked");
         assert_eq!(

@@ -32,9 +32,11 @@ mod survey;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{io, thread};
 
 use statekeeper::export::FENCED;
 use statekeeper::export::backup::{ClusterDescription, Key};
+use tokio::runtime::Builder;
 use tokio::time::sleep;
 
 use super::client::BackupClient;
@@ -57,9 +59,9 @@ const NOTHING_LOST: &str = "the cluster has lost nothing since this point; choos
     the loss with --at, or go back to this one with 'backup restore --replace'";
 const UNFINISHED: &str = "the cluster is in restore mode; repeat the command that began it, or \
     end the mode with 'backup abort'";
-const INTERRUPTED: &str = "the restore was interrupted, and may have changed some actors; while \
-    'alarm list' shows restore_mode or import_paused, repeat the command with the same --point, or \
-    see 'help backup abort'";
+const INTERRUPTED: &str = "the restore was interrupted, and may have left the cluster in restore \
+    mode, or actors paused; repeat the command with the same --point, or keep the actors as they \
+    are with 'backup abort' and 'cluster resume-import'";
 const NO_SUCH_ACTOR: &str = "the point has no such actor; check the type and the key, or choose \
     another point with --at";
 const SENDS_IN_DOUBT: &str = "sends between the restored actors and others may be lost or \
@@ -76,32 +78,17 @@ struct PointRestore<'a> {
     proven: BTreeSet<Key>,
 }
 
-/// Runs `backup restore` or `backup recover`, until it ends or a signal arrives.
+/// Runs `backup restore` or `backup recover`.
 pub(super) async fn run(
     client: &BackupClient,
     repository: Repository,
     choice: PointChoice,
     options: RestoreOptions,
 ) -> Result<(), String> {
-    let mut signals = Signals::new().map_err(|error| format!("cannot handle signals: {error}"))?;
-    let is_dry_run = options.is_dry_run;
-    tokio::select! {
-        restored = restore(client, repository, choice, options) => restored,
-        signal = signals.any() => {
-            if !is_dry_run {
-                print_error(INTERRUPTED);
-            }
-            std::process::exit(signal.code())
-        }
+    if !options.is_dry_run {
+        explain_interruption()
+            .map_err(|error| unchanged(format!("cannot handle signals: {error}")))?;
     }
-}
-
-async fn restore(
-    client: &BackupClient,
-    repository: Repository,
-    choice: PointChoice,
-    options: RestoreOptions,
-) -> Result<(), String> {
     let opened = run_blocking(move || offline::open(&repository, &choice)).await;
     let (chosen, reader) = opened.map_err(unchanged)?;
     let point = chosen.manifest;
@@ -142,6 +129,22 @@ async fn restore(
         RestoreScope::Prefix { .. } | RestoreScope::RecoverMerge => print_error(&done),
         _ => _ = print(&[done]),
     }
+    Ok(())
+}
+
+/// Lets a signal end the process with advice. That needs a thread of its own, since the command
+/// blocks while nobody reads its list.
+fn explain_interruption() -> io::Result<()> {
+    let runtime = Builder::new_current_thread().enable_io().build()?;
+    let mut signals = {
+        let _context = runtime.enter();
+        Signals::new()?
+    };
+    thread::Builder::new().spawn(move || {
+        let signal = runtime.block_on(signals.any());
+        print_error(INTERRUPTED);
+        std::process::exit(signal.code());
+    })?;
     Ok(())
 }
 

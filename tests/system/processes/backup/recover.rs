@@ -338,6 +338,7 @@ fn a_recovery_waits_until_it_can_tell_the_survivor_from_the_other_nodes() {
 #[ignore = "slow"]
 fn the_repetition_of_a_needless_and_interrupted_recovery_ends_restore_mode() {
     let bank = Accounts::start(2);
+    bank.call("ann", json!({"Deposit": 1}));
     bank.output("backup create repo");
     bank.call("ann", json!({"Deposit": 1}));
     // This is all that the interrupted command has done.
@@ -353,5 +354,5 @@ fn the_repetition_of_a_needless_and_interrupted_recovery_ends_restore_mode() {
     assert!(bank.try_call("a", "ann", &json!("Read")).is_err());
     bank.run("backup recover repo --whole")
         .assert_stderr(1, "nothing was restored: the cluster has lost nothing");
-    assert_eq!(bank.call("ann", json!("Read")), 1);
+    assert_eq!(bank.call("ann", json!("Read")), 2);
 }

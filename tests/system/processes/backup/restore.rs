@@ -190,9 +190,12 @@ fn an_abort_lets_a_partly_restored_cluster_serve() {
     let repository = old.cluster.sandbox.path("repo");
     let restore = format!("backup restore {}", repository.display());
     let mut command = freeze_after_first_imports(&new, &restore);
+    // A frozen node keeps the command from finishing before it has handled the signal.
+    new.cluster.stop("b");
     command.signal(Signal::SIGTERM);
     command.signal(Signal::SIGCONT);
     assert!(!command.wait_for_end().success());
+    new.cluster.cont("b");
     let log = new.cluster.sandbox.log("killed");
     assert!(log.contains("the restore was interrupted"), "{log}");
     new.run("cluster export -")
