@@ -211,6 +211,8 @@ fn an_abort_lets_a_partly_restored_cluster_serve() {
 #[ignore = "slow"]
 fn a_second_restore_fences_the_first() {
     let old = Accounts::start(2);
+    // These take more bytes than a command has in flight, so the first one has imports left.
+    old.call_each("k", 0..1_000, json!({"Write": 5_000}));
     for _ in 0..2 {
         old.call_each("k", 0..1_000, json!({"Deposit": 1}));
         old.output("backup create repo");
