@@ -10,7 +10,8 @@ use std::{fs, thread};
 use serde_json::{Value, json};
 use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::http::{Request, http_addr, sample, with_http};
-use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::sandbox::Sandbox;
 use statekeeper_harness::{memory, programs, wait_until};
 
 pub(super) const BUDGET: u64 = 64 << 20;
@@ -74,16 +75,28 @@ impl Dossiers {
         self.cluster.node("a").lines(command).join("\n")
     }
 
-    /// Runs a `backup` command beside the first node, and returns its standard output.
+    /// Runs a `backup` command beside the first node, and returns its standard output. Beside a
+    /// slow disk it can take minutes, so each report of progress renews the timeout.
     pub(super) fn backup(&self, arguments: &str) -> String {
-        let mut command = self.cluster.sandbox.command(programs::dossiers());
+        let sandbox = &self.cluster.sandbox;
+        let mut command = sandbox.command(programs::dossiers());
         command.arg("backup").args(arguments.split(' '));
         command.env("STATEKEEPER_DATA", self.cluster.data("a"));
         command.env("SHARED_DIR", self.file(""));
         command.current_dir(self.file(""));
-        let ended = run(command, "");
-        assert_eq!(ended.code, Some(0), "backup {arguments}: {}", ended.stderr);
-        ended.stdout
+        let output = self.file("output");
+        command.stdout(fs::File::create(&output).expect("a file"));
+        let mut process = KillOnDrop::spawn(command.stderr(sandbox.open_log("backup")));
+        let reports = || sandbox.log("backup").matches(" so far").count();
+        while process.exit_status().is_none() {
+            let before = reports();
+            wait_until("the command makes progress", || {
+                process.exit_status().is_some() || reports() > before
+            });
+        }
+        let status = process.wait_for_end();
+        assert!(status.success(), "{arguments}: {}", sandbox.log("backup"));
+        fs::read_to_string(output).expect("its output")
     }
 
     /// Gives each of these actors an order, from so many clients on each of two nodes.
