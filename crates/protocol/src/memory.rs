@@ -268,9 +268,9 @@ impl Usage {
 /// that the node has freed count as reusable, until the resident size falls or the node allocates
 /// them again. All other memory, such as the application's own, counts in full.
 ///
-/// The estimate errs only upwards. A buffer that comes and goes first counts as used, and its
-/// return to the kernel then counts as that of reusable memory. These errors add up, until
-/// [`Gauge::correct`] removes them.
+/// A buffer that comes and goes first counts as used, and its return to the kernel then counts as
+/// that of reusable memory. These errors add up, until [`Gauge::correct`] removes them. The gauge
+/// does not see the application take reusable memory, so the hard limit counts the resident size.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Gauge {
     resident: u64,
