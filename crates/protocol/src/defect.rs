@@ -226,6 +226,14 @@ defects! {
     DeletionOvertakes,
     /// The pages that are split off a segment get another id.
     SplitRenamesPages,
+    /// A loaded table keeps the edits of a call that was not committed.
+    FailedEditsKept,
+    /// A loaded table is used although the backup has another journal, as after an import.
+    SupersededTableKept,
+    /// The floor of a journal passes its oldest live entry.
+    FloorTooHigh,
+    /// The load of a table skips a missing page.
+    GapSkipped,
     /// The backup with the changes of a fired timer still contains the timer.
     TimerKept,
     /// An imported actor fires a timer before its import has succeeded.

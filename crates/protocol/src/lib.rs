@@ -307,6 +307,13 @@
 //! - **History reader** (`history/reader.rs`). A reader accepts only events that follow its own
 //!   position. Otherwise it is told that they were dropped, or that the history has diverged.
 //!
+//! # Tables
+//!
+//! - **Journal** (`tables/mod.rs`). The edits of a table are a private history, which the owner
+//!   replays into its memory. A random *revision* tells whether that copy is still the stored one.
+//! - **Cleaning** (`tables/cleaning.rs`). While a journal is too large, each edit also appends the
+//!   oldest live entries again. Sends delete the pages without a live entry.
+//!
 //! # Durability
 //!
 //! A node may persist its records to a *store* on disk, behind its memory (write-behind).
@@ -423,6 +430,7 @@ pub mod shard;
 pub mod site;
 pub mod snapshot;
 pub mod stub;
+pub mod tables;
 pub mod types;
 pub mod view;
 

@@ -1,5 +1,5 @@
 //! The snapshot format: what the keepers store of an actor, namely its state, its timers, its
-//! send state, its jobs, its history, its attempts and its dedup window.
+//! send state, its jobs, its history, its attempts, its tables and its dedup window.
 
 use std::ops::Range;
 
@@ -14,6 +14,7 @@ use super::defect::Planted;
 use super::history::{HistoryQuery, HistorySlice, StoredHistory};
 use super::jobs::{JobTable, StoredJob};
 use super::sends::SendState;
+use super::tables::StoredTable;
 use super::types::RequestId;
 
 /// The size limit of a backup: a state, the calls of its timers, a long reply, and the short
@@ -47,6 +48,9 @@ pub struct Snapshot {
     /// The attempts that have not ended.
     #[serde(default, skip_serializing_if = "is_default")]
     pub attempts: AttemptLog,
+    /// The tables that have rows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tables: Vec<StoredTable>,
     /// Unknown fields of later releases. They belong to the state, and are deleted with it.
     #[serde(default)]
     pub later: UnknownFields,
@@ -129,7 +133,7 @@ pub fn is_tombstone(snapshot: &[u8]) -> bool {
     is_stateless(snapshot) && !has_sends_or_marks(snapshot)
 }
 
-/// Whether a serialized [`Snapshot`] has a state, but no timers, send state, jobs or history.
+/// Whether a serialized [`Snapshot`] has a state, but no timers, send state or later field.
 #[inline]
 pub fn has_only_state(snapshot: &[u8]) -> bool {
     let [1, remaining @ ..] = snapshot else {
@@ -315,6 +319,9 @@ pub struct SnapshotRef<'a> {
     /// As in [`Snapshot::attempts`].
     #[serde(skip_serializing_if = "is_default")]
     pub attempts: &'a [(MessageId, Evidence, u64)],
+    /// As in [`Snapshot::tables`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub tables: &'a [StoredTable],
     /// As in [`Snapshot::later`].
     #[serde(skip_serializing_if = "UnknownFields::is_empty")]
     pub later: &'a UnknownFields,
@@ -324,8 +331,13 @@ impl SnapshotRef<'_> {
     /// Serializes the snapshot, within [`BACKUP_BYTES_MAX`].
     pub fn encode(&self) -> Result<Blob, String> {
         let of_state = self.content.state().map_or(0, |state| state.0.len());
+        // The outbox of an actor with tables has their latest pages.
+        let of_tables = match self.tables {
+            [] => 0,
+            tables => StoredTable::weight(tables) + self.send_state.map_or(0, SendState::weight),
+        };
         blob::collect_about(
-            of_state + self.dedup.weight_with(0),
+            of_state + of_tables + self.dedup.weight_with(0),
             BACKUP_BYTES_MAX,
             |to| codec::write(self, to).map_err(|error| format!("it cannot be written: {error}")),
         )
@@ -356,6 +368,7 @@ mod tests {
             SnapshotRef {
                 history: None,
                 attempts: &[],
+                tables: &[],
                 content,
                 dedup,
                 named_timers: &[],
@@ -391,6 +404,7 @@ mod tests {
             let snapshot = SnapshotRef {
                 history: None,
                 attempts: &[],
+                tables: &[],
                 content,
                 dedup: &dedup,
                 named_timers: &[],
@@ -437,6 +451,7 @@ mod tests {
                 let snapshot = Snapshot {
                     history: None,
                     attempts: AttemptLog::default(),
+                    tables: Vec::new(),
                     content,
                     dedup: dedup.clone(),
                     named_timers,

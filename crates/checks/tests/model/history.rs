@@ -1,22 +1,18 @@
 //! Histories, model-checked: a reader gets each event once and in order, or is told why not; and no
 //! page outlives its segment.
 //!
-//! The [`StoredHistory`] and the [`HistoryReader`] are the shipped code. Sends are as their own
-//! model shows them: each is handled once, in order for one pair of actors, after it is durable;
-//! and it is settled after its effect is durable. Each step of the reader is one committed read.
-
-use std::collections::BTreeMap;
+//! The [`StoredHistory`] and the [`HistoryReader`] are the shipped code. Each step of the reader is
+//! one committed read.
 
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::history::{
-    EditContext, HistoryEdit, HistoryGap, HistoryPage, HistoryReader, NewEvent, PageOrder,
-    Position, ReadProgress, Retention, StoredHistory,
+    EditContext, HistoryEdit, HistoryGap, HistoryPage, HistoryReader, NewEvent, Position,
+    ReadProgress, Retention, StoredHistory,
 };
-use statekeeper_protocol::sends::QueuedSend;
-use statekeeper_protocol::types::Key;
 use stateright::{Model, Property};
 
+use super::pages::{Pages, SendStep};
 use super::search::Size::Small;
 use super::search::{Searchable, Situation, applicable, check};
 
@@ -46,12 +42,7 @@ struct Histories {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Records {
     history: StoredHistory,
-    outbox: Vec<QueuedSend>,
-    /// The sends of the outbox that were handled.
-    handled: Vec<QueuedSend>,
-    /// The deletions that pages have passed on.
-    passed_on: Vec<QueuedSend>,
-    pages: BTreeMap<Key, StoredHistory>,
+    pages: Pages,
     /// The ids of all events of this history, including the dropped ones.
     lineage: Vec<u8>,
 }
@@ -80,10 +71,7 @@ enum Action {
     Read,
     /// The disks catch up.
     Sync,
-    /// The send with this index arrives, or is settled.
-    Deliver(usize),
-    Settle(usize),
-    DeliverPassedOn(usize),
+    Send(SendStep),
     Delete,
     PowerLoss,
     /// All copies of the page with this index are lost, and an operator accepts that.
@@ -94,36 +82,6 @@ enum Action {
 fn id_at(position: Position) -> u8 {
     let text = position.to_string();
     u8::from_str_radix(&text[text.len().saturating_sub(2)..], 16).expect("hexadecimal digits")
-}
-
-fn page_of(position: Position) -> u64 {
-    let text = position.to_string();
-    let page = text.split('-').nth(1).and_then(|it| it.parse().ok());
-    page.expect("a page")
-}
-
-impl Records {
-    fn handle(&mut self, send: &QueuedSend) {
-        match PageOrder::of_call(&send.call).expect("an order") {
-            PageOrder::Store(.., page) => {
-                let record = StoredHistory::of_page(page);
-                self.pages.insert(send.to.clone(), record);
-            }
-            PageOrder::Delete(segment, pages) => {
-                self.pages.remove(&send.to);
-                self.passed_on.extend(segment.pass_on(pages));
-            }
-        }
-    }
-
-    fn has_only_the_pages_of_segments(&self) -> bool {
-        let is_wanted = |key: &Key| {
-            let mut segments = self.history.segments.iter();
-            segments
-                .any(|it| (it.first_page..=page_of(it.last)).any(|page| it.id.key(page) == *key))
-        };
-        !self.outbox.is_empty() || !self.passed_on.is_empty() || self.pages.keys().all(is_wanted)
-    }
 }
 
 impl State {
@@ -137,20 +95,20 @@ impl Histories {
         let cx = EditContext {
             actor: ("room", "a"),
             is_on_disk: true,
-            outbox: &records.outbox,
+            outbox: &records.pages.outbox,
             now_ms: 0,
             page_bytes: self.events_per_page * EVENT_BYTES,
             planted: self.planted,
         };
         let sends = records.history.edit(edit, cx);
-        records.outbox.extend(sends);
+        records.pages.outbox.extend(sends);
     }
 
     /// Makes one query of the reader. Returns whether it is at the end.
     fn read(&self, s: &mut State) -> bool {
         let ((page, query), records) = (s.reader.query(), &s.records);
-        let reply = match page.map(|key| records.pages.get(&key)) {
-            None => (records.history).answer(query, || &records.outbox, self.planted),
+        let reply = match page.map(|key| records.pages.records.get(&key)) {
+            None => (records.history).answer(query, || &records.pages.outbox, self.planted),
             Some(Some(page)) => page.answer(query, Vec::new, self.planted),
             Some(None) => Default::default(),
         };
@@ -214,13 +172,10 @@ impl Model for Histories {
         actions.extend([Action::Read, Action::Sync]);
         actions.extend((s.events < self.events).then_some(Action::Emit));
         actions.extend(s.records.history.oversized().map(|_| Action::Split));
-        for index in 0..s.records.outbox.len() {
-            actions.extend([Action::Deliver(index), Action::Settle(index)]);
-        }
-        actions.extend((0..s.records.passed_on.len()).map(Action::DeliverPassedOn));
+        actions.extend(s.records.pages.steps().map(Action::Send));
         if s.faults < self.faults && s.events > 0 {
             actions.extend([Action::Delete, Action::PowerLoss]);
-            actions.extend((0..s.records.pages.len()).map(Action::LosePage));
+            actions.extend((0..s.records.pages.records.len()).map(Action::LosePage));
         }
     }
 
@@ -246,44 +201,20 @@ impl Model for Histories {
             }
             Action::Split => {
                 let keys = records.history.pages_to_split();
-                let stored = keys.iter().filter_map(|key| records.pages.get(key));
+                let stored = keys.iter().filter_map(|key| records.pages.records.get(key));
                 let pages = stored.flat_map(|it| it.recent.clone()).collect();
                 self.edit(records, HistoryEdit::Trim(pages));
             }
             Action::Read => _ = self.read(&mut s),
             Action::Sync => s.durable = records.clone(),
-            Action::Deliver(index) => {
-                let (earlier, send) = (&records.outbox[..index], records.outbox[index].clone());
-                let is_handled = |it: &QueuedSend| records.handled.contains(it);
-                let is_next = earlier.iter().all(|it| it.to != send.to || is_handled(it));
-                if !is_next || is_handled(&send) || !s.durable.outbox.contains(&send) {
-                    return None;
-                }
-                records.handle(&send);
-                records.handled.push(send);
-                records.handled.sort_by_key(|it| it.call.to_vec());
-            }
-            Action::Settle(index) => {
-                let send = records.outbox.remove(index);
-                let is_first = records.outbox[..index].iter().all(|it| it.to != send.to);
-                if !is_first || !s.durable.handled.contains(&send) {
-                    return None;
-                }
-                records.handled.retain(|it| *it != send);
-            }
-            Action::DeliverPassedOn(index) => {
-                let send = records.passed_on.remove(index);
-                records.handle(&send);
-            }
+            Action::Send(step) => records.pages.take(step, &s.durable.pages)?,
             Action::Delete => {
                 records.lineage.clear();
                 self.edit(records, HistoryEdit::Replace(StoredHistory::default()));
             }
             Action::PowerLoss => *records = s.durable.clone(),
             Action::LosePage(index) => {
-                let key = records.pages.keys().nth(index)?.clone();
-                records.pages.remove(&key);
-                s.durable.pages.remove(&key);
+                records.pages.lose(index, &mut s.durable.pages)?;
                 s.has_lost_page = true;
             }
         }
@@ -303,7 +234,7 @@ impl Model for Histories {
             Property::always(HONEST, |_, s: &State| s.violated != Some(HONEST)),
             Property::always(RECREATED, |_, s: &State| s.violated != Some(RECREATED)),
             Property::always(CLEAN, |_, s: &State| {
-                s.records.has_only_the_pages_of_segments()
+                s.records.pages.belong_to(&s.records.history.segments)
             }),
             Property::always(COMPLETE, Self::reaches_the_end),
             Property::sometimes(RESUMES, |_, s: &State| s.was_told),
@@ -320,7 +251,7 @@ impl Model for Histories {
                     s.reader
                         .query()
                         .0
-                        .is_some_and(|key| s.records.pages.contains_key(&key))
+                        .is_some_and(|key| s.records.pages.records.contains_key(&key))
                 },
             ),
             (

@@ -44,11 +44,12 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
-pub use orders::{PageOrder, SegmentId};
+pub use orders::{PageOrder, PageRun, SegmentId};
 pub use page::{HistoryPage, Position, PositionError, StoredEvent};
 pub use query::{ArchivedRun, HistoryQuery, HistorySlice};
 pub use reader::{HistoryGap, HistoryReader, ReadProgress};
 pub use retention::Retention;
+pub(crate) use stored::PageEnd;
 pub use stored::{
     EVENT_BYTES_MAX, EXPIRY_TIMER, EditContext, HistoryEdit, NewEvent, PAGE_BYTES, Segment,
     StoredHistory,

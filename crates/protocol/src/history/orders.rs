@@ -27,6 +27,9 @@ pub struct SegmentId {
     pub is_on_disk: bool,
 }
 
+/// Consecutive pages of a segment, by their indexes.
+pub type PageRun = (SegmentId, Range<u64>);
+
 /// The call that a page gets.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum PageOrder {
@@ -44,12 +47,21 @@ impl SegmentId {
     }
 
     /// The pages of this segment that still wait in an outbox, in order.
-    pub(super) fn unsettled(self, outbox: &[QueuedSend]) -> impl Iterator<Item = HistoryPage> {
+    pub(crate) fn unsettled(self, outbox: &[QueuedSend]) -> impl Iterator<Item = HistoryPage> {
         let to_pages = outbox.iter().filter(|it| is_page(it.to.kind()));
         to_pages.filter_map(move |send| match PageOrder::of_call(&send.call)? {
             PageOrder::Store(.., page) if send.to == self.key(page.index) => Some(page),
             PageOrder::Store(..) | PageOrder::Delete(..) => None,
         })
+    }
+
+    /// The indexes below and above the pages that these runs have under this id. A history may
+    /// have split the segment.
+    pub(super) fn around(self, runs: impl Iterator<Item = PageRun>) -> [Range<u64>; 2] {
+        let mut own = runs.filter(|(id, _)| *id == self).peekable();
+        let from = own.peek().map_or(0, |(_, first)| first.start);
+        let end = own.last().map_or(0, |(_, last)| last.end);
+        [0..from, end..u64::MAX]
     }
 
     /// The sends that delete these pages. Each range begins at one of `starts`, or with the first.
@@ -84,6 +96,22 @@ impl PageOrder {
             _ => 4,
         };
         codec::read(call.get(1 + length_bytes..)?).ok()
+    }
+
+    /// The deletions in an outbox that an import replaces, except those of the `kept` pages. No
+    /// other record knows of the others any more.
+    pub fn pending_deletions(outbox: &[QueuedSend], kept: &[PageRun]) -> Vec<QueuedSend> {
+        let to_pages = outbox.iter().filter(|send| is_page(send.to.kind()));
+        let mut sends = Vec::new();
+        for order in to_pages.filter_map(|send| Self::of_call(&send.call)) {
+            if let Self::Delete(id, pages) = order {
+                for around in id.around(kept.iter().cloned()) {
+                    let range = pages.start.max(around.start)..pages.end.min(around.end);
+                    sends.append(&mut id.deletions(range, []));
+                }
+            }
+        }
+        sends
     }
 
     /// The send with this order. Its call is a byte string in MessagePack, like any actor's.

@@ -19,7 +19,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::orders::{PageOrder, SegmentId};
+use super::orders::{PageOrder, PageRun, SegmentId};
 use super::page::{HistoryPage, Position, StoredEvent};
 use super::retention::{Retention, SEGMENTS_PER_LIMIT};
 use crate::blob::Blob;
@@ -89,6 +89,13 @@ pub struct StoredHistory {
     pub later: UnknownFields,
 }
 
+/// The end and the size of an archived page.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct PageEnd {
+    pub(crate) last: Position,
+    pub(crate) bytes: u64,
+}
+
 /// An event that a handler has emitted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewEvent {
@@ -146,7 +153,7 @@ impl StoredHistory {
                 self.retention = retention;
                 self.append(events, cx);
                 let mut sends = self.trim(cx);
-                sends.append(&mut self.archive(cx));
+                sends.append(&mut self.archive(cx, |_| {}));
                 sends
             }
             HistoryEdit::Trim(pages) => {
@@ -207,7 +214,8 @@ impl StoredHistory {
         self.recent.iter().map(HistoryPage::bytes).sum()
     }
 
-    fn append(&mut self, events: Vec<NewEvent>, cx: EditContext<'_>) {
+    /// Adds events to the recent ones.
+    pub(crate) fn append(&mut self, events: Vec<NewEvent>, cx: EditContext<'_>) {
         let span_ms = self.retention.of_segment().age_ms.unwrap_or(u64::MAX);
         let is_young = |page: &&HistoryPage| cx.now_ms.saturating_sub(first_ms(page)) < span_ms;
         let open = self.recent.last().filter(is_young);
@@ -307,28 +315,76 @@ impl StoredHistory {
         let events = self.recent.iter().flat_map(HistoryPage::headers);
         let dropped = events.take_while(|(at, time_ms, bytes)| drops(*at, *time_ms, *bytes as u64));
         if let Some((floor, ..)) = dropped.last() {
-            let kept = self.recent.iter().filter_map(|it| it.after(floor.number));
-            (self.floor, self.recent) = (floor, kept.collect());
+            self.drop_recent(floor);
         }
         sends
     }
 
+    /// Drops the events up to this number, as far as no archived page has later ones too. `pages`
+    /// are all archived pages, the oldest first.
+    pub(crate) fn truncate<'a>(
+        &mut self,
+        number: u64,
+        pages: impl Iterator<Item = &'a PageEnd>,
+        cx: EditContext<'_>,
+    ) -> Vec<QueuedSend> {
+        let mut dropped = pages.take_while(|it| it.last.number <= number).peekable();
+        let mut sends = Vec::new();
+        while let Some(oldest) = self.segments.first_mut() {
+            let (mut first_kept, mut bytes) = (oldest.first_page, oldest.bytes);
+            while let Some(page) = dropped.next_if(|it| it.last.page <= oldest.last.page) {
+                self.floor = page.last;
+                first_kept = page.last.page + 1;
+                bytes = bytes.saturating_sub(page.bytes);
+            }
+            if first_kept > oldest.first_page {
+                sends.append(&mut oldest.deletions(0..first_kept, cx));
+            }
+            if first_kept <= oldest.last.page {
+                (oldest.first_page, oldest.bytes) = (first_kept, bytes);
+                return sends;
+            }
+            self.segments.remove(0);
+        }
+        let events = self.recent.iter().flat_map(HistoryPage::headers);
+        if let Some((floor, ..)) = events.take_while(|it| it.0.number <= number).last() {
+            self.drop_recent(floor);
+        }
+        sends
+    }
+
+    fn drop_recent(&mut self, floor: Position) {
+        let kept = self.recent.iter().filter_map(|it| it.after(floor.number));
+        (self.floor, self.recent) = (floor, kept.collect());
+    }
+
     /// Moves the pages that take no further event to the outbox, once the recent events fill one.
-    fn archive(&mut self, cx: EditContext<'_>) -> Vec<QueuedSend> {
+    pub(crate) fn archive(
+        &mut self,
+        cx: EditContext<'_>,
+        mut on_page: impl FnMut(PageEnd),
+    ) -> Vec<QueuedSend> {
         if self.recent_bytes() < cx.page_bytes {
             return Vec::new();
         }
         let open = self.recent.pop_if(|it| it.bytes() < cx.page_bytes);
         let closed = std::mem::replace(&mut self.recent, Vec::from_iter(open));
         let store = |page: HistoryPage| {
-            let key = self.add_to_segment(&page, cx).key(page.index);
+            let (last, bytes) = (page.end(), page.bytes() as u64);
+            on_page(PageEnd { last, bytes });
+            let key = self.add_to_segment(&page, last, cx).key(page.index);
             PageOrder::Store(cx.actor.0.into(), cx.actor.1.into(), page).send_to(key)
         };
         closed.into_iter().map(store).collect()
     }
 
-    fn add_to_segment(&mut self, page: &HistoryPage, cx: EditContext<'_>) -> SegmentId {
-        let (last, count) = (page.end(), self.segments.len());
+    fn add_to_segment(
+        &mut self,
+        page: &HistoryPage,
+        last: Position,
+        cx: EditContext<'_>,
+    ) -> SegmentId {
+        let count = self.segments.len();
         let last_ms = last_ms(page);
         let before = count.checked_sub(2).map(|at| self.segments[at].last);
         let (before, limits) = (before.unwrap_or(self.floor), self.retention.of_segment());
@@ -366,19 +422,20 @@ impl StoredHistory {
         let replaced = take(&mut self.segments);
         *self = next;
         let delete = |old: &Segment| {
-            // Either history may have split the segment.
-            let kept = || self.segments.iter().filter(|it| it.id == old.id);
-            let from = kept().next().map_or(0, |it| it.first_page);
-            let end = kept().next_back().map_or(0, |it| it.last.page + 1);
-            [0..from, end..u64::MAX]
-                .map(|it| old.deletions(it, cx))
-                .concat()
+            let kept = self.segments.iter().map(Segment::pages);
+            let around = old.id.around(kept);
+            around.map(|range| old.deletions(range, cx)).concat()
         };
         replaced.iter().flat_map(delete).collect()
     }
 }
 
 impl Segment {
+    /// Its id, and the indexes of its pages.
+    pub fn pages(&self) -> PageRun {
+        (self.id, self.first_page..self.last.page + 1)
+    }
+
     /// The pages for the next step of a split. The first page stays.
     fn last_pages(&self) -> Range<u64> {
         let end = self.last.page + 1;

@@ -1,6 +1,6 @@
 //! The backup of a running actor: its serialized state, its timers, its send state, its jobs, its
-//! history and its dedup window. The shard replicates it to the keepers, and after a crash nothing
-//! else is left of the actor.
+//! history, its tables and its dedup window. The shard replicates it to the keepers, and after a
+//! crash nothing else is left of the actor.
 //!
 //! Rule: **Commit** (retries).
 //!
@@ -32,6 +32,7 @@ use super::super::sends::{SendChange, SendState};
 use super::super::snapshot::{
     self, BACKUP_BYTES_MAX, Snapshot, SnapshotContent, SnapshotRef, StoredTimer,
 };
+use super::super::tables::StoredTable;
 use super::super::types::RequestId;
 use super::requests;
 use super::schedule::{Schedule, TimerChange, TimerOutcome};
@@ -72,6 +73,8 @@ struct OptionalFields {
     /// None if the actor has never emitted an event. Only an actor with a state has a history.
     history: Option<Box<StoredHistory>>,
     attempts: AttemptLog,
+    /// Only an actor with a state has tables.
+    tables: Vec<StoredTable>,
     /// Whether the tasks of the actor's node may differ from the jobs.
     are_tasks_outdated: bool,
     /// Unknown fields that a node of a later release has written beside the state.
@@ -91,13 +94,18 @@ pub struct BackupChange {
     pub jobs: Vec<JobChange>,
     /// The change of the history.
     pub history: Option<Box<HistoryChange>>,
+    /// The change of the tables.
+    pub tables: Option<Box<TablesChange>>,
 }
+
+/// The next tables of an actor, and the sends to the pages of their journals.
+pub type TablesChange = HistoryChange<Vec<StoredTable>>;
 
 /// The next history of an actor, and the sends to its pages. They follow the request's own sends.
 #[derive(Debug)]
-pub struct HistoryChange {
+pub struct HistoryChange<T = StoredHistory> {
     /// The next history.
-    pub next: StoredHistory,
+    pub next: T,
     /// The sends.
     pub send_change: SendChange,
     /// By how many bytes the backup grows for new events.
@@ -114,7 +122,7 @@ pub enum StateChange {
     None,
     /// This is the new state.
     State(Blob),
-    /// The state is deleted, and its timers, jobs and history with it.
+    /// The state is deleted, and its timers, jobs, history and tables with it.
     Deleted,
 }
 
@@ -168,6 +176,7 @@ impl Backup {
             jobs,
             history,
             attempts,
+            tables,
             later,
         } = match data {
             [] => Snapshot::default(),
@@ -184,6 +193,7 @@ impl Backup {
             jobs,
             history,
             attempts,
+            tables,
             later,
         };
         Ok(Self {
@@ -227,7 +237,7 @@ impl Backup {
         (after + of_timers.1).saturating_sub(before + of_timers.0)
     }
 
-    /// How many bytes this change frees in the state, the jobs and the history.
+    /// How many bytes this change frees in the state, the jobs, the history and the tables.
     pub(super) fn freed_by(&self, change: &BackupChange) -> usize {
         let before = self.state.as_ref().map_or(0, |state| state.len());
         let of_state = match &change.state {
@@ -236,7 +246,8 @@ impl Backup {
             StateChange::Deleted => before + self.timers.weight() + self.jobs().weight(),
         };
         let of_history = change.history.as_ref().map_or(0, |it| it.freed);
-        of_state + self.jobs().freed_by(&change.jobs) + of_history
+        let of_tables = change.tables.as_ref().map_or(0, |it| it.freed);
+        of_state + self.jobs().freed_by(&change.jobs) + of_history + of_tables
     }
 
     /// For checks: shrinks the dedup window, and plants defects.
@@ -298,6 +309,12 @@ impl Backup {
     #[inline]
     pub fn history(&self) -> Option<&StoredHistory> {
         self.optional.as_ref()?.history.as_deref()
+    }
+
+    /// The tables that have rows.
+    #[inline]
+    pub fn tables(&self) -> &[StoredTable] {
+        self.optional.as_ref().map_or(&[], |it| &it.tables)
     }
 
     /// The attempts that have not ended.
@@ -391,6 +408,11 @@ impl Backup {
         if self.fired.is_some() && !self.planted.has(Defect::TimerKept) {
             self.fired = Some(TimerOutcome::Handled);
         }
+    }
+
+    /// Takes back [`end_timer`](Self::end_timer), since the handler cannot read what it needs.
+    pub fn keep_timer(&mut self) {
+        self.fired = self.fired.map(|_| TimerOutcome::Unread);
     }
 
     /// Leaves the due timer as it is. Its home fires it again.
@@ -551,6 +573,7 @@ impl Backup {
             send_change,
             jobs,
             history,
+            tables,
         }: BackupChange,
         end: bool,
         now_ms: impl Fn() -> u64,
@@ -567,8 +590,11 @@ impl Backup {
         }
         let jobs = (!jobs.is_empty()).then(|| self.jobs().after(&jobs));
         let jobs = jobs.filter(|it| it != self.jobs());
-        let is_changed =
-            schedule.is_some() || !send_change.is_none() || jobs.is_some() || history.is_some();
+        let is_changed = schedule.is_some()
+            || !send_change.is_none()
+            || jobs.is_some()
+            || history.is_some()
+            || tables.is_some();
         let is_read = matches!(change, StateChange::None) && !request.once && !is_changed;
         let is_changed = is_changed || self.needs_version;
         // After any version, the home would fire a timer that is still due at its next tick.
@@ -603,7 +629,11 @@ impl Backup {
             Some(change) => change.next.weight() + change.send_change.growth(),
             None => self.history().map_or(0, StoredHistory::weight),
         };
-        let len = of_state + of_timers + of_sends + of_dedup + of_rest + of_history;
+        let of_tables = match &tables {
+            Some(change) => StoredTable::weight(&change.next) + change.send_change.growth(),
+            None => StoredTable::weight(self.tables()),
+        };
+        let len = of_state + of_timers + of_sends + of_dedup + of_rest + of_history + of_tables;
         blob::check_length(len, BACKUP_BYTES_MAX)?;
         if self.dedup.has_expiring_ids() {
             self.dedup.advance_clock(now_ms());
@@ -636,6 +666,14 @@ impl Backup {
             let is_kept = state.is_some() && next.end.number() > 0;
             self.optional.get_or_insert_default().history = is_kept.then(|| Box::new(next));
             self.change_send_state(send_change);
+        }
+        if let Some(change) = tables {
+            debug_assert!(
+                state.is_some() || change.next.is_empty(),
+                "tables need a state"
+            );
+            self.optional.get_or_insert_default().tables = change.next;
+            self.change_send_state(change.send_change);
         }
         // No import would resume a tombstone, since no key scan lists it.
         if state.is_none() && self.send_state().is_some_and(|it| !it.is_pending()) {
@@ -689,6 +727,7 @@ impl Backup {
             jobs: &self.jobs().0,
             history: self.history(),
             attempts: &self.attempts().0,
+            tables: self.tables(),
             later: self.later(),
         }
         .encode()

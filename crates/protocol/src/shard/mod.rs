@@ -84,6 +84,7 @@ use watchers::Watchers;
 
 pub use backup::{
     Backup, BackupChange, FailureKind, FinalSnapshot, HistoryChange, Retry, StateChange,
+    TablesChange,
 };
 pub use effect::{Cast, Deadline, Effect};
 pub use exchange::{FrameLinks, OpenLinks};

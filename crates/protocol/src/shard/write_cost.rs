@@ -1,11 +1,12 @@
 //! The memory that a change of an actor adds and frees. `memory.rs` admits the write by this cost.
 
-use super::backup::{Backup, BackupChange, HistoryChange, StateChange};
+use super::backup::{Backup, BackupChange, HistoryChange, StateChange, TablesChange};
 use crate::defect::{Defect, Planted};
 use crate::engine::SLOT_BYTES;
 use crate::history::StoredHistory;
 use crate::memory::WriteCost;
 use crate::sends::{SendChange, SendState};
+use crate::tables::StoredTable;
 use crate::types::{Key, is_page};
 
 /// A change that its actor has not committed yet.
@@ -75,11 +76,12 @@ impl PendingWrite<'_> {
         Some(WriteCost { adds, frees })
     }
 
-    /// The bytes that the change adds to the history, the outbox and the jobs.
+    /// The bytes that the change adds to the history, the tables, the outbox and the jobs.
     #[inline]
     fn beside_state(&self) -> usize {
         let change = self.change;
         let of_history = change.history.as_ref().map_or(0, |it| it.growth);
+        let of_tables = change.tables.as_ref().map_or(0, |it| it.growth);
         let of_sends = match &change.send_change {
             // An import replaces the send state. Its pause takes a few bytes without credit, or a
             // full cluster could not be restored.
@@ -92,7 +94,7 @@ impl PendingWrite<'_> {
             // entry, and is forgotten soon after that is freed.
             other => other.growth() - other.mark_bytes(),
         };
-        of_history + of_sends + self.backup.jobs().growth(&change.jobs)
+        of_history + of_tables + of_sends + self.backup.jobs().growth(&change.jobs)
     }
 }
 
@@ -105,13 +107,46 @@ impl HistoryChange {
         send_change: SendChange,
         is_append: bool,
     ) -> Self {
-        let before = backup.history();
+        let size_of = |history: &StoredHistory| (history.weight(), history.bytes());
+        let sizes = [backup.history().map_or((0, 0), size_of), size_of(&next)];
+        Self::with_cost(next, send_change, is_append, sizes)
+    }
+}
+
+impl TablesChange {
+    /// The change of the tables of `backup` to `next`, with its cost. `is_append` is whether it has
+    /// new entries.
+    pub fn of_tables(
+        backup: &Backup,
+        next: Vec<StoredTable>,
+        send_change: SendChange,
+        is_append: bool,
+    ) -> Self {
+        let sizes = [backup.tables(), &next].map(|tables| {
+            (
+                StoredTable::weight(tables),
+                StoredTable::journal_bytes(tables),
+            )
+        });
+        Self::with_cost(next, send_change, is_append, sizes)
+    }
+}
+
+impl<T> HistoryChange<T> {
+    /// Each of the two sizes is the weight in the backup, and the bytes with the archived pages.
+    fn with_cost(
+        next: T,
+        send_change: SendChange,
+        is_append: bool,
+        [(weight_before, bytes_before), (weight, bytes)]: [(usize, u64); 2],
+    ) -> Self {
         // The sends of a deletion must leave also while memory is short.
         let of_sends = if is_append { send_change.growth() } else { 0 };
-        let of_before = before.map_or(0, StoredHistory::weight);
-        let growth = (next.weight() + of_sends).saturating_sub(of_before);
-        let bytes = before.map_or(0, StoredHistory::bytes) + growth as u64;
-        let freed = usize::try_from(bytes.saturating_sub(next.bytes()));
+        let growth = (weight + of_sends).saturating_sub(weight_before);
+        let freed = bytes_before
+            .saturating_add(growth as u64)
+            .saturating_sub(bytes);
+        let freed = usize::try_from(freed);
         Self {
             next,
             send_change,
