@@ -207,6 +207,11 @@ pub(crate) fn is_later(bytes: &[u8], version: u32) -> bool {
     split_state(bytes).is_ok_and(|(of_state, _)| of_state > version)
 }
 
+/// Whether a serialized state has an earlier schema version than this one.
+pub(crate) fn is_earlier(bytes: &[u8], version: u32) -> bool {
+    split_state(bytes).is_ok_and(|(of_state, _)| of_state < version)
+}
+
 /// Deserializes a state, unless its schema version is later than that of the actor type here.
 pub(crate) fn read_state<T: DeserializeOwned>(version: u32, bytes: &[u8]) -> Result<T, String> {
     let (of_state, bytes) = split_state(bytes)?;
@@ -225,7 +230,7 @@ fn is_valid(bytes: &[u8]) -> bool {
 }
 
 /// The bytes after the first value. None if the value is truncated or nested too deeply.
-fn after_value(mut tail: &[u8]) -> Option<&[u8]> {
+pub(crate) fn after_value(mut tail: &[u8]) -> Option<&[u8]> {
     // How many values remain in the innermost array or map, and in the enclosing ones.
     let (mut missing, mut around) = (1, SmallVec::<[u64; 8]>::new());
     loop {

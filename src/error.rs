@@ -9,6 +9,7 @@ use crate::protocol::blob::VALUE_BYTES_MAX;
 use crate::protocol::history::EVENT_BYTES_MAX;
 use crate::protocol::membership::CommandFailure;
 use crate::protocol::snapshot::BACKUP_BYTES_MAX;
+use crate::protocol::tables::ROW_BYTES_MAX;
 use crate::protocol::types::NodeName;
 
 /// Why a node could not start. Nothing was left behind.
@@ -311,7 +312,8 @@ pub enum CallError {
     /// More nodes were lost at once than the backups cover, and no operator has accepted the loss
     /// yet. Not carried out. With disks, only the calls and lists that need the [missing
     /// nodes](crate::ViewInfo::missing_nodes) fail, and only until those nodes are back. If it
-    /// names no node, the actor may be [damaged](crate::guide::offloading#damage) on all disks.
+    /// names no node, the actor may be [damaged](crate::guide::offloading#damage) on all disks, or
+    /// one of its [tables](crate::guide::tables#unreadable-tables) may have lost a page.
     #[error("refused, something may be lost{} nodes with disks bring it back when they start, so try again later; 'backup recover' restores it from a backup, and 'accept_loss' goes on without it", cause_of_loss(.0))]
     PossibleLoss(Vec<NodeName>),
     /// This node is leaving or has left. Not carried out; call another node.
@@ -474,11 +476,14 @@ impl CallError {
 /// from the nodes of earlier releases, so these texts must not change. Only the end is compared,
 /// since a key or a handler's own context may come first.
 fn is_size_limit(reason: &str) -> bool {
-    let endings: [&str; 7] = [
+    let endings: [&str; 10] = [
         &format!(" bytes, and the limit is {VALUE_BYTES_MAX}"),
         &format!(" bytes, and the limit is {BACKUP_BYTES_MAX}"),
         &format!(" bytes, and the limit is {EVENT_BYTES_MAX}; split it"),
         " bytes; emit the rest in a later call",
+        &format!(" bytes, and the limit is {ROW_BYTES_MAX}; split it"),
+        " bytes; edit the rest in a later call",
+        "; remove rows, or spread them over several actors",
         "; send a key in place of the data",
         " an outbox holds; send the rest in a later call",
         "; let a job fetch its data with a call",
@@ -490,7 +495,7 @@ fn is_size_limit(reason: &str) -> bool {
 /// know them.
 fn cause_of_loss(nodes: &[NodeName]) -> String {
     match nodes {
-        [] => ": if no node is missing, all copies of this actor are damaged, and 'unreadable' on one of the nodes lists it with advice; otherwise".to_owned(),
+        [] => ": if no node is missing, all copies of this actor are damaged or its table has lost a page, and 'unreadable' on one of the nodes lists it with advice; otherwise".to_owned(),
         nodes => format!(" with {}:", names(nodes)),
     }
 }

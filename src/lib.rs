@@ -111,6 +111,7 @@ pub mod security {}
 
 /// The former name of [`admin`].
 pub use admin as door;
+pub use call::tables::TABLES_BYTES_MAX;
 pub use call::unreadable::UnreadableKind;
 pub use call::{CallId, Version};
 pub use encoding::VALUE_BYTES_MAX;
@@ -130,6 +131,11 @@ pub use gen_server::request::ActorRequest;
 pub use gen_server::send::Sent;
 pub use gen_server::send_result::{SendFailure, SendResult};
 pub use gen_server::stored::StoredValue;
+pub use gen_server::table::definition::{Table, TableIndex, TableKey, TableRow};
+pub use gen_server::table::handle::TableHandle;
+pub use gen_server::table::index::IndexHandle;
+pub use gen_server::table::rows::Rows;
+pub use gen_server::table::table_type::TableType;
 pub use gen_server::timeout::TimedOut;
 pub use gen_server::timer::Timer;
 pub use gen_server::{Accepts, Answer, BoxError, CallFilter, Context, GenServer, JobType, ReplyTo};
@@ -151,6 +157,7 @@ pub use protocol::history::{EVENT_BYTES_MAX, Position, PositionError, Retention}
 pub use protocol::jobs::JOBS_MAX;
 pub use protocol::membership::Status;
 pub use protocol::shard::TIMERS_MAX;
+pub use protocol::tables::ROW_BYTES_MAX;
 pub use protocol::types::{ClusterId, Epoch, NodeName};
 /// Makes an actor type of a struct, and a call of each method in its `impl` block. See
 /// [actors](guide::actors), and [what it generates](guide::gen_server).

@@ -152,6 +152,10 @@ pub struct Vitals {
     #[doc(alias = "backup")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore_point_age_ms: Option<u64>,
+    /// The estimated memory of the [tables](crate::guide::tables) that it has loaded.
+    pub memory_tables: u64,
+    /// How many loads of tables it has begun.
+    pub table_loads: u64,
 }
 
 /// A former member that the cluster lacks: see

@@ -15,6 +15,7 @@
 //! | `feeds.rs` | the buffers of events that the live readers of a node share |
 //! | `shared_reads.rs` | the reads that the followers of an actor share |
 //! | `reads.rs` | the limit on the memory of reads in progress |
+//! | `tables.rs` | the cache of loaded tables, and the limit on their memory |
 //! | `unreadable.rs` | the registry of what this release cannot read |
 //! | `meter.rs` | call counts and latency histograms |
 //! | `method_meter.rs` | the counts, times and errors of each method |
@@ -32,6 +33,7 @@ pub(crate) mod reads;
 pub(crate) mod secret_keys;
 pub(crate) mod shared_reads;
 mod stub;
+pub(crate) mod tables;
 mod timers;
 mod transport;
 pub(crate) mod unreadable;
@@ -40,8 +42,9 @@ mod version;
 pub(crate) use handler::Handler;
 pub use id::CallId;
 pub(crate) use outcome::{
-    CallFailure, REASON_MAX, Transient, answered, error_of, failed, failure, is_refusal, is_unit,
-    of_first_use, read_history_slice, read_outcome, read_send_reply, refused, reused, with_json,
+    CallFailure, REASON_MAX, Transient, answered, causes, error_of, failed, failure, is_refusal,
+    is_unit, of_first_use, read_history_slice, read_outcome, read_send_reply, refused, reused,
+    with_json,
 };
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
 pub(crate) use outcome::{NO_ANSWER, json_in};

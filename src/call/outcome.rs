@@ -126,14 +126,20 @@ impl CallFailure {
         last: Option<CallError>,
     ) -> Self {
         let text = error.to_string();
-        let causes = successors(Some(error), |error| Error::source(*error)).take(CAUSES_MAX);
-        let mut causes = causes.filter_map(|cause| cause.downcast_ref::<CallError>());
+        let mut causes = causes(error).filter_map(|cause| cause.downcast_ref::<CallError>());
         let shown = last.filter(|last| text.contains(&last.to_string()));
         match causes.next().or(shown.as_ref()).and_then(Transient::of) {
             Some(transient) => Self::Transient(transient),
             None => Self::Failed(text.chars().take(REASON_MAX).collect()),
         }
     }
+}
+
+/// An error, and its sources.
+pub(crate) fn causes<'a>(
+    error: &'a (dyn Error + 'static),
+) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    successors(Some(error), |error| Error::source(*error)).take(CAUSES_MAX)
 }
 
 /// Serializes the outcome of a call that was answered.

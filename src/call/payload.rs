@@ -23,7 +23,7 @@ use crate::protocol::engine::{
 use crate::protocol::jobs::JobRequest;
 use crate::protocol::sends::SendRequest;
 use crate::protocol::shard::requests;
-use crate::protocol::types::RequestId;
+use crate::protocol::types::{Key, RequestId};
 
 /// The opcode, the first byte of an operation: handle this call.
 const CALL: u8 = 0;
@@ -194,6 +194,11 @@ pub(crate) enum Maintenance {
     EvictReplies(Vec<RequestId>),
     /// End the backoff of the job with this name, or answer why not. This needs level 2.
     RunJob(String),
+    /// Take one step of the rewrite of this table's journal, up to the entry with this number.
+    /// Answer whether none was left. This needs level 2.
+    RewriteTable(String, u64),
+    /// Answer whether a table has the page with this key. Release 0.2.18 fails this request.
+    HasTablePage(Key),
 }
 
 impl Maintenance {
@@ -319,6 +324,8 @@ pub(crate) fn class_of(request: &Request, is_internal: bool) -> WorkClass {
         Some(OF_HANDLER) => WorkClass::Nested,
         Some(requests::WATCH) => WorkClass::Watch,
         Some(IMPORT | MAINTENANCE | SENDS) => WorkClass::Background,
+        // The load of a table says that a handler waits for its pages.
+        _ if request.class == WorkClass::Nested => WorkClass::Nested,
         _ if is_internal => WorkClass::Background,
         _ => WorkClass::Client,
     }

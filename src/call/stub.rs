@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use super::feeds::Feeds;
 use super::meter::Meter;
 use super::method_meter::UnansweredCall;
+use super::tables::TableCache;
 use super::transport::{Calls, Changes, Commits, Confirmation, Executor, StartedCall};
 use super::unreadable::UnreadableItems;
 use super::version::Version;
@@ -55,6 +56,8 @@ impl Calls for StubTransport {
         (self.on_ask)(request)
     }
 
+    fn passivate(&self, _: &Key) {}
+
     /// True, so that callers do not retry.
     fn is_leaving(&self) -> bool {
         true
@@ -98,6 +101,10 @@ impl Changes for StubTransport {
     }
 
     fn unreadable(&self) -> Arc<UnreadableItems> {
+        Arc::default()
+    }
+
+    fn tables(&self) -> Arc<TableCache> {
         Arc::default()
     }
 }

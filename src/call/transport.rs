@@ -12,6 +12,7 @@ use super::feeds::Feeds;
 use super::meter::Meter;
 use super::method_meter::UnansweredCall;
 use super::reads::PendingPermit;
+use super::tables::TableCache;
 use super::unreadable::UnreadableItems;
 use super::version::Version;
 use crate::error::CallError;
@@ -56,6 +57,9 @@ pub(crate) trait Calls {
     fn is_joining(&self) -> bool {
         false
     }
+
+    /// Offers an actor for passivation, if it is active on this node.
+    fn passivate(&self, actor: &Key);
 
     /// Whether the node has begun to leave, or has left. Retrying is then useless.
     fn is_leaving(&self) -> bool;
@@ -110,8 +114,11 @@ pub(crate) trait Changes {
     /// The feeds that the readers of this node share.
     fn feeds(&self) -> Arc<Feeds>;
 
-    /// Where those readers record the events that they cannot read.
+    /// Where readers record the events and the tables that they cannot read.
     fn unreadable(&self) -> Arc<UnreadableItems>;
+
+    /// The tables that the handlers of this node have loaded.
+    fn tables(&self) -> Arc<TableCache>;
 }
 
 /// Tasks, time and randomness, which a simulation makes deterministic.

@@ -40,21 +40,24 @@ pub enum UnreadableKind {
     Job,
     /// One or more of the actor's events.
     Event,
+    /// A table: one of its rows, or a page that is lost.
+    Table,
 }
 
 impl UnreadableKind {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::Type,
         Self::State,
         Self::Timer,
         Self::Send,
         Self::Job,
         Self::Event,
+        Self::Table,
     ];
 
     /// Its name in the shell.
     pub fn name(self) -> &'static str {
-        ["type", "state", "timer", "send", "job", "event"][self as usize]
+        ["type", "state", "timer", "send", "job", "event", "table"][self as usize]
     }
 }
 
@@ -63,7 +66,7 @@ impl UnreadableKind {
 pub(crate) struct UnreadableItem {
     pub(crate) kind: UnreadableKind,
     pub(crate) key: Key,
-    /// The name of the timer, the job or the send's call. Otherwise empty.
+    /// The name of the timer, the job, the table or the send's call. Otherwise empty.
     pub(crate) name: SmolStr,
 }
 

@@ -11,8 +11,8 @@
 //! Shells and nodes of adjacent releases are compatible: `tests/wire` pins these bytes.
 //!
 //! `saved.rs` has the exported form of an actor, `sends.rs` that of its sends, `job.rs` that of its
-//! jobs, and `history.rs` that of its events. `stores.rs` has the offline export, and `backup.rs`
-//! the requests of the `backup` commands.
+//! jobs, `history.rs` that of its events, and `table.rs` that of its tables. `stores.rs` has the
+//! offline export, and `backup.rs` the requests of the `backup` commands.
 
 pub mod backup;
 mod history;
@@ -20,6 +20,7 @@ mod job;
 mod saved;
 mod sends;
 pub mod stores;
+mod table;
 mod type_names;
 
 use base64::Engine;
@@ -35,6 +36,7 @@ pub use history::{SavedEvent, SavedHistory, SavedSegment};
 pub use job::SavedJob;
 pub use saved::{FENCED, Saved, SavedContent, SavedState, SavedTimer};
 pub use sends::{SavedHighWaterMark, SavedSend, SavedSendState};
+pub use table::SavedTable;
 pub(crate) use type_names::{kind_of, name_of};
 
 /// The first word of a line with a [`TransferRequest`].
@@ -80,6 +82,9 @@ pub enum TransferRequest {
         /// Whether the shell understands results of sends and retried jobs.
         #[serde(default, skip_serializing_if = "codec::is_default")]
         knows_results: bool,
+        /// Whether the shell understands tables.
+        #[serde(default, skip_serializing_if = "codec::is_default")]
+        knows_tables: bool,
     },
     /// Imports these actors.
     Import {
@@ -125,6 +130,13 @@ pub enum TransferRequest {
     Backup(backup::BackupRequest),
     /// Asks which of these states are unreadable. It touches no actor, and needs no quorum.
     CheckStates(Vec<SavedState>),
+    /// Like [`ImportWithSends`](Self::ImportWithSends), for actors of which some have tables.
+    ImportWithTables {
+        /// At most [`BATCH_ACTORS_MAX`].
+        actors: Vec<Saved>,
+        /// Whether they replace existing actors.
+        replaces: bool,
+    },
 }
 
 /// A node's reply to a [`TransferRequest`].

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::history::SavedHistory;
 use super::job::SavedJob;
 use super::sends::SavedSendState;
+use super::table::SavedTable;
 use super::type_names::name_of;
 use crate::call::Version;
 use crate::encoding;
@@ -29,7 +30,7 @@ pub struct Saved {
     pub key: String,
     /// The version that it had. An import ignores this.
     pub version: Version,
-    /// Its state, timers, sends, jobs and events.
+    /// Its state, timers, sends, jobs, events and tables.
     pub content: SavedContent,
 }
 
@@ -66,6 +67,9 @@ pub struct SavedContent {
     /// page itself. An export never sets this.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restore_epoch: Option<u64>,
+    /// Its tables that have rows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tables: Vec<SavedTable>,
 }
 
 /// The state of a [`Saved`], for a check whether its type can read it.
@@ -133,6 +137,7 @@ impl SavedContent {
             send_state,
             jobs,
             history,
+            tables,
             ..
         } = snapshot;
         let send_state = send_state.filter(|it| it.is_pending());
@@ -170,6 +175,10 @@ impl SavedContent {
             history: history
                 .map(|it| SavedHistory::of(&it, key).map(Box::new))
                 .transpose()?,
+            tables: tables
+                .iter()
+                .map(|table| SavedTable::of(table, key))
+                .collect::<Result<_, _>>()?,
             ..Self::default()
         })
     }
@@ -200,6 +209,12 @@ impl SavedContent {
         !self.timers.is_empty() || self.history.as_deref().is_some_and(expires)
     }
 
+    /// Its history, and the journals of its tables.
+    pub fn histories(&self) -> impl Iterator<Item = &SavedHistory> {
+        let journals = self.tables.iter().map(|table| &table.journal);
+        self.history.as_deref().into_iter().chain(journals)
+    }
+
     /// The approximate size in bytes.
     pub fn approx_bytes(&self) -> usize {
         let of_timers = self
@@ -208,7 +223,9 @@ impl SavedContent {
             .map(|it| it.name.len() + it.call.len() + 32);
         let of_sends = self.send_state.as_ref().map_or(0, |it| it.approx_bytes());
         let of_jobs = self.jobs.iter().map(SavedJob::approx_bytes);
-        let of_history = self.history.as_ref().map_or(0, |it| it.approx_bytes());
-        self.state.len() + of_timers.chain(of_jobs).sum::<usize>() + of_sends + of_history
+        let of_histories = self.histories().map(SavedHistory::approx_bytes);
+        let of_names = self.tables.iter().map(|table| table.name.len());
+        let of_lists = of_timers.chain(of_jobs).chain(of_histories).chain(of_names);
+        self.state.len() + of_sends + of_lists.sum::<usize>()
     }
 }

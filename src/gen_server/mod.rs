@@ -15,7 +15,8 @@
 //! | `send.rs`, `send_result.rs` | how a handler makes reliable sends, and their results |
 //! | `job.rs`, `job_type.rs` | jobs, and the list of an actor type's job types |
 //! | `history/` | events: how a handler emits them, and how clients read them |
-//! | `stored.rs` | the migration of stored states and events |
+//! | `table/` | tables: how a handler reads and edits them, and how they are loaded |
+//! | `stored.rs` | the migration of stored states, events and rows |
 //! | `timeout.rs` | a timeout for handlers and jobs |
 //! | `timer.rs` | how a handler sets and cancels timers |
 
@@ -35,6 +36,7 @@ pub(crate) mod send;
 pub(crate) mod send_result;
 pub(crate) mod signatures;
 pub(crate) mod stored;
+pub(crate) mod table;
 pub(crate) mod timeout;
 pub(crate) mod timer;
 
@@ -67,6 +69,8 @@ use crate::util::panics::caught;
 use crate::util::sync::lock;
 
 use self::stored::{Decoder, StoredValue};
+use self::table::session::TableSession;
+use self::table::table_type::TableType;
 
 pub use filter::CallFilter;
 pub use job_type::JobType;
@@ -208,6 +212,16 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// The types of the [jobs](crate::Job) that the handlers start. A node needs this list to
     /// continue a job from a backup. So keep a type in it while such jobs exist.
     const JOBS: &'static [JobType<Self>] = &[];
+
+    /// The [tables](crate::Table) that the handlers open, at most eight. A node needs this list to
+    /// migrate their rows.
+    ///
+    /// ```
+    /// # use statekeeper::{Table, TableType};
+    /// const SCORES: Table<String, u64> = Table::new("scores");
+    /// const TABLES: &[TableType] = &[TableType::of(&SCORES)];
+    /// ```
+    const TABLES: &'static [TableType] = &[];
 
     /// Reads a state that was serialized as null. With None, serde decides. If the state is an
     /// `Option` that is never stored as `None`, this can restore a `Some` whose content is null.
@@ -402,6 +416,10 @@ pub struct Context<G> {
     emitted: Mutex<Option<Box<(HistoryEdit, usize)>>>,
     /// The number of the actor's latest event before this handler.
     last_event: u64,
+    /// Set at the first use of a table, or from the start if the actor has any.
+    pub(crate) tables: OnceLock<Box<TableSession>>,
+    /// Whether the handler replays a crash file.
+    pub(crate) is_replay: bool,
     of: PhantomData<fn(G)>,
 }
 
@@ -429,6 +447,8 @@ impl<G: GenServer> Context<G> {
             job_names: Vec::new(),
             emitted: Mutex::default(),
             last_event: 0,
+            tables: OnceLock::new(),
+            is_replay: false,
             of: PhantomData,
         }
     }
@@ -470,8 +490,8 @@ impl<G: GenServer> Context<G> {
         clock::from_ms(self.time.now_ms)
     }
 
-    /// Deletes this actor with its state, its jobs, its events and all backups, if the handler
-    /// succeeds. The next call begins with [`init`](GenServer::init).
+    /// Deletes this actor with its state, its jobs, its events, its tables and all backups, if the
+    /// handler succeeds. The next call begins with [`init`](GenServer::init).
     pub fn delete(&self) {
         self.deletes.store(true, Relaxed);
     }
@@ -479,25 +499,26 @@ impl<G: GenServer> Context<G> {
     /// Runs the handler of a read, which may look at this context and call other actors.
     ///
     /// # Errors
-    /// It has changed a timer or a job, emitted an event, made a send or a cast, or deleted the
-    /// actor. Return this error, so that those changes are rolled back.
+    /// It has changed a timer, a job or a table, emitted an event, made a send or a cast, or
+    /// deleted the actor. Return this error, so that those changes are rolled back.
     pub async fn read_only<T>(&self, read: impl Future<Output = T>) -> Result<T, BoxError> {
         let before = self.change_counts();
         let output = read.await;
         match self.change_counts() == before {
             true => Ok(output),
-            false => Err("a read has changed timers, jobs, events, sends or casts, or deleted its actor; let the method take `&mut self`".into()),
+            false => Err("a read has changed timers, jobs, tables, events, sends or casts, or deleted its actor; let the method take `&mut self`".into()),
         }
     }
 
     /// Counters that rise with each change besides that of the state.
-    pub(crate) fn change_counts(&self) -> [usize; 6] {
+    pub(crate) fn change_counts(&self) -> [usize; 7] {
         [
             lock(&self.timers).len(),
             lock(&self.sends).len(),
             lock(&self.jobs).len(),
             lock(&self.emitted).as_ref().map_or(0, |it| it.1),
             self.handler.get().map_or(0, |it| it.cast_count()),
+            self.tables.get().map_or(0, |session| session.edit_count()),
             self.deletes().into(),
         ]
     }
@@ -519,9 +540,11 @@ impl<G: GenServer> Context<G> {
         self.deletes.load(Relaxed)
     }
 
-    /// The error of the handler's last failed call.
+    /// The error of the last table that the handler could not open, or of its last failed call.
     pub(crate) fn last_failure(&self) -> Option<CallError> {
-        self.handler.get()?.last_failure()
+        let of_table = self.tables.get().and_then(|session| session.failure());
+        let of_table = of_table.map(|failure| failure.error);
+        of_table.or_else(|| self.handler.get()?.last_failure())
     }
 
     /// Gives the transport back once the handler has ended, for the next handler to reuse. If each

@@ -1,4 +1,4 @@
-//! Reads a stored state or event, and migrates it if it has an earlier schema version.
+//! Reads a stored state, event or row, and migrates it if it has an earlier schema version.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use crate::util::panics::caught;
 
 use super::reply::BoxError;
 
-/// A state, an event or a call as an earlier release has stored it: see
+/// A state, an event, a row or a call as an earlier release has stored it: see
 /// [`GenServer::migrate`](crate::GenServer::migrate).
 #[derive(Clone, Copy)]
 pub struct StoredValue<'a> {
@@ -41,7 +41,7 @@ impl fmt::Debug for StoredValue<'_> {
     }
 }
 
-/// How this release reads the states or the events of one actor type.
+/// How this release reads the states, the events or the rows of one table of an actor type.
 pub(crate) struct Decoder<T> {
     pub(crate) version: u32,
     pub(crate) migrate: fn(u32, StoredValue<'_>) -> Result<T, BoxError>,

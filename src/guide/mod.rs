@@ -25,6 +25,7 @@ pages! {
     errors,
     retries,
     sends,
+    tables,
     indexes,
     timers,
     jobs,

@@ -281,6 +281,11 @@ fn capacity(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             Some(it.offloaded_damaged),
         ),
         (
+            "memory_tables_bytes",
+            "The estimated memory of the loaded tables.",
+            Some(it.memory_tables),
+        ),
+        (
             "state_max_bytes",
             "The limit of one serialized state.",
             Some(it.state_max),
@@ -374,6 +379,7 @@ fn counters(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             "Failed jobs whose actors could not be told.",
             it.jobs_dropped,
         ),
+        ("table_loads", "Loads of tables.", it.table_loads),
     ] {
         let mut counter = to.encode_descriptor(name, help, None, MetricType::Counter)?;
         counter.encode_counter::<NoLabelSet, _, u64>(&count, None)?;

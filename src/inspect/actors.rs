@@ -36,6 +36,8 @@ pub struct ActorDetails {
     pub sends: Vec<WaitingSends>,
     /// How many further receivers its sends have.
     pub sends_omitted: usize,
+    /// Its tables that have rows.
+    pub tables: Vec<ActorTable>,
     /// The nodes that may have a later version.
     pub unanswered: Vec<UnansweredNode>,
 }
@@ -75,6 +77,17 @@ pub struct ActorTimer {
     pub due_ms: u64,
     /// Its period, if it repeats.
     pub every_ms: Option<u64>,
+}
+
+/// A table of an actor.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ActorTable {
+    pub name: String,
+    pub rows: u64,
+    /// The size of its keys and rows, as it counts towards the limit of the actor.
+    pub size_bytes: u64,
+    /// The size of its journal, which also has overwritten and removed rows.
+    pub journal_bytes: u64,
 }
 
 /// An actor type. If its hosts differ about it, each of their releases has an entry.

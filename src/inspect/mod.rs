@@ -21,7 +21,7 @@ mod status;
 pub(crate) mod work;
 
 pub use self::actors::{
-    ActorDetails, ActorResidency, ActorTimer, MethodInfo, RunningHandler, TypeInfo,
+    ActorDetails, ActorResidency, ActorTable, ActorTimer, MethodInfo, RunningHandler, TypeInfo,
 };
 pub(crate) use self::listing::LISTED_MAX;
 pub use self::listing::{Listing, OnNode, UnansweredNode};

@@ -248,10 +248,7 @@ impl Node {
                 }
             }
             ["versions"] => Box::pin(self.versions()).await.map_err(failed),
-            ["migrate", actor_type] => {
-                let count = Box::pin(self.migrate(actor_type)).await.map_err(failed)?;
-                Ok(vec![format!("migrated: {count}")])
-            }
+            ["migrate", actor_type] => Box::pin(self.migrate(actor_type)).await.map_err(failed),
             ["export" | "import", ..] => Err(export::FOR_THE_SHELL.to_owned()),
             [export::REQUEST_PREFIX, order] => {
                 let order = export::decode(order).map_err(failed)?;

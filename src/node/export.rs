@@ -8,7 +8,9 @@ use tokio::time::timeout;
 
 use crate::call;
 use crate::error::names;
-use crate::export::{ExportCursor, LOST_ACTORS, Saved, TransferReply, TransferRequest};
+use crate::export::{
+    ExportCursor, LOST_ACTORS, Saved, SavedContent, TransferReply, TransferRequest,
+};
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{ListedBackup, Selection};
 use crate::protocol::sends::pause::PAUSE_TIMEOUT;
@@ -44,14 +46,22 @@ impl Node {
                 knows_jobs: true,
                 knows_events: true,
                 knows_results,
-            } => self.export_paused(from, knows_results).await,
+                knows_tables,
+            } => {
+                let is_unknown = |content: &SavedContent| {
+                    !knows_results && content.has_results_or_retries()
+                        || !knows_tables && !content.tables.is_empty()
+                };
+                self.export_paused(from, is_unknown).await
+            }
             TransferRequest::Export { .. } => Err(format!(
                 "this shell is too old to export all that actors have; export with the shell of {OLDEST_RELEASE} or a later release"
             )),
             TransferRequest::Import { actors, replaces }
             | TransferRequest::ImportWithSends { actors, replaces }
             | TransferRequest::ImportWithJobs { actors, replaces }
-            | TransferRequest::ImportWithEvents { actors, replaces } => {
+            | TransferRequest::ImportWithEvents { actors, replaces }
+            | TransferRequest::ImportWithTables { actors, replaces } => {
                 check_batch(actors.len())?;
                 let imports = actors.into_iter().map(|it| self.import_actor(it, replaces));
                 Ok(TransferReply::Imported(join_all(imports).await))
@@ -77,10 +87,11 @@ impl Node {
     }
 
     /// Exports a page while the sends of all members are paused: see `protocol/src/sends/pause.rs`.
+    /// It fails at an actor of which the shell would lose something.
     async fn export_paused(
         &self,
         cursor: Option<ExportCursor>,
-        knows_results: bool,
+        is_unknown: impl Fn(&SavedContent) -> bool,
     ) -> Result<TransferReply, String> {
         let (sends, lease) = (&self.shared.sends, &self.shared.lease);
         let id = cursor.map_or_else(|| rand::random::<u64>().max(1), |it| it.pause);
@@ -100,7 +111,7 @@ impl Node {
                 )))
             }
             Ok(TransferReply::Exported { actors, .. })
-                if !knows_results && actors.iter().any(|it| it.content.has_results_or_retries()) =>
+                if actors.iter().any(|actor| is_unknown(&actor.content)) =>
             {
                 Err("this shell is too old to export all that actors have; export with the shell of this node's release".to_owned())
             }

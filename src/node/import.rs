@@ -7,8 +7,8 @@ use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use crate::call;
 use crate::call::unreadable::LOST;
+use crate::call::{self, Maintenance};
 use crate::encoding;
 use crate::error::CallError;
 use crate::export::{
@@ -24,9 +24,7 @@ use crate::protocol::history::{HistoryQuery, HistorySlice};
 use crate::protocol::shard::{Backup, import_pause};
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, is_page};
 use crate::runtime::client::durable;
-use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::report::cluster_log::TARGET;
-use crate::runtime::shard::handle::shard_of;
 
 use super::Node;
 use super::inspect::query::NodeQuery;
@@ -39,9 +37,14 @@ const FULL_IN_RESTORE_MODE: &str =
 impl Node {
     pub(super) async fn import_actor(&self, saved: Saved, replaces: bool) -> Imported {
         let mut content = saved.content;
-        let fenced = content.check_fence(&self.shared.members.conditions());
-        if let Err(reason) = check_content(&content).and(fenced) {
+        let conditions = self.shared.members.conditions();
+        if let Err(reason) = check_content(&content).and(content.check_fence(&conditions)) {
             return Imported::Refused(reason);
+        }
+        if !content.tables.is_empty() && !conditions.has_level(2) {
+            let reason =
+                "it has tables, and a member runs release 0.2.18; finish the upgrade first";
+            return Imported::Refused(reason.to_owned());
         }
         let of_sends = self.convert_sends(&mut content);
         let request = call::import(replaces, &export::serialize(&content));
@@ -195,7 +198,7 @@ impl Node {
         Ok((count, others))
     }
 
-    /// Whether this page exists, and the history of its actor does not have it.
+    /// Whether this page exists, and neither the history nor a table of its actor has it.
     async fn is_orphan(&self, page: &Key) -> Result<bool, CallError> {
         let query = async |key: &Key, query| {
             let slice: Blob = self.ask(key.borrowed(), Request::of_history(query)).await?;
@@ -209,9 +212,15 @@ impl Node {
         let last = query(page, HistoryQuery::After(u64::MAX)).await?.end;
         let actor = Key::new(ActorKind::of(&owner.actor_type), owner.key);
         let found = query(&actor, HistoryQuery::PageOf(last.number())).await?;
-        Ok(found
+        if found
             .archived
-            .is_none_or(|run| run.id.key(last.page()) != *page))
+            .is_some_and(|run| run.id.key(last.page()) == *page)
+        {
+            return Ok(false);
+        }
+        // An owner of release 0.2.18 fails this request, so the page stays.
+        let request = Maintenance::HasTablePage(page.clone()).request();
+        Ok(!self.ask::<bool>(actor.borrowed(), request).await?)
     }
 
     /// Sends a request of an import to an actor.
@@ -251,8 +260,7 @@ impl Node {
         request: Request,
     ) -> Result<T, CallError> {
         let reply = self.ask(key, request).await?;
-        let inbox = &self.shared.shards[shard_of(key)].inbox;
-        inbox.push(ToShard::Passivate(key.to_key()));
+        self.shared.passivate(key.to_key());
         Ok(reply)
     }
 }
@@ -284,6 +292,8 @@ fn check_content(content: &SavedContent) -> Result<(), String> {
         return Err(format!("it has more than {CONTENT_BYTES_MAX} bytes"));
     } else if content.has_timers() && !content.is_paused {
         return Err("it has timers, which this shell cannot pause; import with the shell of a later release".to_owned());
+    } else if content.is_deleted() && !content.tables.is_empty() {
+        return Err("it is deleted, and has tables; remove those".to_owned());
     }
     Ok(())
 }

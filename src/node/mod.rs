@@ -15,6 +15,7 @@
 //! | `slow_handlers.rs` | the list of slow handlers, their log lines, and the cause of their alarm |
 //! | `unreadable.rs` | the list of what this release cannot read, and the cause of its alarm |
 //! | `upgrades.rs` | discards unreadable items, and migrates states |
+//! | `tables.rs` | rewrites the journals of tables |
 //! | `vitals.rs`, `alarms/` | metrics and alarms |
 //! | `top.rs` | ranks the actors of this node |
 //! | `inspect/` | the views of the whole cluster, for the shell and the dashboard |
@@ -44,6 +45,7 @@ mod slow_handlers;
 mod start;
 pub(crate) mod stop_check;
 mod store;
+mod tables;
 mod top;
 pub(crate) mod unreadable;
 mod upgrades;

@@ -27,7 +27,8 @@ pub struct Unreadable {
     /// The kind of the item, such as a state or a timer.
     #[serde(with = "LowerCaseKind")]
     pub kind: UnreadableKind,
-    /// The name of the timer or the job, or the variant of the send's call. Empty if it has none.
+    /// The name of the timer, the job or the table, or the variant of the send's call. Empty if it
+    /// has none.
     pub name: String,
     /// When the timer became due, or the send or the event was made. Otherwise when this node first
     /// failed to read it.
@@ -47,6 +48,7 @@ enum LowerCaseKind {
     Send,
     Job,
     Event,
+    Table,
 }
 
 /// One line, as shells show it.

@@ -18,6 +18,7 @@ use crate::runtime::report::cluster_log::TARGET;
 use crate::util::clock;
 
 use super::Node;
+use super::import::NotDone;
 use super::names::scan;
 use super::unreadable::{Unreadable, list};
 
@@ -122,9 +123,9 @@ impl Node {
         Ok(counts.into_iter().map(line).chain(lost).collect())
     }
 
-    /// Stores all states of a type in the schema version of this node. Returns how many it has
-    /// rewritten.
-    pub(super) async fn migrate(&self, actor_type: &str) -> Result<usize, String> {
+    /// Stores all states and rows of a type in the schema versions of this node. The lines say how
+    /// many states and tables it has rewritten.
+    pub(super) async fn migrate(&self, actor_type: &str) -> Result<Vec<String>, String> {
         let kind = kind_of(actor_type);
         let hosted = self.shared.types.get(&kind).ok_or_else(|| {
             format!("this node does not host '{actor_type}'; run the command on one that does")
@@ -143,17 +144,29 @@ impl Node {
         let (count, failed) = self.ask_each(request).await.map_err(|error| {
             format!("some states are not migrated: {error}; fix that, and repeat this command")
         })?;
-        let (key, why) = match (failed.first_error, failed.first_refused) {
-            (Some((key, error)), _) => (key, error.to_string()),
-            (None, Some(key)) => (key, "'unreadable list' says why".to_owned()),
-            (None, None) => return Ok(count),
-        };
-        Err(format!(
-            "migrated: {count}, failed: {}; one is '{}': {why}",
-            failed.count,
-            one_line(key.name())
-        ))
+        let mut lines = vec![progress("migrated", count, failed)?];
+        if hosted.has_tables() {
+            let (count, failed) = self.rewrite_tables(kind).await.map_err(|error| {
+                format!("some tables are not rewritten: {error}; fix that, and repeat this command")
+            })?;
+            lines.push(progress("rewritten tables", count, failed)?);
+        }
+        Ok(lines)
     }
+}
+
+/// The line about one part of `migrate`. It is an error if any actor has failed.
+fn progress(what: &str, count: usize, failed: NotDone) -> Result<String, String> {
+    let (key, why) = match (failed.first_error, failed.first_refused) {
+        (Some((key, error)), _) => (key, error.to_string()),
+        (None, Some(key)) => (key, "'unreadable list' says why".to_owned()),
+        (None, None) => return Ok(format!("{what}: {count}")),
+    };
+    Err(format!(
+        "{what}: {count}, failed: {}; one is '{}': {why}",
+        failed.count,
+        one_line(key.name())
+    ))
 }
 
 /// The text for the operator if a discard has not succeeded.
@@ -168,6 +181,9 @@ pub(super) fn why_not_discarded(kind: UnreadableKind, error: Option<CallError>) 
         (UnreadableKind::State, Some(CallError::Unknown { timeout_ms })) => format!(
             "no answer within {timeout_ms} ms, so the outcome is unknown; a state is not discarded while its read hangs or has a transient error on any node; check the nodes' alarms, and repeat this command"
         ),
+        (UnreadableKind::Table, None) => {
+            "nothing was discarded: the table is readable, or the actor has none of that name; see 'actor show'".to_owned()
+        }
         (UnreadableKind::Job, None) => {
             "nothing was discarded; the actor has no such job; see 'job list'".to_owned()
         }

@@ -98,6 +98,8 @@ impl Node {
             offloaded: offload.records,
             offloaded_bytes: offload.bytes,
             offloaded_damaged: offload.damaged,
+            memory_tables: shared.memory().tables.bytes() as u64,
+            table_loads: shared.memory().tables.loads.load(Relaxed),
             work_behind_ms: lag::behind_ms(shared),
             missing_members: self.missing_members(),
             disk_sync_ms: sync_latency.map(clock::ms_of),

@@ -31,10 +31,10 @@ type Shapes = BTreeMap<String, Shape>;
 /// # }
 /// ```
 ///
-/// The file has the name of the type, the names of its jobs, and each call with its arguments, down
-/// to their fields and variants. It does not cover replies, states, events or the inputs of jobs.
-/// Nor does it see into a type with serde's `flatten`, `tag` or `untagged`, and it takes an `alias`
-/// for a field or a variant of its own.
+/// The file has the name of the type, the names of its jobs and tables, and each call with its
+/// arguments, down to their fields and variants. It does not cover replies, states, rows, events or
+/// the inputs of jobs. Nor does it see into a type with serde's `flatten`, `tag` or `untagged`, and
+/// it takes an `alias` for a field or a variant of its own.
 ///
 /// # Panics
 /// - A change is incompatible: something was removed or renamed, has another type, or is new and
@@ -72,14 +72,16 @@ fn shapes_of<G: GenServer>() -> Shapes {
     let name = [G::NAME.to_owned()];
     let calls = shapes::of::<G::Call>().into_iter();
     let calls = calls.map(|(path, shape)| ([&name[..], &path].concat().join("."), shape));
-    let jobs = G::JOBS.iter().map(|job| {
-        let (kind, is_required) = ("job".to_owned(), Some(false));
-        (
-            format!("{} job {}", G::NAME, job.spec.name),
-            Shape { kind, is_required },
-        )
+    let jobs = G::JOBS.iter().map(|job| ("job", job.spec.name));
+    let tables = G::TABLES.iter().map(|table| ("table", table.name()));
+    let named = jobs.chain(tables).map(|(kind, name)| {
+        let shape = Shape {
+            kind: kind.to_owned(),
+            is_required: Some(false),
+        };
+        (format!("{} {kind} {name}", G::NAME), shape)
     });
-    calls.chain(jobs).collect()
+    calls.chain(named).collect()
 }
 
 /// Each change that one of the two releases cannot read, with advice. What lies below such a change
@@ -98,6 +100,9 @@ fn incompatibilities(before: &Shapes, now: &Shapes) -> Vec<String> {
         let problem = match (before.get(path), now.get(path)) {
             (Some(old), None) if old.kind == "job" => {
                 "is gone; a renamed job keeps its stored name with the option `name`".to_owned()
+            }
+            (Some(old), None) if old.kind == "table" => {
+                "is gone; under another name a table is empty, so copy its rows first".to_owned()
             }
             (Some(_), None) => "is gone; keep a stored name with `#[serde(rename = \"..\")]`, or delete its lines from the file".to_owned(),
             (Some(old), Some(new)) if old.kind != new.kind => {

@@ -74,7 +74,8 @@ pub fn solo() -> NodeBuilder {
 /// # }
 /// ```
 ///
-/// Calls to other actors fail during a replay.
+/// Calls to other actors fail during a replay. So does the opening of a table, since the file has
+/// no rows.
 ///
 /// # Errors
 /// The file cannot be read, or belongs to another actor type. Or the handler returned this error.
@@ -101,6 +102,7 @@ pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<
     };
     let mut cx = Context::new(&key, file.version, moment, calls, CallChain::new());
     cx.caller = file.caller.map(Into::into);
+    cx.is_replay = true;
     let mut state = match file.state {
         Some(state) => crate::gen_server::states::<G>().read(&state)?,
         None => server.init(&cx).await?,

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `advice.rs` | the commands and remedies in messages about files |
 //! | `clock.rs` | the wall clock |
+//! | `discard.rs` | drops the values of application code on a dedicated thread |
 //! | `duration.rs` | parses durations with units |
 //! | `file_lock.rs` | a file lock that ends when it is dropped |
 //! | `panics.rs` | isolates the panics of application code |
@@ -11,6 +12,7 @@
 
 pub(crate) mod advice;
 pub(crate) mod clock;
+pub(crate) mod discard;
 pub(crate) mod duration;
 pub(crate) mod file_lock;
 pub(crate) mod panics;

@@ -37,6 +37,7 @@ pub(crate) async fn page(
         knows_jobs: true,
         knows_events,
         knows_results: false,
+        knows_tables: false,
     };
     match ask(node, &request).await? {
         TransferReply::Exported { next, .. } => Ok(next),

@@ -14,8 +14,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use statekeeper::config::{Millis, OnPossibleLoss, Timings};
 use statekeeper::{
-    ClusterId, EVENT_BYTES_MAX, Epoch, JOBS_MAX, NodeName, Position, PositionError, Retention,
-    Status, TIMERS_MAX,
+    ClusterId, EVENT_BYTES_MAX, Epoch, JOBS_MAX, NodeName, Position, PositionError, ROW_BYTES_MAX,
+    Retention, Status, TIMERS_MAX,
 };
 
 /// Fails to compile unless the type has these traits, and the ones that all the types share.
@@ -45,7 +45,7 @@ implements!(Retention: Copy + Hash + Default + Serialize + DeserializeOwned);
 implements!(Status: Copy + Hash);
 implements!(Timings: Copy + Hash + Default + Serialize + DeserializeOwned);
 
-const _: [usize; 3] = [EVENT_BYTES_MAX, JOBS_MAX, TIMERS_MAX];
+const _: [usize; 4] = [EVENT_BYTES_MAX, JOBS_MAX, ROW_BYTES_MAX, TIMERS_MAX];
 const _: fn(u64) -> ClusterId = ClusterId;
 const _: fn(u64) -> Millis = Millis;
 const _: fn(u64) -> Epoch = Epoch;

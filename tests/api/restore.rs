@@ -206,6 +206,7 @@ async fn an_actor_with_jobs_is_paused_also_by_a_shell_of_the_previous_release() 
             knows_jobs: true,
             knows_events: true,
             knows_results: true,
+            knows_tables: true,
         };
         let TransferReply::Exported {
             actors: page, next, ..

@@ -48,6 +48,8 @@ pub(crate) struct Block {
     pub(crate) attributes: Vec<syn::Attribute>,
     /// The job types that the user has written as `impl Job`.
     pub(crate) job_types: Vec<Type>,
+    /// The constants of the tables.
+    pub(crate) tables: Vec<Expr>,
     pub(crate) functions: Vec<Function>,
     /// The constants and the other associated functions. Some may belong to the traits.
     others: Vec<(Ident, Vec<syn::Attribute>)>,
@@ -196,6 +198,7 @@ impl Block {
         let (state, mut openapi) = (&*item.self_ty, false);
         let (mut name, mut services, mut missing, mut event) = (None, None, None, None);
         let mut job_types = Vec::new();
+        let mut tables = Vec::new();
         let parser = syn::meta::parser(|option| {
             match option.path.require_ident()?.to_string().as_str() {
                 "name" => name = Some(option.value()?.parse()?),
@@ -208,8 +211,13 @@ impl Block {
                     syn::parenthesized!(list in option.input);
                     job_types.extend(Punctuated::<Type, Token![,]>::parse_terminated(&list)?);
                 }
+                "tables" => {
+                    let list;
+                    syn::parenthesized!(list in option.input);
+                    tables.extend(Punctuated::<Expr, Token![,]>::parse_terminated(&list)?);
+                }
                 _ => return Err(option.error(
-                    "the options are `name`, `services`, `event`, `missing`, `jobs` and `openapi`; set others as constants of the block, such as `const DURABLE: bool = true;`",
+                    "the options are `name`, `services`, `event`, `missing`, `jobs`, `tables` and `openapi`; set others as constants of the block, such as `const DURABLE: bool = true;`",
                 )),
             }
             Ok(())
@@ -226,6 +234,7 @@ impl Block {
             openapi,
             attributes: item.attrs.clone(),
             job_types,
+            tables,
             functions: Vec::new(),
             others: Vec::new(),
         })

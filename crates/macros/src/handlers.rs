@@ -34,6 +34,7 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
     });
     let (init, jobs, checks) = (init(block), jobs::list(block), alias_checks(block));
     let (items, history) = (trait_items(block), history(block));
+    let tables = &block.tables;
     let about = |what: &str| format!("The {what} of the actor type `{}`.", last_name(state));
     let (about_handlers, about_call) = (about("`GenServer`"), about("stored calls"));
     quote! {
@@ -70,6 +71,7 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
         impl ::statekeeper::GenServer for #handlers {
             const NAME: &'static str = #name;
             const JOBS: &'static [::statekeeper::JobType<Self>] = &[#jobs];
+            const TABLES: &'static [::statekeeper::TableType] = &[#(::statekeeper::TableType::of(&#tables)),*];
             const PUBLIC_CALLS: ::statekeeper::CallFilter<#call> =
                 ::statekeeper::CallFilter::only(|#request| match #request { #(#public,)* })
                     .explaining(&[#(#public_names),*]);

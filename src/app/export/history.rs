@@ -1,9 +1,9 @@
-//! The field `history` of an export line. As with `line.rs`, every later release must read what
-//! this one writes.
+//! The fields `history` and `tables` of an export line. As with `line.rs`, every later release must
+//! read what this one writes.
 
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
-use statekeeper::export::{SavedEvent, SavedHistory, SavedSegment};
+use statekeeper::export::{SavedEvent, SavedHistory, SavedSegment, SavedTable};
 use statekeeper::{Position, Retention};
 
 use crate::http::json;
@@ -33,6 +33,38 @@ struct ExportEvent {
     #[serde(default, skip_serializing_if = "is_zero")]
     version: u32,
     event: Value,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "an object with name, rows, bytes and journal"
+)]
+pub(super) struct ExportTable {
+    pub(super) name: String,
+    rows: u64,
+    bytes: u64,
+    journal: ExportEvents,
+}
+
+impl ExportTable {
+    pub(super) fn of(table: SavedTable) -> Result<Self, String> {
+        Ok(Self {
+            name: table.name,
+            rows: table.rows,
+            bytes: table.bytes,
+            journal: ExportEvents::of(table.journal)?,
+        })
+    }
+
+    pub(super) fn into_saved(self) -> Result<SavedTable, String> {
+        Ok(SavedTable {
+            name: self.name,
+            rows: self.rows,
+            bytes: self.bytes,
+            journal: *self.journal.into_saved()?,
+        })
+    }
 }
 
 impl ExportEvents {

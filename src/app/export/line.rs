@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use statekeeper::export::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedSendState, SavedTimer};
 use statekeeper::{Version, untyped};
 
-use super::history::ExportEvents;
+use super::history::{ExportEvents, ExportTable};
 use super::job::ExportJob;
 use super::sends::{ExportHighWaterMark, ExportSend, ExportStream};
 use super::trailer::Delimiters;
@@ -36,6 +36,8 @@ struct ExportLine<V> {
     jobs: Vec<ExportJob>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     history: Option<ExportEvents>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    tables: Vec<ExportTable>,
     #[serde(default, skip_serializing_if = "is_zero")]
     stream: ExportStream,
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -107,7 +109,9 @@ pub(crate) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> R
     let sends = send_state.sends.into_iter().map(ExportSend::of);
     let jobs = content.jobs.into_iter().map(ExportJob::of);
     let history = content.history.map(|it| ExportEvents::of(*it));
+    let tables = content.tables.into_iter().map(ExportTable::of);
     let line = ExportLine {
+        tables: tables.collect::<Result<_, _>>().map_err(unreadable)?,
         history: history.transpose().map_err(unreadable)?,
         jobs: jobs.collect::<Result<_, _>>().map_err(unreadable)?,
         timers: content
@@ -159,6 +163,7 @@ pub(crate) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
         timers,
         jobs,
         history,
+        tables,
         stream,
         last_send,
         sends,
@@ -168,14 +173,15 @@ pub(crate) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
         state,
     } = serde_json::from_slice(text).or_else(|_| converted(text, first))?;
     let has_sends_or_marks = !sends.is_empty() || !received.is_empty();
-    let has_rest = !timers.is_empty() || !jobs.is_empty() || history.is_some();
+    let has_rest =
+        !timers.is_empty() || !jobs.is_empty() || history.is_some() || !tables.is_empty();
     let state = match (state, deleted) {
         (Some(state), false) => json::packed(state)?,
         (None, false) => return Err("missing field `state`".to_owned()),
         (None | Some(Value::Nil), true) if has_sends_or_marks && !has_rest => Vec::new(),
         (_, true) => {
             return Err(
-                "a deleted actor must have `sends` or `received`, and no state, timers, jobs or history"
+                "a deleted actor must have `sends` or `received`, and no state, timers, jobs, history or tables"
                     .to_owned(),
             );
         }
@@ -199,6 +205,10 @@ pub(crate) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
     {
         return Err("two jobs have one name or one id; give each its own".to_owned());
     }
+    if has_duplicates(tables.iter().map(|table| &table.name)) {
+        return Err("two tables have one name; give each its own".to_owned());
+    }
+    let tables = tables.into_iter().map(ExportTable::into_saved);
     let jobs = jobs.into_iter().map(ExportJob::into_saved);
     let timer = |ExportTimer {
                      name,
@@ -218,6 +228,7 @@ pub(crate) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
         state: state.into(),
         jobs: jobs.collect::<Result<_, _>>()?,
         history: history.map(ExportEvents::into_saved).transpose()?,
+        tables: tables.collect::<Result<_, _>>()?,
         send_state: has_sends_or_marks.then(|| Box::new(send_state)),
         timers: timers
             .into_iter()

@@ -8,7 +8,7 @@
 //! | `stores.rs` | `--export-stores`, the offline export |
 //! | `line.rs` | the format: one actor as one line of JSON |
 //! | `job.rs` | the jobs in a line |
-//! | `history.rs` | the events in a line |
+//! | `history.rs` | the events and the tables in a line |
 //! | `sends.rs` | the sends and the high-water marks in such a line |
 //! | `reader.rs` | reads an export in batches |
 //! | `split.rs` | finds the actors in a file that another tool may have reformatted |

@@ -33,6 +33,7 @@ pub(crate) async fn write_all(
             knows_jobs: true,
             knows_events: true,
             knows_results: true,
+            knows_tables: true,
         };
         let (actors, next) = match client.send(&request).await? {
             TransferReply::Exported {

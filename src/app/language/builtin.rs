@@ -456,7 +456,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         arguments: "TYPE",
         example: "type migrate account",
         about: "stores states in the current version",
-        details: "Rewrites each state of that type that has an earlier schema version, while the cluster keeps serving. All members must run the same release. Earlier releases cannot read the result.",
+        details: "Rewrites each state of that type that has an earlier schema version, while the cluster keeps serving. It also rewrites the journals of its tables, with migrated rows and without removed or overwritten ones. All members must run the same release. Earlier releases cannot read the result.",
         completes: &[Type],
         ..Verb::EMPTY
     },
@@ -478,7 +478,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         arguments: "TYPE KEY KIND [NAME]",
         example: "unreadable discard order ann job receipt",
         about: "discards such an item for good",
-        details: "Discards an item of 'unreadable list' for good. Run it on the node that lists the item. A timer is cancelled. The receiver refuses the waiting sends of that name, so their senders get the 'or_else' calls. A job is removed. If its input can be read, it is stopped instead, even if it is healthy, and its actor gets the 'failed' call. For a state or a type, the actor is deleted. A damaged state is first read once more on every node that has it, and stays unless all those reads find damage. Events stay stored, and are no longer reported.",
+        details: "Discards an item of 'unreadable list' for good. Run it on the node that lists the item. A timer is cancelled. The receiver refuses the waiting sends of that name, so their senders get the 'or_else' calls. A job is removed. If its input can be read, it is stopped instead, even if it is healthy, and its actor gets the 'failed' call. A table loses all its rows, unless it can be read. For a state or a type, the actor is deleted. A damaged state is first read once more on every node that has it, and stays unless all those reads find damage. Events stay stored, and are no longer reported.",
         completes: &[Type, Key],
         scope: AskedNode,
         ..Verb::EMPTY

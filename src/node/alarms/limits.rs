@@ -126,6 +126,16 @@ pub(super) fn state_near_limit(shared: &Shared) -> Option<String> {
     ))
 }
 
+pub(super) fn tables_near_limit(shared: &Shared) -> Option<String> {
+    let (actor, bytes, bytes_max) = shared.memory().tables.largest()?;
+    (bytes > bytes_max / 4 * 3).then(|| {
+        format!(
+            "the tables of {} have {bytes} bytes, and an insertion that takes them beyond {bytes_max} fails; remove rows, or spread them over several actors",
+            shared.label(&actor)
+        )
+    })
+}
+
 fn is_near(count: u64, max: u64) -> bool {
     count > 0 && u128::from(count) * 100 >= u128::from(max) * u128::from(NEAR)
 }

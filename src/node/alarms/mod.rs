@@ -153,7 +153,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::NoFailoverRoom => limits::no_failover_headroom(shared).or_else(|| limits::no_failover_space(shared)),
         AlarmKind::ActorsNearLimit => limits::actors_near_limit(shared),
         AlarmKind::DiskNearLimit => limits::disk_near_limit(shared),
-        AlarmKind::StateNearLimit => limits::state_near_limit(shared),
+        AlarmKind::StateNearLimit => limits::state_near_limit(shared).or_else(|| limits::tables_near_limit(shared)),
         AlarmKind::DiskFull => shared.disk.writer()?.trouble().map(|DiskTrouble { cause, remedy }| {
             format!("the disk of this node accepts no writes: {cause}; a power loss would cost all changes since then; {remedy}")
         }),

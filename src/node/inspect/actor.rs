@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::inspect::work::{JobInfo, WaitingSends};
 use crate::inspect::{
-    ActorDetails, ActorResidency, ActorTimer, LISTED_MAX, Listing, OnNode, RunningHandler,
-    UnansweredNode,
+    ActorDetails, ActorResidency, ActorTable, ActorTimer, LISTED_MAX, Listing, OnNode,
+    RunningHandler, UnansweredNode,
 };
 use crate::node::{jobs, sends};
 use crate::protocol::blob::Blob;
@@ -31,7 +31,7 @@ use crate::util::sync::lock;
 #[serde(default)]
 pub(super) struct InspectedCopy {
     generation: u64,
-    /// Why the timers, jobs and sends are unknown.
+    /// Why the timers, jobs, sends and tables are unknown.
     error: Option<String>,
     pub(super) details: ActorDetails,
 }
@@ -139,7 +139,7 @@ fn running_handler(shared: &Shared, actor: &Instance) -> Option<RunningHandler> 
     })
 }
 
-/// Adds the timers, jobs and sends of a record.
+/// Adds the timers, jobs, sends and tables of a record.
 async fn add_work(
     shared: &Shared,
     key: &Key,
@@ -164,6 +164,14 @@ async fn add_work(
         due_ms: timer.time(),
         every_ms: (timer.every > 0).then_some(timer.every),
     }));
+    details
+        .tables
+        .extend(snapshot.tables.iter().map(|table| ActorTable {
+            name: table.name.to_string(),
+            rows: table.size.rows,
+            size_bytes: table.size.counted_bytes(),
+            journal_bytes: table.journal.bytes(),
+        }));
     let jobs = snapshot.jobs.0.iter();
     details.jobs = jobs.map(|job| job_info(shared, key, job)).collect();
     if let Some(send_state) = snapshot.send_state {

@@ -41,10 +41,10 @@ use crate::log::blocked::Watchdog;
 use crate::log::{error, warn};
 use crate::protocol::durability::ShutdownMode;
 use crate::protocol::membership::{MembershipRecord, Status};
-use crate::runtime::actor::contain;
 use crate::runtime::inbox::Wake;
 use crate::runtime::inbox::messages::{ToMembers, ToShard};
 use crate::runtime::shared::Shared;
+use crate::util::discard;
 
 /// The time from the end of the drain until a leaving node has departed. The handover, the farewell
 /// and the last checkpoint share it.
@@ -313,7 +313,7 @@ async fn depart(shared: Arc<Shared>, why: Stopped, for_good: bool, time: Duratio
 async fn end_actors(shared: Arc<Shared>, root: ActorCell) {
     end_tree(&root, END_MAX / 2).await;
     shared.shards.iter().for_each(|shard| shard.close());
-    contain::all_dropped().await;
+    discard::all_dropped().await;
 }
 
 /// Stops a ractor actor and all its descendants. Waits until they have ended, for `time` at most.

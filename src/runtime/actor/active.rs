@@ -13,9 +13,10 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::shard::{Backup, Cast, FailureKind, FinalSnapshot, MailboxShares, Retry};
 use crate::trace::CallSpan;
+use crate::util::discard::discard_boxed;
 
 use super::activation::Instance;
-use super::contain::{contained, discard_boxed};
+use super::contain::contained;
 use super::failures::report_error;
 use super::hosting::{HandlerInput, Hosting};
 use super::live::{Live, made_ms};
@@ -203,6 +204,7 @@ impl ActiveActor {
                 backup,
                 transport: None,
                 state: None,
+                unreadable_table: None,
             });
         }
         let ActorContent::Live(live) = &mut self.content else {
@@ -217,6 +219,7 @@ impl ActiveActor {
             };
             return Dispatched::Ready((ran, Vec::new()));
         }
+        live.unreadable_table = None;
         let now_ms = || this_node.transport.now_ms();
         let done = match Operation::read(request.call()) {
             Some(Operation::Call { .. }) if self.refuses => {
@@ -268,20 +271,26 @@ impl ActiveActor {
             Some(Operation::Timers) => live.timers(),
             Some(Operation::State) => live.serialized_state(),
             Some(Operation::Import { replaces, content }) => {
-                let import = move |live: &mut Live| live.import(hosting, at, replaces, content);
                 return Dispatched::Pending(Box::pin(async move {
-                    let done = live
-                        .try_without_handler(hosting, at, (request, attempt), import)
-                        .await;
+                    let done = async {
+                        live.begin_without_handler(hosting, at, (request, attempt))
+                            .await?;
+                        let import = pin!(async { live.import(hosting, at, replaces, content) });
+                        this_node.attempts.watch(import).await
+                    };
+                    let done = done.await;
                     live.commit(at, request, done)
                 }));
             }
             Some(Operation::Maintenance(asked)) => {
-                let maintain = move |live: &mut Live| live.maintain(hosting, at, asked);
                 return Dispatched::Pending(Box::pin(async move {
-                    let done = live
-                        .try_without_handler(hosting, at, (request, attempt), maintain)
-                        .await;
+                    let done = async {
+                        live.begin_without_handler(hosting, at, (request, attempt))
+                            .await?;
+                        let maintain = pin!(live.maintain(hosting, at, asked));
+                        this_node.attempts.watch(maintain).await
+                    };
+                    let done = done.await;
                     live.commit(at, request, done)
                 }));
             }

@@ -4,10 +4,10 @@ use crate::call::{self, CallFailure};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::shard::{Cast, FailureKind};
+use crate::util::discard::discard;
 
 use super::activation::Instance;
 use super::admission::WriteAdmission;
-use super::contain::discard;
 use super::done::Done;
 use super::failures::report_error;
 use super::live::{Live, state_error};
@@ -67,6 +67,9 @@ impl Live {
             report_error(instance, this_node, &CallFailure::Codec(reason.clone()));
             reason
         })?;
+        if let Some(session) = done.tables {
+            session.end(self.backup.tables());
+        }
         Ok(match is_read {
             true => (Ran::Unchanged { reply, data }, done.casts),
             false => self.with_next_timer(instance, request, (reply, data), done.casts),

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::call::{self, CallFailure};
+use crate::gen_server::table::session::TableSession;
 use crate::protocol::blob::Blob;
 use crate::protocol::sends::SendChange;
 use crate::protocol::shard::{Backup, BackupChange, Cast, StateChange};
@@ -14,6 +15,8 @@ pub(super) struct Done {
     pub(super) casts: Vec<Cast>,
     /// If the request delivers a send: the size of its entry in the sender's outbox.
     pub(super) entry_bytes: usize,
+    /// The session that has prepared the change of the tables.
+    pub(super) tables: Option<Box<TableSession>>,
 }
 
 impl Done {
@@ -27,6 +30,7 @@ impl Done {
             },
             casts: Vec::new(),
             entry_bytes: 0,
+            tables: None,
         }
     }
 
@@ -42,11 +46,14 @@ impl Done {
         self
     }
 
-    /// Whether the request has made sends, also to the pages of the history.
+    /// Whether the request has made sends, also to the pages of the history or of a table.
     #[inline]
     pub(super) fn has_sends(&self) -> bool {
         let history = self.change.history.as_ref();
-        self.change.send_change.has_sends() || history.is_some_and(|it| it.send_change.has_sends())
+        let tables = self.change.tables.as_ref();
+        self.change.send_change.has_sends()
+            || history.is_some_and(|it| it.send_change.has_sends())
+            || tables.is_some_and(|it| it.send_change.has_sends())
     }
 
     /// Whether the request is a read, and so can safely run again. A refused request is not: a late
@@ -57,6 +64,7 @@ impl Done {
             && self.change.send_change.is_none()
             && self.change.jobs.is_empty()
             && self.change.history.is_none()
+            && self.change.tables.is_none()
             && self.casts.is_empty()
             && !backup.is_timer_firing()
             && !call::is_refusal(&self.reply)

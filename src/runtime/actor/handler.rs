@@ -6,20 +6,23 @@ use std::sync::Arc;
 
 use crate::call::mode::{CallMode, READ_ONLY_REFUSAL};
 use crate::call::{self, CallFailure};
+use crate::encoding;
+use crate::error::CallError;
+use crate::gen_server::table::session::TableSession;
 use crate::gen_server::{BoxError, Context, GenServer, HandlerTime, read_call, read_client_call};
 use crate::protocol::blob::Blob;
 use crate::protocol::history::HistoryEdit;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::{Delivery, QueuedSend, SendChange};
-use crate::protocol::shard::{BackupChange, Cast, StateChange, TimerChange};
+use crate::protocol::shard::{Backup, BackupChange, Cast, StateChange, TimerChange};
+use crate::util::discard::discard;
 
 use super::activation::Instance;
-use super::contain::discard;
 use super::done::Done;
 use super::history::HistoryEditor;
 use super::hosting::{HandlerFuture, HandlerInput, Hosting, OF_ITS_TYPE};
 use super::live::{DecodedState, Live, state_error};
-use super::unreadable;
+use super::{tables, unreadable};
 use crate::runtime::jobs::list;
 use crate::runtime::sends::outbox;
 use crate::runtime::this_node::ThisNode;
@@ -35,6 +38,7 @@ struct HandlerOutput {
     sends: Vec<QueuedSend>,
     jobs: Vec<JobChange>,
     history: Option<HistoryEdit>,
+    tables: Option<Box<TableSession>>,
     deletes: bool,
 }
 
@@ -59,6 +63,7 @@ impl Live {
             backup,
             transport,
             state,
+            unreadable_table,
         } = self;
         let handlers: &G = <dyn Any>::downcast_ref(&hosting.handlers).expect(OF_ITS_TYPE);
         instance.usage.begin(encoded);
@@ -87,6 +92,9 @@ impl Live {
         if let Some(history) = backup.history() {
             cx.set_last_event(history.end.number());
         }
+        if !backup.tables().is_empty() {
+            cx.tables = tables::begin(backup, instance, this_node).into();
+        }
         let DecodedState { value, .. } = match (&mut *state, backup.state()) {
             (Some(state), _) => state,
             (None, None) => {
@@ -94,7 +102,7 @@ impl Live {
                 let init = this_node
                     .suspensions
                     .track(names, &instance.key, encoded, init);
-                let value = Box::new(init.await.map_err(failed(&cx, instance))?);
+                let value = Box::new(init.await.map_err(|error| failed(&cx, instance, &error))?);
                 let written = None;
                 state.insert(DecodedState { value, written })
             }
@@ -128,7 +136,11 @@ impl Live {
             mode.scope(suspensions.track(names, key, encoded, handler))
                 .await
         };
-        let answer = handled.map_err(failed(&cx, instance))?;
+        let answer = handled.map_err(|error| {
+            let session = cx.tables.get().map(Box::as_ref);
+            let of_table = of_unreadable_table(session, &error, backup, unreadable_table);
+            of_table.unwrap_or_else(|| failed(&cx, instance, &error))
+        })?;
         let is_unchanged = answer.is_unchanged;
         let reply = answer.into_outcome(mode);
         if counts_before.is_some_and(|before| before != cx.change_counts())
@@ -150,6 +162,7 @@ impl Live {
             sends: cx.take_sends(),
             jobs: cx.take_jobs(),
             history: cx.take_history_edit(),
+            tables: cx.tables.take(),
             deletes: cx.deletes(),
         };
         self.changes_of(
@@ -193,6 +206,7 @@ impl Live {
             sends,
             mut jobs,
             history,
+            tables,
             deletes,
         } = output;
         let Self { backup, state, .. } = self;
@@ -226,6 +240,7 @@ impl Live {
             send_change,
             jobs,
             history: None,
+            tables: None,
         };
         let editor = HistoryEditor {
             hosting,
@@ -238,8 +253,10 @@ impl Live {
             change,
             casts,
             entry_bytes: delivery.map_or(0, |it| it.entry_bytes(&instance.key)),
+            tables: None,
         };
         if deletes {
+            drop(tables);
             discard(state.take());
             (done.change.timers, done.change.jobs) = (Vec::new(), Vec::new());
             if backup.state().is_some() {
@@ -250,14 +267,21 @@ impl Live {
         if let Some(edit) = history {
             editor.edit(&mut done, edit)?;
         }
-        let is_read = is_unchanged && backup.state().is_some();
+        let mut is_outdated = false;
+        if let Some(session) = tables {
+            editor.edit_tables(&mut done, session)?;
+            // The version of the state keeps the actor on the nodes that can read its new rows.
+            let is_earlier = |state: &Blob| encoding::is_earlier(state, hosting.version);
+            is_outdated = done.change.tables.is_some() && backup.state().is_some_and(is_earlier);
+        }
+        let is_read = is_unchanged && backup.state().is_some() && !is_outdated;
         if is_read && !cfg!(debug_assertions) && !hosting.checks_read() {
             return Ok(done);
         }
         let before = written.as_deref().or(backup.state());
         let now = value.rewrite(hosting.version, before).map_err(bad_state)?;
         // The first call always writes the state.
-        let is_changed = before != Some(&now);
+        let is_changed = before != Some(&now) || is_outdated;
         if is_read && is_changed {
             let reason = "the handler has changed it, and says that it has not";
             return Err(bad_state(reason.to_owned()));
@@ -310,12 +334,30 @@ fn bad_state(instance: &Instance) -> impl Fn(String) -> CallFailure + Copy {
     move |reason| CallFailure::Codec(state_error(instance.shown_key(), &reason))
 }
 
+/// The failure of a handler that has returned the error of an unreadable table. Like an unreadable
+/// state, that keeps the timer, the send or the job that the handler ran for.
+#[cold]
+fn of_unreadable_table(
+    session: Option<&TableSession>,
+    error: &BoxError,
+    backup: &mut Backup,
+    unreadable_table: &mut Option<Box<str>>,
+) -> Option<CallFailure> {
+    let failure = session?.failure()?;
+    // Some error types hide their source, and only include its text.
+    let mut causes = call::causes(&**error);
+    causes.find(|cause| cause.to_string().contains(&failure.error.to_string()))?;
+    *unreadable_table = Some(format!("a table: {}", failure.unreadable?).into());
+    backup.keep_timer();
+    Some(match failure.error {
+        CallError::Codec(reason) => CallFailure::Codec(reason),
+        temporary => CallFailure::of_handler(&temporary, None),
+    })
+}
+
 /// Converts a handler's error to a failure. Any caller may log it, so a secret key is removed here.
-fn failed<G: GenServer>(
-    cx: &Context<G>,
-    instance: &Instance,
-) -> impl FnOnce(BoxError) -> CallFailure {
-    |error| match CallFailure::of_handler(&*error, cx.last_failure()) {
+fn failed<G: GenServer>(cx: &Context<G>, instance: &Instance, error: &BoxError) -> CallFailure {
+    match CallFailure::of_handler(&**error, cx.last_failure()) {
         CallFailure::Failed(reason) if instance.has_secret_key => {
             CallFailure::Failed(instance.shown_text(&reason))
         }

@@ -15,7 +15,7 @@ use crate::protocol::engine::{Request, history_reply};
 use crate::protocol::history::{
     EXPIRY_TIMER, EditContext, HistoryEdit, HistoryQuery, PAGE_BYTES, StoredHistory,
 };
-use crate::protocol::sends::{Committed, SendChange};
+use crate::protocol::sends::{Committed, QueuedSend, SendChange};
 use crate::protocol::shard::{Backup, HistoryChange, StateChange, TimerChange};
 use crate::protocol::snapshot::StoredTimer;
 use crate::protocol::types::Key;
@@ -33,7 +33,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// After how many milliseconds a step of a split is repeated if it has got no page.
 const SPLIT_RETRY_MS: u64 = 10_000;
 
-/// An actor whose history is edited.
+/// An actor whose history or tables are edited.
 #[derive(Clone, Copy)]
 pub(super) struct HistoryEditor<'a> {
     pub(super) hosting: &'a Hosting,
@@ -58,7 +58,7 @@ impl Live {
     }
 }
 
-impl HistoryEditor<'_> {
+impl<'a> HistoryEditor<'a> {
     /// Adds the edit of the expiry timer. If the oldest segment must be split, this reads its last
     /// pages.
     pub(super) async fn trim(self, done: &mut Done) -> Result<(), CallFailure> {
@@ -80,15 +80,16 @@ impl HistoryEditor<'_> {
         self.edit(done, HistoryEdit::Trim(pages.collect()))
     }
 
-    /// Adds the deletion of the history, if the request deletes the actor.
+    /// Adds the deletion of the history and the tables, if the request deletes the actor.
     #[inline]
     pub(super) fn delete_with_actor(self, done: &mut Done) -> Result<(), CallFailure> {
-        match (&done.change.state, self.backup.history()) {
-            (StateChange::Deleted, Some(_)) => {
-                self.edit(done, HistoryEdit::Replace(StoredHistory::default()))
-            }
-            _ => Ok(()),
+        if !matches!(done.change.state, StateChange::Deleted) {
+            return Ok(());
         }
+        if self.backup.history().is_some() {
+            self.edit(done, HistoryEdit::Replace(StoredHistory::default()))?;
+        }
+        self.replace_tables(done, Vec::new(), Vec::new())
     }
 
     /// Adds an edit of the history to the result of a request.
@@ -96,10 +97,8 @@ impl HistoryEditor<'_> {
     /// # Errors
     /// New events cannot be stored now.
     pub(super) fn edit(self, done: &mut Done, edit: HistoryEdit) -> Result<(), CallFailure> {
-        let (send_state, now_ms) = (
-            send_state_of(self.backup),
-            self.this_node.transport.now_ms(),
-        );
+        let cx = self.context();
+        let now_ms = cx.now_ms;
         let is_append = matches!(edit, HistoryEdit::Append(..));
         let (is_trim, none) = (
             matches!(edit, HistoryEdit::Trim(_)),
@@ -107,34 +106,8 @@ impl HistoryEditor<'_> {
         );
         let before = self.backup.history().unwrap_or(&none);
         let mut next = before.clone();
-        let cx = EditContext {
-            actor: (self.hosting.name, self.instance.key.name()),
-            is_on_disk: self.hosting.is_on_disk,
-            outbox: &send_state.outbox,
-            now_ms,
-            page_bytes: PAGE_BYTES,
-            planted: Planted::NONE,
-        };
-        let mut sends = next.edit(edit, cx);
-        if is_append {
-            let handles_send =
-                matches!(&done.change.send_change, SendChange::Commit(it) if it.mark.is_some());
-            self.check_append(sends.is_empty() || send_state.has_capacity(&sends, handles_send))?;
-        }
-        let stream = outbox::stamp(
-            &mut sends,
-            true,
-            (self.instance, self.this_node),
-            send_state,
-        );
-        let send_change = match sends.is_empty() {
-            true => SendChange::None,
-            false => SendChange::Commit(Box::new(Committed {
-                sends,
-                stream,
-                ..Committed::default()
-            })),
-        };
+        let sends = next.edit(edit, cx);
+        let send_change = self.send_change(done, sends, is_append)?;
         let mut change = HistoryChange::of(self.backup, next, send_change, is_append);
         let next = &change.next;
         let oversized = next.oversized();
@@ -162,6 +135,46 @@ impl HistoryEditor<'_> {
         Ok(())
     }
 
+    /// What an edit of the history or of a journal depends on.
+    pub(super) fn context(self) -> EditContext<'a> {
+        EditContext {
+            actor: (self.hosting.name, self.instance.key.name()),
+            is_on_disk: self.hosting.is_on_disk,
+            outbox: &send_state_of(self.backup).outbox,
+            now_ms: self.this_node.transport.now_ms(),
+            page_bytes: PAGE_BYTES,
+            planted: Planted::NONE,
+        }
+    }
+
+    /// The change that queues these sends to pages.
+    ///
+    /// # Errors
+    /// The request appends, and the outbox has no capacity for its pages.
+    pub(super) fn send_change(
+        self,
+        done: &Done,
+        mut sends: Vec<QueuedSend>,
+        is_append: bool,
+    ) -> Result<SendChange, CallFailure> {
+        if sends.is_empty() {
+            return Ok(SendChange::None);
+        }
+        let send_state = send_state_of(self.backup);
+        if is_append {
+            let handles_send =
+                matches!(&done.change.send_change, SendChange::Commit(it) if it.mark.is_some());
+            self.check_append(send_state.has_capacity(&sends, handles_send))?;
+        }
+        let at = (self.instance, self.this_node);
+        let stream = outbox::stamp(&mut sends, true, at, send_state);
+        Ok(SendChange::Commit(Box::new(Committed {
+            sends,
+            stream,
+            ..Committed::default()
+        })))
+    }
+
     fn check_append(self, has_capacity: bool) -> Result<(), CallFailure> {
         if has_capacity {
             return Ok(());
@@ -170,7 +183,7 @@ impl HistoryEditor<'_> {
         self.this_node.transport.wake_courier(key, false);
         if let Some(suppressed) = self.this_node.throttles.sends.pass() {
             let (node, key) = (&self.this_node.name, one_line(self.instance.shown_key()));
-            warn!(%node, %key, suppressed, "a call that emits events is not carried out: its pages wait to be archived; 'send list' shows what they wait for");
+            warn!(%node, %key, suppressed, "a call that emits events or edits a table is not carried out: its pages wait to be archived; 'send list' shows what they wait for");
         }
         Err(CallFailure::Transient(Transient::Overloaded))
     }

@@ -47,6 +47,8 @@ pub(crate) trait HostedType: Send + Sync {
     fn restart(&self) -> Restart;
     /// Whether nodes may persist its actors.
     fn is_on_disk(&self) -> bool;
+    /// Whether its actors may have tables.
+    fn has_tables(&self) -> bool;
     /// The memory of each active actor of this type, without its state.
     fn active_bytes(&self) -> usize;
 
@@ -155,6 +157,10 @@ impl<G: GenServer> HostedType for Hosted<G> {
 
     fn is_on_disk(&self) -> bool {
         G::ON_DISK
+    }
+
+    fn has_tables(&self) -> bool {
+        !G::TABLES.is_empty()
     }
 
     fn active_bytes(&self) -> usize {

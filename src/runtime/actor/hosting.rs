@@ -13,15 +13,16 @@ use crate::call::mode::CallMode;
 use crate::call::{CallChain, CallFailure};
 use crate::encoding;
 use crate::gen_server::job_type::{AttemptFuture, AttemptStart, JobSpec, JobType};
+use crate::gen_server::table::table_type::TableType;
 use crate::gen_server::{GenServer, convert_call, read_call, states};
 use crate::protocol::blob::Blob;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::Delivery;
 use crate::round_trip;
 use crate::trace::variants::{self, VariantOf};
+use crate::util::discard::discard;
 
 use super::activation::Instance;
-use super::contain::discard;
 use super::costs::MethodCosts;
 use super::done::Done;
 use super::failures::report_error;
@@ -65,6 +66,7 @@ pub(crate) trait AnyHandlers: Any + Send + Sync {
     fn check_round_trip(&self, state: &dyn Any, written: &[u8]) -> Result<(), String>;
     /// The state and the call for a crash file, redacted by the actor type.
     fn redacted(&self, state: Option<&Blob>, call: &[u8]) -> Result<(Option<Blob>, Blob), String>;
+    fn tables(&self) -> &'static [TableType];
     fn job_spec(&self, kind: &str) -> Option<&'static JobSpec>;
     /// Starts an attempt of a job that has a [`job_spec`](Self::job_spec).
     fn run_job(&self, start: AttemptStart) -> AttemptFuture<'_>;
@@ -207,6 +209,10 @@ impl<G: GenServer> AnyHandlers for G {
             redacted.transpose()?,
             encoding::collect(|to| encoding::append(&call, to))?,
         ))
+    }
+
+    fn tables(&self) -> &'static [TableType] {
+        G::TABLES
     }
 
     fn job_spec(&self, kind: &str) -> Option<&'static JobSpec> {

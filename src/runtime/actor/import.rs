@@ -1,7 +1,7 @@
-//! Applies the state, the timers, the sends, the jobs and the history of an import to an actor. No
-//! handler runs. A value that does not deserialize as it is gets an exact conversion. If that fails
-//! too, an exported actor keeps the value as it is, and any other line is refused. An unreadable
-//! state of a known schema version replaces a readable one only if the import allows that.
+//! Applies the state, the timers, the sends, the jobs, the history and the tables of an import to
+//! an actor. No handler runs. A value that does not deserialize as it is gets an exact conversion.
+//! If that fails too, an exported actor keeps the value as it is, and any other line is refused. An
+//! unreadable state of a known schema version replaces a readable one only if the import allows it.
 
 use crate::call::{self, CallFailure, Transient};
 use crate::encoding;
@@ -9,15 +9,15 @@ use crate::export::{SavedContent, SavedJob, SavedTimer};
 use crate::gen_server::send_result;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
-use crate::protocol::history::HistoryEdit;
+use crate::protocol::history::{HistoryEdit, PageOrder, Segment};
 use crate::protocol::jobs::{JobChange, JobTable};
 use crate::protocol::sends::{SendChange, SendState};
 use crate::protocol::shard::{Backup, StateChange, TimerChange};
 use crate::protocol::snapshot::StoredTimer;
-use crate::protocol::types::{Epoch, Key};
+use crate::protocol::types::{Epoch, Key, is_page};
+use crate::util::discard::discard;
 
 use super::activation::Instance;
-use super::contain::discard;
 use super::done::Done;
 use super::hosting::Hosting;
 use super::live::Live;
@@ -95,6 +95,12 @@ impl Live {
             .take()
             .map(|it| it.into_stored(&instance.key));
         let history = history.transpose().map_err(CallFailure::Codec)?;
+        let tables = std::mem::take(&mut content.tables).into_iter();
+        let tables = tables
+            .map(|table| table.into_stored(&instance.key, this_node.transport.random() as u64));
+        let tables = tables
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(CallFailure::Codec)?;
         let mut done = changes(hosting, &self.backup, content, epoch, &mut values)?;
         let unreadable_state = match (&values.first, &done.change.state) {
             (Some(_), StateChange::State(state)) => hosting.handlers.check_state(state).err(),
@@ -110,15 +116,26 @@ impl Live {
                  the actor first, or add --allow-unreadable"
             )));
         }
+        let editor = self.editor(hosting, instance, this_node);
+        let journals = tables.iter().map(|table| &table.journal);
+        let segments = history.iter().chain(journals).flat_map(|it| &it.segments);
+        let kept = Vec::from_iter(segments.map(Segment::pages));
+        // A page passes on the deletions of its actor, and cannot know which pages that keeps.
+        let deletions = match is_page(instance.key.kind()) {
+            true => Vec::new(),
+            false => PageOrder::pending_deletions(editor.context().outbox, &kept),
+        };
         if history.is_some() || self.backup.history().is_some() {
-            let edit = HistoryEdit::Replace(history.unwrap_or_default());
-            self.editor(hosting, instance, this_node)
-                .edit(&mut done, edit)?;
+            editor.edit(&mut done, HistoryEdit::Replace(history.unwrap_or_default()))?;
         }
+        editor.replace_tables(&mut done, tables, deletions)?;
         if is_restore {
             self.backup.forget_client_ids();
             if let Some(history) = &mut done.change.history {
                 history.send_change = SendChange::None;
+            }
+            if let Some(tables) = &mut done.change.tables {
+                tables.send_change = SendChange::None;
             }
         }
         // The next call reloads the state from the backup.

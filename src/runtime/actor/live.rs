@@ -23,6 +23,8 @@ pub(super) struct Live {
     pub(super) transport: Option<Arc<dyn CallTransport>>,
     /// None until the state is initialized or deserialized, and after a handler error.
     pub(super) state: Option<DecodedState>,
+    /// Why a table is unreadable, if the last handler has failed for that.
+    pub(super) unreadable_table: Option<Box<str>>,
 }
 
 /// A deserialized state.

@@ -10,9 +10,9 @@ use crate::protocol::history::EXPIRY_TIMER;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::SendChange;
 use crate::protocol::shard::{StateChange, TimerChange};
+use crate::util::discard::discard;
 
 use super::activation::Instance;
-use super::contain;
 use super::done::Done;
 use super::hosting::Hosting;
 use super::live::{Live, state_error};
@@ -25,13 +25,16 @@ pub(super) const DISCARDED: &str = "an operator has discarded it";
 
 impl Live {
     /// Carries out a serialized [`Maintenance`].
-    pub(super) fn maintain(
+    pub(super) async fn maintain(
         &mut self,
         hosting: &Hosting,
         at: (&Instance, &ThisNode),
         asked: &[u8],
     ) -> Result<Done, CallFailure> {
         match codec::read(asked).map_err(|_| call::of_another_release())? {
+            Maintenance::Discard(UnreadableKind::Table, name) => {
+                self.editor(hosting, at.0, at.1).discard_table(&name).await
+            }
             Maintenance::Discard(kind, name) => self.discard_item(hosting, at, kind, &name),
             Maintenance::Migrate(version) => self.migrate(hosting, at, version),
             Maintenance::DiscardSends(name, until_ms) => {
@@ -53,6 +56,18 @@ impl Live {
                 done.change.jobs.extend(change);
                 Ok(done)
             }
+            Maintenance::RewriteTable(name, until) => {
+                self.editor(hosting, at.0, at.1)
+                    .rewrite_table(&name, until)
+                    .await
+            }
+            Maintenance::HasTablePage(page) => Done::answering(
+                &self
+                    .backup
+                    .tables()
+                    .iter()
+                    .any(|table| table.has_page(&page)),
+            ),
             Maintenance::Lookup => Err(CallFailure::Transient(Transient::NotHosted)),
         }
     }
@@ -64,7 +79,7 @@ impl Live {
         instance: &Instance,
         this_node: &ThisNode,
     ) -> Result<Done, CallFailure> {
-        contain::discard(self.state.take());
+        discard(self.state.take());
         this_node.unreadable.forget(&instance.key);
         let existed = self.backup.state().is_some();
         let mut done = Done::answering(&existed)?;
@@ -122,8 +137,8 @@ impl Live {
         at: (&Instance, &ThisNode),
         version: u32,
     ) -> Result<Done, CallFailure> {
-        let is_earlier = |state: &_| encoding::split_state(state).is_ok_and(|it| it.0 < version);
-        let state = self.backup.state().filter(|it| is_earlier(it));
+        let state = self.backup.state();
+        let state = state.filter(|state| encoding::is_earlier(state, version));
         let Some(state) = state.filter(|_| hosting.version >= version) else {
             return Done::answering(&state.is_none());
         };
@@ -136,7 +151,7 @@ impl Live {
         let migrated = decoded.written.map_or_else(|| state.clone(), |it| *it);
         let checked = hosting.check(&*decoded.value, &migrated, true);
         // The next call reloads the state from the backup.
-        contain::discard((decoded.value, self.state.take()));
+        discard((decoded.value, self.state.take()));
         checked.map_err(|reason| CallFailure::Codec(state_error(at.0.shown_key(), &reason)))?;
         let reply = Done::answering(&true)?.reply;
         Ok(Done::plain(reply, StateChange::State(migrated)))

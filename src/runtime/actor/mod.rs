@@ -15,7 +15,7 @@
 //! | `activation.rs` | what the actor shares with its shard and its clients |
 //! | `hosted.rs` | a registered actor type, type-erased |
 //! | `hosting.rs` | what the actors of a type share: its type-erased handlers, and the checks of its states |
-//! | `contain.rs` | isolates user code that panics or blocks |
+//! | `contain.rs` | isolates user code that panics |
 //! | `costs.rs` | times the handlers, and finds the methods that compute |
 //! | `usage.rs` | counts the handlers of an activation, for the metrics and `actor top` |
 //! | `compute.rs` | runs those methods off the runtime's workers |
@@ -30,6 +30,7 @@
 //! | `timers.rs` | fires a due timer |
 //! | `jobs.rs` | answers the tasks of the actor's jobs |
 //! | `history.rs` | prepares the changes of the history, and answers its readers |
+//! | `tables.rs` | prepares the changes of the tables, and rewrites or discards one |
 //! | `poison/` | runs a possible poison message as an attempt, or quarantines it |
 //! | `failures.rs` | counts and logs the errors and the panics of handlers |
 //! | `crashes.rs` | reports a panic, and writes crash files |
@@ -56,6 +57,7 @@ pub(crate) mod poison;
 mod sends;
 mod slot;
 pub(crate) mod suspensions;
+mod tables;
 mod timers;
 pub(crate) mod unhosted;
 mod unreadable;

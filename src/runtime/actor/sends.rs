@@ -16,9 +16,9 @@ use crate::protocol::sends::{
 };
 use crate::protocol::shard::{BackupChange, Cast, StateChange, import_pause, requests};
 use crate::protocol::types::is_page;
+use crate::util::discard::discard;
 
 use super::activation::Instance;
-use super::contain::discard;
 use super::done::Done;
 use super::hosting::{HandlerInput, Hosting};
 use super::live::Live;
@@ -75,10 +75,8 @@ impl Live {
                 let change = import_pause::resumption(&self.backup);
                 let reply = call::answered(&change.is_some());
                 reply.map_err(CallFailure::Codec).map(|reply| Done {
-                    reply,
                     change: change.unwrap_or_default(),
-                    casts: Vec::new(),
-                    entry_bytes: 0,
+                    ..Done::plain(reply, StateChange::None)
                 })
             }
             None => Err(call::of_another_release()),

@@ -64,6 +64,7 @@ pub(super) fn backup(content: SnapshotContent<Raw<'_>>, named_timers: &[&StoredT
     let snapshot = SnapshotRef {
         history: None,
         attempts: &[],
+        tables: &[],
         content,
         dedup: &DedupWindow::default(),
         named_timers,

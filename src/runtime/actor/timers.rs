@@ -7,6 +7,7 @@ use crate::protocol::attempts::Candidate;
 use crate::protocol::engine::Request;
 use crate::protocol::history::EXPIRY_TIMER;
 use crate::protocol::shard::StateChange;
+use crate::util::discard::discard;
 
 use super::activation::Instance;
 use super::done::Done;
@@ -56,7 +57,8 @@ impl Live {
                 let seen = ReadFailure::retried(transport.now_ms(), &reason.ok_or(failure)?);
                 let item = UnreadableItem::new(UnreadableKind::Timer, &instance.key, &timer.name);
                 this_node.unreadable.record(item, seen.since(timer.time()));
-                // No handler has ended the timer, so it stays.
+                // The timer stays. A handler may have changed the state before it met the table.
+                discard(self.state.take());
                 Ok(done)
             }
             Ok(handled) => handled,

@@ -1,5 +1,5 @@
-//! The one rule for a state, a timer, a send or a job that this release cannot read: it stays in
-//! the backup, is retried, and is recorded in the node's registry. This file finds out why
+//! The one rule for a state, a table, a timer, a send or a job that this release cannot read: it
+//! stays in the backup, is retried, and is recorded in the node's registry. This file finds out why
 //! something is unreadable. `maintenance.rs` lets an operator discard it.
 
 use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
@@ -7,9 +7,9 @@ use crate::call::{CallFailure, Transient};
 use crate::encoding;
 use crate::protocol::jobs::StoredJob;
 use crate::protocol::sends::{Delivery, SendState};
+use crate::util::discard::discard;
 
 use super::activation::Instance;
-use super::contain::discard;
 use super::hosting::Hosting;
 use super::live::{Live, state_error};
 use super::unhosted::{NO_HOST, is_unhosted};
@@ -80,8 +80,8 @@ pub(super) fn record_if_waiting(
 }
 
 impl Live {
-    /// Why a handler has not run: this release cannot read its call or the state. None if the
-    /// failure has another cause.
+    /// Why the last handler has not run to its end: this release cannot read its call, the state or
+    /// a table. None if the failure has another cause.
     pub(super) fn why_unhandled(
         &self,
         hosting: &Hosting,
@@ -89,6 +89,9 @@ impl Live {
         call: &[u8],
         failure: &CallFailure,
     ) -> Option<String> {
+        if let Some(reason) = &self.unreadable_table {
+            return Some(reason.to_string());
+        }
         let may_be = matches!(failure, CallFailure::Codec(_)) || *failure == NOT_HOSTED;
         may_be.then(|| self.why_unreadable(hosting, at, call))?
     }

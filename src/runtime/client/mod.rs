@@ -29,6 +29,7 @@ use crate::call::feeds::Feeds;
 use crate::call::meter::Meter;
 use crate::call::method_meter::UnansweredCall;
 use crate::call::reads::PendingPermit;
+use crate::call::tables::TableCache;
 use crate::call::unreadable::UnreadableItems;
 use crate::call::{
     self, Calls, Changes, Commits, Confirmation, Executor, ExistenceProbe, StartedCall, Version,
@@ -66,6 +67,12 @@ impl Shared {
             return Err(self.not_serving());
         }
         Ok(&self.shards[shard])
+    }
+
+    /// Offers an actor for passivation, if it is active here.
+    pub(crate) fn passivate(&self, actor: Key) {
+        let shard = &self.shards[shard_of(actor.borrowed())];
+        shard.inbox.push(ToShard::Passivate(actor));
     }
 
     /// Locates an actor. Returns None if the actor does not exist.
@@ -302,6 +309,12 @@ impl Calls for NodeTransport {
             .is_ok_and(|node| node.members.info().status == Status::Joining)
     }
 
+    fn passivate(&self, actor: &Key) {
+        if let Ok(node) = self.node() {
+            node.passivate(actor.clone());
+        }
+    }
+
     fn is_leaving(&self) -> bool {
         self.node().ok().is_none_or(|it| it.lifecycle.is_leaving())
     }
@@ -398,6 +411,11 @@ impl Changes for NodeTransport {
     fn unreadable(&self) -> Arc<UnreadableItems> {
         let items = self.node().map(|it| Arc::clone(&it.this_node.unreadable));
         items.unwrap_or_default()
+    }
+
+    fn tables(&self) -> Arc<TableCache> {
+        let cache = self.node().map(|node| Arc::clone(&node.memory().tables));
+        cache.unwrap_or_default()
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) const SENDS: ItemSearch<u64> = ItemSearch {
 };
 
 pub(super) const SENDS_OF_PAGES: ItemSearch<u64> = ItemSearch {
-    name: "deletions of events (see 'send list')",
+    name: "deletions of pages (see 'send list')",
     selects: |engine, slot| is_page(slot.key.kind()) && (SENDS.selects)(engine, slot),
     ..SENDS
 };

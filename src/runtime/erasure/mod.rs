@@ -103,7 +103,7 @@ pub(crate) async fn begin(shared: &Arc<Shared>, deletes_old: bool) -> Result<(),
                     "done: the stores of {members} have nothing that was deleted or overwritten before {began}"
                 );
                 info!(target: TARGET, node = %shared.name, "the erasure is {line}");
-                Ok([vec![line], old_files].concat())
+                Ok([vec![line], tables_caveat(&shared), old_files].concat())
             }
             (Ok(_), Some(reason)) => incomplete(
                 &shared,
@@ -139,6 +139,19 @@ pub(crate) async fn status(shared: &Arc<Shared>) -> Answer {
         lines.extend(answer.unwrap_or_else(|reason| vec![reason]));
     }
     Ok(lines)
+}
+
+/// The line about the tables that this node knows of. Their journals are current records.
+fn tables_caveat(shared: &Shared) -> Vec<String> {
+    let types = shared.types.values().filter(|hosted| hosted.has_tables());
+    let line = |name| {
+        format!(
+            "the tables of '{name}' keep the rows that were removed or overwritten since their last 'type migrate {name}'"
+        )
+    };
+    let mut lines = Vec::from_iter(types.map(|hosted| line(hosted.name())));
+    lines.sort();
+    lines
 }
 
 /// Takes all steps. Returns the lines of the `last` one.

@@ -8,9 +8,10 @@
 //! ```
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 
+use crate::call::tables::{TABLES_BYTES_MAX, TableCache, TableLimits};
 use crate::config::{self, memory::RssReader};
 use crate::protocol::SHARDS;
 use crate::protocol::durability::DiskStatus;
@@ -83,6 +84,17 @@ const OFFLOADED_AT_ONCE_MAX: usize = 4 << 20;
 /// Each kind of buffer for clients may always take this fraction of the budget.
 const CLIENTS_SHARE: u64 = 16;
 
+/// The keys and rows of one actor's tables take at most this fraction of the smallest budget.
+/// Loaded, the smallest rows take three times as much, which still fits into a full node.
+const ACTOR_TABLES_SHARE: u64 = 32;
+
+/// Loaded tables may take this multiple of that limit, so that one large actor can call another.
+const LOADED_TABLES_FACTOR: u64 = 6;
+
+/// The load of a table may take the process to this percentage of the budget. So the rows of a full
+/// cluster can still be read and removed.
+const TABLE_LOADS_PERCENT: u64 = 92;
+
 /// The memory that the shards of a node count, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MemoryCounts {
@@ -115,6 +127,7 @@ pub(crate) struct MemoryLimits {
 /// The memory accounting of one node.
 #[derive(Default)]
 pub(crate) struct NodeMemory {
+    pub(crate) tables: Arc<TableCache>,
     state: Mutex<MemoryState>,
     is_degraded: AtomicBool,
     is_any_member_short: AtomicBool,
@@ -221,6 +234,29 @@ impl NodeMemory {
         third.max(self.share(CLIENTS_SHARE))
     }
 
+    /// The limits of the loaded tables.
+    pub(crate) fn for_tables(&self) -> TableLimits {
+        let loaded = self.tables.bytes() as u64;
+        let state = lock(&self.state);
+        let own = state.ledger.own();
+        let budgets = state.ledger.peers().map(|(_, usage)| usage.budget);
+        let of_actor = budgets.fold(own.budget, u64::min) / ACTOR_TABLES_SHARE;
+        let of_actor = of_actor.min(TABLES_BYTES_MAX as u64);
+        let alone = own
+            .watermark(TABLE_LOADS_PERCENT)
+            .saturating_sub(own.used.saturating_sub(loaded));
+        let share = tables_share(&own);
+        let capacity = share.max(of_actor * LOADED_TABLES_FACTOR).min(alone);
+        let [share, capacity, alone] =
+            [share, capacity, alone].map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+        TableLimits {
+            share,
+            capacity,
+            alone,
+            of_actor,
+        }
+    }
+
     /// Divides the budget by `fraction`. Without a budget, there is no limit.
     fn share(&self, fraction: u64) -> usize {
         let bytes = self.budget().map(|it| usize::try_from(it / fraction));
@@ -293,13 +329,15 @@ impl NodeMemory {
         let limit = is_due.then(config::memory::budget).flatten();
         let follows_limit = is_due && lock(&self.state).budget.configured.bytes.is_none();
         let charges = follows_limit.then(cgroup::charges).and_then(Result::ok);
+        let tables = self.tables.bytes() as u64;
         let state = &mut *lock(&self.state);
         let charges = charges.unwrap_or(state.budget.cgroup_charges);
         state.budget.cgroup_charges = charges;
         self.largest_state.store(counts.largest_state, Relaxed);
         self.mean_offloaded_bytes
             .store(counts.offloaded / counts.stubs.max(1), Relaxed);
-        let counted = counts.stored + counts.active;
+        let counted = counts.stored + counts.active + tables;
+        let active_tables = tables.min(tables_share(&state.ledger.own()));
         let resident = state.charged().unwrap_or(counted + counts.waiting);
         let budget = state.budget.bytes().unwrap_or(u64::MAX);
         let [of_states, buffers] = [counts.largest_state, counts.largest_record]
@@ -314,7 +352,7 @@ impl NodeMemory {
                 .gauge
                 .sample(resident.saturating_sub(charges), counted)
                 + charges,
-            active: counts.active,
+            active: counts.active + active_tables,
             stored: counts.stored,
             margin: counts.records * MARGIN_PER_RECORD + of_states + for_growth,
             for_growth,
@@ -346,9 +384,10 @@ impl NodeMemory {
             .store(state.ledger.has_offloading_stopped(), Relaxed);
         let share = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX) / SHARDS;
         let waiting = own.hard_headroom() / WAITING_FACTOR + counts.waiting;
+        let active_max = state.ledger.active_max();
         state.limits = Some(MemoryLimits {
             headroom,
-            active: share(state.ledger.active_max()),
+            active: share(active_max.saturating_sub(active_tables).max(active_max / 4)),
             waiting: share(waiting).max(WAITING_MIN),
             to_offload: share(own.to_offload()),
             offloaded_at_once: share(budget / OFFLOAD_SHARE).min(OFFLOADED_AT_ONCE_MAX),
@@ -413,4 +452,10 @@ impl NodeMemory {
     ) -> Result<(), NoHeadroom> {
         lock(&self.state).ledger.admit_write(key, cost, class)
     }
+}
+
+/// The memory of loaded tables that counts like that of active actors: three quarters of their
+/// limit. The rest of the tables is in use, and so counts like the application's own memory.
+fn tables_share(usage: &Usage) -> u64 {
+    usage.active_max() / 4 * 3
 }

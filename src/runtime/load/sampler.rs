@@ -79,6 +79,9 @@ impl LoadSampler {
             .jobs()
             .permits
             .set_bytes_max(memory.for_running_jobs());
+        memory
+            .tables
+            .tick(memory.for_tables(), shared.config.idle, Instant::now());
         let feeds = &shared.subscriptions.feeds;
         feeds.bytes_max.store(memory.for_feeds(), Relaxed);
         feeds.reads.bytes_max.store(memory.for_clients(), Relaxed);

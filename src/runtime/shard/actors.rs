@@ -260,7 +260,9 @@ impl ActiveActors {
             if is_busy != traffic.is_busy() {
                 traffic.set_busy(is_busy, self.busy.entry(instance.key.kind()).or_default());
             }
-            if let Some(is_urgent) = urgency.filter(|_| is_busy) {
+            // A move would have to load large tables again.
+            let may_move = || !self.shared.memory().tables.is_large(&instance.key);
+            if let Some(is_urgent) = urgency.filter(|_| is_busy && may_move()) {
                 // An actor that is busy only with its jobs moves for balance only on request.
                 match has_jobs && is_urgent && !traffic.history.has_main_caller(tick) {
                     true => found(instance, Affinity::Anywhere),

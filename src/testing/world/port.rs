@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::call::feeds::Feeds;
 use crate::call::meter::Meter;
 use crate::call::method_meter::UnansweredCall;
+use crate::call::tables::TableCache;
 use crate::call::unreadable::UnreadableItems;
 use crate::call::{self, Calls, Changes, Commits, Confirmation, Executor, StartedCall, Version};
 use crate::error::CallError;
@@ -164,6 +165,7 @@ pub(super) struct SimCalls {
     /// The channels through which a handler waits for changes.
     followers: Arc<Mutex<Vec<watch::Sender<Version>>>>,
     feeds: Arc<Feeds>,
+    tables: Arc<TableCache>,
 }
 
 impl SimCalls {
@@ -175,6 +177,7 @@ impl SimCalls {
             waits: Arc::default(),
             followers: Arc::default(),
             feeds: Arc::default(),
+            tables: Arc::default(),
         }
     }
 
@@ -240,6 +243,9 @@ impl Calls for SimCalls {
             deadlock::answer((sim_calls, &open), call, at, outcome).await
         })))
     }
+
+    /// The simulator passivates actors at random.
+    fn passivate(&self, _: &Key) {}
 
     fn is_leaving(&self) -> bool {
         lock(&self.port.commands).is_none()
@@ -316,6 +322,10 @@ impl Changes for SimCalls {
 
     fn unreadable(&self) -> Arc<UnreadableItems> {
         Arc::default()
+    }
+
+    fn tables(&self) -> Arc<TableCache> {
+        Arc::clone(&self.tables)
     }
 }
 

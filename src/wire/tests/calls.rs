@@ -143,6 +143,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
                 knows_jobs: false,
                 knows_events: false,
                 knows_results: false,
+                knows_tables: false,
             },
         ),
         (
@@ -154,6 +155,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
                 knows_jobs: false,
                 knows_events: false,
                 knows_results: false,
+                knows_tables: false,
             },
         ),
         (
@@ -247,6 +249,7 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
         knows_jobs: false,
         knows_events: false,
         knows_results: false,
+        knows_tables: false,
     };
     let import = TransferRequest::ImportWithSends {
         actors: vec![saved],

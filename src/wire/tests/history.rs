@@ -84,6 +84,7 @@ fn what_stores_events_is_read_and_written_as_recorded() {
         knows_jobs: true,
         knows_events: true,
         knows_results: false,
+        knows_tables: false,
     };
     let import = TransferRequest::ImportWithEvents {
         actors: vec![Saved {

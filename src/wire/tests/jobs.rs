@@ -81,6 +81,7 @@ fn what_stores_jobs_is_read_and_written_as_recorded() {
         knows_jobs: true,
         knows_events: false,
         knows_results: false,
+        knows_tables: false,
     };
     let import = TransferRequest::ImportWithJobs {
         actors: vec![saved],

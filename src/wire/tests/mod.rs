@@ -18,6 +18,7 @@ pub(crate) mod recorded;
 mod samples;
 mod sends;
 mod stored;
+mod tables;
 
 use proptest::prelude::*;
 

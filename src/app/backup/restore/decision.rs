@@ -48,6 +48,7 @@ pub(super) enum ListingReason {
     NotInPoint,
     MaybeStale,
     EventsLost,
+    RowsLost,
 }
 
 /// The history of the cluster, as far as it concerns a restore point.

@@ -146,13 +146,16 @@ impl<'a> RestorePlan<'a> {
         }
         for (key, step) in &mut self.steps {
             let survivor = survey.actors.get(key).filter(|_| !step.action.imports());
-            for (page, is_in_outbox) in survivor.iter().flat_map(|actor| &actor.pages) {
+            for (page, loss) in survivor.iter().flat_map(|actor| &actor.pages) {
                 if has_survived(page) {
                     kept.insert(page);
                 } else if index.get(page).is_some() {
                     imported.insert(page);
-                } else if !is_in_outbox {
-                    step.reason.get_or_insert(ListingReason::EventsLost);
+                } else if *loss == Some(ListingReason::RowsLost) {
+                    // Unlike the other reasons of a kept actor, this one always needs an operator.
+                    step.reason = *loss;
+                } else {
+                    step.reason = step.reason.or(*loss);
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use statekeeper::export::Saved;
 use statekeeper::export::backup::{ActorVersion, Key, SHARDS, key_of};
 
-use super::decision::{FoundContent, FoundRecord};
+use super::decision::{FoundContent, FoundRecord, ListingReason};
 use super::options::RestoreScope;
 use crate::app::backup::client::BackupClient;
 use crate::app::backup::repository::PointIndex;
@@ -23,8 +23,9 @@ pub(super) struct ClusterSurvey {
 pub(super) struct SurveyedActor {
     pub(super) actor_type: String,
     pub(super) record: FoundRecord,
-    /// The pages of its history, each with whether its outbox still has that page.
-    pub(super) pages: Vec<(Key, bool)>,
+    /// The pages of its history and its tables, each with the result of its loss. None if the
+    /// outbox still has that page.
+    pub(super) pages: Vec<(Key, Option<ListingReason>)>,
 }
 
 impl SurveyedActor {
@@ -113,19 +114,20 @@ impl ClusterSurvey {
         let Some(actor) = self.actors.get_mut(&key) else {
             return Ok(());
         };
-        for page in saved
-            .content
-            .history
+        let content = &saved.content;
+        let of_events = content.history.iter().flat_map(|history| history.pages());
+        let of_rows = content
+            .tables
             .iter()
-            .flat_map(|history| history.pages())
+            .flat_map(|table| table.journal.pages());
+        let of_events = of_events.map(|page| (page, ListingReason::EventsLost));
+        for (page, loss) in of_rows
+            .map(|page| (page, ListingReason::RowsLost))
+            .chain(of_events)
         {
-            let mut sends = saved
-                .content
-                .send_state
-                .iter()
-                .flat_map(|state| &state.sends);
+            let mut sends = content.send_state.iter().flat_map(|state| &state.sends);
             let is_in_outbox = sends.any(|send| send.key == page.name());
-            actor.pages.push((page, is_in_outbox));
+            actor.pages.push((page, (!is_in_outbox).then_some(loss)));
         }
         let is_deleted = saved.content.is_deleted();
         actor.record.version = saved.version;

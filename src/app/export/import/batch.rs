@@ -70,7 +70,9 @@ async fn send_batch(
 ) -> Result<Option<String>, String> {
     let actors = open.iter().map(|(_, saved)| saved.clone()).collect();
     let mut contents = open.iter().map(|(_, it)| &it.content);
-    let request = if contents.clone().any(|it| it.history.is_some()) {
+    let request = if contents.clone().any(|it| !it.tables.is_empty()) {
+        TransferRequest::ImportWithTables { actors, replaces }
+    } else if contents.clone().any(|it| it.history.is_some()) {
         TransferRequest::ImportWithEvents { actors, replaces }
     } else if contents.clone().any(|it| !it.jobs.is_empty()) {
         TransferRequest::ImportWithJobs { actors, replaces }

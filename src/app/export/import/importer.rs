@@ -158,9 +158,10 @@ impl<'a> Importer<'a> {
     fn prepare(&mut self, saved: &mut Saved) {
         let options = self.options;
         let content = &mut saved.content;
-        let history = content.history.as_ref();
         let has_work = content.has_timers()
-            || history.is_some_and(|history| !history.segments.is_empty())
+            || content
+                .histories()
+                .any(|history| !history.segments.is_empty())
             || content.send_state.is_some()
             || !content.jobs.is_empty();
         // Outside restore mode, an actor that is not replaced yet may send to any that is.

@@ -6,7 +6,7 @@ use rmpv::Value;
 use serde::Serialize;
 use statekeeper::Events;
 use statekeeper::admin::Answer;
-use statekeeper::inspect::{ActorDetails, ActorResidency, ActorTimer};
+use statekeeper::inspect::{ActorDetails, ActorResidency, ActorTable, ActorTimer};
 use tokio::time::timeout;
 
 use super::columns::{self, JOBS, SENDS};
@@ -24,6 +24,13 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 const EVENTS_SHOWN: usize = 10;
 /// The text of a state or an event is cut after this many characters. JSON output has all.
 const VALUE_CHARS_MAX: usize = 1000;
+
+const TABLES: &[Column<ActorTable>] = &[
+    ("NAME", |table| quoted(&table.name)),
+    ("ROWS", |table| table.rows.to_string()),
+    ("SIZE", |table| bytes(table.size_bytes)),
+    ("JOURNAL", |table| bytes(table.journal_bytes)),
+];
 
 const TIMERS: &[Column<ActorTimer>] = &[
     ("NAME", |timer| quoted(&timer.name)),
@@ -143,6 +150,7 @@ fn text(whole: &WholeActor) -> Vec<String> {
     if let Some(error) = &whole.events_error {
         lines.push(format!("events:  (not read: {error})"));
     }
+    lines.extend(section("tables", table(&actor.tables, TABLES)));
     lines.extend(section("timers", table(&actor.timers, TIMERS)));
     // The first column of these two would repeat the actor.
     lines.extend(section("jobs", table(&actor.jobs, &JOBS[1..])));

@@ -16,6 +16,14 @@ const EVENT_MAX = 200;
 /** After this time the same version is read again, since it may not have been committed. */
 const REREAD_MS = 3000;
 
+/** @type {Column<ActorTable>[]} */
+const TABLE_COLUMNS = [
+  { title: 'Table', of: (table) => table.name },
+  { title: 'Rows', isFigure: true, of: (table) => whole(table.rows) },
+  { title: 'Size', isFigure: true, of: (table) => size(table.size_bytes) },
+  { title: 'Journal', isFigure: true, of: (table) => size(table.journal_bytes) },
+];
+
 /** @type {Column<ActorTimer>[]} */
 const TIMER_COLUMNS = [
   { title: 'Timer', of: (timer) => timer.name || '–' },
@@ -94,6 +102,7 @@ function showDetails(details) {
   setOrHide($('#actor-error'), unansweredInWords(details.unanswered));
   setText($('#actor-title'), `${chosen.type} ${chosen.key}`);
   setText($('#location'), sentences.filter(Boolean).join(' '));
+  showTable('#actor-tables', TABLE_COLUMNS, details.tables, '');
   showListing('#actor-timers', TIMER_COLUMNS, { items: timers }, 'No timers.');
   showListing('#actor-jobs', JOB_COLUMNS.slice(1), { items: jobs }, 'No jobs.');
   showListing(

@@ -84,9 +84,11 @@ interface Sends extends Record<'sender_type' | 'sender' | 'receiver', string> {
   reason: string | null;
 }
 type ActorTimer = { name: string; method: string | null; due_ms: number; every_ms: number | null };
+type ActorTable = { name: string; rows: number; size_bytes: number; journal_bytes: number };
 interface ActorDetails extends Place, Record<'size_bytes' | 'state_bytes' | 'queue' | 'sends_omitted', number> {
   residency: string;
   running: { method: string | null; since_ms: number | null } | null;
+  tables: ActorTable[];
   timers: ActorTimer[];
   jobs: Job[];
   sends: Sends[];

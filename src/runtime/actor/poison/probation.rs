@@ -13,12 +13,12 @@ use crate::protocol::attempts::{Candidate, Evidence, MessageId, Ruling};
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::Request;
 use crate::util::clock;
+use crate::util::discard::discard;
 
 use super::attempt_context::AttemptContext;
 use super::attempts::{AttemptTurn, WAIT_MAX};
 use super::crash_report;
 use crate::runtime::actor::activation::Instance;
-use crate::runtime::actor::contain::discard;
 use crate::runtime::actor::done::Done;
 use crate::runtime::actor::hosting::{HandlerInput, Hosting};
 use crate::runtime::actor::live::Live;
@@ -103,20 +103,19 @@ impl Live {
         Err(NotRun::Later)
     }
 
-    /// Runs `work` for a request that may be on probation. It deserializes stored values, which
-    /// runs user code.
-    pub(crate) async fn try_without_handler(
+    /// Begins the attempt of a request without a handler, if it is on probation. It may deserialize
+    /// stored values, which runs user code. The caller lets the node's attempts watch that work.
+    pub(crate) async fn begin_without_handler(
         &mut self,
         hosting: &Hosting,
         at: (&Instance, &ThisNode),
         (request, cx): (&Request, &mut AttemptContext<'_>),
-        work: impl FnOnce(&mut Self) -> Result<Done, CallFailure>,
-    ) -> Result<Done, CallFailure> {
+    ) -> Result<(), NotRun> {
         if let Some(message) = Candidate::request(request) {
             self.begin_attempt(hosting, at, (request, cx), &message)
                 .await?;
         }
-        at.1.attempts.watch(pin!(async { work(self) })).await
+        Ok(())
     }
 
     /// Backs up an attempt of a message. Returns false if the message is not on probation.

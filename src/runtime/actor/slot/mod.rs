@@ -31,12 +31,12 @@ use tokio::task::AbortHandle;
 use crate::call::{self, DeadlockProbe, HandlersCall};
 use crate::protocol::engine::{CallAnswer, REQUEST_BYTES, Ran, Request};
 use crate::protocol::shard::{Cast, FinalSnapshot};
+use crate::util::discard::discard;
 use crate::util::panics::caught;
 
 use self::turns::{Left, Turns};
 use super::activation::Instance;
 use super::active::{ActiveActor, ActorHealth, Served};
-use super::contain::discard;
 use super::costs::Stopwatch;
 use crate::runtime::client::pending_replies::{CallReply, ClientInfo, ReplyReceiver, ReplySender};
 use crate::runtime::inbox::local_message;

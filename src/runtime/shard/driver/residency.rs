@@ -67,6 +67,7 @@ impl Driver {
             && !engine.is_quiescing()
             && !jobs.runs(key)
             && !actor.has_work()
+            && !self.shared.memory().tables.is_large(key)
             && self.mover.has_tokens()
         {
             self.mover.charge(actor.instance());

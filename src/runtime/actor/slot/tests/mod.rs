@@ -26,7 +26,7 @@ use crate::util::clock;
 use crate::util::sync::{Mutex, lock};
 
 use super::*;
-use crate::runtime::actor::contain::{all_dropped, contained};
+use crate::runtime::actor::contain::contained;
 use crate::runtime::actor::hosted::{Hosted, HostedType, Start};
 use crate::runtime::actor::hosting::Hosting;
 use crate::runtime::actor::tests::backup;
@@ -35,6 +35,7 @@ use crate::runtime::inbox::Wake;
 use crate::runtime::membership::lease::SharedLease;
 use crate::runtime::shard::backpressure::ShardLoad;
 use crate::runtime::this_node::ThisNode;
+use crate::util::discard::all_dropped;
 
 /// Each test runs twice: with one ractor actor per actor (false), and with a shared one (true).
 const SHARING_MODES: [bool; 2] = [false, true];

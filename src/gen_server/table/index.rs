@@ -1,0 +1,148 @@
+//! The API with which a handler reads a table in the order of an index.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::ops::{Bound, RangeBounds};
+
+use tokio::task::yield_now;
+
+use crate::error::CallError;
+
+use super::definition::{IndexId, TableIndex, TableKey, TableRow};
+use super::handle::TableHandle;
+use super::load::ROWS_AT_ONCE;
+use super::maps::{IndexMap, KeyBound};
+use super::rows::{RangeCursor, Rows};
+use super::session::TableSession;
+
+/// An open [`TableIndex`] with the values `I`: see [`TableHandle::index`]. Its rows are ordered by
+/// their values, and then by their keys.
+pub struct IndexHandle<'a, K, V, I> {
+    session: &'a TableSession,
+    place: usize,
+    id: IndexId,
+    /// The positions between which the handle reads.
+    after: Option<(I, KeyBound<K>)>,
+    before: Option<(I, KeyBound<K>)>,
+    row: PhantomData<fn() -> V>,
+}
+
+impl<'a, K: TableKey, V: TableRow> TableHandle<'a, K, V> {
+    /// Opens an index of this table. Its first use after a load builds it from all rows. From then
+    /// on each edit updates it.
+    ///
+    /// ```
+    /// # use statekeeper::{CallError, TableHandle, TableIndex};
+    /// # #[derive(serde::Serialize, serde::Deserialize)]
+    /// # struct Ticket { is_open: bool }
+    /// const BY_STATUS: TableIndex<Ticket, bool> =
+    ///     TableIndex::new("by_status", |ticket| ticket.is_open);
+    ///
+    /// /// The open tickets after the last one of the previous page.
+    /// async fn page(
+    ///     tickets: &TableHandle<'_, u64, Ticket>,
+    ///     last: Option<u64>,
+    /// ) -> Result<Vec<(u64, Ticket)>, CallError> {
+    ///     let by_status = tickets.index(BY_STATUS).await?;
+    ///     let rest = by_status.after(last.map(|number| (true, number)));
+    ///     Ok(rest.get(true).take(50).collect())
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// The node has no memory for the index now. The error is temporary.
+    pub async fn index<I: Ord + Clone + Send + 'static>(
+        &self,
+        index: TableIndex<V, I>,
+    ) -> Result<IndexHandle<'a, K, V, I>, CallError> {
+        if self.with(|_, maps| maps.index::<I>(index.id).is_none()) {
+            let reserved = self
+                .session
+                .reserve(self.len() * IndexMap::<K, V, I>::ROW_BYTES);
+            reserved
+                .await
+                .map_err(|error| self.session.fail(error.into()))?;
+        }
+        while !self.with(|journal, maps| maps.build(journal, index, ROWS_AT_ONCE)) {
+            self.session.lock().count_memory(0);
+            yield_now().await;
+        }
+        Ok(IndexHandle {
+            session: self.session,
+            place: self.place,
+            id: index.id,
+            after: None,
+            before: None,
+            row: PhantomData,
+        })
+    }
+}
+
+impl<'a, K: TableKey, V: TableRow, I: Ord + Clone + Send + 'static> IndexHandle<'a, K, V, I> {
+    /// Omits the rows up to the one with this value and key, which need not exist. Pass the last
+    /// row of a page to get the next page. None omits nothing.
+    #[doc(alias = "cursor", alias = "pagination")]
+    #[must_use]
+    pub fn after(mut self, row: impl Into<Option<(I, K)>>) -> Self {
+        self.after = row.into().map(|(value, key)| (value, KeyBound::At(key)));
+        self
+    }
+
+    /// Like [`after`](Self::after), for pages in descending order: omits the rows from this one on.
+    #[must_use]
+    pub fn before(mut self, row: impl Into<Option<(I, K)>>) -> Self {
+        self.before = row.into().map(|(value, key)| (value, KeyBound::At(key)));
+        self
+    }
+
+    /// The rows that have this value, in the order of their keys.
+    pub fn get(&self, value: I) -> Rows<'a, K, V> {
+        self.range((Bound::Included(&value), Bound::Included(&value)))
+    }
+
+    /// All rows.
+    pub fn iter(&self) -> Rows<'a, K, V> {
+        self.range(..)
+    }
+
+    /// The rows whose values are in this range. `rev` gives the opposite order.
+    pub fn range(&self, values: impl RangeBounds<I>) -> Rows<'a, K, V> {
+        let start = match values.start_bound().cloned() {
+            Bound::Included(value) => Some((value, KeyBound::Below)),
+            Bound::Excluded(value) => Some((value, KeyBound::Above)),
+            Bound::Unbounded => None,
+        };
+        let end = match values.end_bound().cloned() {
+            Bound::Included(value) => Some((value, KeyBound::Above)),
+            Bound::Excluded(value) => Some((value, KeyBound::Below)),
+            Bound::Unbounded => None,
+        };
+        let start = start.into_iter().chain(self.after.clone()).max();
+        let end = end.into_iter().chain(self.before.clone()).min();
+        let [start, end] =
+            [start, end].map(|bound| bound.map_or(Bound::Unbounded, Bound::Excluded));
+        let mut cursor = RangeCursor::new(start, end);
+        let id = self.id;
+        Rows::new(self.session, self.place, move |journal, maps, side| {
+            let index = maps.index::<I>(id).expect("only a panic drops an index");
+            cursor.step(journal, &index.rows, side)
+        })
+    }
+}
+
+impl<'a, K: TableKey, V: TableRow, I: Ord + Clone + Send + 'static> IntoIterator
+    for &IndexHandle<'a, K, V, I>
+{
+    type Item = (K, V);
+    type IntoIter = Rows<'a, K, V>;
+
+    fn into_iter(self) -> Rows<'a, K, V> {
+        self.iter()
+    }
+}
+
+impl<K, V, I> fmt::Debug for IndexHandle<'_, K, V, I> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("IndexHandle").field(&self.id.name).finish()
+    }
+}

@@ -1,0 +1,169 @@
+//! Loads a table: fetches the pages of its journal, replays them, and checks each live row. The
+//! task yields after each page, so a load delays no other actor.
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesOrdered;
+use tokio::task::yield_now;
+
+use crate::call::{self, CallTransport};
+use crate::encoding;
+use crate::error::CallError;
+use crate::protocol::defect::Planted;
+use crate::protocol::engine::{Request, WorkClass};
+use crate::protocol::history::{HistoryPage, HistoryQuery};
+use crate::protocol::sends::QueuedSend;
+use crate::protocol::tables::{JournalPage, ReplayError, StoredTable};
+use crate::protocol::types::Key;
+
+use super::super::retry;
+use super::maps::LoadedTable;
+
+/// How many pages are fetched at once.
+const PAGES_AT_ONCE: usize = 16;
+
+/// For how many milliseconds the read of a page is retried after a temporary error.
+const PAGE_RETRIES_MS: u64 = 5_000;
+
+/// How many rows are deserialized between two yields.
+pub(super) const ROWS_AT_ONCE: usize = 256;
+
+/// Why a table cannot be opened.
+#[derive(Clone, Debug)]
+pub(crate) struct TableFailure {
+    /// The error for the handler.
+    pub(crate) error: CallError,
+    /// Why the table is unreadable. None if a retry may succeed.
+    pub(crate) unreadable: Option<String>,
+}
+
+impl From<CallError> for TableFailure {
+    fn from(error: CallError) -> Self {
+        let unreadable = None;
+        Self { error, unreadable }
+    }
+}
+
+/// One load.
+pub(super) struct TableLoad<'a> {
+    pub(super) transport: &'a dyn CallTransport,
+    pub(super) actor: &'a Key,
+    pub(super) stored: &'a StoredTable,
+    pub(super) outbox: &'a [QueuedSend],
+}
+
+impl TableLoad<'_> {
+    /// Fills a new table. `on_page` sees it grow.
+    pub(super) async fn run(
+        &self,
+        table: &mut LoadedTable,
+        on_page: impl Fn(&LoadedTable),
+    ) -> Result<(), TableFailure> {
+        let mut pages: Box<dyn Iterator<Item = JournalPage> + Send> =
+            Box::new(self.stored.pages(self.outbox, Planted::NONE));
+        let mut fetches = FuturesOrdered::new();
+        loop {
+            while fetches.len() < PAGES_AT_ONCE
+                && let Some(page) = pages.next()
+            {
+                fetches.push_back(self.fetch(page));
+            }
+            let Some(page) = fetches.next().await else {
+                break;
+            };
+            let LoadedTable { journal, maps, .. } = table;
+            let replayed = journal.replay(self.stored, page?.as_ref(), |entry, id| {
+                maps.link(entry, id)
+            });
+            replayed.map_err(|error| self.failure(error, false))?;
+            on_page(table);
+            yield_now().await;
+        }
+        let ended = table.journal.end_replay(self.stored);
+        ended.map_err(|error| self.failure(error, false))?;
+        let rows = Vec::from_iter(table.journal.live_rows().map(|(_, row)| row));
+        for rows in rows.chunks(ROWS_AT_ONCE) {
+            for row in rows {
+                let entry = table.journal.entry(*row);
+                match table.maps.migrate(entry) {
+                    Ok(None) => {}
+                    Ok(Some(migrated)) => table.journal.migrate(*row, &migrated),
+                    Err(reason) => {
+                        let is_later = encoding::is_later(entry, table.maps.version());
+                        return Err(self.failure(ReplayError::Unreadable(reason), is_later));
+                    }
+                }
+            }
+            yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// None if the record of the page does not exist.
+    async fn fetch(&self, page: JournalPage) -> Result<Option<HistoryPage>, CallError> {
+        let key = match page {
+            JournalPage::InBackup(page) => return Ok(Some(page)),
+            JournalPage::Archived(key) => key,
+        };
+        let deadline_ms = self.transport.now_ms().saturating_add(PAGE_RETRIES_MS);
+        let mut pauses = 0;
+        loop {
+            match self.read(&key).await {
+                Err(error) if error.is_temporary() && self.may_retry(deadline_ms) => {}
+                read => return read,
+            }
+            let pause = retry::backoff(pauses, self.transport.random());
+            self.transport.sleep(pause).await;
+            pauses += 1;
+        }
+    }
+
+    fn may_retry(&self, deadline_ms: u64) -> bool {
+        self.transport.now_ms() < deadline_ms && !self.transport.is_leaving()
+    }
+
+    async fn read(&self, page: &Key) -> Result<Option<HistoryPage>, CallError> {
+        let request = Request {
+            class: WorkClass::Nested,
+            ..Request::of_history(HistoryQuery::Recent)
+        };
+        let asked = self.transport.ask(page.borrowed(), request, None)?;
+        let mut slice = call::read_history_slice(&asked.outcome().await?)?;
+        // The read has activated the page, which then takes twice the memory.
+        self.transport.passivate(page);
+        Ok(slice.pages.pop())
+    }
+
+    /// `is_later` is whether a later release has written the entry.
+    fn failure(&self, error: ReplayError, is_later: bool) -> TableFailure {
+        let is_gap = matches!(error, ReplayError::Gap(_));
+        let reason = match error {
+            ReplayError::Gap(position) => format!(
+                "the page after its entry {position} is lost; restore the actor from a backup, or discard the table"
+            ),
+            ReplayError::OtherCount(rows) => format!(
+                "its journal gives {rows} rows instead of {}; the type of its keys must keep different keys apart",
+                self.stored.size.rows
+            ),
+            ReplayError::Unreadable(reason) => reason,
+        };
+        let is_mixed = self
+            .transport
+            .conditions()
+            .mixed
+            .contains(&self.actor.kind());
+        let error = if is_gap {
+            CallError::PossibleLoss(Vec::new())
+        } else if is_later || is_mixed && encoding::is_unknown_variant(&reason) {
+            CallError::NotHosted
+        } else {
+            table_error(&self.stored.name, &reason)
+        };
+        let unreadable = Some(reason);
+        TableFailure { error, unreadable }
+    }
+}
+
+/// An error about a table, which no retry avoids.
+pub(super) fn table_error(name: &str, reason: &str) -> CallError {
+    CallError::Codec(format!("the table '{name}': {reason}"))
+}
