@@ -2,14 +2,17 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use statekeeper::{Context, Refusal, Reply};
+use statekeeper::{BoxError, CallError, Context, Refusal, Reply, Table, TableIndex};
 
-const NOTES_MAX: usize = 100;
+const NOTES_MAX: usize = 200_000;
 const CHARS_MAX: usize = 500;
+const PAGE_NOTES: usize = 50;
+
+const NOTES: Table<u64, Note> = Table::new("notes");
+const BY_TAG: TableIndex<Note, Option<String>> = TableIndex::new("by_tag", Note::tag);
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Notebook {
-    notes: Vec<Note>,
     last_id: u64,
 }
 
@@ -19,6 +22,22 @@ pub(crate) struct Note {
     /// Who has written it: the user, or an operator in the shell.
     author: String,
     text: String,
+}
+
+impl Note {
+    /// The first word that begins with `#`, without that sign.
+    fn tag(&self) -> Option<String> {
+        let mut words = self.text.split_whitespace();
+        words.find_map(|word| word.strip_prefix('#').map(str::to_owned))
+    }
+}
+
+/// Up to 50 notes, the newest first.
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct NotePage {
+    notes: Vec<Note>,
+    /// The number of all notes in the notebook.
+    total: usize,
 }
 
 /// A change of a notebook.
@@ -49,48 +68,84 @@ impl Refusal for NoteError {
 }
 
 /// The notes of one user. Its key is the user's name.
-#[statekeeper::actor(name = "notebook", event = Change, openapi)]
+#[statekeeper::actor(name = "notebook", tables(NOTES), event = Change, openapi)]
 impl Notebook {
     /// Adds a note, and returns its id.
     #[public]
-    fn add(
+    async fn add(
         &mut self,
         cx: &Context<Self>,
-        /// At most 500 characters.
+        /// At most 500 characters. The first word that begins with `#` is the note's tag.
         text: String,
     ) -> Reply<u64, NoteError> {
         if text.chars().count() > CHARS_MAX {
             return Err(NoteError::TooLong.into());
         }
-        if self.notes.len() >= NOTES_MAX {
+        let mut notes = cx.table(NOTES).await?;
+        if notes.len() >= NOTES_MAX {
             return Err(NoteError::Full.into());
         }
-        self.last_id += 1;
-        let author = cx.caller().unwrap_or("the operator").to_owned();
-        let id = self.last_id;
-        let note = Note { id, author, text };
-        cx.emit(&Change::Added(note.clone()))?;
-        self.notes.push(note);
-        Ok(id)
+        let note = self.next_note(cx, text);
+        notes.insert(note.id, &note)?;
+        cx.emit(&Change::Added(note))?;
+        Ok(self.last_id)
     }
 
     /// Removes a note.
     #[public]
-    fn remove(&mut self, cx: &Context<Self>, id: u64) -> Reply<(), NoteError> {
-        let at = self.notes.iter().position(|note| note.id == id);
-        self.notes.remove(at.ok_or(NoteError::NoSuchNote)?);
+    async fn remove(&mut self, cx: &Context<Self>, id: u64) -> Reply<(), NoteError> {
+        let mut notes = cx.table(NOTES).await?;
+        notes.remove(&id)?.ok_or(NoteError::NoSuchNote)?;
         cx.emit(&Change::Removed { id })?;
         Ok(())
     }
 
-    /// Lists the notes, oldest first.
+    /// Lists a page of notes.
     #[public]
-    fn notes(
+    async fn notes(
         &self,
-        /// Only the notes that contain this text.
-        containing: Option<String>,
-    ) -> Vec<&Note> {
-        let wanted = containing.unwrap_or_default();
-        Vec::from_iter(self.notes.iter().filter(|it| it.text.contains(&wanted)))
+        cx: &Context<Self>,
+        /// Only the notes with this tag.
+        tag: Option<String>,
+        /// Only the notes with lower ids. For the next page, pass the last id of this one.
+        before: Option<u64>,
+    ) -> Result<NotePage, CallError> {
+        let notes = cx.table(NOTES).await?;
+        let before = before.unwrap_or(u64::MAX);
+        let rows = match tag {
+            None => notes.range(..before),
+            Some(_) => {
+                let by_tag = notes.index(BY_TAG).await?;
+                by_tag.before((tag.clone(), before)).get(tag)
+            }
+        };
+        let page = rows.rev().take(PAGE_NOTES).map(|(_, note)| note);
+        Ok(NotePage {
+            notes: page.collect(),
+            total: notes.len(),
+        })
+    }
+
+    /// Adds so many notes, without events. One call cannot edit them all, so it sends the others.
+    async fn add_samples(&mut self, cx: &Context<Self>, count: u64) -> Result<(), BoxError> {
+        let mut notes = cx.table(NOTES).await?;
+        let batch = count.min(1_000);
+        for number in 0..batch {
+            let tag = ["home", "work", "shop"][number as usize % 3];
+            let note = self.next_note(cx, format!("sample {} #{tag}", self.last_id + 1));
+            notes.insert(note.id, &note)?;
+        }
+        if count > batch {
+            cx.me().add_samples(count - batch).send(cx)?;
+        }
+        Ok(())
+    }
+
+    #[helper]
+    fn next_note(&mut self, cx: &Context<Self>, text: String) -> Note {
+        self.last_id += 1;
+        let author = cx.caller().unwrap_or("the operator").to_owned();
+        let id = self.last_id;
+        Note { id, author, text }
     }
 }

@@ -7,6 +7,10 @@
 const element = (selector) => /** @type {HTMLElement} */ (document.querySelector(selector));
 
 const input = /** @type {HTMLInputElement} */ (element("#add input"));
+const tag = /** @type {HTMLInputElement} */ (element("#filter input"));
+
+/** @type {EventSource | undefined} The live view of the page that is shown. */
+let view;
 
 /**
  * The URL of a notebook's route. Users choose the keys, so the key is in the query.
@@ -46,20 +50,33 @@ const show = (me) => {
     event.preventDefault();
     if (await call(me, "add", { text: input.value })) input.value = "";
   };
-  follow(me);
+  element("#filter").onsubmit = (event) => {
+    event.preventDefault();
+    follow(me, "");
+  };
+  follow(me, "");
 };
 
-/** @type {(me: string) => void} */
-const follow = (me) => {
-  const changes = new EventSource(url(me, "-/changes"));
+/**
+ * Shows the page before an id, or with "" the newest, and keeps it up to date.
+ * @type {(me: string, before: string) => void}
+ */
+const follow = (me, before) => {
+  const given = Object.entries({ tag: tag.value, before }).filter(([, value]) => value);
+  const replies = new EventSource([url(me, "notes"), new URLSearchParams(given)].join("&"));
+  view?.close();
+  view = replies;
   // A browser reconnects by itself, except after an error status.
-  changes.onerror = () => {
-    if (changes.readyState === EventSource.CLOSED) setTimeout(() => follow(me), 5000);
+  replies.onerror = () => {
+    if (replies.readyState !== EventSource.CLOSED) return;
+    setTimeout(() => view === replies && follow(me, before), 5000);
   };
-  changes.addEventListener("state", ({ data }) => {
-    /** @type {{ notes: Note[] }} */
-    const { notes } = JSON.parse(data);
+  replies.addEventListener("reply", ({ data }) => {
+    /** @type {{ notes: Note[], total: number }} */
+    const { notes, total } = JSON.parse(data);
     element("ul").replaceChildren(...notes.map((note) => item(me, note)));
+    element("#total").textContent = `${total} notes in all`;
+    element("#older").onclick = () => follow(me, String(notes.at(-1)?.id ?? before));
   });
 };
 

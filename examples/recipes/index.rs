@@ -1,16 +1,16 @@
 //! Listings, and an index that finds them by price. Sends keep the index right.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use statekeeper::{BoxError, CallError, Context};
+use statekeeper::{BoxError, CallError, Context, Table, TableIndex};
 
-/// The number of index actors. It must not change while they have entries.
-pub const PARTITIONS: u32 = 16;
+/// The key of the one index actor.
+pub const ALL: &str = "all";
+
+const ENTRIES: Table<String, Entry> = Table::new("entries");
+const BY_PRICE: TableIndex<Entry, u64> = TableIndex::new("by_price", |entry| entry.price);
 
 /// The fields of a listing that the index stores.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -31,8 +31,7 @@ impl Listing {
     }
 
     pub fn reindex(&mut self, cx: &Context<Self>) -> Result<(), BoxError> {
-        // A listing always sends to the same partition, so its latest update arrives last.
-        let index = cx.actor::<Index>(&partition_of(cx.key()));
+        let index = cx.actor::<Index>(ALL);
         let update = index.update(cx.key().into(), self.0.clone());
         update.send(cx)?.or_else(cx.me().not_indexed())?;
         if self.0.is_none() {
@@ -47,57 +46,32 @@ impl Listing {
     }
 }
 
-/// One partition of the index.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Index(BTreeMap<String, Entry>);
+pub struct Index;
 
-/// Listings with their keys, the highest price first.
-pub type Found = Vec<(String, Entry)>;
-
-#[statekeeper::actor(name = "listings_by_price")]
+#[statekeeper::actor(name = "listings_by_price", tables(ENTRIES))]
 impl Index {
-    fn update(&mut self, key: String, entry: Option<Entry>) {
+    async fn update(
+        &mut self,
+        cx: &Context<Self>,
+        key: String,
+        entry: Option<Entry>,
+    ) -> Result<(), CallError> {
+        let mut entries = cx.table(ENTRIES).await?;
         match entry {
-            Some(entry) => self.0.insert(key, entry),
-            None => self.0.remove(&key),
-        };
+            Some(entry) => entries.insert(key, &entry),
+            None => entries.remove(&key).map(drop),
+        }
     }
 
-    /// Finds at most that many listings with these prices.
-    fn find(&self, prices: RangeInclusive<u64>, limit: usize) -> Found {
-        let found = self.0.iter().filter(|it| prices.contains(&it.1.price));
-        let found = found.map(|(key, entry)| (key.clone(), entry.clone()));
-        highest(found.collect(), limit)
+    /// Finds at most that many listings with these prices, the highest price first.
+    pub async fn find(
+        &self,
+        cx: &Context<Self>,
+        prices: RangeInclusive<u64>,
+        limit: usize,
+    ) -> Result<Vec<(String, Entry)>, CallError> {
+        let by_price = cx.table(ENTRIES).await?.index(BY_PRICE).await?;
+        Ok(by_price.range(prices).rev().take(limit).collect())
     }
-}
-
-/// Asks all partitions, and merges their replies. `index` is `|key| node.actor::<Index>(key)`.
-pub async fn find(
-    index: impl Fn(&str) -> IndexClient,
-    prices: RangeInclusive<u64>,
-    limit: usize,
-) -> Result<Found, CallError> {
-    let ask = |partition: u32| {
-        let request = index(&partition.to_string()).find(prices.clone(), limit);
-        request.into_future()
-    };
-    let replies = try_join_all((0..PARTITIONS).map(ask)).await?;
-    Ok(highest(replies.concat(), limit))
-}
-
-/// The ten listings with the highest prices.
-pub async fn top_ten(index: impl Fn(&str) -> IndexClient) -> Result<Found, CallError> {
-    find(index, 0..=u64::MAX, 10).await
-}
-
-fn highest(mut found: Found, limit: usize) -> Found {
-    found.sort_by_cached_key(|(key, entry)| (Reverse(entry.price), key.clone()));
-    found.truncate(limit);
-    found
-}
-
-/// The hash is the same in every release, which that of the standard library is not.
-fn partition_of(key: &str) -> String {
-    let step = |hash: u32, byte: u8| hash.wrapping_mul(31).wrapping_add(byte.into());
-    (key.bytes().fold(0, step) % PARTITIONS).to_string()
 }

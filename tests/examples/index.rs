@@ -1,13 +1,13 @@
 //! Tests the recipe for an index, `examples/recipes/index.rs`.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use statekeeper::VALUE_BYTES_MAX;
+use statekeeper::config::Config;
 use statekeeper::testing::{Cluster, Simulation};
+use statekeeper::{NodeBuilder, VALUE_BYTES_MAX};
 use statekeeper_harness::depth::seeds_at_depth;
 use statekeeper_harness::{WAIT_TIMEOUT, until};
 
@@ -17,14 +17,24 @@ use crate::actors::{Res, steady};
 #[path = "../../examples/recipes/index.rs"]
 mod recipe;
 
-use recipe::{Entry, Found, Index, Listing, find, top_ten};
+use recipe::{ALL, Entry, Index, Listing};
 
 /// The right reply to a query.
-fn expected(all: &BTreeMap<String, Entry>, prices: RangeInclusive<u64>, limit: usize) -> Found {
-    let mut found = Found::from_iter(all.clone());
+fn expected(
+    all: &BTreeMap<String, Entry>,
+    prices: RangeInclusive<u64>,
+    limit: usize,
+) -> Vec<(String, Entry)> {
+    let mut found = Vec::from_iter(all.clone());
     found.retain(|it| prices.contains(&it.1.price));
-    found.sort_by_key(|it| Reverse(it.1.price));
-    found.into_iter().take(limit).collect()
+    found.sort_by_key(|it| it.1.price);
+    found.into_iter().rev().take(limit).collect()
+}
+
+fn hosting(config: Config) -> NodeBuilder {
+    steady(config)
+        .register(Listing::actor())
+        .register(Index::actor())
 }
 
 #[test]
@@ -45,9 +55,10 @@ fn the_index_follows_each_change_and_deletion_under_simulated_faults() {
             sim.sleep(Duration::from_millis(sim.random(0..200))).await;
         }
         sim.settle().await;
-        let index = |key: &str| sim.actor::<Index>(key);
-        assert_eq!(top_ten(index).await?, expected(&all, 0..=100, 10));
-        assert_eq!(find(index, 40..=70, 99).await?, expected(&all, 40..=70, 99));
+        let index = sim.actor::<Index>(ALL);
+        let top_ten = index.find(0..=u64::MAX, 10).await?;
+        assert_eq!(top_ten, expected(&all, 0..=100, 10));
+        assert_eq!(index.find(40..=70, 99).await?, expected(&all, 40..=70, 99));
         Ok(())
     });
 }
@@ -56,12 +67,7 @@ fn the_index_follows_each_change_and_deletion_under_simulated_faults() {
 #[ignore = "slow"]
 async fn the_index_outgrows_one_state_and_survives_a_kill() -> Res {
     const LISTINGS: u64 = 300;
-    let builder = |config| {
-        steady(config)
-            .register(Listing::actor())
-            .register(Index::actor())
-    };
-    let cluster = Cluster::start(3, builder).await?;
+    let cluster = Cluster::start(3, hosting).await?;
     let (node, title) = (cluster.node(0), "x".repeat(VALUE_BYTES_MAX / 256));
     let entry = |number| Entry {
         price: number * 7 % LISTINGS,
@@ -75,52 +81,44 @@ async fn the_index_outgrows_one_state_and_survives_a_kill() -> Res {
     try_join_all(all.iter().map(set)).await?;
     cluster.kill(0).await;
 
-    let node = cluster.node(1);
-    let index = |key: &str| node.actor::<Index>(key).retry_for(WAIT_TIMEOUT);
-    let everything = expected(&all, 0..=LISTINGS, usize::MAX);
-    until("the index has all listings", async || {
-        find(index, 0..=LISTINGS, usize::MAX).await.as_ref() == Ok(&everything)
-    })
-    .await;
-    assert!(top_ten(index).await? == everything[..10]);
-    assert!(find(index, 100..=150, 20).await? == expected(&all, 100..=150, 20));
+    let index = cluster.node(1).actor::<Index>(ALL).retry_for(WAIT_TIMEOUT);
+    for prices in [0..=149, 150..=LISTINGS] {
+        let wanted = Ok(expected(&all, prices.clone(), usize::MAX));
+        until("the index has these listings", async || {
+            index.find(prices.clone(), usize::MAX).await == wanted
+        })
+        .await;
+    }
     Ok(())
 }
 
-#[test]
-fn a_listing_is_indexed_once_its_full_partition_has_shrunk() {
-    let simulation = Simulation::new()
-        .register(Listing::actor())
-        .register(Index::actor());
-    simulation.run(0..1, async |sim| {
-        sim.settle().await;
-        // These keys are sixteen apart, and so share a partition.
-        let (keys, title) = (["!", "1", "A", "Q", "a", "q"], "x".repeat(500_000));
-        let keys = Vec::from_iter(
-            ["", "0"]
-                .iter()
-                .flat_map(|head| keys.map(|it| format!("{head}{it}"))),
-        );
-        let entry = Some(Entry { price: 1, title });
-        let set = async |key: &str, entry| {
-            let listing = sim.actor::<Listing>(key);
-            listing.set(entry).await?;
-            sim.sleep(Duration::from_secs(2)).await;
-            Res::Ok(())
-        };
-        for key in &keys[..9] {
-            set(key, entry.clone()).await?;
-        }
-        let indexed = async || {
-            let found = top_ten(|key| sim.actor::<Index>(key))
-                .await
-                .expect("a reply");
-            (found.len(), found.iter().any(|it| it.0 == keys[8]))
-        };
-        assert_eq!(indexed().await, (8, false));
-        set(&keys[0], None).await?;
-        sim.sleep(Duration::from_secs(70)).await;
-        assert_eq!(indexed().await, (8, true));
-        Ok(())
-    });
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_listing_that_finds_the_index_full_sets_a_timer_to_try_again() -> Res {
+    // With this budget, the index holds 2 MiB, or 34 of these entries.
+    let cluster = Cluster::start(3, |config| hosting(config).memory_max(64 << 20)).await?;
+    let node = cluster.node(0);
+    let listing = |price: u64| node.actor::<Listing>(&price.to_string());
+    let set = async |price| {
+        let title = "x".repeat(60_000);
+        listing(price).set(Some(Entry { price, title })).await
+    };
+    let is_indexed = async |price| {
+        let found = node.actor::<Index>(ALL).find(price..=price, 1).await;
+        found.is_ok_and(|found| !found.is_empty())
+    };
+    for price in 0..34 {
+        set(price).await?;
+        until("it is indexed", async || is_indexed(price).await).await;
+    }
+    set(34).await?;
+    until("the timer is set", async || {
+        listing(34).timers().await.is_ok_and(|all| all.len() == 1)
+    })
+    .await;
+    listing(0).set(None).await?;
+    until("it has left the index", async || !is_indexed(0).await).await;
+    listing(34).reindex().await?;
+    until("it is indexed", async || is_indexed(34).await).await;
+    Ok(())
 }

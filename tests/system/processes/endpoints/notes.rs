@@ -135,7 +135,7 @@ fn two_users_in_browsers_see_only_their_own_notes_and_stay_signed_in_through_a_k
         add(&mut ann, "a secret").await?;
         add(&mut bob, "<b>mine</b>").await?;
         add(&mut ann, "tea").await?;
-        wait_for_notes(&mut ann, &["ann: a secret", "ann: tea"]).await?;
+        wait_for_notes(&mut ann, &["ann: tea", "ann: a secret"]).await?;
         wait_for_notes(&mut bob, &["bob: <b>mine</b>"]).await?;
         Res::Ok((ann, bob))
     })?;
@@ -159,8 +159,10 @@ fn two_users_in_browsers_see_only_their_own_notes_and_stay_signed_in_through_a_k
             assert_eq!(status(&mut bob, verb, path).await?, 403, "{verb} {path}");
         }
         // The response clears the problem, and may arrive after the event.
-        ann.run("problem.textContent = 'pending'; document.querySelector('li button').click()")
-            .await?;
+        ann.run(
+            "problem.textContent = 'pending'; document.querySelector('li + li button').click()",
+        )
+        .await?;
         ann.until("problem.textContent === ''").await?;
         wait_for_notes(&mut ann, &["ann: tea"]).await?;
         add(&mut ann, &"x".repeat(501)).await?;
@@ -173,6 +175,45 @@ fn two_users_in_browsers_see_only_their_own_notes_and_stay_signed_in_through_a_k
             .await?;
         assert_eq!(status(&mut ann, "GET", "ann/notes").await?, 401);
         Ok(())
+    })
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_browser_pages_through_100_000_notes_by_tag_and_stays_live_through_a_kill() -> Res<()> {
+    if !Browser::is_there("the example notes") {
+        return Ok(());
+    }
+    let (cluster, runtime) = (start(), Runtime::new()?);
+    let samples = r#"actor call notebook ann {"add_samples": {"count": 100000}}"#;
+    cluster.node("c").ask(samples);
+    let begins_with = async |page: &mut Browser, text: &str| {
+        let lines = "document.querySelectorAll('li')";
+        let is_first = format!("{lines}[0].firstChild.data.endsWith('{text}')");
+        page.until(&format!("{lines}.length === 50 && {is_first}"))
+            .await
+    };
+    let mut page = runtime.block_on(async {
+        let mut page = open(&cluster.sandbox, "a", "ann").await?;
+        page.until("total.innerText === '100000 notes in all'")
+            .await?;
+        begins_with(&mut page, "sample 100000 #home").await?;
+        page.run("filter.tag.value = 'work'; filter.requestSubmit()")
+            .await?;
+        begins_with(&mut page, "sample 99998 #work").await?;
+        page.run("older.click()").await?;
+        begins_with(&mut page, "sample 99848 #work").await?;
+        Res::Ok(page)
+    })?;
+    cluster.kill9("c");
+    cluster.wait_members(&["a", "b"]);
+    let remove = r#"actor call notebook ann {"remove": {"id": 99848}}"#;
+    cluster.node("b").ask(remove);
+    runtime.block_on(async move {
+        begins_with(&mut page, "sample 99845 #work").await?;
+        page.run("filter.requestSubmit()").await?;
+        add(&mut page, "new #work").await?;
+        begins_with(&mut page, "new #work").await
     })
 }
 

@@ -26,20 +26,21 @@ from notes_api.models import (
     NotebookRemoveArguments,
     NoteError,
     NoteErrorProblem,
+    NotePage,
     Problem,
 )
 
 
 def main(url: str, cookie: str) -> None:
     client = Client(url, headers={"Cookie": cookie}, raise_on_unexpected_status=True)
-    for text, expected in [("tea", 1), ("tea", 1), ("milk", 2)]:
+    for text, expected in [("tea", 1), ("tea", 1), ("#milk", 2)]:
         body = NotebookAddArguments(text)
         added = notebook_add.sync("ann", client=client, body=body, idempotency_key=text)
         assert added == expected, added
 
-    found = query_notebook_notes.sync("ann", client=client, containing="mil")
-    assert isinstance(found, list), found
-    assert [(note.id, note.author) for note in found] == [(2, "ann")]
+    found = query_notebook_notes.sync("ann", client=client, tag="milk")
+    assert isinstance(found, NotePage), found
+    assert [(note.id, note.author) for note in found.notes] == [(2, "ann")]
 
     first = NotebookRemoveArguments(id=1)
     assert notebook_remove.sync("ann", client=client, body=first) is None
@@ -51,12 +52,13 @@ def main(url: str, cookie: str) -> None:
     left = notebook_notes.sync("ann", client=client, body=NotebookNotesArguments())
     state = get_notebook.sync("ann", client=client)
     assert isinstance(state, Notebook), state
-    assert left == found == state.notes
+    assert state.last_id == 2
+    assert left == NotePage(notes=found.notes, total=1), left
 
     page = history_of_notebook.sync("ann", client=client)
     assert isinstance(page, ChangePage), page
     _, second, third = (entry.event for entry in page.events)
-    assert isinstance(second, ChangeAdded) and second.added.text == "milk"
+    assert isinstance(second, ChangeAdded) and second.added.text == "#milk"
     assert isinstance(third, ChangeRemoved) and third.removed.id == 1
 
     denied = get_notebook.sync("bob", client=client)
