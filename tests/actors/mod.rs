@@ -8,6 +8,8 @@ pub(crate) mod counter;
 pub(crate) mod exports;
 pub(crate) mod gate;
 pub(crate) mod own_process;
+pub(crate) mod pages;
+pub(crate) mod project;
 pub(crate) mod text;
 
 use std::time::Duration;

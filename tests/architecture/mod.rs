@@ -431,7 +431,7 @@ fn each_invariant_that_is_cited_is_defined_with_rules_that_exist() {
     let is_label = |word: &&str| {
         matches!(
             word.as_bytes(),
-            [b'I' | b'V' | b'L' | b'C' | b'D', b'1'..=b'9']
+            [b'I' | b'V' | b'L' | b'C' | b'D' | b'K', b'1'..=b'9']
         )
     };
     let mut cited = BTreeSet::new();

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use statekeeper::app::App;
 use statekeeper::{
     Answer, BoxError, Context, GenServer, History, Job, JobContext, JobFailure, JobType, Node,
-    ReplyTo, Retention,
+    ReplyTo, Retention, Table, TableType,
 };
 use tokio::sync::Semaphore;
 
@@ -31,6 +31,8 @@ const OPEN_TRANSFERS_MAX: usize = 10_000;
 static TRANSFERS: AtomicU64 = AtomicU64::new(0);
 static FAILED_CALLS: AtomicU64 = AtomicU64::new(0);
 static LONGEST_SEND_MS: AtomicU64 = AtomicU64::new(0);
+
+const RECEIPTS: Table<u32, String> = Table::new("receipts");
 
 struct Account<const IS_HOSTED: bool = true>;
 
@@ -65,6 +67,8 @@ enum Order {
     DepositIn(u64),
     /// Starts a job that never ends.
     StartJob,
+    /// Adds so many rows of 1,000 bytes to a table, and replies with the number of its rows.
+    AddRows(u32),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -92,6 +96,7 @@ impl<const IS_HOSTED: bool> History for Account<IS_HOSTED> {
 impl<const IS_HOSTED: bool> GenServer for Account<IS_HOSTED> {
     const NAME: &'static str = if IS_HOSTED { "account" } else { "nobody" };
     const JOBS: &'static [JobType<Self>] = &[JobType::of::<Audit<IS_HOSTED>>()];
+    const TABLES: &'static [TableType] = &[TableType::of(&RECEIPTS)];
     type State = Funds;
     type Call = Call;
 
@@ -141,6 +146,13 @@ impl<const IS_HOSTED: bool> GenServer for Account<IS_HOSTED> {
                 cx.timer("deposit").after(delay, Call::Credit(1))?;
             }
             Order::StartJob => _ = cx.job("audit").start(Audit::<IS_HOSTED>)?,
+            Order::AddRows(count) => {
+                let mut receipts = cx.table(RECEIPTS).await?;
+                for _ in 0..count {
+                    receipts.insert(receipts.len().try_into()?, &random_text(1_000))?;
+                }
+                return to.reply(&receipts.len().try_into()?);
+            }
         }
         to.reply(&funds.balance)
     }

@@ -16,11 +16,13 @@ use serde::{Deserialize, Serialize};
 use statekeeper::app::{self, App};
 use statekeeper::{
     Answer, BoxError, Context, GenServer, History, Job, JobContext, JobFailure, JobType, Node,
-    ReplyTo, Retention, Server, StoredValue,
+    ReplyTo, Retention, Server, StoredValue, Table, TableType,
 };
 
 /// For how long a client repeats a call.
 const RETRY_TIME: Duration = Duration::from_secs(120);
+
+const SHEETS: Table<usize, String> = Table::new("sheets");
 
 struct Dossier<const VERSION: u32>;
 
@@ -55,6 +57,10 @@ enum Order {
     /// These two pass the work to so many dossiers.
     SendToAll(usize),
     CastToAll(usize),
+    /// Adds so many rows of 1,000 bytes to the table.
+    AddRows(usize),
+    /// Lists the work if the table has so many rows.
+    DoWithRows(usize),
     /// The client opens a stream of the dossier's events, in place of a call.
     Follow,
 }
@@ -89,6 +95,7 @@ impl<const VERSION: u32> GenServer for Dossier<VERSION> {
     const NAME: &'static str = "dossier";
     const VERSION: u32 = VERSION;
     const JOBS: &'static [JobType<Self>] = &[JobType::of::<Gated<VERSION>>()];
+    const TABLES: &'static [TableType] = &[TableType::of(&SHEETS)];
     type State = Papers;
     type Call = Call;
 
@@ -123,6 +130,16 @@ impl<const VERSION: u32> GenServer for Dossier<VERSION> {
             Order::Emit => {
                 papers.done.push(work);
                 cx.emit(&work)?;
+            }
+            Order::AddRows(count) => {
+                let mut sheets = cx.table(SHEETS).await?;
+                for _ in 0..count {
+                    sheets.insert(sheets.len(), &"x".repeat(1_000))?;
+                }
+            }
+            Order::DoWithRows(count) => {
+                assert_eq!(cx.table(SHEETS).await?.len(), count);
+                papers.done.push(work);
             }
             Order::CallOther(distance) => {
                 let other = (cx.key().parse::<usize>()? + distance).to_string();

@@ -3,6 +3,7 @@
 use statekeeper::export::PAGE_TYPES;
 
 use super::*;
+use crate::actors::pages::Page;
 
 #[tokio::test]
 async fn an_import_keeps_each_event_and_each_position() -> Res {
@@ -121,21 +122,4 @@ async fn the_recorded_export_with_events_is_imported_whole() -> Res {
     let is_recorded = |it: &Event<Line>| recorded.contains(&format!(r#""id":"{}""#, it.position));
     assert!(page.events.iter().all(is_recorded));
     Ok(())
-}
-
-/// Names the type of pages, so that a test can delete one.
-struct Page;
-
-impl GenServer for Page {
-    const NAME: &'static str = PAGE_TYPES[1];
-    type State = ();
-    type Call = ();
-
-    async fn init(&self, _: &Context<Self>) -> Res {
-        Err("only its name is used".into())
-    }
-
-    async fn handle_call(&self, _: &Context<Self>, (): (), (): &mut ()) -> Res<Answer> {
-        Err("only its name is used".into())
-    }
 }

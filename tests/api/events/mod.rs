@@ -21,6 +21,7 @@ use statekeeper_harness::depth::seeds_at_depth;
 use statekeeper_harness::{WAIT_TIMEOUT, until};
 
 use crate::actors::exports::export;
+use crate::actors::pages::has_pages;
 use crate::actors::{self, Res, actor};
 
 type Lines = BoxStream<'static, Result<Event<Line>, HistoryError>>;
@@ -143,16 +144,4 @@ async fn next_error(lines: &mut Lines) -> Res<HistoryError> {
     let next = tokio::time::timeout(WAIT_TIMEOUT, lines.next()).await?;
     let next = next.ok_or("the stream has ended")?;
     Ok(next.err().ok_or("the stream has an event")?)
-}
-
-/// Waits until no send is under way, and the number of pages is in this range.
-async fn has_pages(node: &Node, wanted: RangeInclusive<usize>) {
-    until(&format!("there are {wanted:?} pages"), async || {
-        let lines = export(node)
-            .await
-            .unwrap_or_else(|_| r#""sends""#.to_owned());
-        let is_settled = !lines.contains(r#""sends""#) && !lines.contains(r#""received""#);
-        is_settled && wanted.contains(&lines.matches(r#""type":"statekeeper."#).count())
-    })
-    .await;
 }

@@ -42,6 +42,13 @@ const LIMITS: &str = "
 | Pages that wait | protocol/src/sends/outbox.rs | OUTBOX_BYTES_MAX |
 | Size of a page that | protocol/src/blob.rs | VALUE_BYTES_MAX |
 | Buffer of a node | call/feeds.rs | BYTES_MAX |
+| [Tables] | gen_server/table/table_type.rs | TABLES_MAX |
+| Size of a row, with | protocol/src/tables/stored.rs | ROW_BYTES_MAX |
+| Size of a row after | gen_server/table/maps.rs | MIGRATED_BYTES_MAX |
+| Size of the edits | gen_server/table/session.rs | CALL_BYTES_MAX |
+| Size of the rows of an actor | call/tables.rs | TABLES_BYTES_MAX |
+| Wait of a load | gen_server/table/session.rs | RESERVE_INTERVAL * RESERVE_TRIES |
+| Retries of a load | gen_server/table/load.rs | PAGE_RETRIES_MS |
 | Age of an id | protocol/src/dedup/old_ids.rs | REMEMBERED_MS |
 | Ids of one actor | protocol/src/dedup/old_ids.rs | REMEMBERED_IDS |
 | Stored replies | protocol/src/dedup/mod.rs | DEDUP_WINDOW_LEN |

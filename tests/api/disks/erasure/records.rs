@@ -12,6 +12,8 @@ use super::{
     until_stored,
 };
 use crate::actors::counter::{Counter, add};
+use crate::actors::exports::command;
+use crate::actors::project::{Project, Step, Tickets, project};
 use crate::actors::text::{Text, append, set};
 use crate::actors::{Res, actor, locate, number_of, owner, power_cycle};
 use crate::api::disks::{flush, log_bytes, solo, three_with_data};
@@ -236,5 +238,31 @@ async fn an_erasure_waits_for_the_sends_and_results_of_deleted_actors() -> Res {
     power_cycle(&cluster).await?;
     assert_eq!(diary("receiver").state().await?, Some(2));
     assert_eq!(diary("asker").state().await?, Some(1));
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn removed_and_overwritten_rows_leave_all_disks_after_a_rewrite() -> Res {
+    let builder = |config| erasing(config).register(Project::actor());
+    let (cluster, data) = three_with_data(builder).await?;
+    let node = cluster.node(0);
+    let project = project(&node, "apollo");
+    let put = |number, name| Step::Put(number..number + 1, secret(name));
+    let mut rows = Tickets::default();
+    let steps = [put(500, "removed"), put(501, "overwritten")];
+    rows.edit(&project, &steps).await?;
+    rows.fill(&project, 200, "a").await?;
+    rows.edit(&project, &[put(502, "recent")]).await?;
+    until_stored(&data, &["removed", "overwritten", "recent"]).await;
+    let steps = [Step::Remove(500..503), put(501, "live")];
+    rows.edit(&project, &steps).await?;
+
+    let lines = command(&node, "migrate project").await?;
+    assert_eq!(lines[1], "rewritten tables: 1");
+    let result = erase(&node, "").await?;
+    assert!(result.contains("'type migrate project'"), "{result}");
+    assert_only(&data, &["live"]);
+    assert_eq!(project.digest().await?, rows.digest());
     Ok(())
 }

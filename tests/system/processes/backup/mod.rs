@@ -9,4 +9,5 @@ mod recorded;
 mod recover;
 mod restore;
 mod s3;
+mod tables;
 mod unreadable;

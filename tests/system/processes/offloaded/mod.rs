@@ -39,7 +39,12 @@ const RESTORE: &str = "restore";
 /// About so many actors can be active at once.
 const ACTIVE_MAX: usize = 150;
 
-const SOURCES: [Source; 12] = [
+/// So many actors get a table with so many rows of 1,000 bytes. Loaded at once, the tables of one
+/// node would take half its budget.
+const TABLES: usize = 48;
+const ROWS: usize = 1_950;
+
+const SOURCES: [Source; 13] = [
     Source {
         name: "calls",
         prepare: |_, _| {},
@@ -150,6 +155,16 @@ const SOURCES: [Source; 12] = [
                 !nodes.ask("migrate dossier").contains("error")
             });
         },
+    },
+    Source {
+        name: "tables",
+        prepare: |nodes, work| {
+            for _ in 0..ROWS / 150 {
+                nodes.call(0..TABLES, &json!({"AddRows": 150}), work, CLIENTS);
+            }
+            nodes.call(TABLES..ACTORS, &json!("Do"), work, CLIENTS);
+        },
+        run: |nodes, work| nodes.call(0..TABLES, &json!({"DoWithRows": ROWS}), work, TABLES),
     },
 ];
 

@@ -1,0 +1,107 @@
+//! Tables in restore points, in the operator's view, and beside the previous release.
+
+use std::fs;
+
+use serde_json::{Value, json};
+use statekeeper_harness::accounts::Accounts;
+use statekeeper_harness::programs::previous_wallets;
+use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::wait_until;
+
+use super::restore::{contents, create_point, delivered, listed};
+
+#[test]
+#[ignore = "slow"]
+fn a_restore_of_one_actor_or_of_all_brings_their_tables_back() {
+    let bank = Accounts::start(2);
+    let add_rows = |key, count: u32| bank.call(key, json!({"AddRows": count}));
+    bank.call_each("k", 0..2, json!({"AddRows": 100}));
+    delivered(&bank);
+    bank.output("backup create repo");
+    bank.call_each("k", 0..2, json!({"AddRows": 50}));
+    delivered(&bank);
+    let point = contents(create_point(&bank));
+    add_rows("k0", 100);
+    bank.call("k1", json!({"Close": "k0"}));
+    add_rows("k1", 70);
+    add_rows("late", 70);
+
+    bank.output("backup restore repo --type account --key k0 --replace");
+    assert_eq!([add_rows("k0", 0), add_rows("k1", 0)], [150, 70]);
+    bank.output("backup restore repo --replace");
+    assert_eq!(delivered(&bank), point, "a page is missing, or left over");
+    assert_eq!([add_rows("k0", 1), add_rows("k1", 1)], [151, 151]);
+
+    let shown = bank.output("actor show account k0 --json --node a");
+    let shown: Value = serde_json::from_str(&shown).expect("JSON");
+    assert_eq!(shown["tables"][0]["name"], "receipts");
+    assert_eq!(shown["tables"][0]["rows"], 151);
+    let text = bank.output("actor show account k0 --node a");
+    assert!(
+        text.contains("JOURNAL") && text.contains("receipts"),
+        "{text}"
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_merge_lists_the_tables_that_lost_later_pages_and_their_restore_makes_them_whole() {
+    const ACCOUNTS: u64 = 24;
+    let bank = Accounts::start(3);
+    // The node `b` owns all accounts and pages, and `a` keeps about half of each.
+    let add_to_each = |count: u32| {
+        let each = json!(["k", 0..ACCOUNTS, {"AddRows": count}]);
+        assert_eq!(bank.http("b", "POST /each", &each), "");
+    };
+    add_to_each(40);
+    delivered(&bank);
+    bank.output("backup create repo");
+    add_to_each(150);
+    add_to_each(150);
+    delivered(&bank);
+    bank.wait_safe();
+    let specs = ["b", "c"].map(|name| bank.cluster.node(name).spec.clone());
+    bank.cluster.kill_at_once(&["b", "c"]);
+    for store in ["run/b.disk", "run/c.disk"] {
+        fs::remove_dir_all(bank.cluster.sandbox.path(store)).expect("a store");
+    }
+    bank.cluster.add_all(specs);
+    let reasons = listed(
+        &bank.output("backup recover repo --merge --node a"),
+        "reason",
+    );
+    assert!(reasons.values().any(|reason| reason == "rows_lost"));
+
+    bank.cluster.wait_serving();
+    let rows = |key: &str| bank.try_call("a", key, &json!({"AddRows": 0}));
+    let mut restored = 0;
+    for key in (0..ACCOUNTS).map(|number| format!("k{number}")) {
+        if reasons.get(&key).is_none_or(|reason| reason != "rows_lost") {
+            assert!(matches!(rows(&key), Ok(40 | 340)), "{key}: {reasons:?}");
+            continue;
+        }
+        let error = rows(&key).expect_err("a gap");
+        assert!(error.contains("has lost a page"), "{error}");
+        if restored < 2 {
+            let restore = format!("backup restore repo --type account --key {key} --replace");
+            bank.output(&restore);
+            assert_eq!(rows(&key), Ok(40));
+            restored += 1;
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_table_is_written_until_the_previous_release_has_left() {
+    let bank = Accounts::start_with(Sandbox::new(), 3, |spec| match spec.short() {
+        "c" => spec.program(previous_wallets()),
+        _ => spec,
+    });
+    let add_rows = |count: u32| bank.try_call("a", "ann", &json!({"AddRows": count}));
+    assert_eq!(add_rows(0), Ok(0));
+    let error = add_rows(1).expect_err("a member is too old");
+    assert!(error.contains("upgrade"), "{error}");
+    bank.cluster.leave("c");
+    wait_until("a row is written", || add_rows(1) == Ok(1));
+}
