@@ -22,6 +22,7 @@ mod rest;
 mod scale;
 mod sends;
 mod start;
+mod tables;
 mod traces;
 mod typed;
 mod web;
@@ -59,6 +60,7 @@ const BENCHMARKS: &[Benchmark] = &[
     ("sends", sends::run, "transfers between actors with reliable sends, beside plain writes"),
     ("jobs", jobs::run, "calls beside 10,000 jobs, through a kill and a rolling restart"),
     ("events", events::run, "the cost and the size of events; 10,000 readers through a kill"),
+    ("tables", tables::run, "updates, pages and the failover of a table of up to 60 MB"),
     ("rest", rest::run, "the CPU time of idle nodes"),
 ];
 
@@ -106,6 +108,7 @@ async fn run_role(role: &[&str]) -> Res<()> {
         ["overload", name] => overload::run_node(name).await,
         ["component", _, number] => memory::run_component(number.parse()?).await,
         ["sends", name] => sends::run_node(name).await,
+        ["tables", name, _] => tables::run_node(name).await,
         ["traces", name, subscriber] => traces::run_node(name, subscriber.parse()?).await,
         ["zones", name, idle_ms, ports] => zones::node::run(name, idle_ms.parse()?, ports).await,
         _ => Err(format!("no such role: {role:?}").into()),
