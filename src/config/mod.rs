@@ -174,7 +174,7 @@ impl Config {
         }
         if t.suspicion < t.lease {
             return Err(StartError::Timings(
-                "the suspicion must not come before the lease ends",
+                "the suspicion must not come before the lease ends; raise it too (--suspicion)",
             ));
         }
         if !(1..=BACKUPS_MAX).contains(&self.backups) {

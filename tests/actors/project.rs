@@ -136,7 +136,7 @@ impl Project {
         before: Option<(u8, u32)>,
     ) -> Result<[Vec<u32>; 2], CallError> {
         let by_rank = cx.table(TICKETS).await?.index(BY_RANK).await?;
-        let between = by_rank.after(after).before(before);
+        let between = by_rank.after(after).clone().before(before);
         Ok(both_ways(|| between.range(ranks)))
     }
 

@@ -94,7 +94,8 @@ impl<K: TableKey, V: TableRow> Table<K, V> {
     /// Keys are not migrated.
     ///
     /// Raise [`GenServer::VERSION`](crate::GenServer::VERSION) with it. An actor that has written a
-    /// new row then stays on the nodes that can read it.
+    /// new row then stays on the nodes that can read it. With a lower `VERSION` than that of a
+    /// table, the program does not compile.
     #[must_use]
     pub const fn version(
         mut self,

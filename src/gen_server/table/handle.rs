@@ -44,6 +44,7 @@ impl<G: GenServer> Context<G> {
         &self,
         table: Table<K, V>,
     ) -> Result<TableHandle<'_, K, V>, CallError> {
+        const { TableType::check(G::TABLES, G::VERSION) };
         let listed =
             TableType::find(G::TABLES, table.name).and_then(|listed| match listed.is::<K, V>() {
                 _ if self.is_replay => Err("a crash file has no tables".to_owned()),

@@ -105,7 +105,8 @@ impl<'a, K: TableKey, V: TableRow, I: Ord + Clone + Send + 'static> IndexHandle<
         self.range(..)
     }
 
-    /// The rows whose values are in this range. `rev` gives the opposite order.
+    /// The rows whose values are in this range. `rev` gives the opposite order. A range whose start
+    /// is after its end is empty, so write `Reverse(20)..=Reverse(10)`.
     pub fn range(&self, values: impl RangeBounds<I>) -> Rows<'a, K, V> {
         let start = match values.start_bound().cloned() {
             Bound::Included(value) => Some((value, KeyBound::Below)),
@@ -138,6 +139,16 @@ impl<'a, K: TableKey, V: TableRow, I: Ord + Clone + Send + 'static> IntoIterator
 
     fn into_iter(self) -> Rows<'a, K, V> {
         self.iter()
+    }
+}
+
+impl<K: Clone, V, I: Clone> Clone for IndexHandle<'_, K, V, I> {
+    fn clone(&self) -> Self {
+        Self {
+            after: self.after.clone(),
+            before: self.before.clone(),
+            ..*self
+        }
     }
 }
 

@@ -18,7 +18,8 @@ use super::session::TableSession;
 const PREFETCHED_ROWS: usize = 50;
 
 /// The rows of a range, each with its key. A row is deserialized when the iterator returns it, so
-/// `take` costs only the rows that it takes. `count` and `skip` deserialize none.
+/// `take` costs only the rows that it takes. `count` and `skip` deserialize none, but still take a
+/// step for each row.
 ///
 /// The table may be edited during the iteration, which then sees the edits ahead of it. So a row
 /// that an edit moves ahead in an index comes again.

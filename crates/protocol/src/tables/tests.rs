@@ -152,7 +152,8 @@ impl Owner {
 
 #[test]
 fn a_journal_stays_within_twice_its_rows_whichever_are_updated() {
-    let patterns: [(&str, fn(u64) -> u64); _] = [
+    type KeyOfUpdate = fn(u64) -> u64;
+    let patterns: [(&str, KeyOfUpdate); _] = [
         ("random rows", |update| mix(update) % ROWS),
         ("one row", |_| 7),
         ("all in turn", |update| update % ROWS),
