@@ -138,7 +138,7 @@ impl TableLoad<'_> {
         let is_gap = matches!(error, ReplayError::Gap(_));
         let reason = match error {
             ReplayError::Gap(position) => format!(
-                "the page after its entry {position} is lost; restore the actor from a backup, or discard the table"
+                "the page after its entry {position} is lost; restore the actor from a point before the loss (--at), or discard the table"
             ),
             ReplayError::OtherCount(rows) => format!(
                 "its journal gives {rows} rows instead of {}; the type of its keys must keep different keys apart",

@@ -9,9 +9,9 @@ use crate::export::{SavedContent, SavedJob, SavedTimer};
 use crate::gen_server::send_result;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
-use crate::protocol::history::{HistoryEdit, PageOrder, Segment};
+use crate::protocol::history::{HistoryEdit, PageOrder, Segment, StoredHistory};
 use crate::protocol::jobs::{JobChange, JobTable};
-use crate::protocol::sends::{SendChange, SendState};
+use crate::protocol::sends::{QueuedSend, SendChange, SendState};
 use crate::protocol::shard::{Backup, StateChange, TimerChange};
 use crate::protocol::snapshot::StoredTimer;
 use crate::protocol::types::{Epoch, Key, is_page};
@@ -24,6 +24,7 @@ use super::live::Live;
 use super::unhosted::{NO_HOST, is_unhosted};
 use super::unreadable;
 use crate::runtime::jobs::list::type_of;
+use crate::runtime::sends::outbox::send_state_of;
 use crate::runtime::this_node::ThisNode;
 
 /// The values of one actor that do not fit its type.
@@ -118,17 +119,15 @@ impl Live {
         }
         let editor = self.editor(hosting, instance, this_node);
         let journals = tables.iter().map(|table| &table.journal);
-        let segments = history.iter().chain(journals).flat_map(|it| &it.segments);
-        let kept = Vec::from_iter(segments.map(Segment::pages));
-        // A page passes on the deletions of its actor, and cannot know which pages that keeps.
-        let deletions = match is_page(instance.key.kind()) {
+        // A whole restore replaces the pages too. And a page cannot know which ones its actor keeps.
+        let to_pages = match is_restore || is_page(instance.key.kind()) {
             true => Vec::new(),
-            false => PageOrder::pending_deletions(editor.context().outbox, &kept),
+            false => orders_to_repeat(&self.backup, &mut done, history.iter().chain(journals)),
         };
         if history.is_some() || self.backup.history().is_some() {
             editor.edit(&mut done, HistoryEdit::Replace(history.unwrap_or_default()))?;
         }
-        editor.replace_tables(&mut done, tables, deletions)?;
+        editor.replace_tables(&mut done, tables, to_pages)?;
         if is_restore {
             self.backup.forget_client_ids();
             if let Some(history) = &mut done.change.history {
@@ -147,6 +146,26 @@ impl Live {
         let reply = answer(values.first)?.reply;
         Ok(Done { reply, ..done })
     }
+}
+
+/// The sends to pages that an import with these histories must make, with new numbers.
+///
+/// - The deletions in the outbox that it replaces, since nothing else knows of those pages.
+/// - Those of its own outbox, which this takes out. A page may have been stored and deleted since
+///   the export, and its high-water mark would drop the old send as a duplicate.
+fn orders_to_repeat<'a>(
+    backup: &Backup,
+    done: &mut Done,
+    histories: impl Iterator<Item = &'a StoredHistory>,
+) -> Vec<QueuedSend> {
+    let segments = histories.flat_map(|history| &history.segments);
+    let kept = Vec::from_iter(segments.map(Segment::pages));
+    let mut sends = PageOrder::pending_deletions(&send_state_of(backup).outbox, &kept);
+    if let SendChange::Import(imported) = &mut done.change.send_change {
+        let is_to_page = |send: &mut QueuedSend| is_page(send.to.kind());
+        sends.extend(imported.outbox.extract_if(.., is_to_page));
+    }
+    sends
 }
 
 /// Whether an actor exists for an import: it has a state, sends or high-water marks. A deleted

@@ -61,7 +61,7 @@ impl HistoryEditor<'_> {
     }
 
     /// Replaces the tables as a whole. A deletion replaces them with none. `sends` are further
-    /// deletions of pages.
+    /// orders to pages.
     pub(super) fn replace_tables(
         self,
         done: &mut Done,

@@ -1,5 +1,7 @@
 //! Tables in exports and imports, and the loss of a page.
 
+use std::time::Duration;
+
 use statekeeper::UnreadableKind;
 use statekeeper::export::PAGE_TYPES;
 
@@ -42,6 +44,34 @@ async fn a_repeated_import_still_deletes_the_pages_that_the_first_has_replaced()
     // The invalid line keeps the actor paused, with the deletions in its outbox.
     let invalid = format!("{lines}{{}}\n");
     assert!(node.import_replacing(invalid.as_bytes()).await.is_err());
+    node.import_replacing(lines.as_bytes()).await?;
+    has_pages(&node, 3..=3).await;
+    assert_eq!(project.digest().await?, expected.digest());
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_import_stores_a_page_again_that_was_archived_and_deleted_since_the_export() -> Res {
+    let (node, project) = solo().await?;
+    project.edit(vec![put(0..1, "a")]).await??;
+    // The invalid line pauses the actor, so the next export has all pages in its outbox.
+    let invalid = format!("{}{{}}\n", export(&node).await?);
+    assert!(node.import_replacing(invalid.as_bytes()).await.is_err());
+    let mut expected = Tickets::default();
+    expected.fill(&project, 100, "a").await?;
+    let lines = export(&node).await?;
+    assert_eq!(lines.lines().count(), 1);
+    project.edit(vec![Step::Clear]).await??;
+    command(&node, "resume_imported").await?;
+    until("the pages have only their marks", async || {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        export(&node)
+            .await
+            .is_ok_and(|lines| !lines.contains(r#""sends""#))
+    })
+    .await;
+
     node.import_replacing(lines.as_bytes()).await?;
     has_pages(&node, 3..=3).await;
     assert_eq!(project.digest().await?, expected.digest());
