@@ -160,7 +160,7 @@ impl SavedSegment {
     fn into_stored(self, before: Position, actor: &Key) -> Result<Segment, String> {
         // Two actors with one segment would delete each other's pages.
         if self.actor.is_some_and(|it| it != hash_of(actor)) {
-            return Err("its archived pages belong to another actor; for a copy, remove `history`; to rename an actor, rename it in the `state` of its pages too, and remove `actor` from its `segments`".to_owned());
+            return Err("its archived pages belong to another actor; for a copy, remove `history` and `tables`; to rename an actor, rename it in the `state` of its pages too, and remove `actor` from its `segments`".to_owned());
         }
         let nonce = u64::from_str_radix(&self.id, 16)
             .ok()

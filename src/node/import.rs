@@ -143,7 +143,7 @@ impl Node {
         Ok(durable.await.unwrap_or_else(later))
     }
 
-    /// Resumes an actor. Deletes a page that its history does not have: the import has left that
+    /// Resumes an actor. Deletes a page that its actor does not have: the import has left that
     /// actor alone. In restore mode the command does that, without activating the actor.
     pub(super) async fn end_import(&self, actor_type: &str, name: &str) -> Imported {
         let key = Key::new(kind_of(actor_type), name);

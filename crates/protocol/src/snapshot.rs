@@ -133,7 +133,7 @@ pub fn is_tombstone(snapshot: &[u8]) -> bool {
     is_stateless(snapshot) && !has_sends_or_marks(snapshot)
 }
 
-/// Whether a serialized [`Snapshot`] has a state, but no timers, send state or later field.
+/// Whether a serialized [`Snapshot`] has a state, and besides that only a dedup window.
 #[inline]
 pub fn has_only_state(snapshot: &[u8]) -> bool {
     let [1, remaining @ ..] = snapshot else {

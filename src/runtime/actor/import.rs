@@ -66,7 +66,7 @@ impl Live {
     ) -> Result<Done, CallFailure> {
         let mut content: SavedContent =
             codec::read(content).map_err(|_| call::of_another_release())?;
-        let exists = exists(&self.backup, &content);
+        let exists = exists(&instance.key, &self.backup, &content);
         let are_kept = content.keeps_unreadable;
         // The request may have passed its node's check before another command took over.
         let fenced = content.check_fence(&this_node.transport.conditions());
@@ -119,10 +119,10 @@ impl Live {
         }
         let editor = self.editor(hosting, instance, this_node);
         let journals = tables.iter().map(|table| &table.journal);
-        // A whole restore replaces the pages too. And a page cannot know which ones its actor keeps.
+        // A whole restore replaces all pages too. A page cannot know which ones its actor keeps.
         let to_pages = match is_restore || is_page(instance.key.kind()) {
             true => Vec::new(),
-            false => orders_to_repeat(&self.backup, &mut done, history.iter().chain(journals)),
+            false => take_page_orders(&self.backup, &mut done, history.iter().chain(journals)),
         };
         if history.is_some() || self.backup.history().is_some() {
             editor.edit(&mut done, HistoryEdit::Replace(history.unwrap_or_default()))?;
@@ -151,9 +151,9 @@ impl Live {
 /// The sends to pages that an import with these histories must make, with new numbers.
 ///
 /// - The deletions in the outbox that it replaces, since nothing else knows of those pages.
-/// - Those of its own outbox, which this takes out. A page may have been stored and deleted since
-///   the export, and its high-water mark would drop the old send as a duplicate.
-fn orders_to_repeat<'a>(
+/// - All orders in the imported outbox, which this removes from `done`. A page may have been stored
+///   and deleted since the export, and its high-water mark would drop the old send as a duplicate.
+fn take_page_orders<'a>(
     backup: &Backup,
     done: &mut Done,
     histories: impl Iterator<Item = &'a StoredHistory>,
@@ -170,7 +170,11 @@ fn orders_to_repeat<'a>(
 
 /// Whether an actor exists for an import: it has a state, sends or high-water marks. A deleted
 /// sender that was imported before exists too, or a repeated import would repeat its sends.
-fn exists(backup: &Backup, content: &SavedContent) -> bool {
+fn exists(key: &Key, backup: &Backup, content: &SavedContent) -> bool {
+    // A deleted page keeps its marks for longer than its actor exists, and must come back with it.
+    if is_page(key.kind()) && !content.is_deleted() {
+        return backup.state().is_some();
+    }
     let deleted = content.send_state.as_ref().filter(|it| it.is_deleted);
     let was_imported = |it: &SendState| deleted.is_some_and(|saved| saved.stream == it.stream);
     let is_in_use = |it: &SendState| it.is_pending() || was_imported(it);

@@ -64,18 +64,38 @@ async fn an_import_stores_a_page_again_that_was_archived_and_deleted_since_the_e
     assert_eq!(lines.lines().count(), 1);
     project.edit(vec![Step::Clear]).await??;
     command(&node, "resume_imported").await?;
-    until("the pages have only their marks", async || {
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        export(&node)
-            .await
-            .is_ok_and(|lines| !lines.contains(r#""sends""#))
-    })
-    .await;
+    until_settled(&node).await;
 
     node.import_replacing(lines.as_bytes()).await?;
     has_pages(&node, 3..=3).await;
     assert_eq!(project.digest().await?, expected.digest());
     Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_import_just_after_a_deletion_brings_the_pages_back() -> Res {
+    let (node, project) = solo().await?;
+    let mut expected = Tickets::default();
+    expected.fill(&project, 100, "a").await?;
+    has_pages(&node, 3..=3).await;
+    let lines = export(&node).await?;
+    project.delete().await?;
+    until_settled(&node).await;
+    node.import(lines.as_bytes()).await?;
+    assert_eq!(project.digest().await?, expected.digest());
+    Ok(())
+}
+
+/// Waits until no send is under way. The receivers keep their marks for some seconds more.
+async fn until_settled(node: &Node) {
+    until("all sends are settled", async || {
+        // Exports without a gap would keep the sends paused.
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        let lines = export(node).await;
+        lines.is_ok_and(|lines| !lines.contains(r#""sends""#))
+    })
+    .await;
 }
 
 #[tokio::test]
