@@ -37,7 +37,7 @@ use std::{io, thread};
 use statekeeper::export::FENCED;
 use statekeeper::export::backup::{ClusterDescription, Key};
 use tokio::runtime::Builder;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::client::BackupClient;
 use super::offline;
@@ -59,9 +59,12 @@ const NOTHING_LOST: &str = "the cluster has lost nothing since this point; choos
     the loss with --at, or go back to this one with 'backup restore --replace'";
 const UNFINISHED: &str = "the cluster is in restore mode; repeat the command that began it, or \
     end the mode with 'backup abort'";
+/// How long a failed restore waits to learn whether the cluster is still in restore mode.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
+
 const INTERRUPTED: &str = "the restore was interrupted, and may have left the cluster in restore \
-    mode, or actors paused; repeat the command with the same --point, or keep the actors as they \
-    are with 'backup abort' and 'cluster resume-import'";
+    mode, or actors paused; repeat the command with the same --point, and --replace if it asks \
+    for that; or keep the actors as they are with 'backup abort' and 'cluster resume-import'";
 const NO_SUCH_ACTOR: &str = "the point has no such actor; check the type and the key, or choose \
     another point with --at";
 const SENDS_IN_DOUBT: &str = "sends between the restored actors and others may be lost or \
@@ -253,7 +256,7 @@ impl PointRestore<'_> {
         let mut importer = applied.await.map_err(|reason| {
             format!(
                 "the restore is unfinished: {reason}; the restored actors stay paused; fix that, \
-                 and repeat the command with --point {}",
+                 and repeat the command with --point {} --replace",
                 self.point.id
             )
         })?;
@@ -325,7 +328,18 @@ impl PointRestore<'_> {
                 apply::apply(client.target(), &self.reader, &plan, &self.options, epoch).await?;
             importer.resume().await
         };
-        steps.await.map_err(unfinished)?;
+        if let Err(reason) = steps.await {
+            // A command that was frozen may have lost its connection before it met the fence.
+            let has_ended = match timeout(DESCRIBE_TIMEOUT, client.describe()).await {
+                Ok(Ok(now)) => now.serves && now.restoring_since.is_none(),
+                Ok(Err(_)) | Err(_) => false,
+            };
+            return Err(unfinished(if has_ended {
+                FENCED.to_owned()
+            } else {
+                reason
+            }));
+        }
         let ended = mode::end(client, epoch, is_recovery).await;
         ended.map_err(unfinished)?;
         Ok(plan.counts())

@@ -210,6 +210,20 @@ fn an_abort_lets_a_partly_restored_cluster_serve() {
 #[test]
 #[ignore = "slow"]
 fn a_second_restore_fences_the_first() {
+    check_fenced_after(|_| {});
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_fenced_restore_that_has_lost_its_connection_advises_no_repetition() {
+    check_fenced_after(|new| {
+        new.cluster.add_all(new.stop_all());
+        new.cluster.wait_serving();
+    });
+}
+
+/// Freezes a restore, and lets it go on after a second one and after `meanwhile`.
+fn check_fenced_after(meanwhile: fn(&Accounts)) {
     let old = Accounts::start(2);
     // These take more bytes than a command has in flight, so the first one has imports left.
     old.call_each("k", 0..1_000, json!({"Write": 5_000}));
@@ -229,6 +243,7 @@ fn a_second_restore_fences_the_first() {
     let new = Accounts::start(2);
     let mut frozen = freeze_after_first_imports(&new, &first);
     new.output(&second);
+    meanwhile(&new);
     frozen.signal(Signal::SIGCONT);
     assert!(!frozen.wait_for_end().success());
     assert!(
