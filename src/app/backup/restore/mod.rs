@@ -295,7 +295,7 @@ impl PointRestore<'_> {
             Ok(cluster) => cluster,
             Err(reason) => {
                 return Err(match client.describe().await {
-                    Ok(now) if now.serves && now.restoring_since.is_none() => unchanged(reason),
+                    Ok(now) if serves_clients(&now) => unchanged(reason),
                     Ok(_) | Err(_) => unfinished(reason),
                 });
             }
@@ -306,7 +306,7 @@ impl PointRestore<'_> {
         self.complete_survey().await.map_err(unfinished)?;
         // Clients may return if no actor is in doubt, and no command has changed one.
         let is_sound = || {
-            let was_serving = before.serves && before.restoring_since.is_none();
+            let was_serving = serves_clients(before);
             let context = self.context(&cluster);
             let mut actors = self.survey.actors.values();
             (self.is_needless_recovery(&cluster) || !is_recovery && was_serving)
@@ -330,15 +330,10 @@ impl PointRestore<'_> {
         };
         if let Err(reason) = steps.await {
             // A command that was frozen may have lost its connection before it met the fence.
-            let has_ended = match timeout(DESCRIBE_TIMEOUT, client.describe()).await {
-                Ok(Ok(now)) => now.serves && now.restoring_since.is_none(),
-                Ok(Err(_)) | Err(_) => false,
-            };
-            return Err(unfinished(if has_ended {
-                FENCED.to_owned()
-            } else {
-                reason
-            }));
+            return Err(match timeout(DESCRIBE_TIMEOUT, client.describe()).await {
+                Ok(Ok(now)) if serves_clients(&now) => unfinished(FENCED.to_owned()),
+                Ok(_) | Err(_) => unfinished(reason),
+            });
         }
         let ended = mode::end(client, epoch, is_recovery).await;
         ended.map_err(unfinished)?;
@@ -421,6 +416,11 @@ fn warn_of_merge(plan: &RestorePlan<'_>, point: &str) {
              --point {point} --type TYPE --key KEY --replace'"
         ));
     }
+}
+
+/// Whether the cluster serves, and is not in restore mode.
+fn serves_clients(cluster: &ClusterDescription) -> bool {
+    cluster.serves && cluster.restoring_since.is_none()
 }
 
 fn unchanged(reason: String) -> String {
