@@ -29,14 +29,24 @@ impl GenServer for Page {
 
 /// Waits until no send is under way, and the number of pages is in this range.
 pub(crate) async fn has_pages(node: &Node, wanted: RangeInclusive<usize>) {
-    until(&format!("there are {wanted:?} pages"), async || {
-        // Exports without a gap would keep the sends paused.
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        let lines = export(node)
-            .await
-            .unwrap_or_else(|_| r#""sends""#.to_owned());
+    until_exported(node, &format!("there are {wanted:?} pages"), |lines| {
         let is_settled = !lines.contains(r#""sends""#) && !lines.contains(r#""received""#);
         is_settled && wanted.contains(&lines.matches(r#""type":"statekeeper."#).count())
+    })
+    .await;
+}
+
+/// Waits until no send is under way. The receivers keep their marks for some seconds more.
+pub(crate) async fn until_settled(node: &Node) {
+    let is_settled = |lines: &str| !lines.contains(r#""sends""#);
+    until_exported(node, "all sends are settled", is_settled).await;
+}
+
+async fn until_exported(node: &Node, what: &str, condition: impl Fn(&str) -> bool) {
+    until(what, async || {
+        // Exports without a gap would keep the sends paused.
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        export(node).await.is_ok_and(|lines| condition(&lines))
     })
     .await;
 }

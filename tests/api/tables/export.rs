@@ -1,12 +1,18 @@
 //! Tables in exports and imports, and the loss of a page.
 
-use std::time::Duration;
-
 use statekeeper::UnreadableKind;
 use statekeeper::export::PAGE_TYPES;
 
 use super::*;
-use crate::actors::pages::Page;
+use crate::actors::pages::{Page, until_settled};
+
+/// Fills three pages, and exports them once they are archived. Returns the rows and the export.
+async fn export_three_pages(node: &Node, project: &ProjectClient) -> Res<(Tickets, String)> {
+    let mut rows = Tickets::default();
+    rows.fill(project, 100, "a").await?;
+    has_pages(node, 3..=3).await;
+    Ok((rows, export(node).await?))
+}
 
 #[tokio::test]
 #[ignore = "slow"]
@@ -35,10 +41,7 @@ async fn an_import_brings_each_row_and_leaves_no_page_of_the_table_that_it_repla
 #[ignore = "slow"]
 async fn a_repeated_import_still_deletes_the_pages_that_the_first_has_replaced() -> Res {
     let (node, project) = solo().await?;
-    let mut expected = Tickets::default();
-    expected.fill(&project, 100, "a").await?;
-    has_pages(&node, 3..=3).await;
-    let lines = export(&node).await?;
+    let (expected, lines) = export_three_pages(&node, &project).await?;
     Tickets::default().fill(&project, 400, "b").await?;
     has_pages(&node, 12..=20).await;
     // The invalid line keeps the actor paused, with the deletions in its outbox.
@@ -76,26 +79,12 @@ async fn an_import_stores_a_page_again_that_was_archived_and_deleted_since_the_e
 #[ignore = "slow"]
 async fn an_import_just_after_a_deletion_brings_the_pages_back() -> Res {
     let (node, project) = solo().await?;
-    let mut expected = Tickets::default();
-    expected.fill(&project, 100, "a").await?;
-    has_pages(&node, 3..=3).await;
-    let lines = export(&node).await?;
+    let (expected, lines) = export_three_pages(&node, &project).await?;
     project.delete().await?;
     until_settled(&node).await;
     node.import(lines.as_bytes()).await?;
     assert_eq!(project.digest().await?, expected.digest());
     Ok(())
-}
-
-/// Waits until no send is under way. The receivers keep their marks for some seconds more.
-async fn until_settled(node: &Node) {
-    until("all sends are settled", async || {
-        // Exports without a gap would keep the sends paused.
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        let lines = export(node).await;
-        lines.is_ok_and(|lines| !lines.contains(r#""sends""#))
-    })
-    .await;
 }
 
 #[tokio::test]
