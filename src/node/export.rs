@@ -87,7 +87,7 @@ impl Node {
     }
 
     /// Exports a page while the sends of all members are paused: see `protocol/src/sends/pause.rs`.
-    /// It fails at an actor of which the shell would lose something.
+    /// The export fails if an actor has content that the shell does not know, and would drop.
     async fn export_paused(
         &self,
         cursor: Option<ExportCursor>,

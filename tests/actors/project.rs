@@ -25,7 +25,7 @@ pub(crate) struct Ticket {
     pub(crate) text: String,
 }
 
-/// What the table of tickets should have.
+/// The expected rows of the table of tickets.
 #[derive(Clone, Default)]
 pub(crate) struct Tickets(pub(crate) BTreeMap<u32, Ticket>);
 

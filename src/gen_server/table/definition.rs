@@ -1,4 +1,4 @@
-//! What an actor type declares: its tables, and their indexes.
+//! The definitions of tables and of their indexes.
 
 use std::fmt;
 use std::marker::PhantomData;

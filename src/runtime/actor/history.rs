@@ -135,7 +135,7 @@ impl<'a> HistoryEditor<'a> {
         Ok(())
     }
 
-    /// What an edit of the history or of a journal depends on.
+    /// The context for an edit of the history or of a journal.
     pub(super) fn context(self) -> EditContext<'a> {
         EditContext {
             actor: (self.hosting.name, self.instance.key.name()),

@@ -1,4 +1,4 @@
-//! What a handler sees of a table, and what becomes of its edits.
+//! Tests how a handler reads a table, and how its edits are committed or rolled back.
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::RangeBounds;

@@ -21,7 +21,7 @@ pub(crate) struct Pages {
     pub(crate) records: BTreeMap<Key, StoredHistory>,
 }
 
-/// What happens to the send with this index.
+/// One step of the send with this index.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum SendStep {
     Deliver(usize),

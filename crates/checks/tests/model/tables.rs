@@ -35,7 +35,7 @@ type Rows = BTreeMap<u8, u8>;
 
 #[derive(Clone, Copy, Debug)]
 struct Tables {
-    /// What each call does.
+    /// The steps of each call.
     script: &'static [&'static [Step]],
     entries_per_page: usize,
     faults: u8,
@@ -56,7 +56,7 @@ enum Step {
 struct Records {
     table: Option<StoredTable>,
     pages: Pages,
-    /// What the committed calls have written.
+    /// The rows that the committed calls have written.
     rows: Rows,
 }
 
