@@ -1,5 +1,5 @@
 //! Polls over HTTP: errors as status codes, idempotent retries and live results. See
-//! `docs/routes.md`.
+//! `docs/integrate/routes.md`.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;

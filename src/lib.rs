@@ -105,7 +105,7 @@ mod vitals;
 mod wire;
 
 #[cfg_attr(any(doc, doctest), doc = include_str!("guide/links.md"))]
-#[cfg_attr(any(doc, doctest), doc = include_str!("../docs/security.md"))]
+#[cfg_attr(any(doc, doctest), doc = include_str!("../docs/operate/security.md"))]
 #[cfg_attr(not(doc), allow(missing_docs))]
 pub mod security {}
 

@@ -4,7 +4,7 @@
 //! ```text
 //! cargo run --example chat -F mimalloc -- --cluster 3    # all services: http://127.0.0.1:21580
 //! ```
-//! `docs/examples.md` divides the services among nodes that are named after their HTTP ports, such
+//! `docs/build/examples.md` divides the services among nodes that are named after their HTTP ports, such
 //! as `chat8101`. If a node is lost, another one that hosts the service takes over, and the lost
 //! node's browsers reconnect to another node by themselves.
 

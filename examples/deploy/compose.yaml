@@ -8,7 +8,7 @@
 # this file. In your own project, name .env and backups in .gitignore and in .dockerignore.
 #
 # .env may also set NODES, their number; MEMORY and DISK, the limits of each; PUBLISH, the address
-# of the load balancer; and BACKUPS or REPO, the place of the backup. docs/deploy.md has the commands
+# of the load balancer; and BACKUPS or REPO, the place of the backup. docs/operate/compose.md has the commands
 # to scale, upgrade, rotate the secrets, restore and recover, and the changes for podman-compose.
 #
 # 'docker compose down' and 'up' lose nothing: the actors are in the volume, which only
@@ -124,7 +124,7 @@ services:
     healthcheck: {disable: true}
 
   # 'docker compose run --rm delete-store ID' deletes the records of a removed container. Run it only
-  # after 'wait_safe', as docs/deploy.md does. Records that were set aside stay.
+  # after 'wait_safe', as docs/operate/compose.md does. Records that were set aside stay.
   delete-store:
     image: statekeeper
     pull_policy: never

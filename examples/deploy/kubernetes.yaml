@@ -20,7 +20,7 @@
 # missing, the others look up its name on the internet. A StatefulSet cannot change 'serviceName'.
 #
 # A change of the pods, such as a new image, takes effect when you run rollout.sh.
-# docs/deploy.md has the commands to drain a machine, scale down and shut down. Add no preStop hook
+# docs/operate/compose.md has the commands to drain a machine, scale down and shut down. Add no preStop hook
 # with 'node leave': a full shutdown would then empty the volumes.
 
 apiVersion: v1
@@ -174,8 +174,8 @@ spec:
         - {name: metrics-token, secret: {secretName: app-metrics-token, defaultMode: 0440}}
         - {name: backup, secret: {secretName: app-backup, defaultMode: 0440, optional: true}}
   # The store of each node. 32 times the memory limit holds ten times that limit in offloaded
-  # records. docs/sizing.md has the rule, and the IOPS that the storage class must offer. A
-  # StatefulSet cannot change this size: docs/deploy.md says how to enlarge existing volumes.
+  # records. docs/operate/sizing.md has the rule, and the IOPS that the storage class must offer. A
+  # StatefulSet cannot change this size: docs/operate/compose.md says how to enlarge existing volumes.
   volumeClaimTemplates:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 64Gi}}}

@@ -1,4 +1,4 @@
-//! A session store for web servers in any language. `client.py` uses it, and `docs/examples.md`
+//! A session store for web servers in any language. `client.py` uses it, and `docs/build/examples.md`
 //! shows how.
 
 mod store;

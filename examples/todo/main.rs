@@ -5,7 +5,7 @@
 //! curl -X POST '127.0.0.1:21580/add_entry?list=bob&date=2026-12-19&title=Dentist'
 //! curl '127.0.0.1:21580/entries?list=bob&date=2026-12-19'
 //! ```
-//! `docs/examples.md` starts the nodes one by one, and kills one.
+//! `docs/build/examples.md` starts the nodes one by one, and kills one.
 
 mod list;
 mod web;

@@ -8,89 +8,100 @@
 #![cfg_attr(not(doc), allow(missing_docs))]
 
 macro_rules! pages {
-    ($($page:ident,)*) => { $(
+    ($($folder:ident / $page:ident,)*) => { $(
         #[cfg_attr(any(doc, doctest), doc = include_str!("links.md"))]
-        #[cfg_attr(any(doc, doctest), doc = include_str!(concat!("../../docs/", stringify!($page), ".md")))]
+        #[cfg_attr(any(doc, doctest), doc = include_str!(
+            concat!("../../docs/", stringify!($folder), "/", stringify!($page), ".md")
+        ))]
         pub mod $page {}
     )* };
 }
 
 pages! {
-    getting_started,
-    concepts,
-    coming_from,
-    tour,
-    actors,
-    gen_server,
-    errors,
-    retries,
-    sends,
-    tables,
-    indexes,
-    timers,
-    jobs,
-    events,
-    subscriptions,
-    frontends,
-    placement,
-    serialization,
-    databases,
-    design,
-    testing,
-    examples,
-    typed_api,
-    typed_values,
-    routes,
-    http,
-    erlang,
-    tracing,
-    ractor,
-    production,
-    custom_main,
-    sizing,
-    overload,
-    memory,
-    offloading,
-    deploy,
-    operation,
-    disks,
-    backup,
-    recovery,
-    export,
-    upgrades,
-    monitoring,
-    troubleshooting,
-    guarantees,
-    configuration,
-    commands,
-    limits,
-    error_codes,
-    metrics,
-    backup_format,
-    features,
-    speed,
-    how_it_works,
-    verification,
+    start/getting_started,
+    start/concepts,
+    start/tour,
+    start/coming_from,
+    build/actors,
+    build/errors,
+    build/retries,
+    build/sends,
+    build/timers,
+    build/jobs,
+    build/events,
+    build/tables,
+    build/migrations,
+    build/design,
+    build/examples,
+    build/testing,
+    integrate/typed_api,
+    integrate/routes,
+    integrate/http,
+    integrate/erlang,
+    integrate/gen_server,
+    integrate/custom_main,
+    integrate/tracing,
+    operate/production,
+    operate/sizing,
+    operate/systemd,
+    operate/compose,
+    operate/kubernetes,
+    operate/nodes,
+    operate/upgrades,
+    operate/backup,
+    operate/recovery,
+    operate/monitoring,
+    operate/overload,
+    reference/guarantees,
+    reference/configuration,
+    reference/commands,
+    reference/limits,
+    reference/memory,
+    reference/disks,
+    reference/error_codes,
+    reference/troubleshooting,
+    reference/metrics,
+    reference/formats,
+    reference/features,
+    reference/speed,
+    internals/how_it_works,
+    internals/verification,
 }
 
 macro_rules! moved {
-    ($($old:ident => $new:ident,)*) => { $(
-        #[doc = concat!("This page is now [`", stringify!($new), "`].")]
-        #[deprecated(since = "0.2.18", note = "the page has another name")]
+    ($since:literal: $($old:ident => $new:ident,)*) => { $(
+        #[doc = concat!("This subject is now on the page [`", stringify!($new), "`].")]
+        #[deprecated(since = $since, note = "the subject is on another page")]
         pub mod $old {}
     )* };
 }
 
 moved! {
-    changes => subscriptions,
+    "0.2.18":
+    changes => events,
     checks => verification,
-    large_states => serialization,
+    large_states => actors,
     other_servers => sends,
-    places => frontends,
+    places => design,
     programs => examples,
     running => custom_main,
     servers => actors,
     web => routes,
+}
+
+moved! {
+    "0.2.19":
+    databases => design,
+    deploy => production,
+    export => backup,
+    frontends => design,
+    indexes => design,
+    offloading => memory,
+    operation => nodes,
+    placement => nodes,
+    ractor => gen_server,
+    serialization => actors,
+    subscriptions => events,
 }
 
 #[cfg_attr(any(doc, doctest), doc = include_str!("links.md"))]
@@ -99,6 +110,6 @@ pub mod changelog {}
 
 /// The pages for maintainers: the architecture, and how to contribute.
 ///
-#[cfg_attr(doc, doc = include_str!("../../docs/ARCHITECTURE.md"))]
-#[cfg_attr(doc, doc = include_str!("../../docs/CONTRIBUTING.md"))]
+#[cfg_attr(doc, doc = include_str!("../../docs/internals/ARCHITECTURE.md"))]
+#[cfg_attr(doc, doc = include_str!("../../docs/internals/CONTRIBUTING.md"))]
 pub mod source {}

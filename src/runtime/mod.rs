@@ -24,7 +24,7 @@
 //! The folders are subjects, not layers. Most have state that `shared.rs` or `this_node.rs` holds,
 //! and a driver that uses those two. No files import each other in a cycle.
 //!
-//! `docs/ARCHITECTURE.md` follows a call through these modules, step by step.
+//! `docs/internals/ARCHITECTURE.md` follows a call through these modules, step by step.
 
 pub(crate) mod actor;
 pub(crate) mod client;

@@ -1,4 +1,4 @@
-//! The conventions of `docs/CONTRIBUTING.md`: vocabulary, comments, and the place of unit tests.
+//! The conventions of `docs/internals/CONTRIBUTING.md`: vocabulary, comments, and the place of unit tests.
 
 use std::collections::BTreeMap;
 use std::fs;

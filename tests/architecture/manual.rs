@@ -10,6 +10,15 @@ use pulldown_cmark::{
 
 use super::sources;
 
+const FOLDERS: [&str; 6] = [
+    "start",
+    "build",
+    "integrate",
+    "operate",
+    "reference",
+    "internals",
+];
+
 /// What a Markdown parser finds in a file.
 #[derive(Default)]
 struct Page {
@@ -79,18 +88,69 @@ fn read(path: &Path) -> String {
 
 /// The pages of `docs/`, the README and the changelog, by their paths within the crate.
 fn pages() -> BTreeMap<String, Page> {
-    let names = fs::read_dir(in_crate("docs")).expect("the manual");
-    let names = names.map(|it| format!("docs/{}", it.expect("a file").file_name().display()));
-    let names = names.filter(|name| name.ends_with(".md"));
-    let names = names.chain(["README.md", "CHANGELOG.md"].map(String::from));
+    let names = FOLDERS.into_iter().flat_map(pages_in);
+    let names = names.chain(["docs/README.md", "README.md", "CHANGELOG.md"].map(String::from));
     names
         .map(|name| (name.clone(), Page::read(&in_crate(&name))))
         .collect()
 }
 
+/// The paths of the pages in one folder of `docs/`.
+fn pages_in(folder: &str) -> Vec<String> {
+    let folder = format!("docs/{folder}");
+    let files = fs::read_dir(in_crate(&folder)).expect("a folder of the manual");
+    files
+        .map(|file| format!("{folder}/{}", file.expect("a file").file_name().display()))
+        .collect()
+}
+
+#[test]
+fn each_page_is_in_a_folder() {
+    for entry in fs::read_dir(in_crate("docs")).expect("the manual") {
+        let name = entry.expect("an entry").file_name();
+        let mut expected = FOLDERS.iter().chain(&["README.md", "dashboard.png"]);
+        assert!(expected.any(|known| name == *known), "move {name:?}");
+    }
+}
+
+/// Words are counted as `wc -w` counts them.
+#[test]
+fn the_manual_stays_short() {
+    let words = |name: &String| read(&in_crate(name)).split_whitespace().count();
+    let internals: usize = pages_in("internals").iter().map(words).sum();
+    let pages = pages().into_keys().filter(|name| name.starts_with("docs/"));
+    let for_users = pages.map(|name| words(&name)).sum::<usize>() - internals;
+    assert!(for_users <= 38_000, "users' pages have {for_users} words");
+    assert!(internals <= 12_000, "internals has {internals} words");
+}
+
+#[test]
+fn only_the_changelog_names_releases() {
+    let is_release = |word: &str| {
+        let patch = word.trim_end_matches('.').strip_prefix("0.2.");
+        patch.is_some_and(|patch| patch.parse::<u32>().is_ok())
+    };
+    for name in pages().into_keys().filter(|name| name != "CHANGELOG.md") {
+        let text = read(&in_crate(&name));
+        let mut words = text.split(|c: char| !c.is_ascii_digit() && c != '.');
+        assert_eq!(words.find(|word| is_release(word)), None, "in {name}");
+    }
+}
+
+#[test]
+fn each_page_for_operators_begins_with_commands() {
+    for name in pages_in("operate") {
+        let text = read(&in_crate(&name));
+        let (introduction, _) = text.split_once("```sh").unwrap_or((&text, ""));
+        let words = introduction.split_whitespace().count();
+        assert!(words <= 60, "{name} has {words} words before a command");
+    }
+}
+
 #[test]
 fn each_page_has_one_title_and_is_in_the_index_and_in_rustdoc() {
-    let (pages, modules) = (pages(), read(&in_crate("src/guide/mod.rs")));
+    let pages = pages();
+    let modules = read(&in_crate("src/guide/mod.rs")) + &read(&in_crate("src/lib.rs"));
     let index = &pages["docs/README.md"].links;
     for (name, page) in &pages {
         let is_title = Vec::from_iter(page.headings.iter().map(|it| it.0 == HeadingLevel::H1));
@@ -106,7 +166,7 @@ fn each_page_has_one_title_and_is_in_the_index_and_in_rustdoc() {
             "list {name} in docs/README.md"
         );
         let module = format!("    {},\n", file.trim_end_matches(".md"));
-        let is_shown = modules.contains(&module) || modules.contains(name) || file == "security.md";
+        let is_shown = modules.contains(&module) || modules.contains(name);
         assert!(is_shown, "list {name} in src/guide/mod.rs");
     }
 }
@@ -154,8 +214,10 @@ fn no_link_is_dead_in_rustdoc() {
         for tail in read(&path).split("::guide::").skip(1) {
             let link = tail.split([')', ' ', '\n']).next().unwrap_or_default();
             if let Some((page, anchor)) = link.split_once('#') {
+                let file = format!("/{page}.md");
+                let page = pages.iter().find(|(name, _)| name.ends_with(&file));
                 assert!(
-                    pages[&format!("docs/{page}.md")].has_anchor(anchor),
+                    page.is_some_and(|(_, page)| page.has_anchor(anchor)),
                     "{}: {link}",
                     path.display()
                 );

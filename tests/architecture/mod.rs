@@ -1,4 +1,4 @@
-//! The rules of `docs/ARCHITECTURE.md` that a compiler does not check: imports point down, the
+//! The rules of `docs/internals/ARCHITECTURE.md` that a compiler does not check: imports point down, the
 //! protocol stays pure, and rules and invariants are documented.
 
 mod conventions;
@@ -427,7 +427,7 @@ fn rules() -> Vec<(String, String, PathBuf)> {
 #[test]
 fn each_invariant_that_is_cited_is_defined_with_rules_that_exist() {
     let root = root();
-    let page = fs::read_to_string(root.join("docs/ARCHITECTURE.md")).expect("the page");
+    let page = fs::read_to_string(root.join("docs/internals/ARCHITECTURE.md")).expect("the page");
     let is_label = |word: &&str| {
         matches!(
             word.as_bytes(),

@@ -1,4 +1,4 @@
-//! Upgrades and rollbacks of an application. Each row of the table in `docs/upgrades.md` has a
+//! Upgrades and rollbacks of an application. Each row of the table in `docs/operate/upgrades.md` has a
 //! test.
 //!
 //! | file | rows |

@@ -1,4 +1,4 @@
-//! `docs/commands.md` against the binary, the shell's commands and a node's admin socket.
+//! `docs/reference/commands.md` against the binary, the shell's commands and a node's admin socket.
 
 use statekeeper::Node;
 use statekeeper::door::Question;
@@ -7,7 +7,7 @@ use syn::{Expr, Lit, Member};
 
 use super::{Facts, Row, assert_same, help, names, parse, plain, rows_under, run};
 
-const PAGE: &str = "docs/commands.md";
+const PAGE: &str = "docs/reference/commands.md";
 
 /// The commands that `help` lists, each with its arguments and its alias.
 #[derive(Default)]

@@ -1,4 +1,4 @@
-//! `docs/configuration.md` against clap, the binary's `--help`, `Config` and `NodeBuilder`.
+//! `docs/reference/configuration.md` against clap, the binary's `--help`, `Config` and `NodeBuilder`.
 
 use clap::CommandFactory;
 use statekeeper::app::Options;
@@ -9,7 +9,7 @@ use super::constants::value;
 use super::{Facts, Row, assert_same, help, names, parse, plain, read, rows, rows_under};
 use super::{source, spans};
 
-const PAGE: &str = "docs/configuration.md";
+const PAGE: &str = "docs/reference/configuration.md";
 
 /// The flags whose defaults depend on the container that runs the test.
 const SCALED: [&str; 3] = ["actors-max", "active-max", "waiting-bytes"];

@@ -1,11 +1,11 @@
-//! `docs/error_codes.md` against `CallError`, the OpenAPI description and the Erlang listener.
+//! `docs/reference/error_codes.md` against `CallError`, the OpenAPI description and the Erlang listener.
 
 use statekeeper::{CallError, Crash, untyped};
 use syn::Item;
 
 use super::{Facts, assert_same, names, parse, plain, read, rows_under, source};
 
-const PAGE: &str = "docs/error_codes.md";
+const PAGE: &str = "docs/reference/error_codes.md";
 
 /// The names of `StatusCode` that the HTTP API uses for its own errors.
 const STATUSES: [(&str, &str); 13] = [

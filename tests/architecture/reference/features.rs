@@ -1,10 +1,10 @@
-//! `docs/features.md` against `Cargo.toml`.
+//! `docs/reference/features.md` against `Cargo.toml`.
 
 use std::collections::BTreeMap;
 
 use super::{Facts, assert_same, plain, read, rows};
 
-const PAGE: &str = "docs/features.md";
+const PAGE: &str = "docs/reference/features.md";
 
 /// Each feature, and the other features of this crate that it enables.
 type Features<'a> = BTreeMap<&'a str, Vec<&'a str>>;

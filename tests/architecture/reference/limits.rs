@@ -1,9 +1,9 @@
-//! `docs/limits.md` against the constants that enforce the limits.
+//! `docs/reference/limits.md` against the constants that enforce the limits.
 
 use super::constants::value;
 use super::{Facts, assert_same, plain, read, rows};
 
-const PAGE: &str = "docs/limits.md";
+const PAGE: &str = "docs/reference/limits.md";
 
 /// For each row: how it begins, a file below `src` or `crates`, and an expression over that file's
 /// constants.

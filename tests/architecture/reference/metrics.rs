@@ -1,4 +1,4 @@
-//! `docs/metrics.md` against real responses of `/metrics`.
+//! `docs/reference/metrics.md` against real responses of `/metrics`.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use tower::ServiceExt;
 use super::{Facts, assert_same, plain, read, rows};
 use crate::actors::steady;
 
-const PAGE: &str = "docs/metrics.md";
+const PAGE: &str = "docs/reference/metrics.md";
 
 struct Counter;
 

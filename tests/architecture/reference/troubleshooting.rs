@@ -1,8 +1,8 @@
-//! `docs/troubleshooting.md` against the messages in the source.
+//! `docs/reference/troubleshooting.md` against the messages in the source.
 
 use super::{read, rows, source, spans};
 
-const PAGE: &str = "docs/troubleshooting.md";
+const PAGE: &str = "docs/reference/troubleshooting.md";
 
 #[test]
 fn each_message_occurs_in_the_source() {

@@ -51,7 +51,7 @@ fn a_program_in_python_keeps_its_sessions_although_its_first_node_is_lost() {
     let shown =
         format!("$ examples/sessions/client.py http://127.0.0.1:830{{1,2,3}}\n{printed}```");
     assert!(
-        include_str!("../../../docs/examples.md").contains(&shown),
+        include_str!("../../../docs/build/examples.md").contains(&shown),
         "{printed}"
     );
 }

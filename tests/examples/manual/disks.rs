@@ -1,4 +1,4 @@
-//! The sample of `docs/disks.md`.
+//! The sample of `docs/reference/disks.md`.
 
 use serde::{Deserialize, Serialize};
 use statekeeper::testing::Cluster;

@@ -1,4 +1,4 @@
-//! The samples of `docs/testing.md`.
+//! The samples of `docs/build/testing.md`.
 
 use std::time::Duration;
 

@@ -76,7 +76,7 @@ fn the_secrets_of_the_files_stay_out_of_git_and_of_the_build_context() {
     }
 }
 
-/// The formula is that of `docs/sizing.md`. A store also leaves 1 GiB of its volume free.
+/// The formula is that of `docs/operate/sizing.md`. A store also leaves 1 GiB of its volume free.
 #[test]
 fn each_platform_has_the_disk_to_offload_ten_times_its_memory() {
     for (platform, [memory, disk]) in files::sizes() {

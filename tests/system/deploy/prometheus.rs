@@ -169,7 +169,7 @@ fn prometheus_scrapes_through_a_rotation_and_alerts_on_a_lost_node() {
 #[test]
 #[ignore = "slow"]
 fn the_manual_shows_the_alerts_of_the_file() {
-    let manual = include_str!("../../../docs/monitoring.md");
+    let manual = include_str!("../../../docs/operate/monitoring.md");
     let (_, block) = manual.split_once("```yaml\n").expect("the rules");
     let (block, _) = block.split_once("```").expect("their end");
     let shown: Value = serde_yaml_ng::from_str(block).expect("YAML");

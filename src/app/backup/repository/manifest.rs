@@ -21,7 +21,7 @@ pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
 pub(super) const WRONG_CHECKSUM: &str = "is damaged: its checksum is wrong";
 pub(super) const LATER_FORMAT: &str = "has a later format, which needs a later release";
 
-/// Describes a restore point. `docs/backup_format.md` explains the fields.
+/// Describes a restore point. `docs/reference/formats.md` explains the fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PointManifest {
     pub(super) format: u64,

@@ -1,5 +1,5 @@
 //! The repository of restore points. All its functions block, and none asks a node.
-//! `docs/backup_format.md` describes the files.
+//! `docs/reference/formats.md` describes the files.
 //!
 //! ```text
 //!   actors ─▶ PointDraft ─▶ data files, index, then the manifest ─▶ PointReader ─▶ actors

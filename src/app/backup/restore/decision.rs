@@ -35,7 +35,7 @@ pub(super) enum RestoreAction {
     Clear,
 }
 
-/// The reason why an actor is listed. `docs/recovery.md` explains each.
+/// The reason why an actor is listed. `docs/operate/recovery.md` explains each.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum ListingReason {

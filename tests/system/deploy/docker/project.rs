@@ -13,7 +13,7 @@ use statekeeper_harness::sandbox::Sandbox;
 
 use super::engine::unique_name;
 
-pub(super) const MANUAL: &str = include_str!("../../../../docs/deploy.md");
+pub(super) const MANUAL: &str = include_str!("../../../../docs/operate/compose.md");
 
 /// The base images of the files, and the names of their stand-ins.
 const BASE_IMAGES: [(&str, &str, &str); 5] = [

@@ -168,7 +168,7 @@ fn the_sql_recipe_of_the_manual_finds_overdrawn_accounts_among_other_types() {
     assert_eq!(imported.code, Some(0), "{imported:?}");
     bank.output("backup create repo");
 
-    let mut blocks = include_str!("../../../../docs/backup.md").split("```");
+    let mut blocks = include_str!("../../../../docs/operate/backup.md").split("```");
     let recipe = blocks.find_map(|block| block.strip_prefix("sh\nbank backup export /mnt/backup"));
     let script = format!("\"$0\" backup export repo >&2{}", recipe.expect("a recipe"));
     let sandbox = &bank.cluster.sandbox;

@@ -13,7 +13,7 @@ use statekeeper_harness::sandbox::{Sandbox, run};
 use statekeeper_harness::skipped::skipped;
 use statekeeper_harness::{namespaces, wait_for, wait_until};
 
-const MANUAL: &str = include_str!("../../../../docs/erlang.md");
+const MANUAL: &str = include_str!("../../../../docs/integrate/erlang.md");
 
 fn with_listener(epmd: &Epmd, spec: Spec) -> Spec {
     spec.flag("--erlang")

@@ -1,4 +1,4 @@
-//! M2 of `docs/ARCHITECTURE.md`: work for all offloaded actors at once stays within the budget, and
+//! M2 of `docs/internals/ARCHITECTURE.md`: work for all offloaded actors at once stays within the budget, and
 //! ends. The other runs have too few keys for that. These have a thousand, with the shipped shards
 //! and memory ledger, but without membership and checkpoints.
 

@@ -1,4 +1,4 @@
-//! I5 of `docs/ARCHITECTURE.md`, at every acknowledged write: owner and keeper are never on the
+//! I5 of `docs/internals/ARCHITECTURE.md`, at every acknowledged write: owner and keeper are never on the
 //! same node, and the write is on a keeper's node.
 
 use statekeeper_protocol::types::NodeId;

@@ -1,4 +1,4 @@
-//! S1 and J1 of `docs/ARCHITECTURE.md`, and I2 and I3 for the calls beside them: in the final
+//! S1 and J1 of `docs/internals/ARCHITECTURE.md`, and I2 and I3 for the calls beside them: in the final
 //! states, each send, timer and job has exactly one effect, and each effect has its cause.
 //!
 //! Each fact of a handler follows the last fact of the state that the handler saw. So the facts

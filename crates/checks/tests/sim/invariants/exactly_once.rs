@@ -1,4 +1,4 @@
-//! I3 of `docs/ARCHITECTURE.md`: no operation with a request id is applied twice. An operation
+//! I3 of `docs/internals/ARCHITECTURE.md`: no operation with a request id is applied twice. An operation
 //! that was reported as not executed is never applied.
 
 use std::collections::BTreeSet;

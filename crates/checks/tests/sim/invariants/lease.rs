@@ -3,7 +3,7 @@ use statekeeper_protocol::view::View;
 
 use super::Verdict;
 
-/// L1 of `docs/ARCHITECTURE.md`: a serving node is in every decided view.
+/// L1 of `docs/internals/ARCHITECTURE.md`: a serving node is in every decided view.
 #[derive(Debug, Default)]
 pub struct Lease;
 

@@ -1,4 +1,4 @@
-//! I2 of `docs/ARCHITECTURE.md`: no acknowledged operation is lost while no more than `backups`
+//! I2 of `docs/internals/ARCHITECTURE.md`: no acknowledged operation is lost while no more than `backups`
 //! nodes are lost between two completed syncs.
 
 use super::{End, OpId, Verdict};

@@ -5,7 +5,7 @@ use statekeeper_protocol::view::View;
 
 use super::Verdict;
 
-/// I1' of `docs/ARCHITECTURE.md`: at most one node owns a key in an epoch, until it passivates the
+/// I1' of `docs/internals/ARCHITECTURE.md`: at most one node owns a key in an epoch, until it passivates the
 /// actor. Only a node that hosts the actor type owns it.
 #[derive(Debug, Default)]
 pub struct OneOwner {

@@ -5,7 +5,7 @@ use statekeeper_protocol::view::View;
 
 use super::Verdict;
 
-/// V1 of `docs/ARCHITECTURE.md`: no epoch has two decided views, and no node installs a view that
+/// V1 of `docs/internals/ARCHITECTURE.md`: no epoch has two decided views, and no node installs a view that
 /// it is not in.
 #[derive(Debug, Default)]
 pub struct OneView {

@@ -1,4 +1,4 @@
-//! P1 of `docs/ARCHITECTURE.md`: a request, a send, a timer or a job is quarantined only if its own
+//! P1 of `docs/internals/ARCHITECTURE.md`: a request, a send, a timer or a job is quarantined only if its own
 //! handler was running on a node when that node died or hung. And a message whose handler always
 //! kills its node stops after a few nodes.
 //!

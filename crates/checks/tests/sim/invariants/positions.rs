@@ -1,4 +1,4 @@
-//! E1 of `docs/ARCHITECTURE.md`: a position means one event, and a reader gets the event that
+//! E1 of `docs/internals/ARCHITECTURE.md`: a position means one event, and a reader gets the event that
 //! follows its position.
 
 use std::collections::{BTreeSet, HashMap};

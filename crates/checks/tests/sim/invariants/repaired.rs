@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use super::super::calls::Counted;
 use super::{OpId, Verdict};
 
-/// I4 and I5 of `docs/ARCHITECTURE.md`: after a quiet period, every key is served from every
+/// I4 and I5 of `docs/internals/ARCHITECTURE.md`: after a quiet period, every key is served from every
 /// active node, by the same actor, and has all its copies.
 #[derive(Debug)]
 pub struct Repaired {

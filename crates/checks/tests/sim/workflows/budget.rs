@@ -1,4 +1,4 @@
-//! The memory budget of a node in a run that fills the cluster, and M1 of `docs/ARCHITECTURE.md`.
+//! The memory budget of a node in a run that fills the cluster, and M1 of `docs/internals/ARCHITECTURE.md`.
 //! The shipped ledger admits each write by its shipped cost.
 
 use statekeeper_protocol::codec;
