@@ -12,8 +12,8 @@
 //! that.)
 //!
 //! This page is the index of all rules, by subject. Each rule names its file, relative to
-//! `src/`, and the top of that file argues why the rule is correct. `docs/internals/ARCHITECTURE.md`
-//! has the invariants that the rules keep, and the glossary.
+//! `src/`, and the top of that file argues why the rule is correct.
+//! `docs/internals/ARCHITECTURE.md` has the invariants that the rules keep, and the glossary.
 //!
 //! # Placement
 //!

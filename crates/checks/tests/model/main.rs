@@ -1,6 +1,10 @@
 //! Model checks of the shipped protocol. Each scenario asserts its invariants, and that it reaches
 //! the situations that it is about. Every test runs at every `TEST_DEPTH`, which only bounds the
 //! searches: see [`search::Size`]. A planted defect is found at every depth.
+//!
+//! `EXHAUSTIVE=1` searches all scenarios in full, which can take hours. `ONLY=3` selects one row of
+//! a test's table. A bounded search of `durability/` or `outage/` takes no random walks, and does
+//! not check liveness.
 
 mod attempts;
 mod change_tracking;

@@ -6,6 +6,8 @@
 //!
 //! An earlier command may have had the mode first. It does not notice the takeover, and sends its
 //! import at any time.
+//!
+//! No node or message is lost.
 
 use std::collections::VecDeque;
 

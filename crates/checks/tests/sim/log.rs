@@ -1,7 +1,7 @@
 //! The entries in the log of a simulated disk, and their replay by the shipped [`LogReplay`].
 //!
-//! This file also checks D3 of `docs/internals/ARCHITECTURE.md`: a replay gives the bytes that were in
-//! memory. For that, each patch keeps the record that its shard had.
+//! This file also checks D3 of `docs/internals/ARCHITECTURE.md`: a replay gives the bytes that were
+//! in memory. For that, each patch keeps the record that its shard had.
 
 use std::collections::BTreeSet;
 

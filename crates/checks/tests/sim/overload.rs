@@ -1,5 +1,11 @@
 //! One overloaded actor in virtual time, with the shipped [`Engine`] and [`MailboxShares`]. Its
 //! clients are on its node, and call at random times without waiting for each other.
+//!
+//! In each workload, answered calls and stored work must get 90 % of the actor's time, and each its
+//! share. Under 1 % of the offered calls may time out, and the actor must answer one timeout after
+//! the load ends. A timeout lasts for at least 20 average handlers.
+//!
+//! The runs have one fixed seed. With other seeds, a few workloads miss a target narrowly.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,6 +1,7 @@
-//! P1 of `docs/internals/ARCHITECTURE.md`: a crash at the resident barrier costs no state. A node dies, and
-//! no disk delivers a stub. Whenever a member may make an attempt, it dies as if of poison, and
-//! returns with its store. No acknowledged write may be lost, not even one of the last second.
+//! P1 of `docs/internals/ARCHITECTURE.md`: a crash at the resident barrier costs no state. A node
+//! dies, and no disk delivers a stub. Whenever a member may make an attempt, it dies as if of
+//! poison, and returns with its store. No acknowledged write may be lost, not even one of the last
+//! second.
 
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::membership::OnPossibleLoss;

@@ -75,7 +75,8 @@ impl AttemptLog {
     /// sends share it, but the outcome of each drops the evidence before the next one begins.
     ///
     /// Members below level 2 know only the number, and let evidence under a hash expire. Evidence
-    /// keeps the id that it has begun with.
+    /// keeps the id that it has begun with. So beside such a member, a send that is renumbered
+    /// loses its evidence, and can crash more nodes than P1 says.
     pub fn id_of_send(
         &self,
         delivery: &Delivery,

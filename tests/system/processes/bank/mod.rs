@@ -7,6 +7,9 @@
 //!                └────► audit of the books of all accounts, once the sends have settled
 //! ```
 //! `STATEKEEPER_TEST_ROUNDS` sets the number of rounds of each test. `--nocapture` shows them.
+//!
+//! Half of the sends want their result, which must arrive once. Some transfers start a job that
+//! each lost node fails, and whose retries must keep one id.
 
 mod account;
 mod fixture;

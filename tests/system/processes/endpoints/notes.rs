@@ -1,5 +1,9 @@
 //! The typed API of the example `notes` on three nodes: in a browser, through a generated client,
 //! and under a fuzzer.
+//!
+//! The client must pass mypy, and calls each method. The seeded requests of the fuzzer,
+//! schemathesis, must get no status 500, and no response that contradicts the document. It does not
+//! open the two streams.
 
 use std::fs;
 use std::path::Path;

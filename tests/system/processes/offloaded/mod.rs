@@ -6,6 +6,9 @@
 //! - each write of a bystander succeeds at its first try, except beside a restore
 //!
 //! The depth `deep` runs all cells, and `ONLY=timers` one row. A new source of work gets a row.
+//!
+//! Where the source is a burst of clients' calls, the bystander waits in the same queue, and has a
+//! longer timeout. A restore has no bystander, since restore mode refuses all calls.
 
 mod dossiers;
 

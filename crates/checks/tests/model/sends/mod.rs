@@ -8,6 +8,9 @@
 //!
 //! A disk that lags and catches up only delays a wait, and any wait may be slow. So the model has
 //! only the lag that matters: each disk stalls at any version of its actor, until the power fails.
+//!
+//! The model has at most two sends, and assumes that no request outlives the grace period of a
+//! tombstone.
 
 use std::cell::RefCell;
 use std::mem::take;

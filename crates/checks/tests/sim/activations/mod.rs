@@ -1,6 +1,9 @@
-//! M2 of `docs/internals/ARCHITECTURE.md`: work for all offloaded actors at once stays within the budget, and
-//! ends. The other runs have too few keys for that. These have a thousand, with the shipped shards
-//! and memory ledger, but without membership and checkpoints.
+//! M2 of `docs/internals/ARCHITECTURE.md`: work for all offloaded actors at once stays within the
+//! budget, and ends. The other runs have too few keys for that. These have a thousand, with the
+//! shipped shards and memory ledger, but without membership and checkpoints.
+//!
+//! Timers, wake-ups or requests reach all actors, also beside a slow disk, during a failover, and
+//! when the application has taken nearly all memory. A bystander's calls must still be answered.
 
 pub mod join;
 mod node;

@@ -1,5 +1,5 @@
-//! I5 of `docs/internals/ARCHITECTURE.md`, at every acknowledged write: owner and keeper are never on the
-//! same node, and the write is on a keeper's node.
+//! I5 of `docs/internals/ARCHITECTURE.md`, at every acknowledged write: owner and keeper are never
+//! on the same node, and the write is on a keeper's node.
 
 use statekeeper_protocol::types::NodeId;
 

@@ -1,5 +1,5 @@
-//! S1 and J1 of `docs/internals/ARCHITECTURE.md`, and I2 and I3 for the calls beside them: in the final
-//! states, each send, timer and job has exactly one effect, and each effect has its cause.
+//! S1 and J1 of `docs/internals/ARCHITECTURE.md`, and I2 and I3 for the calls beside them: in the
+//! final states, each send, timer and job has exactly one effect, and each effect has its cause.
 //!
 //! Each fact of a handler follows the last fact of the state that the handler saw. So the facts
 //! form a tree, and a final state names the branch that has survived all rollbacks.

@@ -1,5 +1,5 @@
-//! I3 of `docs/internals/ARCHITECTURE.md`: no operation with a request id is applied twice. An operation
-//! that was reported as not executed is never applied.
+//! I3 of `docs/internals/ARCHITECTURE.md`: no operation with a request id is applied twice. An
+//! operation that was reported as not executed is never applied.
 
 use std::collections::BTreeSet;
 

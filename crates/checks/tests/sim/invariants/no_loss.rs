@@ -1,5 +1,5 @@
-//! I2 of `docs/internals/ARCHITECTURE.md`: no acknowledged operation is lost while no more than `backups`
-//! nodes are lost between two completed syncs.
+//! I2 of `docs/internals/ARCHITECTURE.md`: no acknowledged operation is lost while no more than
+//! `backups` nodes are lost between two completed syncs.
 
 use super::{End, OpId, Verdict};
 

@@ -1,7 +1,7 @@
-//! D1 of `docs/internals/ARCHITECTURE.md`: what has reached the disks of its owner and its keepers is never
-//! rolled back. So a state does not get older, a deleted actor does not return, and no version is
-//! used twice. An acknowledged change is rolled back only when the nodes recover from disks that
-//! missed it. A call whose key was unavailable is not executed.
+//! D1 of `docs/internals/ARCHITECTURE.md`: what has reached the disks of its owner and its keepers
+//! is never rolled back. So a state does not get older, a deleted actor does not return, and no
+//! version is used twice. An acknowledged change is rolled back only when the nodes recover from
+//! disks that missed it. A call whose key was unavailable is not executed.
 //!
 //! A degraded cluster may let a client read a change that a keeper has refused, and that was never
 //! acknowledged. Such a read is *tentative*: it may be rolled back, but only with a reported loss.

@@ -5,8 +5,8 @@ use statekeeper_protocol::view::View;
 
 use super::Verdict;
 
-/// I1 of `docs/internals/ARCHITECTURE.md`: at most one owner per key and epoch gets writes acknowledged,
-/// until it passivates the actor.
+/// I1 of `docs/internals/ARCHITECTURE.md`: at most one owner per key and epoch gets writes
+/// acknowledged, until it passivates the actor.
 #[derive(Debug, Default)]
 pub struct OneAcker {
     ackers: BTreeMap<(ClusterId, Epoch, Key), NodeId>,

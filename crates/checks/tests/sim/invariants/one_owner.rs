@@ -5,8 +5,8 @@ use statekeeper_protocol::view::View;
 
 use super::Verdict;
 
-/// I1' of `docs/internals/ARCHITECTURE.md`: at most one node owns a key in an epoch, until it passivates the
-/// actor. Only a node that hosts the actor type owns it.
+/// I1' of `docs/internals/ARCHITECTURE.md`: at most one node owns a key in an epoch, until it
+/// passivates the actor. Only a node that hosts the actor type owns it.
 #[derive(Debug, Default)]
 pub struct OneOwner {
     owners: BTreeMap<(ClusterId, Epoch, Key), NodeId>,

@@ -5,8 +5,8 @@ use statekeeper_protocol::view::View;
 
 use super::Verdict;
 
-/// V1 of `docs/internals/ARCHITECTURE.md`: no epoch has two decided views, and no node installs a view that
-/// it is not in.
+/// V1 of `docs/internals/ARCHITECTURE.md`: no epoch has two decided views, and no node installs a
+/// view that it is not in.
 #[derive(Debug, Default)]
 pub struct OneView {
     /// The installed views, by cluster and epoch.

@@ -1,5 +1,6 @@
-//! I8 of `docs/internals/ARCHITECTURE.md`: a call has a known outcome, unless a node is lost or loses its
-//! lease meanwhile, its actor is unavailable, a disk fails a durable call, or the call times out.
+//! I8 of `docs/internals/ARCHITECTURE.md`: a call has a known outcome, unless a node is lost or
+//! loses its lease meanwhile, its actor is unavailable, a disk fails a durable call, or the call
+//! times out.
 
 use super::super::workflows::messages::Message;
 use super::Verdict;

@@ -1,6 +1,6 @@
-//! P1 of `docs/internals/ARCHITECTURE.md`: a request, a send, a timer or a job is quarantined only if its own
-//! handler was running on a node when that node died or hung. And a message whose handler always
-//! kills its node stops after a few nodes.
+//! P1 of `docs/internals/ARCHITECTURE.md`: a request, a send, a timer or a job is quarantined only
+//! if its own handler was running on a node when that node died or hung. And a message whose
+//! handler always kills its node stops after a few nodes.
 //!
 //! There is one exception, since no survivor can tell it apart. An attempt is a round trip longer
 //! than its handler, and two faults may hit just those round trips.

@@ -1,5 +1,5 @@
-//! E1 of `docs/internals/ARCHITECTURE.md`: a position means one event, and a reader gets the event that
-//! follows its position.
+//! E1 of `docs/internals/ARCHITECTURE.md`: a position means one event, and a reader gets the event
+//! that follows its position.
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 use super::super::calls::Counted;
 use super::{OpId, Verdict};
 
-/// I4 and I5 of `docs/internals/ARCHITECTURE.md`: after a quiet period, every key is served from every
-/// active node, by the same actor, and has all its copies.
+/// I4 and I5 of `docs/internals/ARCHITECTURE.md`: after a quiet period, every key is served from
+/// every active node, by the same actor, and has all its copies.
 #[derive(Debug)]
 pub struct Repaired {
     /// The pairs of key and process that are still to be read.

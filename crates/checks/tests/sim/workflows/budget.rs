@@ -1,5 +1,7 @@
-//! The memory budget of a node in a run that fills the cluster, and M1 of `docs/internals/ARCHITECTURE.md`.
-//! The shipped ledger admits each write by its shipped cost.
+//! The memory budget of a node in a run that fills the cluster, and M1 of
+//! `docs/internals/ARCHITECTURE.md`. The shipped ledger admits each write by its shipped cost.
+//!
+//! The nodes of these runs never refuse a replica, and their heap does not fragment.
 
 use statekeeper_protocol::codec;
 use statekeeper_protocol::engine::SLOT_BYTES;

@@ -19,6 +19,10 @@
 //! | `budget.rs` | the memory budgets |
 //! | `clients.rs` | callers, and readers of events |
 //! | `faults.rs` | operations and faults |
+//!
+//! These files imitate the drivers in `src/runtime/`, with two simplifications. No actor is
+//! deleted. Timers, sends and jobs have their own sequence of ids, but overtake no call in a
+//! mailbox.
 
 mod actor;
 mod budget;

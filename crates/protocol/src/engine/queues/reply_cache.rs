@@ -33,6 +33,15 @@
 //! an `AskOpenIds` at once, or a view evicts its node. The calls that have begun may still add
 //! replies. Beyond [`OVERDRAFT`] they are not cached, and only the dedup window may have them.
 //!
+//! A retransmission can still miss its reply in these cases, which are the exceptions of I8:
+//!
+//! - The answering node is lost, or a node loses its lease.
+//! - A leaver gets no acknowledgement before its quiesce times out.
+//! - A node is overloaded: it refuses the retransmission, or has no capacity for the reply.
+//! - The actor is unavailable in an outage, and the call was retransmitted before that refusal.
+//! - Later calls overtake a call that was lost or redirected. Before it arrives, the actor moves or
+//!   restarts, or the caller's shard forwards 65,535 further calls.
+//!
 //! [`ReplyCache`] owns the replies, and touches nothing else.
 
 use std::collections::VecDeque;
