@@ -375,6 +375,18 @@ pub enum CallError {
     /// No member of the cluster hosts the actor type. Or the state or the call belongs to another
     /// [release](crate::guide::upgrades) of the application, which this node or the actor's node
     /// does not run. Not carried out.
+    ///
+    /// During a deploy, HTTP reports this error in place of 404 for what only another release may
+    /// have:
+    ///
+    /// - an unknown or private method in a typed API, while the members differ in the methods or
+    ///   the `VERSION` of that type;
+    /// - a type that this node neither exposes nor hosts, while another member hosts both that type
+    ///   and one of this node's types.
+    ///
+    /// If such a request has an `Idempotency-Key`, its outcome is `unknown`, since an upgraded node
+    /// may have applied an earlier try. Nodes do not announce their routes. So a method or a type
+    /// that a release only begins to expose still gets 404 on old nodes.
     #[error(
         "no node of the cluster hosts this actor type, or its state or the call needs another release; start a node that has it, or finish the upgrade, and try again"
     )]
@@ -458,6 +470,9 @@ impl CallError {
     /// | 500 | the handler failed or crashed, or a value cannot be deserialized | does not retry |
     /// | 503 | not done, and [temporary](Self::is_temporary) | retries on any node, with the same id |
     /// | 504 | the outcome is unknown | retries with the same id |
+    ///
+    /// For the status 413, a handler must return the error of a size limit unchanged, or add text
+    /// only before it. A stored state that cannot be read keeps the status 500.
     ///
     /// To report a client error, a handler [refuses](crate::ReplyTo::refuse) the call, and your own
     /// error type decides the status.

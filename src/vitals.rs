@@ -91,12 +91,15 @@ pub struct Vitals {
     /// How many actors it has [moved](crate::guide::placement) to other nodes.
     pub moves: u64,
     /// How many [sends](crate::Context::send) of its actors were handled by their receivers.
+    /// An `or_else` call is a send too. A send may be counted again after a failover, or if its
+    /// sender was activated on another node meanwhile.
     pub sends_delivered: u64,
     /// How many were refused, or failed for good.
     pub sends_refused: u64,
     /// How many of the refused ones had no `or_else` call.
     pub sends_dropped: u64,
-    /// How many were under way at a loss of data, so that they may be lost or repeated.
+    /// How many were under way at a loss of data, so that they may be lost or repeated. The
+    /// receiver's node may count them too.
     pub sends_in_doubt: u64,
     /// How many are in the outboxes of its active actors: see
     /// [`Node::waiting_sends`](crate::Node::waiting_sends).

@@ -23,7 +23,8 @@ pub const PORTS: std::ops::RangeInclusive<u16> = 21_500..=21_999;
 pub struct Config {
     /// `NAME` or `NAME@HOST`; the host defaults to the machine's short host name.
     pub name: String,
-    /// Where to listen; loopback and the first free port of [`PORTS`] if not given.
+    /// Where to listen; loopback and the first free port of [`PORTS`] if not given. A restarted
+    /// node then takes its old port again.
     pub listen: Option<SocketAddr>,
     /// The seed nodes to form a cluster with, as `NAME`, `NAME@HOST` or `NAME@HOST:PORT`. Give all
     /// nodes the same list: a node skips its own name. A cluster bootstraps when all of them are
@@ -58,6 +59,10 @@ pub struct Config {
     pub backups: usize,
     /// The heartbeat interval, the lease duration, the failure detector's timeout and similar
     /// timings.
+    ///
+    /// The lease must last at least three heartbeats, and the suspicion at least one lease. The
+    /// promise must last at least 1.2 times the lease, for clock drift, so change both together. A
+    /// suspicion that is shorter than the promise does not speed up a failover.
     #[doc(alias = "heartbeat", alias = "failure detector")]
     pub timings: Timings,
     /// What the survivors do when more nodes are lost at once than the backups cover.
@@ -74,6 +79,9 @@ pub struct Config {
     /// ([`CallError::Full`](crate::CallError::Full)). Existing actors keep working. Each node
     /// enforces the limit for the keys whose home it is. So a node that gets all the calls may own
     /// this many actors from each home.
+    ///
+    /// With one backup and even load, the cluster holds half this many actors for each node.
+    /// Deleted actors and refused keys count for about ten minutes more.
     pub actors_max: usize,
     /// The most active actors on this node. Beyond that, some are passivated early, before their
     /// [`idle`](Self::idle) timeout.
@@ -82,6 +90,9 @@ pub struct Config {
     /// Backpressure: the most requests that may wait on this node, divided equally among the
     /// shards. Each of the node's threads may exceed this by one request. Further requests are
     /// refused as overloaded.
+    ///
+    /// The mailbox of one actor holds a 64th of this many calls, and at least 64. Its timers, sends
+    /// and jobs may queue as many again.
     #[doc(alias = "backpressure")]
     pub waiting_max: usize,
     /// Backpressure: the most bytes of requests, replies and messages that may wait in all queues
