@@ -5,7 +5,7 @@ use statekeeper::door::Question;
 use syn::visit::Visit;
 use syn::{Expr, Lit, Member};
 
-use super::{Facts, Row, assert_same, help, names, parse, plain, rows_under, run};
+use super::{Facts, Row, assert_same, help, names, parse, plain, read, rows_under, run, spans};
 
 const PAGE: &str = "docs/reference/commands.md";
 
@@ -38,18 +38,15 @@ fn name_in(usage: &str) -> String {
     Vec::from_iter(words.take_while(|word| word.starts_with(char::is_lowercase))).join(" ")
 }
 
-/// The alias in a row. Only the table of four columns has one.
+/// The alias in a row, which follows the usage. It is empty if there is none.
 fn alias(row: &Row) -> String {
-    match &row[..] {
-        [_, _, alias, _] => plain(alias),
-        _ => String::new(),
-    }
+    spans(&row[0]).nth(1).unwrap_or_default().to_owned()
 }
 
 /// The name in a row, with the arguments and the alias.
 fn usage(row: &Row) -> (String, String) {
-    let usage = plain(&row[0]);
-    let name = name_in(&usage);
+    let usage = spans(&row[0]).next().expect("a usage");
+    let name = name_in(usage);
     let facts = format!("{} {}", usage[name.len()..].trim(), alias(row));
     (name, facts)
 }
@@ -92,24 +89,17 @@ fn each_command_of_the_shell_has_a_row_with_its_arguments() {
 }
 
 #[tokio::test]
-async fn the_commands_that_are_built_into_the_library_are_marked() {
+async fn the_commands_that_are_built_into_the_library_are_listed() {
     let node = Node::builder("a").solo().start().await.expect("a node");
     let (line, person) = ("help".to_owned(), false);
     let help = node.reply(Question::Run { line, person }).await;
     let help = help.expect("the commands");
     let commands = help.iter().filter(|it| it.starts_with(char::is_lowercase));
-    let code = commands.map(|line| name_in(line));
-    let mut code: Facts = code.map(|name| (name, "yes".into())).collect();
-    let table = rows_under(PAGE, "The admin shell");
-    let table = table.iter().map(|row| match alias(row) {
-        alias if alias.is_empty() => (usage(row).0, row[row.len() - 1].clone()),
-        alias => (alias, row[3].clone()),
-    });
-    let table: Facts = table.collect();
-    for name in table.keys() {
-        code.entry(name.clone()).or_insert_with(|| "no".into());
-    }
-    assert_same(PAGE, &table, &code);
+    let code = names(commands.map(|line| name_in(line)));
+    let page = read(PAGE);
+    let (_, listed) = page.split_once("only these commands:").expect("the list");
+    let (listed, _) = listed.split_once('.').expect("the end of the list");
+    assert_same(PAGE, &names(spans(listed)), &code);
 }
 
 #[test]

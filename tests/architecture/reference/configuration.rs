@@ -1,4 +1,5 @@
-//! `docs/reference/configuration.md` against clap, the binary's `--help`, `Config` and `NodeBuilder`.
+//! `docs/reference/configuration.md` against clap, the binary's `--help`, `Config` and
+//! `NodeBuilder`.
 
 use clap::CommandFactory;
 use statekeeper::app::Options;
@@ -14,9 +15,25 @@ const PAGE: &str = "docs/reference/configuration.md";
 /// The flags whose defaults depend on the container that runs the test.
 const SCALED: [&str; 3] = ["actors-max", "active-max", "waiting-bytes"];
 
-/// The rows with the columns flag, variable, in code, default and meaning.
+/// Each option as flag, variable, in code, default and meaning. The page has no column for the
+/// variable, but states a rule and its exceptions.
 fn options() -> impl Iterator<Item = Row> {
-    rows(&read(PAGE)).into_iter().filter(|row| row.len() == 5)
+    let mut options = rows(&read(PAGE));
+    options.retain(|row| row.len() == 4);
+    for row in &mut options {
+        let variable = flag(row).map(variable_of).unwrap_or_default();
+        row.insert(1, variable);
+    }
+    for mut row in rows_under(PAGE, "Flags without a variable") {
+        row.truncate(1);
+        row.resize(5, String::new());
+        options.push(row);
+    }
+    options.into_iter()
+}
+
+fn variable_of(flag: &str) -> String {
+    format!("STATEKEEPER_{}", flag.to_uppercase().replace('-', "_"))
 }
 
 fn flag(row: &Row) -> Option<&str> {

@@ -1,4 +1,5 @@
-//! `docs/reference/error_codes.md` against `CallError`, the OpenAPI description and the Erlang listener.
+//! `docs/reference/error_codes.md` against `CallError`, the OpenAPI description and the Erlang
+//! listener.
 
 use statekeeper::{CallError, Crash, untyped};
 use syn::Item;
@@ -50,6 +51,16 @@ fn one_of_each() -> Vec<CallError> {
     ]
 }
 
+/// The outcome of an error and whether it is temporary, as the page derives them from its status.
+fn stated_rule(variant: &str, status: &str) -> &'static str {
+    match (variant, status) {
+        (_, "503") => "not_done yes",
+        (_, "504") => "unknown yes",
+        ("Answer", _) => "done no",
+        _ => "not_done no",
+    }
+}
+
 /// The source below a directory without whitespace, so that its formatting does not matter.
 fn compact(dir: &str) -> String {
     source(dir).split_whitespace().collect()
@@ -75,7 +86,11 @@ fn each_call_error_has_a_row_with_its_outcome_status_and_code() {
         code.insert(name.to_owned(), fact);
     }
     let table = rows_under(PAGE, "CallError").into_iter();
-    let table = table.map(|row| (plain(&row[0]), plain(&row[1..5].join(" "))));
+    let table = table.map(|row| {
+        let variant = plain(&row[0]);
+        let rule = stated_rule(&variant, &row[1]);
+        (variant, format!("{rule} {} {}", row[1], plain(&row[2])))
+    });
     assert_same(PAGE, &table.collect(), &code);
 }
 
@@ -86,7 +101,7 @@ fn each_code_in_the_openapi_description_has_a_row() {
     let code = problem["properties"]["code"]["examples"].as_array();
     let code = code.expect("the codes").iter().filter_map(|it| it.as_str());
     let (calls, own) = (rows_under(PAGE, "CallError"), rows_under(PAGE, "HTTP API"));
-    let table = calls.iter().map(|row| plain(&row[4]));
+    let table = calls.iter().map(|row| plain(&row[2]));
     let table = table.chain(own.iter().map(|row| plain(&row[0])));
     assert_same(PAGE, &names(table), &names(code));
 }

@@ -1,4 +1,5 @@
-//! `docs/reference/limits.md` against the constants that enforce the limits.
+//! `docs/reference/limits.md` against the constants that enforce the limits. The page has the
+//! limits that a user can meet. An internal bound is explained at its constant.
 
 use super::constants::value;
 use super::{Facts, assert_same, plain, read, rows};
@@ -11,14 +12,13 @@ const LIMITS: &str = "
 | row | file | expression |
 | --- | --- | --- |
 | Key length | protocol/src/types/key.rs | KEY_BYTES_MAX |
-| Size of a serialized [event] | protocol/src/history/stored.rs | EVENT_BYTES_MAX |
+| Size of a serialized event | protocol/src/history/stored.rs | EVENT_BYTES_MAX |
 | Size of a serialized state | protocol/src/blob.rs | VALUE_BYTES_MAX |
 | State size without an alarm | node/alarms/limits.rs | STATE_NEAR |
 | Nesting of arrays | encoding.rs | DEPTH_MAX |
 | Mailbox | protocol/src/engine/calls/backpressure.rs | waiting_max / SHARDS / KEY_SHARE |
 | Time for a call | config/mod.rs | call_timeout |
 | Named timers | protocol/src/shard/schedule.rs | TIMERS_MAX |
-| Possible poison messages | protocol/src/attempts.rs | MESSAGES_MAX |
 | Actors in a chain | call/payload.rs | CALL_CHAIN_MAX |
 | Text of a failure | call/outcome.rs | REASON_MAX |
 | Sends in an actor's outbox | protocol/src/sends/outbox.rs | OUTBOX_SENDS_MAX |
@@ -28,27 +28,23 @@ const LIMITS: &str = "
 | Size of one send | protocol/src/sends/outbox.rs | RECEIVER_BYTES_MAX |
 | Senders that one receiver | protocol/src/sends/screening.rs | HIGH_WATER_MARKS_MAX |
 | Size of the result | protocol/src/sends/outbox.rs | RESULT_BYTES_MAX |
-| Results that one receiver | protocol/src/sends/screening.rs | MARKED_RESULT_BYTES_MAX |
-| Discarded calls | protocol/src/sends/outbox.rs | DISCARDS_MAX |
 | Jobs of an actor | protocol/src/jobs.rs | JOBS_MAX |
 | Size of their inputs | protocol/src/jobs.rs | JOB_BYTES_MAX |
-| Running [jobs] | runtime/jobs/permits.rs | RUNNING_MAX |
+| Running jobs | runtime/jobs/permits.rs | RUNNING_MAX |
 | Waiting jobs | runtime/jobs/tasks.rs | WAITING_MAX |
 | Backoff between | protocol/src/jobs.rs | BACKOFF_MS_MAX |
 | Lost nodes that | protocol/src/jobs.rs | LOST_NODES_MAX |
 | Time for running jobs | node/jobs.rs | FINISH_GRACE |
 | Tries of a job | runtime/jobs/driver.rs | END_TRIES_MAX |
 | Size of the events of one call | gen_server/history/emit.rs | CALL_BYTES_MAX |
-| Pages that wait | protocol/src/sends/outbox.rs | OUTBOX_BYTES_MAX |
+| Events and table edits | protocol/src/sends/outbox.rs | OUTBOX_BYTES_MAX |
 | Size of a page that | protocol/src/blob.rs | VALUE_BYTES_MAX |
-| Buffer of a node | call/feeds.rs | BYTES_MAX |
-| [Tables] | gen_server/table/table_type.rs | TABLES_MAX |
+| Tables | gen_server/table/table_type.rs | TABLES_MAX |
 | Size of a row, with | protocol/src/tables/stored.rs | ROW_BYTES_MAX |
 | Size of a row after | gen_server/table/maps.rs | MIGRATED_BYTES_MAX |
 | Size of the edits | gen_server/table/session.rs | CALL_BYTES_MAX |
 | Size of the rows of an actor | call/tables.rs | TABLES_BYTES_MAX |
-| Wait of a load | gen_server/table/session.rs | RESERVE_INTERVAL * RESERVE_TRIES |
-| Retries of a load | gen_server/table/load.rs | PAGE_RETRIES_MS |
+| Wait for memory | gen_server/table/session.rs | RESERVE_INTERVAL * RESERVE_TRIES |
 | Age of an id | protocol/src/dedup/old_ids.rs | REMEMBERED_MS |
 | Ids of one actor | protocol/src/dedup/old_ids.rs | REMEMBERED_IDS |
 | Stored replies | protocol/src/dedup/mod.rs | DEDUP_WINDOW_LEN |
@@ -56,31 +52,23 @@ const LIMITS: &str = "
 | Size of a stored reply | protocol/src/dedup/mod.rs | SHORT_REPLY_MAX |
 | Size of a small reply | protocol/src/dedup/old_replies.rs | OLD_REPLY_MAX |
 | Older small replies | protocol/src/dedup/old_replies.rs | OLD_REPLIES_BYTES_MAX |
-| Time for [Server::retry_for] | gen_server/retry.rs | RETRIES_MAX |
+| Time for Server::retry_for | gen_server/retry.rs | RETRIES_MAX |
 | Queued requests | config/mod.rs | waiting_max |
 | Queued bytes | config/mod.rs | waiting_bytes_max |
-| Unacknowledged replies | protocol/src/engine/queues/reply_cache.rs | waiting_bytes_max / SHARE |
 | Active actors | config/mod.rs | awake_max |
 | Actors and replicas | config/mod.rs | actors_max |
 | Memory in use | protocol/src/memory.rs | PASSIVATE |
-| Memory of a node that has begun | protocol/src/memory.rs | OFFLOAD |
 | Size of a record that can be | protocol/src/stub.rs | OFFLOAD_BYTES_MIN |
-| Queued loads | protocol/src/engine/slots/loads.rs | QUEUED_MAX |
-| Reads under way for repair | protocol/src/engine/slots/loads.rs | BACKGROUND_READING_BYTES |
 | Memory that passivation | protocol/src/memory.rs | GROW |
 | Size of the store (--disk-max) | storage/limit.rs | DEFAULT |
 | Free space | storage/limit.rs | RESERVE_MAX |
 | Crash files | crash_file.rs | FILES_MAX |
 | Names of all actor types | protocol/src/types/member.rs | HOSTS_BYTES_MAX |
 | Length of NAME | host/names.rs | NAME_MAX |
-| Concurrent DNS lookups | host/dns.rs | LOOKUPS_MAX |
 | Open files | app/process/limits.rs | FILES_MIN |
 | Line in the shell | app/shell/input.rs | LINE_MAX |
 | Replicas of an actor | config/mod.rs | BACKUPS_MAX |
 | Members | protocol/src/membership/validate.rs | VIEW_MAX |
-| Missing members | runtime/report/missing.rs | NAMES_MAX |
-| Problems of one kind | inspect/problems.rs | ALIKE_MAX |
-| Candidates for | runtime/shard/top.rs | CANDIDATES_MAX * SHARDS |
 | Rows of a list | inspect/listing.rs | LISTED_MAX |
 | Secrets in the cookie file | net/auth/cookie.rs | SECRETS_MAX |
 | Time without progress in the pause | node/backup.rs | BACKUP_PAUSE_TIMEOUT |
@@ -95,19 +83,13 @@ const LIMITS: &str = "
 | Concurrent streams | http/shares.rs | STREAMS_MIN |
 | Events in a page | http/events.rs | EVENTS_MAX |
 | Concurrent lists | http/actors.rs | LISTS_MAX |
-| Concurrent inspections | http/dashboard/activity.rs | INSPECTIONS_MAX |
-| Top actors, jobs or sends | http/dashboard/activity.rs | ROWS_MAX |
 | Keys in a page | http/actors.rs | PAGE_MAX |
 | Keys in a request | http/actors.rs | PLACES_MAX |
 | Length of an Idempotency-Key | http/idempotency.rs | ID_MAX |
-| Probes for | untyped/names.rs | PROBES_MAX |
-| Bytes that those probes | untyped/names.rs | PROBED_BYTES_MAX |
-| Tries to read a query | untyped/query.rs | TRIES_MAX |
 | Time for an authorization | http/typed/respond.rs | AUTHORIZATION_MAX |
 | Duration of a stream | http/typed/access.rs | STREAM_TIME |
 | Length of a token | http/token.rs | CHARS_MIN |
 | Tokens in a file | http/token.rs | TOKENS_MAX |
-| Unread body | http/keep_alive.rs | DISCARD_MAX |
 | Connections | app/http_server/mod.rs | CONNECTIONS_MIN |
 | Request head | app/http_server/connection.rs | HEAD_MAX |
 | Time for a TLS handshake | app/http_server/connection.rs | HANDSHAKE_MAX |
@@ -118,8 +100,6 @@ const LIMITS: &str = "
 | Pending requests of one peer | erlang/session.rs | JOBS_MAX |
 | Size of those requests | erlang/session.rs | BYTES_MAX |
 | Peers | erlang/listener.rs | PEERS_MAX |
-| Concurrent handshakes | erlang/listener.rs | UNPROVEN_MAX |
-| Time for a handshake | erlang/listener.rs | HANDSHAKE_TIMEOUT |
 | Time in which a peer | erlang/connection.rs | WRITE_TIMEOUT |
 | Links and monitors | erlang/session.rs | WATCHERS_MAX |
 ";

@@ -14,7 +14,7 @@ use statekeeper::testing::Cluster;
 use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
 use tower::ServiceExt;
 
-use super::{Facts, assert_same, plain, read, rows};
+use super::{Facts, Row, assert_same, plain, read, rows};
 use crate::actors::steady;
 
 const PAGE: &str = "docs/reference/metrics.md";
@@ -44,6 +44,21 @@ impl GenServer for Counter {
     }
 }
 
+/// The name in a row, with the type and the labels. The page states a rule for the type.
+fn documented(row: &Row) -> (String, String) {
+    let series = plain(&row[0]);
+    let (name, labels) = series.split_once('{').unwrap_or((series.as_str(), ""));
+    let kind = if name.ends_with("_total") {
+        "counter"
+    } else if row[1].starts_with("Histogram:") {
+        "histogram"
+    } else {
+        "gauge"
+    };
+    let labels = labels.trim_end_matches('}');
+    (name.to_owned(), format!("{kind} | {labels}"))
+}
+
 /// Each metric that has a sample, with its type and its labels.
 async fn scrape(node: &Node, token: &Token) -> Result<Facts, BoxError> {
     let http = Http::new(node, token.clone()).metrics(|| Err("broken".into()));
@@ -61,7 +76,7 @@ async fn scrape(node: &Node, token: &Token) -> Result<Facts, BoxError> {
             let labels = sample.split(['{', ',']).skip(1);
             let labels = Vec::from_iter(labels.filter_map(|it| Some(it.split_once('=')?.0)));
             let suffix = if kind == "counter" { "_total" } else { "" };
-            let fact = format!("{kind} | {}", labels.join(", "));
+            let fact = format!("{kind} | {}", labels.join(","));
             found.insert(format!("{name}{suffix}"), fact);
         }
     }
@@ -70,9 +85,7 @@ async fn scrape(node: &Node, token: &Token) -> Result<Facts, BoxError> {
 
 #[tokio::test]
 async fn each_metric_has_a_row_with_its_type_and_labels() -> Result<(), BoxError> {
-    let table = rows(&read(PAGE)).into_iter();
-    let table = table.map(|row| (plain(&row[0]), plain(&row[1..3].join(" | "))));
-    let table: Facts = table.collect();
+    let table: Facts = rows(&read(PAGE)).iter().map(documented).collect();
     let dir = tempfile::tempdir()?;
     let token = Token::read_or_create(dir.path().join("token"))?;
     let builder = |mut config: Config| {
