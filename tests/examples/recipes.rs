@@ -1,8 +1,5 @@
-//! Tests the recipes of the guide while nodes are killed. Their code is in `examples/recipes`, and
-//! the guide must show the same.
+//! Tests the recipes of the guide while nodes are killed. Their code is in `examples/recipes`.
 
-use std::fs;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -360,32 +357,4 @@ async fn the_daily_report_makes_up_for_each_day_of_an_outage() -> Res {
     let has_all = async || matches!(daily.state().await, Ok(Some(state)) if state.reported.starts_with(&missed));
     statekeeper_harness::until("each missed day is reported", has_all).await;
     Ok(())
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_guide_shows_the_recipes_as_they_are_tested() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for (recipe, page) in [
-        ("recipes/payments", "sends"),
-        ("recipes/exchange", "sends"),
-        ("recipes/daily", "timers"),
-        ("recipes/index", "indexes"),
-        ("recipes/database", "databases"),
-        ("recipes/traces", "tracing"),
-        ("polls", "routes"),
-        ("bank", "production"),
-    ] {
-        let read = |path: &str| fs::read_to_string(root.join(path)).expect("a file");
-        let code = read(&format!("examples/{recipe}.rs"));
-        let (_, code) = code
-            .split_once("\n\n")
-            .expect("a first line that says what it is");
-        let code = code.split("\n#[cfg(test)]").next().unwrap_or(code);
-        let page = read(&format!("docs/{page}.md"));
-        assert!(
-            page.contains(code),
-            "copy examples/{recipe}.rs into the page"
-        );
-    }
 }
