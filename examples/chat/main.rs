@@ -4,9 +4,17 @@
 //! ```text
 //! cargo run --example chat -F mimalloc -- --cluster 3    # all services: http://127.0.0.1:21580
 //! ```
-//! `docs/build/examples.md` divides the services among nodes that are named after their HTTP ports, such
-//! as `chat8101`. If a node is lost, another one that hosts the service takes over, and the lost
-//! node's browsers reconnect to another node by themselves.
+//! Or divide the services among nodes that are named after their HTTP ports:
+//!
+//! ```text
+//! cargo run --example chat -- chat8101 --http 127.0.0.1:8101 --services rooms,log
+//! cargo run --example chat -- chat8102 --http 127.0.0.1:8102 --connect chat8101 --services rooms
+//! cargo run --example chat -- chat8103 --http 127.0.0.1:8103 --connect chat8101 \
+//!     --services log,reporting,analytics
+//! ```
+//! Enter the same room on the first two nodes, and kill one of them. The other takes over, the
+//! browser reconnects by itself, and no line is lost or duplicated. `/reports` shows who writes
+//! when.
 
 mod rooms;
 mod services;

@@ -2,6 +2,11 @@
 //! sees only their own notebook.
 //!
 //! `cargo run --example notes -F mimalloc -- --cluster 3`, and open `http://localhost:21580`.
+//!
+//! The example limits neither the attempts to sign in nor the number of accounts.
+//!
+//! The notes are rows of a table. To give the user `ann` 100,000 of them, type this into the shell:
+//! `actor call notebook ann {"add_samples": {"count": 100000}}`.
 
 mod login;
 mod notebook;

@@ -1,4 +1,8 @@
 //! An actor that makes a report each day at 07:00 in a time zone.
+//!
+//! Call `start` whenever your program starts. The day is in the state, so that neither skips nor
+//! repeats a report. After an outage the missed days follow at once, so a report must use its
+//! `day`, and not `cx.now()`. `jiff` needs its feature `serde`.
 
 use jiff::civil::Date;
 use jiff::{Timestamp, tz::TimeZone};

@@ -1,4 +1,12 @@
 //! Players who trade swords for gold. Either side may refuse, and nothing is lost or duplicated.
+//!
+//! The result only adds to the buyer's state, so it is also right if a later send of the seller
+//! overtakes it.
+//!
+//! `buy_and_wait` returns the buyer's next decision. For several bids at a time, put an id into the
+//! calls and the event, and wait for the event with that id. If the wait ends early, the bid may
+//! still succeed. So give the call an id and keep the position of the events, and the client can
+//! repeat both on any node.
 
 use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,5 @@
-//! A session store for web servers in any language. `client.py` uses it, and `docs/build/examples.md`
-//! shows how.
+//! A session store for web servers in any language. Each session is an actor with a JSON value and
+//! an expiry timer. `client.py` uses it over the HTTP API, and `docs/build/examples.md` shows how.
 
 mod store;
 

@@ -10,7 +10,13 @@
 //! cargo run --example shop -F mimalloc -- backend2 --connect frontend1,frontend2
 //! ```
 //! Until a backend joins, the frontends answer `503 waiting for a backend`. Kill the active
-//! backend: the other one takes over with the same stock and orders.
+//! backend: the other one takes over with the same stock and orders. An order is idempotent,
+//! since the store remembers the latest order numbers:
+//!
+//! ```text
+//! curl -X POST localhost:8001/item/buy/3 -d order=1
+//! curl localhost:8002/item/show/3
+//! ```
 
 mod store;
 mod web;

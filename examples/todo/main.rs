@@ -6,6 +6,8 @@
 //! curl '127.0.0.1:21580/entries?list=bob&date=2026-12-19'
 //! ```
 //! `docs/build/examples.md` starts the nodes one by one, and kills one.
+//!
+//! `add_entry` returns the entry's number, which `change_entry` and `delete_entry` take as `id`.
 
 mod list;
 mod web;

@@ -25,6 +25,14 @@ const NOT_RETRIED_TTL_MS: u64 = 3_600_000;
 pub(crate) const LOST: &str = "no node can read its copy from the disk; start a stopped node that has one, put a value file back if the node's log names one, import the actor with --replace, or discard it";
 
 /// The kind of an [unreadable](crate::Unreadable) item.
+///
+/// An item is reported when it is needed: a timer when it is due, a send by its receiver, and an
+/// event when a client reads it. A type without a host, and a state of a later version, are also
+/// found within five minutes.
+///
+/// After its cause has ended, an item stays listed for up to 30 seconds, or ten minutes on a node
+/// with many records. A state or an event that fails to deserialize stays for an hour after the
+/// last read.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum UnreadableKind {

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 /// The version of an actor's state. It grows with each change, whichever node makes it.
+///
+/// A new cluster counts from the beginning, unless its nodes have the old data directories.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]

@@ -51,9 +51,13 @@ impl<G: GenServer> Server<G> {
     /// nothing piles up. Two answers in a row can be equal. The call must change neither state nor
     /// timers, or it follows its own changes forever. It has no id.
     ///
-    /// The streams of a node [share](crate::guide::subscriptions#cost) equal calls, and take turns
-    /// with different ones. The wait for a turn has no timeout. The first answer is from a call
-    /// that began after the first poll.
+    /// The streams of a node share equal calls: those with the same arguments, caller and timeout.
+    /// Different calls take turns, so that they do not fill the mailbox. The wait for a turn has no
+    /// timeout. The first answer is from a call that began after the first poll. A handler that
+    /// follows makes its own calls.
+    ///
+    /// The owner sends one notification to each node, however many streams that node has. An actor
+    /// with followers is passivated only if memory is short.
     ///
     /// # Errors
     /// The stream retries while an error is [temporary](CallError::is_temporary). Any other error

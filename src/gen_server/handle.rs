@@ -65,6 +65,8 @@ impl<G: GenServer> Server<G> {
     /// started: the handler may run in the caller's task, and the tasks that it spawns end with
     /// that runtime.
     ///
+    /// A node retransmits a forwarded call by itself. That needs no id, and never applies it twice.
+    ///
     /// # Errors
     /// See [`CallError`].
     #[doc(alias = "ask")]
@@ -203,6 +205,10 @@ impl<G: GenServer> Server<G> {
     /// latest. It also keeps 6 KiB of older small answers: about a hundred numbers or more. A retry
     /// whose answer has been evicted fails with [`CallError::Answer`], which means that the call
     /// was carried out.
+    ///
+    /// Each id adds 8 bytes to the actor's replicas, up to 140 KB, and a read with an id is
+    /// replicated like a write. Passivation drops expired ids. An erasure of deleted data evicts
+    /// the answers that are five minutes old.
     ///
     /// After a try with an unknown outcome, a retry through the same handle, or a clone of it,
     /// fails with [`CallError::Lost`] if it does not reach the actor, since the first try may have

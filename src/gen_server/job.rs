@@ -36,6 +36,17 @@ const CAUSES_MAX: usize = 8;
 /// of this type is the job's input. For an actor type with methods, `#[job]` generates it. See
 /// [jobs](crate::guide::jobs).
 ///
+/// The options of `#[job]` set the constants of this trait, in lower case, as in `attempts = 3`.
+/// `name` is by default that of the function. `type_name = FeeJob` renames the generated struct,
+/// which changes nothing that is stored. If you implement the trait for such an actor type
+/// yourself, `run` finds the services in `actor.services`.
+///
+/// An actor that runs a job is not passivated, and a panic in one of its handlers does not
+/// interrupt the job. A node that stops begins no attempt, and drops the running ones after 2
+/// seconds, or after its [drain time](crate::NodeBuilder::drain) if that is longer. A node without
+/// a lease stops its jobs after a second. After a failover, a node restarts at most 1,000 jobs a
+/// second.
+///
 /// ```
 /// # use serde::{Deserialize, Serialize};
 /// use statekeeper::{BoxError, Job, JobContext, JobFailure, JobType};
@@ -85,14 +96,25 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
 
     /// The least pause after the first failed attempt. It doubles with each, up to a minute. A
     /// `BACKOFF` above a minute doubles up to a day.
+    ///
+    /// Jitter changes each pause by up to a quarter, but never to less than this. The pause is
+    /// stored with the job, so it lasts through failovers and restarts. An import ends it.
     const BACKOFF: Duration = Duration::from_secs(1);
 
     /// How many nodes may crash or hang while they run the job, at most 100. With one more, the job
     /// has failed: see [`JobFailure::has_lost_nodes`]. A job that crashes its node costs that many.
+    ///
+    /// A crash counts against every job that ran on the node, however far apart the crashes are.
+    /// Only a graceful shutdown of the job's node resets the count. So raise this for a job that
+    /// runs for weeks, if it cannot crash a node.
     const LOST_NODES: u32 = 2;
 
     /// How many jobs of this type run on one node at a time. Further ones wait, and hold up no
     /// other type. By default only [the limit of the node](crate::NodeBuilder::jobs_max) applies.
+    ///
+    /// Use this, and not a semaphore in the job: a job that waits there counts as running. An actor
+    /// whose jobs all wait moves to a node with a much shorter queue, within seconds. Jobs that
+    /// have begun stay, unless their actor is rebalanced.
     #[doc(alias = "limit", alias = "semaphore")]
     const CONCURRENCY: u32 = u32::MAX;
 
@@ -132,7 +154,7 @@ pub struct JobFailure {
     /// Whether more than [`Job::LOST_NODES`] nodes have crashed or hung while they ran the job. It
     /// may be innocent. But if it is the cause, a [retry](NamedJob::retry) costs as many again.
     pub has_lost_nodes: bool,
-    /// Whether an operator has ended the job with the shell command `discard`. If so, do not retry.
+    /// Whether an operator has ended the job, as with `job fail`. If so, do not retry.
     #[serde(default)]
     pub is_discarded: bool,
 }

@@ -13,6 +13,10 @@ use super::timeout::TimedOut;
 ///
 /// `?` makes a refusal of an `E`, and a failure of the error of a call, a send, an event, a timer,
 /// a job or a timeout. Both roll the method's changes back. See [errors](crate::guide::errors).
+///
+/// Return a refusal with `Err(refusal.into())`. If it implements `Error`, callers can write
+/// `.await??`. In a plain `Result`, an error of your own that is named `CallError` refuses if it
+/// can be serialized, and fails otherwise.
 pub type Reply<T, E> = Result<T, MethodError<E>>;
 
 /// Marks an error of your domain, so that `?` and `into` make it the refusal of a [`Reply`].

@@ -134,7 +134,7 @@ pub use reply::{Answer, BoxError, ReplyTo};
 /// hook later, that hook also gets the panics of handlers, and crash reports have only the message.
 ///
 /// States and calls are serialized with their field names, so that nodes with two releases of an
-/// application can work in one cluster: see [upgrades](crate::guide::upgrades).
+/// application can work in one cluster: see [changing types](crate::guide::migrations).
 #[doc(alias = "actor", alias = "grain")]
 #[diagnostic::on_unimplemented(
     note = "an actor type has `#[statekeeper::actor(name = \"..\")]` on its `impl` block, or implements this trait",
@@ -143,12 +143,24 @@ pub use reply::{Answer, BoxError, ReplyTo};
 pub trait GenServer: Sized + Send + Sync + 'static {
     /// The name of the actor type on the wire. It must be the same on every node, and unique among
     /// the registered types.
+    ///
+    /// The name is stored with each actor. To change it, stop the type's clients, and wait until
+    /// `send list` shows no send from or to the type. Export its actors, delete them, and deploy.
+    /// Wait for an empty `send list` again, so that the pages of their events are deleted. Then
+    /// change each `type` that names it in the export, and import the lines. The import says what
+    /// else to change for events.
     const NAME: &'static str;
 
     /// The schema version of the state. States of earlier versions go through
     /// [`migrate`](Self::migrate). An actor runs only on a node whose `VERSION` is at least that of
     /// its stored state. While there is none, as after a rollback, its calls fail with
     /// [`CallError::NotHosted`], and its other work waits.
+    ///
+    /// Nodes announce their versions, so calls through an old node reach a migrated actor. Only a
+    /// read of the state itself gets `NotHosted` there. Nodes also announce their calls, but not
+    /// the variants of a nested or an internally tagged enum. So raise the version when you add
+    /// such a variant. If an old node gets the retry of a new call that has run, it reports an
+    /// unknown outcome.
     const VERSION: u32 = 0;
 
     /// Whether nodes with a [disk](crate::NodeBuilder::disk) persist the actors of this type. Set
@@ -170,9 +182,20 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     #[deprecated(since = "0.2.18", note = "it is called `DURABLE` now")]
     const SURE: bool = false;
 
-    /// Whether the keys are secrets, such as session tokens. Logs, spans, alarms, errors and
-    /// `actor top` then show `<secret>` in their place. The manual has
-    /// [the limits](crate::guide::actors#secret-keys).
+    /// Whether the keys are secrets, such as session tokens. If so, logs, spans, alarms, errors,
+    /// `cluster status`, `actor top` and `method list` show `<secret>` in their place. The actor's
+    /// own key is also replaced in the errors and panics of its handlers; a key under 12 bytes only
+    /// where it is a whole word. A node that does not host a type hides its keys too.
+    ///
+    /// A key still appears in:
+    ///
+    /// - listings of actors, jobs, sends, slow handlers and unreadable items, and the output of an
+    ///   operator's other commands
+    /// - stores, exports, backups and crash files
+    /// - your own log lines and spans, the names of timers and jobs, and the access log of a proxy
+    /// - an error that quotes it as a value: one of another actor's handler, or one about a
+    ///   malformed call or state
+    /// - the log of a node whose release lacks this constant
     const SECRET_KEYS: bool = false;
 
     /// The calls that clients may make over [HTTP](crate::guide::http) and from
@@ -238,7 +261,11 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// serialized alike: `Some(None)`, `Some(())` and `Some(serde_json::Value::Null)` come back as
     /// `None`. A debug build fails each call that leaves such a state. A release build checks only
     /// the 1st, 2nd, 4th, 8th … state of the type, and acknowledges the others. The manual lists
-    /// [the types to avoid](crate::guide::serialization#values-that-do-not-survive-a-failover).
+    /// [the types to avoid](crate::guide::actors#values-that-do-not-survive-a-failover).
+    ///
+    /// From 4 KiB on, only the changed bytes are replicated. A rollback deserializes the state,
+    /// which reorders a `HashMap`, so the next change replicates all of it. To avoid that, refuse a
+    /// call before you change the state, or use a `BTreeMap`.
     ///
     /// When an actor has ended, a dedicated thread drops its state. The actor may be active again
     /// by then.
@@ -247,6 +274,11 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// The calls that an actor accepts. A variant that is answered has a [`ReplyTo`] with the type
     /// of its answer. Give the variants named fields: a tuple variant cannot gain a value in a
     /// rolling upgrade.
+    ///
+    /// The values that change in a [state](Self::State) also change in a call from Rust, a reply, a
+    /// send, a timer and a job's input. So does a value whose serde attributes differ by direction.
+    /// A debug build logs a warning, once for each type. Calls over HTTP, from Erlang and from the
+    /// shell make no such round trip.
     type Call: Serialize + DeserializeOwned + Send + 'static;
 
     /// Creates the state of an actor that was never called before, or was deleted. After an error
@@ -264,6 +296,10 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// A handler has no timeout, and the actor's other calls wait for it. So put a
     /// [timeout](Context::timeout) on whatever it awaits, or move slow work into a
     /// [`Job`](crate::Job).
+    ///
+    /// While a handler waits, its actor is not rebalanced. A graceful shutdown waits for it for at
+    /// most 3.5 seconds, and the sends of the actors that stay on the node wait too. The log names
+    /// the type of a handler that blocks its thread for a second.
     ///
     /// External side effects, in a database for example, may happen more than once. If the actor
     /// crashes or its node is lost before the state is replicated, the call or its retry starts
@@ -291,7 +327,7 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// so it must depend only on its argument.
     ///
     /// # Errors
-    /// The call is then [unreadable](crate::guide::upgrades#what-a-release-cannot-read), as it is
+    /// The call is then [unreadable](crate::guide::migrations#what-a-release-cannot-read), as it is
     /// by default.
     fn migrate_call(stored: StoredValue<'_>) -> Result<Self::Call, BoxError> {
         stored.read()

@@ -50,6 +50,18 @@ impl<G: GenServer> Context<G> {
     /// [`CallError::Overloaded`], and nothing has changed. See
     /// [calling other actors](crate::guide::sends).
     ///
+    /// A handler that sends more than an empty outbox holds fails for good. The handler of a send
+    /// may fill the outbox to twice its limits, and then waits for capacity. If the actor has
+    /// filled it with sends to itself, that handler fails.
+    ///
+    /// An `or_else` call or a result creates a deleted sender anew, unless its type has the option
+    /// `missing`. A deleted receiver gets no earlier send again.
+    ///
+    /// A send that cannot be delivered is retried about every second. After either actor has lost
+    /// its node, the backlog arrives one send at a time, so that a poison message can be found. If
+    /// either actor loses its state, the sends under way are logged and counted as *in doubt*,
+    /// except those that have vanished with their sender.
+    ///
     /// # Errors
     /// The key is invalid, or the call cannot be serialized and read back, or exceeds 512 KiB.
     #[doc(alias = "outbox", alias = "exactly once")]
@@ -92,6 +104,14 @@ impl<G: GenServer> Context<G> {
     /// A serialized result may have 4 KiB. If the receiver's handler gives a larger answer or none,
     /// its change is rolled back, and the send has failed. See
     /// [results](crate::guide::sends#the-result-of-a-send).
+    ///
+    /// The outbox reserves those 4 KiB, so it holds about 500 such sends, and 120 for one receiver.
+    /// The next send to that receiver waits until the result is stored, whereas plain sends go 64
+    /// at a time.
+    ///
+    /// The reply is stored, so its type must stay [compatible](crate::guide::migrations). An
+    /// unreadable result waits for another release, and so do the actor's later results. If an
+    /// operator discards it, the sender never learns the outcome.
     ///
     /// # Errors
     /// As for [`send`](Self::send) and [`Sent::or_else`], or the placeholder is not in the call.

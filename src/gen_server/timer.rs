@@ -22,6 +22,17 @@ use super::{Accepts, BoxError, Context, GenServer};
 /// Setting or cancelling it replaces the previous timer of that name, once the handler has
 /// succeeded. Setting it fails if the call cannot be serialized, or if the name is empty, longer
 /// than 255 bytes, or has control characters. No delay is too long: `Duration::MAX` means never.
+///
+/// Delays and periods are rounded up to whole milliseconds. If a timer was set while the clock was
+/// ahead, its delay restarts after the clock is corrected, once it is next in line or another timer
+/// fires. A timer of a [durable](GenServer::DURABLE) type waits until its change is on disk.
+///
+/// A one-shot timer whose handler fails does not fire again, with two exceptions. It is retried
+/// every second for five minutes if the handler returns a temporary error of another actor, or
+/// sends while its outbox is full. It is also retried if there is no memory for its change.
+///
+/// When a node is lost, the timers of the actors that are active on other nodes go on. Any other
+/// timer that was due by then waits until the actors in memory have their replicas again.
 #[doc(alias = "reminder", alias = "schedule")]
 #[must_use = "this only names a timer: set it, or cancel it"]
 pub struct Timer<'a, G> {
@@ -122,6 +133,10 @@ impl<G: GenServer> Timer<'_, G> {
     /// Setting the timer again repeats no tick. With the same period and phase, a due tick stays,
     /// and gets the new `call`, unless `first` is more than a period away. See
     /// [periodic timers](crate::guide::timers#periodic-timers).
+    ///
+    /// A timer with another name knows nothing of those ticks, and neither does one that was
+    /// cancelled before. In any timer's handler, a `first` in the past skips the tick at
+    /// `cx.now()`.
     pub fn every_from<C>(self, first: SystemTime, period: Duration, call: C) -> Result<(), BoxError>
     where
         G: Accepts<C>,

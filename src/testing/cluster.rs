@@ -71,6 +71,9 @@ type Build = Arc<dyn Fn(Config) -> NodeBuilder + Send + Sync>;
 /// The nodes are numbered from 0. They connect only to each other on this machine, and leave
 /// nothing behind when the cluster is dropped. They run in threads of their own, so a test that
 /// pauses tokio's clock cannot use them.
+///
+/// Remote ractor actors need a process for each node: ractor has one registry in a process, and
+/// only the first node shares it.
 pub struct Cluster {
     partitions: Arc<Partitions>,
     /// The release of each node.

@@ -50,7 +50,8 @@ const TRIES_MAX: usize = 100;
 /// So the handler must be deterministic: it may depend only on the state, the call and
 /// [`Context::now`](crate::Context::now), not on the wall clock, random numbers, or its own earlier
 /// runs. It must not wait for anything. Its key is `simulated`. Calls to other actors fail here,
-/// and timers do not fire; a [`Simulation`](super::Simulation) supports both.
+/// sends do not arrive, jobs do not run, and timers do not fire. A
+/// [`Simulation`](super::Simulation) supports all of these.
 ///
 /// # Panics
 /// No order of the calls explains the replies: the message has the seed and a short trace. Or no

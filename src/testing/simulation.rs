@@ -50,7 +50,22 @@ use super::world::{
 /// });
 /// ```
 ///
-/// [Testing](crate::guide::testing) has a larger example, and the limits.
+/// [Testing](crate::guide::testing) has a larger example.
+///
+/// # Limits
+///
+/// - There is no tokio runtime and no I/O. Do not call a real node from a simulation.
+/// - A seed reproduces its run only if your code is deterministic: no wall clock, no `rand`, no
+///   iteration over a `HashMap`, and no `select!` without `biased`. Another release of statekeeper
+///   may produce another run.
+/// - The cluster has three to five nodes without disks, and loses one at a time.
+/// - Clocks agree, no node shuts down gracefully or is upgraded, and actors restart at once. Every
+///   call takes the path of a remote call.
+/// - A mailbox refuses no call by time, and nothing overtakes in it.
+/// - The limits of the dedup window apply. With dozens of clients on one actor, a retry can find
+///   its reply evicted.
+/// - A handler's panic or error goes to its caller and into the trace. It does not fail the run.
+/// - Idle time is free, but each tick of a periodic timer takes [steps](Self::steps_max).
 #[derive(Clone)]
 #[must_use = "a simulation does nothing until it is run"]
 pub struct Simulation {

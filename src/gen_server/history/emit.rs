@@ -57,7 +57,7 @@ const OVERHEAD_BYTES: usize = 16;
 )]
 pub trait History: GenServer {
     /// The type of the events. It is serialized like a [state](GenServer::State), and follows the
-    /// same rules for [upgrades](crate::guide::upgrades).
+    /// same rules for [changing types](crate::guide::migrations).
     type Event: Serialize + DeserializeOwned + Send + 'static;
 
     /// The schema version of the events. Events of earlier versions go through
@@ -68,10 +68,16 @@ pub trait History: GenServer {
     const EVENT_VERSION: u32 = 0;
 
     /// Which events each actor keeps. An actor adopts a change of this with its next event.
+    ///
+    /// That works in a full cluster too. To apply a lower limit, the actor reads the events that it
+    /// keeps once, in the background.
     const RETENTION: Retention = Retention::DEFAULT;
 
     /// Like [`GenServer::migrate`], for an event. Stored events are never rewritten, so keep each
     /// case while retention keeps such events.
+    ///
+    /// This runs at each read, so it must be deterministic. The HTTP API shows events as they were
+    /// stored, so serve a changed event type from the typed API or from a route of your own.
     ///
     /// # Errors
     /// The event is then [unreadable](crate::HistoryError::Unreadable).

@@ -42,6 +42,10 @@ pub enum HistoryError {
     },
     /// The position is not in the actor's history. A power loss, an accepted loss, a deletion or an
     /// import has taken that event back, and perhaps earlier ones. Or it is another actor's.
+    ///
+    /// Such a position can give [`Dropped`](Self::Dropped) instead, once retention has passed its
+    /// number. That happens after a power loss, and in a history that was imported after all its
+    /// events had expired, or that has an event of release 0.2.17 or earlier.
     #[error(
         "the position is not in the actor's history: that event was taken back, or the actor was deleted; discard the events that were read, and read again"
     )]

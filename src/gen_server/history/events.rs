@@ -179,6 +179,9 @@ impl<E: DeserializeOwned + Send + 'static> Events<E> {
     /// The streams of one node share the fetching of new events. A stream that is not polled holds
     /// up nothing, and later catches up from the history.
     ///
+    /// A slow handler delays the news of earlier events. An actor with streams is passivated only
+    /// if memory is short.
+    ///
     /// # Errors
     /// An error is the last item. See [`HistoryError`] for where to resume.
     #[doc(alias = "subscribe", alias = "follow")]

@@ -1,5 +1,7 @@
 //! The built-in actor types that hold the archived pages of histories. As actors, pages are
 //! replicated, persisted, counted and exported like all others.
+//!
+//! Every node hosts these types, frontends too. Pages count towards `--actors-max`.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;

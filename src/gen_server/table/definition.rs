@@ -35,6 +35,16 @@ use super::super::stored::{Decoder, StoredValue};
 ///
 /// Keys and rows are serialized like [states](crate::GenServer::State). The keys are in the order
 /// of their `Ord`.
+///
+/// # Memory
+///
+/// Each copy of a table's journal takes about twice its rows, unless it is offloaded. After a large
+/// removal it shrinks only with the next edits, or with the command `type migrate`. A loaded table
+/// takes its rows, about 80 bytes for each, and about 50 more for each index. Strings in keys and
+/// indexes add their own.
+///
+/// A load unloads the least recently used tables to get its memory. An actor with 1 MiB of loaded
+/// rows is not rebalanced.
 #[doc(alias = "map", alias = "collection", alias = "storage")]
 pub struct Table<K, V> {
     pub(super) name: &'static str,
@@ -54,6 +64,11 @@ pub struct Table<K, V> {
 ///
 /// An index is only in memory, and is built at its first use. So a release can add, change or
 /// remove one without a migration.
+///
+/// Floats are not `Ord`, so index an integer such as cents. For the rows whose tuple begins with a
+/// value, take a `range` from the least such tuple on, with `take_while`. The rank of a row is
+/// `before(row).iter().count()`, which takes a step for each earlier row. A page costs the same in
+/// a table of any size.
 #[doc(alias = "secondary index")]
 pub struct TableIndex<V, I> {
     pub(super) id: IndexId,
@@ -93,9 +108,12 @@ impl<K: TableKey, V: TableRow> Table<K, V> {
     /// through `migrate`, like a state through [`GenServer::migrate`](crate::GenServer::migrate).
     /// Keys are not migrated.
     ///
-    /// Raise [`GenServer::VERSION`](crate::GenServer::VERSION) with it. An actor that has written a
-    /// new row then stays on the nodes that can read it. With a lower `VERSION` than that of a
-    /// table, the program does not compile.
+    /// Rows are migrated at each load, until the command `type migrate` has rewritten the journals.
+    /// That also drops overwritten and removed rows, so run it before you erase deleted data.
+    ///
+    /// Raise [`GenServer::VERSION`](crate::GenServer::VERSION) too. An actor that has written a new
+    /// row then stays on the nodes that can read it. With a lower `VERSION` than that of a table,
+    /// the program does not compile.
     #[must_use]
     pub const fn version(
         mut self,

@@ -40,6 +40,9 @@ impl<G: GenServer> Context<G> {
     /// [unreadable](crate::guide::tables#unreadable-tables). A temporary error means that its pages
     /// did not answer, or that the node has no memory for it. Return each of these errors, so that
     /// timers, sends and jobs wait for the table.
+    ///
+    /// A lost page gives [`CallError::PossibleLoss`]. A row that cannot be deserialized gives
+    /// [`CallError::Codec`], or [`CallError::NotHosted`] if a later release has written it.
     pub async fn table<K: TableKey, V: TableRow>(
         &self,
         table: Table<K, V>,
