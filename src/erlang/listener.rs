@@ -24,7 +24,7 @@ use crate::node::Node;
 
 /// The connection limit for Erlang nodes. Further nodes are refused.
 const PEERS_MAX: usize = 64;
-/// The limit on unauthenticated connections.
+/// The limit on unauthenticated connections. A further one closes the oldest.
 const UNPROVEN_MAX: usize = 128;
 /// The timeout for the whole handshake, as in Erlang.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(7);

@@ -16,7 +16,21 @@
 //! iex> GenServer.call({:player, :"app_node1@host"}, {"player1", {:reward, 5}})
 //! 5
 //! ```
-//! The guide has [the calls, the errors and the limits](crate::guide::erlang).
+//! The guide has [the calls and the errors](crate::guide::erlang).
+//!
+//! # Less common clients
+//!
+//! - `erl_call` and `ei_rpc` call a module's functions, and reach an actor through
+//!   `gen_server:call/2`. A failed call returns `{badrpc, timeout}` or
+//!   `{badrpc, {'EXIT', Reason}}`. `erl_call -e` gives `undef`, and `-m` and `-q` have no effect.
+//! - `rpc` and `erpc` do not order their calls.
+//! - After a failed call, `gen_server:multi_call` lists the node as bad. OTP 25 returns
+//!   `{error, Reason}` as its reply instead. The registered process survives. A failed cast is
+//!   logged, at most once a second.
+//! - `-remsh` exits, funs and other modules give `undef`, and `sys` is refused. Exit signals are
+//!   ignored, and `rpc:sbcast` lists the node as bad.
+//! - `rpc:call(Node, erlang, whereis, [account])` returns a pid that lives until the node stops. A
+//!   process from `spawn_link/4` ends with its function.
 
 // | file | job |
 // | --- | --- |
@@ -118,6 +132,14 @@ impl Erlang {
     /// [name](GenServer::NAME) is registered as a process that accepts `{Key, Call}` and
     /// `{Key, Call, Id}`. Erlang can call its `#[public]` methods. A `GenServer` allows every call,
     /// unless it sets [`PUBLIC_CALLS`](GenServer::PUBLIC_CALLS).
+    ///
+    /// An id is any term without funs or improper lists. `nil`, `null` and `undefined` mean no id.
+    /// Values convert as they do over HTTP. `Bytes` is a binary, but a `Vec<u8>` is a list. Pids,
+    /// references and funs have no Rust form.
+    ///
+    /// The type of a reply is not known here. So a map whose only key is `"Ok"` or `"Err"` looks
+    /// like a `Result`, and a 128-bit number arrives as a binary. Floats that are not finite arrive
+    /// as `nan`, `infinity` and `neg_infinity`.
     pub fn expose<G: ActorType>(self) -> Self {
         self.expose_with(call::<G::Actor>)
     }
@@ -181,7 +203,7 @@ impl Erlang {
 
     /// Exposes a module for `rpc:call`. `answer` receives the function's name and arguments. The
     /// module is also registered as a process of that name, which accepts `{Function, Argument, …}`
-    /// from `gen_server:call`.
+    /// from `gen_server:call`. The name `Elixir.MyApp.Lobby` is `MyApp.Lobby` in Elixir.
     ///
     /// ```no_run
     /// # use statekeeper::erlang::{Erlang, Exception, Term};
@@ -217,7 +239,9 @@ impl Erlang {
     }
 
     /// Sets the file with the cookie that Erlang nodes must have. The default is Erlang's own,
-    /// `~/.erlang.cookie`.
+    /// `~/.erlang.cookie`. The node reads the file for each new peer, and refuses it if other users
+    /// have access. It also refuses the cluster's cookie, because an impostor node could test
+    /// guesses against the proof of any shell that connects.
     pub fn cookie_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.cookie = CookieFile::Named(path.into());
         self
@@ -315,6 +339,9 @@ impl Door {
     /// Shuts down gracefully: stops reading from Erlang, finishes the calls and casts already read,
     /// and closes. Call this before the node leaves, and wrap it in a timeout. If you drop the
     /// future, the listener closes at once and logs how many requests it abandoned.
+    ///
+    /// Unread requests are lost. `app::main` allows 0.7 s for this, and the commands `node leave`
+    /// and `cluster stop` wait for no cast.
     pub async fn close(self) {
         self.listener.drain().await;
     }

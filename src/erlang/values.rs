@@ -27,9 +27,13 @@ impl Term {
         Ok(value)
     }
 
-    /// Serializes a value as [the idiomatic Erlang
-    /// term](crate::guide::erlang#custom-replies-and-modules): `Err(RoomFull)` becomes
-    /// `{error, room_full}`.
+    /// Serializes a value as the idiomatic Erlang term.
+    ///
+    /// | Rust | Erlang |
+    /// | --- | --- |
+    /// | `Ok(())`, `Ok((1, "a"))` | `ok`, `{ok, {1, <<"a">>}}` |
+    /// | `Err(RoomFull)`, `Err(Banned(7))` | `{error, room_full}`, `{error, {banned, 7}}` |
+    /// | `Seat { row: 3 }` | `#{row => 3}`; as a variant, `{seat, #{row => 3}}` |
     ///
     /// # Errors
     /// The value cannot be serialized. The exception reports that the call was executed, and that

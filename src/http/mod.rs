@@ -143,6 +143,32 @@ impl Http {
     /// Lets clients read and list the actors of that type, read their events, and call their
     /// `#[public]` methods. A [`GenServer`] allows every call, even one that is meant for timers,
     /// and deletion, unless it sets [`GenServer::PUBLIC_CALLS`].
+    ///
+    /// The parameter `?key=` counts only after the path segment `-`. Without it, `-` is an ordinary
+    /// key.
+    ///
+    /// # Calls as JSON
+    ///
+    /// The content type is `application/json` or `application/…+json`, and the text is UTF-8 or
+    /// UTF-16. Case and underscores in the name of a method or a variant are ignored. An integer
+    /// may have 128 bits. A value of another type is accepted if it converts exactly, as it is in
+    /// an import and from Erlang:
+    ///
+    /// | wanted | also accepted | refused |
+    /// | --- | --- | --- |
+    /// | integer | `5.0`, `1e+17`, `"5"`, `"5.0"` | `2.5`; `"1.000"`; a float beyond 53 bits with more than 15 significant digits |
+    /// | float | `"1.5"` | `"1,5"` |
+    /// | string, key | `1001` | `1001.0` |
+    /// | boolean | `"true"`, `"False"` | `1` |
+    ///
+    /// - A number with a fraction or an exponent is first read as a 64-bit float, which drops
+    ///   digits without an error. A string keeps all digits.
+    /// - Inside serde's `flatten`, `tag` and `untagged`, only whole floats are converted. A map can
+    ///   have integer keys inside `flatten` and `tag`, unless another map there has digits as a
+    ///   string key. A custom `Deserialize` that takes any type gets a string as it was sent.
+    /// - The call of a `GenServer` omits its `ReplyTo`: `Deposit(u64, ReplyTo<_>)` is
+    ///   `{"Deposit": 5}`, and `struct Add(i64, ReplyTo<_>)` is `[5]`. In a tuple variant of an
+    ///   enum with `untagged`, `tag` or `content`, write `null` in its place.
     #[must_use]
     pub fn expose<G: ActorType>(mut self) -> Self {
         self.types.add::<G::Actor>(Exposure::Calls);
@@ -253,6 +279,11 @@ impl Http {
     /// Responds with the status 422 if an `Idempotency-Key` comes again with another call. By
     /// default such a request gets the reply of the first call, with the header
     /// `Idempotency-Key-Reused: true`. The second call is never executed.
+    ///
+    /// Calls are compared after decoding, and only while the first reply is stored. Calls from
+    /// Rust, Erlang and the shell are not compared, and a deletion never shares an id with a call.
+    /// The actor's node logs each reuse, and counts it in `idempotency_keys_reused_total`. For a
+    /// cast, nothing else shows it.
     #[must_use]
     pub fn refuse_reused_keys(mut self) -> Self {
         self.refuses_reused_keys = true;

@@ -15,6 +15,7 @@ use statekeeper::Node;
 pub const RATE_MAX: u32 = 50_000;
 
 /// By default, an API admits one request for so many bytes of the budget, and at least so many.
+/// The budget is read once, at the start.
 const BUDGET_PER_REQUEST: usize = 256 << 10;
 const REQUESTS_MIN: usize = 1_024;
 

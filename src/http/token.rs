@@ -31,7 +31,10 @@ const RELOAD_WAIT_MAX: Duration = Duration::from_millis(100);
 ///
 /// The API follows changes of the token's file within a second, and keeps the previous token while
 /// the file is missing or invalid. For a rotation, the file may have a second token on another
-/// line.
+/// line. Give clients a file of their own then, since they would send both lines. An open event
+/// stream continues after its token is removed.
+///
+/// `openssl rand -base64 32` makes a token. Beyond 48 bytes, it would begin a second line.
 #[derive(Clone)]
 pub struct Token {
     path: PathBuf,

@@ -73,6 +73,15 @@ type Extract = Box<dyn Fn(&Span, &Headers) + Send + Sync>;
 ///
 /// Add it on all nodes. Each handler then runs in a span `call`, with the fields `server`, `key`,
 /// `name` and `caller`. See [tracing](crate::guide::tracing).
+///
+/// - `server` and `key` are the actor's type and key. `name` is that of the call, `timer` or
+///   `delete`.
+/// - `caller` has the spans around the call, outermost first, through any chain of actors. It is
+///   one string, so filters on span fields cannot see into it. Each value is truncated at 256
+///   bytes, and the whole at 1 KiB. A read that followers share has the spans of the first.
+/// - `init` and crash reports run in the span too. It ends with the handler, so only the caller's
+///   span includes the network and the replication.
+/// - Span fields reach the logs of other nodes. To keep spans local, give the layer a filter.
 #[must_use = "a layer does nothing until a subscriber has it"]
 pub struct CallLayer {
     /// [`fields::text`] for the type of the subscriber that has this layer.
@@ -96,6 +105,9 @@ impl CallLayer {
     /// The map is an `Injector` and an `Extractor` of OpenTelemetry, so this works with any of its
     /// releases: see [tracing](crate::guide::tracing#opentelemetry). The headers are limited to 2
     /// KiB in total; the longest ones are dropped.
+    ///
+    /// Each `call` span is exported with a name such as `hall.buy`. The log's filter also decides
+    /// which spans are exported: `info,ractor=warn` omits those of the node's own ractor actors.
     pub fn propagate(
         self,
         inject: impl Fn(&Span, &mut HashMap<String, String>) + Send + Sync + 'static,

@@ -15,7 +15,8 @@ use crate::lenient::mismatch::{self, Mismatch};
 
 /// Each probe deserializes the whole call, so those of one call may read this many bytes.
 const PROBED_BYTES_MAX: usize = 8 << 20;
-/// The most probes of one call, and the most names that are collected for them.
+/// The most probes of one call, and the most names that are collected for them. Names beyond either
+/// limit are not checked.
 const PROBES_MAX: usize = 128;
 
 /// Tests whether a type knows a name, by giving it invalid values under that name.

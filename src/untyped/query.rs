@@ -15,8 +15,8 @@ use super::names::NameProbe;
 use crate::lenient::invalid_value;
 use crate::lenient::mismatch::{self, Mismatch};
 
-/// A try ends at its first error, so this limits the empty fields and checkboxes of a form. Beyond
-/// it, the client gets the last error.
+/// A try ends at its first error, so this limits the empty fields, checkboxes and lists of one item
+/// in a form. Beyond it, the client gets the last error.
 const TRIES_MAX: usize = 64;
 
 /// The place of the arguments in a call: see [`NameProbe::knows`].

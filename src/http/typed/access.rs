@@ -81,6 +81,16 @@ impl fmt::Debug for Access {
 }
 
 /// What a request to a typed API asks for.
+///
+/// Under a grant for [`Read`](Self::Read), the method's own calls can only read, at any depth. A
+/// method with `&mut self`, a cast and a deletion fail without running. A call to a `GenServer`
+/// runs, and is rolled back if it has changed anything. If the read returns that error, its status
+/// is 500. A `GET` is always restricted in this way, even with `allow_all`.
+///
+/// A handle from `cx.actor` stays restricted for as long as you keep it. Calls through a [`Node`]
+/// are not restricted, whether a layer, the authorization function or a spawned task makes them.
+/// Neither is `init`. It runs again after a read that fails, refuses or is strict, so let it use
+/// sends, or calls with an id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Action {
@@ -167,6 +177,8 @@ impl Grant {
     /// closes. Any other request never polls it. Nothing is dropped if the node crashes, so let
     /// what the task announces expire: see [who is
     /// online](statekeeper::guide::typed_api#who-is-online). A second call replaces the first.
+    ///
+    /// The task may change actors, even if the grant is for a read.
     #[doc(alias = "presence", alias = "on_connect", alias = "on_disconnect")]
     pub fn while_open(mut self, task: impl Future<Output = ()> + Send + 'static) -> Self {
         self.while_open = Some(Mutex::new(Box::pin(task)));
@@ -176,6 +188,11 @@ impl Grant {
     /// Shows this reader what `map` returns in the place of each event, in streams and in pages.
     /// None leaves the event out. If the actor's events are not of the type `E`, a request for them
     /// fails with the status 500. A second call replaces the first.
+    ///
+    /// The numbers of the events show the reader how many were hidden. After 100 hidden events in a
+    /// row, a stream has the event `skipped`, which only moves the position at which the client
+    /// resumes. `last` and `limit` count hidden events too, so a page may be empty before the end.
+    /// The history has ended when a page's `start` equals its `end`.
     #[doc(alias = "filter")]
     pub fn map_events<E: 'static>(
         mut self,
@@ -261,7 +278,8 @@ impl From<Denial> for Problem {
     }
 }
 
-/// Lets a route of your own deny a request with the same response.
+/// Lets a route of your own deny a request with the same response. A 401 names the scheme `Bearer`.
+/// For another, return `([("www-authenticate", "Cookie")], denial)`.
 impl IntoResponse for Denial {
     fn into_response(self) -> Response {
         Problem::from(self).concealed().into_response()

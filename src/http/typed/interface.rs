@@ -14,8 +14,12 @@ use super::reply::ReplyFormat;
 use super::schemas::{MethodSchemas, TypeSchemas};
 
 /// An actor type that a [typed API](statekeeper::http::TypedApi) can expose. The attribute
-/// [`actor`](statekeeper::guide::actors) implements it. For a `GenServer`, [list the
-/// methods](statekeeper::guide::typed_api#a-genserver) yourself.
+/// [`actor`](statekeeper::guide::actors) implements it. For a `GenServer`, list the methods
+/// yourself, as in `Interface::new("An account.").method(PublicMethod::<i64>::write("take"))`.
+///
+/// Each method must also pass [`GenServer::PUBLIC_CALLS`]. A public call that is not listed gets no
+/// route, like a method with `#[public(backend)]`. **The client gets the handler's whole reply**,
+/// even if the type of the [`PublicMethod`] has fewer fields.
 #[diagnostic::on_unimplemented(
     note = "a `GenServer` lists its public methods in `impl statekeeper::http::HasInterface`"
 )]

@@ -69,6 +69,19 @@ use super::shares::ApiLimits;
 /// }
 /// # fn main() {}
 /// ```
+///
+/// Each `GET` also has a `HEAD`, which is authorized alike and opens no stream.
+///
+/// # Limits
+///
+/// Each typed API has its own count for each [limit](statekeeper::guide::limits). One named caller
+/// can take half of the concurrent requests and streams, and two thirds of the connections. An
+/// anonymous client has no such share. Nor is there one of the rate limit, the concurrent listings,
+/// the time of an actor, the memory for large bodies and reads, or the authorization functions that
+/// run at once.
+///
+/// The log names a limit that refuses, once a minute. It has the reason for a 500, a 413 or
+/// `not_hosted` at most once a second.
 #[doc(alias = "OpenAPI", alias = "REST", alias = "authorization")]
 #[must_use]
 pub struct TypedApi {
@@ -101,7 +114,43 @@ impl TypedApi {
     }
 
     /// Adds `POST TYPE/KEY/METHOD` for each public method of that type, and a `GET` for each read.
-    /// With `Accept: text/event-stream`, that `GET` follows the read.
+    /// With `Accept: text/event-stream`, that `GET` follows the read, unless `application/json` has
+    /// a higher weight. Changes within 20 ms are coalesced, and a reply does not wait for the
+    /// disks. A change of another actor that the read calls causes no event.
+    ///
+    /// # Values
+    ///
+    /// Arguments and replies have the values that they would have with `axum::Json`, through any
+    /// node. So an absent field differs from `null`, and a `deserialize_with` applies once. A float
+    /// that is not finite becomes `null`, and a reply with structs or tuples as the keys of a map
+    /// gives the status 500. The differences are:
+    ///
+    /// - Arguments are also [converted](super::Http::expose) if that is exact. A variant's name
+    ///   matches in any case and with any underscores, even with `#[serde(other)]`.
+    /// - An argument cannot be a `RawValue`. Use `serde_json::Value`.
+    /// - Your serde code runs several times, on the node that gets the request and on the owner,
+    ///   also on invalid values. So give it no side effects.
+    /// - A refusal is deserialized to compute its status. If that fails, the status is 409.
+    /// - A reply with a unit struct or a 128-bit integer passes through its type again, if its JSON
+    ///   exceeds 4 MiB or the owner lacks the feature `http`.
+    ///
+    /// # Queries
+    ///
+    /// | argument | query |
+    /// | --- | --- |
+    /// | number, string, variant without fields | `limit=10`, `text=tea`, `order=newest` |
+    /// | boolean | `true`, `on` or `1`; `false`, `off` or `0` |
+    /// | list | `tags=a&tags=b`, `tags[]=a` or `tags[0]=a`. A comma separates nothing. |
+    /// | absent | no parameter, or `limit=`, unless the type accepts an empty string |
+    /// | struct with `#[serde(flatten)]` | each field by its own name |
+    ///
+    /// Use `POST` for any other argument, and for one called `key` if the actor's key is in the
+    /// query.
+    ///
+    /// Even without [`strict`](Self::strict), another spelling in a query gets the status 422, such
+    /// as `maxPrice` for `max_price`. So does an argument that a `POST` has only in its query.
+    /// Another spelling in a body is ignored, and logged. Inside `flatten`, `tag` and `untagged`,
+    /// the `field` of a problem may be shorter or absent.
     pub fn expose<A: ActorType<Actor: HasInterface>>(self) -> Self {
         self.with::<A>(|it| it.has_methods = true)
     }
@@ -133,7 +182,9 @@ impl TypedApi {
     }
 
     /// Sets the function that allows or denies each request. It runs before the body is read, and
-    /// before any actor is contacted. After ten seconds the request gets the status 503.
+    /// before any actor is contacted. After ten seconds the request gets the status 503. So does a
+    /// request while as many of these functions run as there may be concurrent requests, or three
+    /// quarters of that for its actor.
     pub fn authorize<F>(mut self, authorize: impl Fn(Access) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Grant, Denial>> + Send + 'static,
@@ -189,6 +240,16 @@ impl TypedApi {
     /// Enables [strict mode](statekeeper::guide::typed_api#strict-mode), which new APIs should use.
     /// An unknown argument gets the status 422, and so does an `Idempotency-Key` that comes again
     /// with another request. A read of an absent actor does not store it.
+    ///
+    /// - `init` runs at each such read. Its state, timers, sends, jobs and events are dropped, and
+    ///   only its direct calls have an effect. The reads that the method makes store no actor
+    ///   either.
+    /// - Only the node that gets the request checks the names, so an owner with an older release
+    ///   still ignores a new argument. The search for unknown names is
+    ///   [bounded](statekeeper::guide::limits). Give a struct `#[serde(deny_unknown_fields)]` if it
+    ///   must never accept one.
+    /// - A retry must have the same names and values, in any order. A reused key is noticed only
+    ///   while the first reply is stored. Later, any request with it gets `answer_lost`.
     pub fn strict(mut self) -> Self {
         self.is_strict = true;
         self.refuse_reused_keys()
@@ -217,6 +278,19 @@ impl TypedApi {
     }
 
     /// The OpenAPI 3.1 document of these routes. It needs the feature `openapi`, and no node.
+    ///
+    /// - A type without the option `openapi` has its routes here, with any JSON as its values.
+    /// - A parameter takes `#[schemars(..)]`, but only the method can enforce such a constraint.
+    /// - A type that travels both ways has one schema, which admits both forms. `schemars` cannot
+    ///   see what `serialize_with` writes, so say it with `#[schemars(with = "..")]`.
+    /// - `u32`, `u64`, `usize` and `isize` have the format `int64`. Generators have no format for
+    ///   `u128` and `i128`.
+    /// - The `GET` of a read has its scalar arguments, and its optional lists of scalars. If the
+    ///   read requires another argument, the document has only its `POST`.
+    /// - An operation's id is `TYPE_METHOD`, and a schema has the name of its Rust type. If two
+    ///   share a name, the later one gets a number, as in `Status2`, and a warning is logged. That
+    ///   number may change when you expose more. So rename the method, or give the type
+    ///   `#[schemars(rename = "..")]`. Keep schema names in ASCII.
     #[cfg(feature = "openapi")]
     #[must_use]
     pub fn openapi(&self) -> serde_json::Value {
