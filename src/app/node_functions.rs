@@ -31,12 +31,18 @@ pub struct TransferError(String);
 
 impl Node {
     /// Writes all actors of the cluster as lines of JSON, while the cluster serves, and returns
-    /// their number. See [export and import](statekeeper::guide::export). Needs the feature `app`.
+    /// their number. See [backup](statekeeper::guide::backup#export-to-a-file). Needs the feature
+    /// `app`.
     ///
     /// Each actor is exported as it was at some moment during the export, so the export is not a
     /// snapshot of all actors at one moment. But it is consistent with
     /// [sends](statekeeper::Context::send): they pause meanwhile, and those under way are exported.
     /// The writer is flushed, but not fsynced.
+    ///
+    /// Use a fast writer. No page of events or rows is archived during the pause, so a busy actor
+    /// can fill its outbox. The pause lapses 30 seconds after the last request, and at a cold start
+    /// or a possible loss. The export then fails if an exported actor has ever sent or received a
+    /// send. That check can miss the first sends of a cluster, if their sender deletes itself.
     ///
     /// ```no_run
     /// # async fn run(node: statekeeper::Node) -> Result<(), statekeeper::BoxError> {
@@ -77,13 +83,32 @@ impl Node {
     }
 
     /// Creates the actors of an [export](Self::export), and leaves those alone that exist. So an
-    /// interrupted import can be repeated. Needs the feature `app`.
+    /// interrupted import can be repeated, until clients return: later it would revive deleted
+    /// actors. Needs the feature `app`.
+    ///
+    /// - No handler runs, not even `init`. If an actor has several lines, the first one wins.
+    /// - Timers, sends and jobs are paused until all lines are durable, also across restarts. Calls
+    ///   and casts are handled meanwhile, so keep the clients away. Then an overdue timer fires at
+    ///   once, and a repeating one at its next tick.
+    /// - A send takes effect exactly once only if its sender and its receiver come from the same
+    ///   export. Remove `sends` from a line to drop them. A deleted sender stops existing some time
+    ///   after its sends have arrived, and an import after that repeats them.
+    /// - Events keep their positions. Start their readers afterwards, or they are told that the
+    ///   missing pages were dropped. An imported page that its actor does not have is deleted, so
+    ///   an import of only the pages removes those of lost actors.
+    /// - Versions continue from those of this cluster. Call ids are not restored.
+    /// - An exported actor is imported even if this release [cannot read](Self::unreadable) it.
+    /// - If another node is lost meanwhile, some new actors may be counted as existing.
     ///
     /// # Errors
     /// The reader fails, or the cluster does not serve. Or some lines are invalid, or the export is
     /// incomplete: then all valid lines have been imported, but their timers, sends and jobs stay
-    /// [paused](statekeeper::guide::export#paused-actors). If the error says not to repeat the
-    /// import, give the command `resume_imported` to [`reply`](Self::reply).
+    /// [paused](statekeeper::guide::recovery#import-a-file).
+    ///
+    /// If the error says not to repeat the import, give the command `resume_imported` to
+    /// [`reply`](Self::reply). Do so too if a power loss right after the import raises the alarm
+    /// `import_paused`, or if the process has died after it logged `all lines of an import have
+    /// arrived`.
     #[doc(alias = "restore")]
     pub async fn import(
         &self,
@@ -92,8 +117,12 @@ impl Node {
         Box::pin(self.import_lines(&mut from, false)).await
     }
 
-    /// Like [`import`](Self::import), but an actor that exists gets the state, the timers and the
-    /// sends of the export.
+    /// Like [`import`](Self::import), but an actor that exists gets the state, tables, timers,
+    /// sends, jobs and events of the export. If it has several lines, the last one wins.
+    ///
+    /// First stop the clients, and wait until no send has been under way for ten seconds. Otherwise
+    /// such a send can still change a replaced actor. So can the casts and calls of timers that are
+    /// not replaced yet. A repetition fires the timers again.
     ///
     /// # Errors
     /// As for [`import`](Self::import). A line is also invalid if its state is unreadable at a

@@ -32,11 +32,17 @@ pub struct SavedSegment {
     /// The hash of the actor that its pages name, in the same form. None skips that check.
     #[serde(default)]
     actor: Option<String>,
+    /// Whether its pages have the type `statekeeper.page`, and not `statekeeper.volatile_page`.
     on_disk: bool,
+    /// The index of its first page. The key of a page is the `id`, a dot and the index.
     first_page: u64,
+    /// The position of its last event.
     last: Position,
+    /// The size of its events.
     bytes: u64,
+    /// The time of its first event, in milliseconds since 1970.
     first_ms: u64,
+    /// The time of its last event.
     last_ms: u64,
 }
 

@@ -115,8 +115,16 @@ impl NodeBuilder {
 
     /// Sets how many bytes the records on the [disk](Self::disk) may take, at least 1 MiB. The
     /// default is 32 times the memory budget, and at least 32 GiB. Near the limit the node stops
-    /// [offloading](crate::guide::offloading). At the limit it continues without its disk. It
-    /// reports both.
+    /// [offloading](crate::guide::memory#offloading). At the limit it continues without its disk.
+    /// It reports both. Previous and set-aside stores need space beyond the limit.
+    ///
+    /// Offloading needs about four times the memory budget on the disk, and leaves a reserve of up
+    /// to 2.5 times the budget free. Do not lower the limit below the size of the store plus that
+    /// reserve, or the store may not even accept deletions.
+    ///
+    /// While a node cannot offload, the first write after an activation counts as growth by its
+    /// whole record, and can fail with [`CallError::Full`](crate::CallError::Full). Its memory can
+    /// still run out, since reads keep a record in memory if its stored replies exceed 512 bytes.
     #[must_use]
     pub fn disk_max(mut self, bytes: u64) -> Self {
         self.platform.disk.limit = Some(Limit(bytes));
@@ -137,12 +145,37 @@ impl NodeBuilder {
     }
 
     /// Sets the memory budget: how many bytes the process may use, including the application's own
-    /// memory. At least 64 MiB. The default is the limit of the container, or else the memory of
-    /// the machine. Near the budget, writes that create or grow a state fail with
-    /// [`CallError::Full`](crate::CallError::Full): see [memory](crate::guide::memory).
+    /// memory and swapped pages. At least 64 MiB. Near the budget, writes that create or grow a
+    /// state fail with [`CallError::Full`](crate::CallError::Full): see
+    /// [memory](crate::guide::memory). This also limits [`Config::waiting_bytes_max`] to an eighth
+    /// of the budget, as the limit of a container does by default.
     ///
-    /// This also limits [`Config::waiting_bytes_max`] to an eighth of the budget, as the limit of a
-    /// container does by default.
+    /// The default is the lowest `memory.max` or `memory.high` of the cgroup and its ancestors, or
+    /// else the memory of the machine. Outside Linux there is none. With the limit of a cgroup, the
+    /// node's child processes, tmpfs files and socket buffers count too. They are measured once a
+    /// second, so set a lower budget if a child can grow fast.
+    ///
+    /// The budget has limits:
+    ///
+    /// - It cannot stop your own code from exhausting the memory.
+    /// - It should be a hundred times the largest state. Otherwise only a few calls to that type
+    ///   run at once while memory is short.
+    /// - Under memory pressure, states of 64 KiB or more are deserialized for each call, which
+    ///   resets their `#[serde(skip)]` fields.
+    /// - With an allocator that never returns memory to the system, a peak counts permanently. So
+    ///   does a peak above 94 % of the budget.
+    /// - With very small states, a node may stay full after a failover, because its hash tables
+    ///   have grown. Add a node, or restart it while all replicas are in place.
+    ///
+    /// A full node has these effects too:
+    ///
+    /// - A burst near the limit gets [`CallError::Overloaded`](crate::CallError::Overloaded). A
+    ///   request that a node had to resend gets an unknown outcome in place of `Full`.
+    /// - A refused timer fires again each second, and blocks its actor's later timers. It repeats
+    ///   its calls, so prefer casts in a timer that grows the state.
+    /// - A stored reply above 200 bytes counts as growth. A call that changes nothing is still
+    ///   answered, so its retry may run again. A deletion with an id fails if the actor is absent.
+    /// - From 94 % on, all writes with an id are refused, except deletions.
     #[must_use]
     pub fn memory_max(mut self, bytes: u64) -> Self {
         self.platform.budget.bytes = Some(bytes);
@@ -152,6 +185,12 @@ impl NodeBuilder {
     /// Makes the cluster refuse growth as soon as the survivors of a lost node could not hold all
     /// copies. By default that only raises an [alarm](crate::AlarmKind::NoFailoverRoom). It applies
     /// to the whole cluster if any member sets it.
+    ///
+    /// Without that headroom, a failover can leave the cluster
+    /// [degraded](crate::guide::memory#the-memory-is-full). Lists, exports and the timers of actors
+    /// without a replica then wait, and so may some reads. A read can show a write that a further
+    /// loss takes back. A returning node joins without replicas, so a loss before their repair is
+    /// reported as a possible loss, even if all stores exist.
     #[must_use]
     pub fn reserve_for_failover(mut self) -> Self {
         self.platform.budget.reserves_for_failover = true;

@@ -30,7 +30,7 @@ use super::Node;
 /// All other errors are [temporary](CallError::is_temporary). While nodes are
 /// [missing](crate::ViewInfo::missing_nodes), the names are incomplete: a stream ends with
 /// [`CallError::PossibleLoss`] after those that are available, and a count or a page fails with it.
-/// While [offloaded](crate::guide::offloading) actors are repaired, a scan fails with
+/// While [offloaded](crate::guide::memory#offloading) actors are repaired, a scan fails with
 /// [`CallError::Suspended`].
 #[doc(alias = "key scan")]
 #[derive(Clone)]

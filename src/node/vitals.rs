@@ -171,6 +171,9 @@ impl Node {
 
     /// Lists this node's active alarms, the most severe first. The log records when each alarm is
     /// raised and cleared. The guide has [the list](crate::guide::monitoring#alarms).
+    ///
+    /// An alarm whose cause is normal for a moment is raised after three seconds. The log target is
+    /// `statekeeper::alarm`.
     pub fn alarms(&self) -> Vec<Alarm> {
         lock(&self.shared.stats.alarms).clone()
     }

@@ -16,6 +16,8 @@
 //!
 //! A trailer follows each patch, with a check of its own. If only the trailer is salvaged, it is
 //! read as a damaged stub. Otherwise nothing would show whose last patch the damage has taken.
+//! Damage to a key's last whole records, or to the trailer too, leaves no such trace. So one bad
+//! block can undo many writes in that store, which still counts as damaged.
 //!
 //! Snapshots and manifests use the extensible codec (`protocol/src/codec/mod.rs`), so that later
 //! releases can add fields to them.

@@ -9,6 +9,9 @@
 //! A torn tail is normal after a power loss. A change in bytes that were fsynced is corruption.
 //! Each frame records how much of its file was durable when the frame was written, and each header
 //! records the same for the previous file. So the reader can tell the two cases apart.
+//!
+//! After a kill or a power loss, damage in the last checkpoint looks like a torn tail. If all
+//! replicas have such damage, it can undo a durable call without a report.
 
 use std::ops::Range;
 

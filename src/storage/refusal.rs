@@ -5,6 +5,9 @@
 //! a checkpoint, a short-lived thread does. That thread may run late, so it checks under the lock
 //! whether a checkpoint is still due. A complete checkpoint clears that flag under the same lock,
 //! and removes the marker. So no marker appears after the checkpoint that should have removed it.
+//!
+//! If even the marker cannot be created, only the alarm `disk_behind` and the logged time of the
+//! last write reveal the loss. Such a store does not know later members.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};

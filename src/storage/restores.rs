@@ -1,5 +1,9 @@
 //! Detects mistakes of a manual restore: a backup unpacked over a later store, a store under a
 //! node's old name, or a cloned machine image. Nothing here changes a file.
+//!
+//! Some mistakes cannot be detected. If the stores that ran with an old copy are all lost, no node
+//! can tell that it is old. A store also knows only the members that it has seen. So if one of two
+//! nodes was replaced while the other was down, the old one alone would serve stale state.
 
 use std::fs;
 use std::path::{Path, PathBuf};

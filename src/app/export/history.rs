@@ -8,16 +8,21 @@ use statekeeper::{Position, Retention};
 
 use crate::http::json;
 
+/// The field `history`. In the line of an archived page, it has the events of that page.
 #[derive(Serialize, Deserialize)]
 #[serde(
     deny_unknown_fields,
     expecting = "an object with after, retention and events"
 )]
 pub(super) struct ExportEvents {
+    /// The position before the oldest event that is kept.
     after: Position,
+    /// The limits `count`, `bytes` and `age_ms`. Each is null if there is none.
     retention: Retention,
+    /// The archived pages, oldest first. `src/export/history.rs` has their fields.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     segments: Vec<SavedSegment>,
+    /// The events after those.
     #[serde(default)]
     events: Vec<ExportEvent>,
 }
@@ -28,13 +33,17 @@ pub(super) struct ExportEvents {
     expecting = "an object with id, time_ms and event"
 )]
 struct ExportEvent {
+    /// The position, as an opaque text.
     id: Position,
+    /// In milliseconds since 1970.
     time_ms: u64,
+    /// The schema version of the event.
     #[serde(default, skip_serializing_if = "is_zero")]
     version: u32,
     event: Value,
 }
 
+/// An element of `tables`. A table without rows has none.
 #[derive(Serialize, Deserialize)]
 #[serde(
     deny_unknown_fields,
@@ -42,8 +51,11 @@ struct ExportEvent {
 )]
 pub(super) struct ExportTable {
     pub(super) name: String,
+    /// The number of rows.
     rows: u64,
+    /// Their size.
     bytes: u64,
+    /// The edits. Each event is `[key, row]`, or `[key]` for a removal.
     journal: ExportEvents,
 }
 

@@ -15,16 +15,23 @@ use crate::http::json;
 )]
 pub(super) struct ExportJob {
     pub(super) name: String,
+    /// The name of the job's type.
     #[serde(rename = "type")]
     kind: String,
+    /// In hexadecimal.
     pub(super) id: String,
+    /// The id that it has kept from an earlier job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     retry_of: Option<String>,
+    /// In milliseconds since 1970.
     started_ms: u64,
+    /// The number of its latest attempt.
     #[serde(default)]
     attempt: u32,
+    /// How many attempts have failed.
     #[serde(default)]
     failures: u32,
+    /// Why the last of those has failed.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     error: String,
     input: Value,

@@ -1,5 +1,13 @@
 //! The export format: one actor as one line of JSON. Users keep such files, so every later release
 //! must read each line that this one writes.
+//!
+//! `docs/reference/formats.md` describes the fields of a line, and `trailer.rs` its delimiters.
+//!
+//! An import also reads what other tools make of an export: UTF-16, `null` for a missing field, and
+//! values of other types, such as `5.0` for an integer. A state, a call or an input that needs such
+//! a conversion is stored as this release serializes it, so it loses unknown fields. An event is
+//! converted when it is read, and the call of a send if the importing node hosts its receiver. The
+//! node needs the feature `app`, `http`, `erlang` or `cli` for that.
 
 use std::collections::BTreeSet;
 
@@ -28,6 +36,7 @@ struct ExportLine<V> {
     #[serde(rename = "type")]
     actor_type: String,
     key: String,
+    /// Marks the line as exported. Without it, the line is invalid if this release cannot read it.
     #[serde(default)]
     version: V,
     #[serde(default)]
@@ -38,8 +47,10 @@ struct ExportLine<V> {
     history: Option<ExportEvents>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     tables: Vec<ExportTable>,
+    /// The id of the actor's sequence of sends. It is there only with `sends` or `received`.
     #[serde(default, skip_serializing_if = "is_zero")]
     stream: ExportStream,
+    /// The number of the last send in that sequence.
     #[serde(default, skip_serializing_if = "is_zero")]
     last_send: u64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -76,7 +87,9 @@ struct DelimitedVersion {
 struct ExportTimer {
     #[serde(default)]
     name: String,
+    /// In milliseconds since 1970.
     due_ms: u64,
+    /// The interval of a repeating timer.
     #[serde(default, skip_serializing_if = "is_zero")]
     every_ms: u64,
     call: Value,

@@ -7,7 +7,11 @@ use statekeeper::export::{SavedHighWaterMark, SavedSend};
 
 use crate::http::json;
 
-/// An element of `sends`.
+/// An element of `sends`, with the type and the key of its receiver.
+///
+/// It has already been handled if the receiver has an entry in `received` with the sender's
+/// `stream` and a higher `number`, or with the same `number` and an `outcome` other than
+/// `announced`.
 #[derive(Serialize, Deserialize)]
 #[serde(
     deny_unknown_fields,
@@ -17,7 +21,9 @@ pub(super) struct ExportSend {
     #[serde(rename = "type")]
     actor_type: String,
     key: String,
+    /// Its place in the sender's stream.
     number: u64,
+    /// In milliseconds since 1970.
     made_ms: u64,
     call: Value,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -29,11 +35,13 @@ pub(super) struct ExportSend {
 #[serde(deny_unknown_fields, expecting = "an object with call")]
 struct ExportOrElse {
     call: Value,
+    /// Whether the result of the send replaces `{"statekeeper.unknown":null}` in the call.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     takes_result: bool,
 }
 
-/// An element of `received`.
+/// An element of `received`: the latest send of a sender that may repeat it. The type, the key and
+/// the stream are those of the sender.
 #[derive(Serialize, Deserialize)]
 #[serde(
     deny_unknown_fields,
@@ -45,7 +53,9 @@ pub(super) struct ExportHighWaterMark {
     key: String,
     stream: ExportStream,
     number: u64,
+    /// `accepted`, `refused`, or `announced` if the send is not handled yet.
     outcome: String,
+    /// Only if the send wants one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     result: Option<Value>,
 }

@@ -1,5 +1,13 @@
 //! `--export-stores`: an offline export from the stores of stopped nodes. It writes the export to
 //! standard output, and reports on standard error what it read.
+//!
+//! Each argument is a data directory, a `NAME.disk`, or one directory of records. Previous and
+//! set-aside stores are included. Stores of running nodes, of a later format or of different
+//! clusters are refused. Warnings leave the exit code at 0, and `not damaged` is only about a log.
+//!
+//! Types that stay off the disk are omitted. Sends between the exported actors are consistent if
+//! all members had disks, the stores are from one moment, and nothing is reported as damaged,
+//! missing or outdated. In rare cases this finds a state that a cold start would lose.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};

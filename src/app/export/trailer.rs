@@ -7,6 +7,9 @@
 //! ```
 //! These *delimiters* are inside `version`, where an import ignores unknown fields. The check
 //! ignores the order of the lines, so a user may sort an export, concatenate several, or add lines.
+//!
+//! An incomplete regular file fails before anything is imported, and a pipe after its lines. If a
+//! filter has removed both delimiters, no gap can be detected.
 
 use std::collections::BTreeSet;
 

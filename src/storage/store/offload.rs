@@ -6,6 +6,9 @@
 //! When offloading stops, the memory fills, and the log with it. The log must still take the
 //! tombstones of deleted actors, and cleaning needs space before it frees any. So both have a
 //! reserve.
+//!
+//! The log can use up its reserve: if the writes during one compaction amount to the memory budget,
+//! or if cold starts repeat a compaction. Each keeps its partial copy until one is complete.
 
 use std::collections::BTreeSet;
 use std::path::Path;

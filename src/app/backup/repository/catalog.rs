@@ -1,5 +1,7 @@
 //! The points of one listing of a repository, their chains, and the damage that the listing shows.
 //! The *chain* of a point is its full point, the ancestors after that, and the point itself.
+//!
+//! A listing shows a missing file and a wrong size. Only `backup verify` and a restore read states.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

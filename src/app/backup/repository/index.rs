@@ -58,18 +58,22 @@ pub(super) struct KeyDepths {
 /// The entries that a point has replaced, in order. None for a key that it has added.
 pub(super) type IndexUndoLog = Vec<(Key, Option<IndexEntry>)>;
 
-/// A line of an index file.
+/// A line of an index file. There is one for each actor that differs from the parent.
 #[derive(Default, Serialize, Deserialize)]
 struct IndexLine {
     #[serde(rename = "type")]
     actor_type: String,
     key: String,
+    /// Overrides the version in the actor's line.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<Version>,
+    /// The digest of that line in hexadecimal: see `lines.rs`.
     #[serde(skip_serializing_if = "Option::is_none")]
     digest: Option<String>,
+    /// The data file of this point that has the line. Its lines in other files do not count.
     #[serde(skip_serializing_if = "Option::is_none")]
     file: Option<u16>,
+    /// The actor of a page.
     #[serde(skip_serializing_if = "Option::is_none")]
     actor: Option<TypeAndKey>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -101,6 +101,7 @@ pub(super) fn key_in(line: &[u8]) -> Option<Key> {
     serde_json::from_slice::<TypeAndKey>(&object).ok()?.to_key()
 }
 
+/// The first 8 bytes of the SHA-256 of a line with its newline, without the text `,"version":{…}`.
 pub(super) fn digest_of(line: &[u8]) -> Option<u64> {
     let (before, after) = around_version(line)?;
     let mut hash = Context::new(&SHA256);

@@ -21,29 +21,44 @@ pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
 pub(super) const WRONG_CHECKSUM: &str = "is damaged: its checksum is wrong";
 pub(super) const LATER_FORMAT: &str = "has a later format, which needs a later release";
 
-/// Describes a restore point. `docs/reference/formats.md` explains the fields.
+/// Describes a restore point. This is `point` in the file `manifest.json`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PointManifest {
+    /// Always 1 so far. A release refuses a later format than its own.
     pub(super) format: u64,
+    /// The name of the cluster's directory. The id is new whenever a cluster begins empty.
     #[serde(with = "hex")]
     pub(crate) cluster: u64,
+    /// The name of the point's directory: the time when it was begun, and a random number.
     pub(crate) id: String,
     /// Orders the points of a cluster, since clocks can go back.
     pub(crate) sequence: u64,
+    /// The time of its pause since 1970, by the clock of the machine that ran `backup create`.
     pub(crate) time_ms: u64,
+    /// `full`, `day`, `hour` or `minute`: see `parent.rs`.
     pub(crate) level: PointLevel,
+    /// The id of its parent. Null for a full point.
     pub(crate) parent: Option<String>,
+    /// Any of `incomplete`, `possible_loss` and `empty`.
     pub(crate) marks: Vec<PointMark>,
+    /// The epoch of the cluster.
     pub(crate) epoch: u64,
+    /// The last epoch in which the cluster continued after a possible loss.
     pub(crate) lost_at: u64,
+    /// The length of its pause.
     pub(crate) pause_ms: u64,
     /// All actors and pages of the point, also those whose lines are in its ancestors.
     pub(crate) actors: u64,
+    /// The sum of their digests modulo 2⁶⁴, in hexadecimal.
     #[serde(with = "hex")]
     pub(super) digest_sum: u64,
+    /// How many entries of its own index have a `file`.
     pub(crate) changed: u64,
+    /// How many of them are removals.
     pub(crate) removed: u64,
+    /// The `bytes` and the `sha256` of the index file.
     pub(super) index: FileChecksum,
+    /// The same for each data file, in order.
     pub(super) data: Vec<FileChecksum>,
 }
 

@@ -8,6 +8,9 @@
 //! The first point of an hour skips the minute points before it, and repeats their changes. So
 //! chains stay short, and old minute points can be deleted without rewriting any file. Days skip
 //! hours likewise.
+//!
+//! Days are in UTC. A point is full at first, after 30 days, with `--full`, or if its chain is
+//! broken. So with the default retention, a repository has up to three full points.
 
 use std::sync::Arc;
 

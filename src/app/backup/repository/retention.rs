@@ -4,6 +4,9 @@
 //! wrong clock nor a long stop expires everything. It is applied to all points, again to the
 //! unmarked ones, and again to those of them whose files are there. A point stays if any pass keeps
 //! it, so a worse point never displaces a better one.
+//!
+//! The ancestors of a kept point stay too. So do unknown files, and a point whose manifest is
+//! damaged or has a later format. An operator may delete the directory of such a point.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

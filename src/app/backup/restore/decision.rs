@@ -35,19 +35,33 @@ pub(super) enum RestoreAction {
     Clear,
 }
 
-/// The reason why an actor is listed. `docs/operate/recovery.md` explains each.
+/// The reason why an actor is listed. An actor that was created after the point, and has no
+/// surviving record, cannot be listed.
+///
+/// If a majority has kept serving, the first run omits the actors that were available. That says
+/// nothing about an earlier loss, or about types that stay off the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum ListingReason {
+    /// No record has survived. The actor may have been deleted after the point.
     Missing,
+    /// The surviving record is older than the point.
     OlderReplica,
+    /// No disk can read the surviving record.
     Damaged,
+    /// An interrupted run has already imported it.
     RestoredBefore,
+    /// The point is of another cluster, whose versions cannot be compared.
     OtherCluster,
+    /// It was activated after the loss, perhaps from `init` or an older replica.
     UsedAfterLoss,
+    /// It is newer than the point, or an old store has revived it.
     NotInPoint,
+    /// It is not older than the point, but a lost node may have had a later version.
     MaybeStale,
+    /// Its state is the latest, but some of its pages are lost.
     EventsLost,
+    /// Pages of a table are lost, so its next load fails. Its state may be stale too.
     RowsLost,
 }
 

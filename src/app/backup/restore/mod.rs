@@ -13,6 +13,10 @@
 //! - *A repetition is safe.* The command stores no progress. A kept record is never activated, so
 //!   the generation of a record shows whether an interrupted run has touched it.
 //!
+//! A whole restore clears the call ids, so that a call that was taken back can be repeated. A
+//! partial one keeps them. There, a deletion under way can still reach a restored page, as when a
+//! timer keeps editing a table. The table then reports a lost page, until a repetition.
+//!
 //! | file | job |
 //! | --- | --- |
 //! | `options.rs` | the options, and the actors that a restore concerns |
