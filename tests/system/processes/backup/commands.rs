@@ -169,7 +169,8 @@ fn the_sql_recipe_of_the_manual_finds_overdrawn_accounts_among_other_types() {
     bank.output("backup create repo");
 
     let mut blocks = include_str!("../../../../docs/operate/backup.md").split("```");
-    let recipe = blocks.find_map(|block| block.strip_prefix("sh\nbank backup export /mnt/backup"));
+    let start = "sh\nstatekeeper backup export /mnt/backup";
+    let recipe = blocks.find_map(|block| block.strip_prefix(start));
     let script = format!("\"$0\" backup export repo >&2{}", recipe.expect("a recipe"));
     let sandbox = &bank.cluster.sandbox;
     let mut shell = sandbox.command("sh");
