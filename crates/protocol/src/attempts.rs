@@ -32,6 +32,9 @@
 //! - A cold start may have rolled back the end of an attempt. Such evidence earns the message one
 //!   more attempt. It cannot be dropped, since each crash of a solo node is a cold start.
 //!
+//! A node that is evicted in a partition looks like a lost machine, so its attempt counts as
+//! evidence until it rejoins. A request that cannot have its attempt in time gets `Overloaded`.
+//!
 //! This file touches no other state.
 
 use serde::{Deserialize, Serialize};

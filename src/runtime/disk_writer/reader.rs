@@ -8,6 +8,9 @@
 //!   cleaning ──────▶ one thread ────┘
 //! ```
 //! Each line has its own queue. So a client's read meets at most two background reads, at the disk.
+//!
+//! A transient error holds up a repair, and so all joins. If it cannot be fixed, an operator can
+//! move the file away, which counts as damage.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

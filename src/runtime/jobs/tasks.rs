@@ -20,7 +20,8 @@ use super::permits::{JobPermits, JobQueue, QueuePlace};
 use crate::runtime::actor::poison::attempts::Isolation;
 
 /// How many jobs of one type have a task that waits. Further ones wait in their backups, until
-/// their home wakes their actor again.
+/// their home wakes their actor again. That happens about every ten seconds, and `job list` omits
+/// them meanwhile. Above half of this number, jobs in a backoff wait there too.
 const WAITING_MAX: usize = 10_000;
 
 /// The least time between two restarts of jobs, so that a failover does not start all at once.

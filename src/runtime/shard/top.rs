@@ -22,7 +22,7 @@ use super::residents::Residents;
 use crate::runtime::actor::activation::Instance;
 use crate::runtime::actor::usage::{UsageSample, WINDOW, vote};
 
-/// The size beyond which the table is trimmed.
+/// The size beyond which the table is trimmed. The figures of `actor top` are then estimates.
 const CANDIDATES_MAX: usize = 800;
 const _: () = assert!(CANDIDATES_MAX >= 2 * TopOrder::ALL.len() * TopOrder::LIMIT_MAX);
 

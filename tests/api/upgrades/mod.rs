@@ -1,5 +1,5 @@
-//! Upgrades and rollbacks of an application. Each row of the table in `docs/operate/upgrades.md` has a
-//! test.
+//! Upgrades and rollbacks of an application. Each row of the table in `docs/build/migrations.md`
+//! has a test.
 //!
 //! | file | rows |
 //! | --- | --- |

@@ -1,4 +1,4 @@
-//! A state migration that only uses serde, without the hook of `docs/operate/upgrades.md`.
+//! A state migration that only uses serde, without the hook of `docs/build/migrations.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

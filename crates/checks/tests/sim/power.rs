@@ -169,7 +169,7 @@ impl Run {
 }
 
 /// Whether only the store at that place shows that another store is an old copy. Without it, no
-/// node can tell: see `docs/reference/disks.md`.
+/// node can tell.
 fn is_only_witness(cluster: &Cluster, place: Place) -> bool {
     let exposes = |witness: &Disk, copy: &Disk| {
         let changes = copy.manifest().map_or(0, |manifest| manifest.changes);

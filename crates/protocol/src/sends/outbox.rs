@@ -55,7 +55,8 @@ pub const RECEIVER_BYTES_MAX: usize = 512 * 1024;
 /// The most bytes of the result of a send.
 pub const RESULT_BYTES_MAX: usize = 4 * 1024;
 
-/// The most discards that a receiver remembers. A further one replaces the oldest.
+/// The most discards that a receiver remembers. A further one replaces the oldest, whose sends are
+/// then listed again if they still wait.
 const DISCARDS_MAX: usize = 8;
 
 /// The most sends in a batch.

@@ -16,6 +16,9 @@
 //! - *The record has a generation from the outage.* Only the other two proofs make such a record.
 //!   So a proof outlasts passivation, failover and a cold start.
 //!
+//! With two of five members missing and one backup, about 16 % of the active actors are
+//! unavailable, and 40 % of the passivated ones and of new keys.
+//!
 //! Invariant: nobody writes an unavailable key. So the returning stores can be merged by generation
 //! and version, and no write is lost.
 //!

@@ -28,6 +28,8 @@
 //!
 //! The price is availability: keys wait until the crashed node is back. Two attempts that crash two
 //! nodes at once lose no stub either. As after the whole barrier, they can lose the last writes.
+//! If the first node is gone for good, the store of the second has every state, but an operator may
+//! have to run `node forget` for the first. With two backups, the second crash needs no recovery.
 //!
 //! [`ResidentBarrier`] owns the stage of this shard, and the members that have reported.
 
