@@ -16,6 +16,14 @@
 //! - *It ends under load.* A step waits only for what it has found at its first look.
 //! - *Only the last rewrite is needed.* The first one removes old states before the long waits.
 //!
+//! Each rewrite compacts the log, and copies each value file that has any obsolete byte. A member
+//! also reads its offloaded records, and briefly activates the actors that have stored replies.
+//!
+//! The ids of stored replies stay. If an active actor has quoted another in its reply to a read,
+//! that reply can reach the disk later, and needs the next erasure. A node does not count as
+//! missing if it was decommissioned or forgotten, or has been away for ten minutes and is in no
+//! seed list. A solo node has no shell, so its program passes the command to `Node::reply`.
+//!
 //! This file runs an erasure on the asked node.
 //!
 //! | file | job |
