@@ -7,13 +7,30 @@
 # Clients call http://127.0.0.1:8080 with the token, or http://balancer:8080 from other services of
 # this file. In your own project, name .env and backups in .gitignore and in .dockerignore.
 #
-# .env may also set NODES, their number; MEMORY and DISK, the limits of each; PUBLISH, the address
-# of the load balancer; and BACKUPS or REPO, the place of the backup. docs/operate/compose.md has the commands
-# to scale, upgrade, rotate the secrets, restore and recover, and the changes for podman-compose.
+# docs/operate/compose.md has the commands to scale, upgrade, rotate the secrets, restore and recover.
+# .env may also set:
+#
+#   NODES    the number of nodes: at least 2, and 3 to outlive the loss of one
+#   MEMORY   the memory limit of each node: 128m or more. An upgrade runs one extra node.
+#   DISK     the limit of each store: 32 times MEMORY holds ten times MEMORY in offloaded records
+#   PUBLISH  the address of the load balancer
+#   BACKUPS  the directory that the service 'backup' sees as /backups
+#   REPO     the repository of the backup
+#
+# For a backup to a remote, set REPO=rclone:REMOTE:PATH, and run the next two commands. Keep a copy of
+# rclone.conf elsewhere, and write your REPO wherever the manual has /backups/points.
+#
+#   sudo install --owner=65532 --mode=600 rclone.conf backups/
+#   docker compose up --wait backup
 #
 # 'docker compose down' and 'up' lose nothing: the actors are in the volume, which only
 # 'down --volumes' deletes. Even that keeps the backup. For a full shutdown, use
-# 'docker compose stop'. After 'cluster stop', Docker restarts the nodes.
+# 'docker compose stop'. After 'cluster stop', Docker restarts the nodes. Copy the volume only after
+# all containers have ended, and start as many as there were.
+#
+# podman-compose cannot take secrets from the environment. Create 'cookie' and 'token' with
+# 'podman secret create', declare them as {external: true}, and write their mode as "0440", with the
+# quotes. Build with BUILDAH_FORMAT=docker, or the image has no health check.
 #
 # Swarm does rolling updates by itself. It needs five changes:
 #
@@ -29,7 +46,8 @@
 #   set REPO to a remote, and add a placement constraint for a machine that runs a node.
 #
 # Each machine of a swarm has a volume of its own. So after a full shutdown, each machine needs as
-# many replicas as it had before.
+# many replicas as it had before. If half of the containers or more vanish at once, and their
+# replacements do not get their stores, the others wait for them: see docs/operate/recovery.md.
 
 # Stops at once if a secret is missing. Delete this if the secrets are external.
 x-required: ["${COOKIE:?create .env as the top of compose.yaml shows}", "${TOKEN:?set it in .env}"]
@@ -43,6 +61,8 @@ services:
     init: false
     # Each container is a new node with a new name. So no list can name them, and the cluster
     # bootstraps when all are there. With a smaller number, two clusters could form (split brain).
+    # A container that you connect to the network by hand needs the service's name:
+    # 'docker network connect --alias game'.
     command: ["app", "--connect", "app@game", "--begin-with", "${NODES:-3}", "--cookie-file", "/run/secrets/cookie"]
     environment:
       # Plain HTTP: anyone who can eavesdrop on the network of these containers sees the token. So
@@ -63,7 +83,8 @@ services:
     secrets: [{source: cookie, mode: 0o440}, {source: token, mode: 0o440}]
     group_add: ["0"]
     # The replicas share the volume. Each takes a store in it that no running replica uses, so a new
-    # container continues with the data of an old one.
+    # container continues with the data of an old one. An admin command finds all nodes through the
+    # volume, and '--node app' picks the one of its own container.
     volumes: ["data:/var/lib/statekeeper"]
     # A node drains for 3 s. Then it hands everything over, or writes it to its store in a full
     # shutdown. That takes 9 s at most.
@@ -123,8 +144,10 @@ services:
     volumes: ["${BACKUPS:-./backups}:/backups:z"]
     healthcheck: {disable: true}
 
-  # 'docker compose run --rm delete-store ID' deletes the records of a removed container. Run it only
-  # after 'wait_safe', as docs/operate/compose.md does. Records that were set aside stay.
+  # 'docker compose run --rm delete-store ID' deletes the records of a removed container. A later
+  # container could otherwise take that store, and bring old states back after a loss. Run it only
+  # after 'wait_safe', as docs/operate/compose.md does. Records that were set aside stay. If an upgrade
+  # stops before this step, the next new container takes the store, and replaces its records.
   delete-store:
     image: statekeeper
     pull_policy: never

@@ -17,11 +17,13 @@
 #
 # In a new cluster, rename the headless service 'game', for example to 'game-nodes': in its own
 # metadata, in 'serviceName' and in 'args'. '.game' is a public top-level domain, so while a pod is
-# missing, the others look up its name on the internet. A StatefulSet cannot change 'serviceName'.
+# missing, the others look up its name on the internet. Nobody can join without the cookie. An
+# existing StatefulSet cannot change 'serviceName': there, add a network policy that allows port 21500
+# only between the pods.
 #
 # A change of the pods, such as a new image, takes effect when you run rollout.sh.
-# docs/operate/compose.md has the commands to drain a machine, scale down and shut down. Add no preStop hook
-# with 'node leave': a full shutdown would then empty the volumes.
+# docs/operate/kubernetes.md has the commands to drain a machine, scale down and shut down. Add no
+# preStop hook with 'node leave': a full shutdown would then empty the volumes.
 
 apiVersion: v1
 kind: Service
@@ -43,7 +45,8 @@ spec:
   ports: [{name: http, port: 21580, targetPort: http}]
 ---
 # For operators. In an outage no pod is ready, and 'game-http' refuses connections. This service
-# still reaches the dashboard, and the errors in which the nodes say what they wait for.
+# still reaches the dashboard, and the errors in which the nodes say what they wait for. So does
+# 'kubectl port-forward POD 21580', for any pod that runs.
 apiVersion: v1
 kind: Service
 metadata: {name: game-dashboard, labels: {app: game, role: operators}}
@@ -61,7 +64,8 @@ spec:
   podManagementPolicy: Parallel # the first node is ready only when the others are there
   # With 'Parallel', a RollingUpdate can stop a pod while another one is down, whatever the
   # disruption budget says. So rollout.sh replaces the pods. The null removes the default settings
-  # from a StatefulSet that had a RollingUpdate.
+  # from a StatefulSet that had a RollingUpdate. With server-side apply, first run:
+  #   kubectl patch statefulset app --patch '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
   updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector: {matchLabels: {app: game}}
   template:
@@ -139,6 +143,8 @@ spec:
         # Writes a restore point each minute, in the first pod only. In the others it sleeps, and is
         # the place for 'backup restore' and 'backup recover'. A pod of its own would have to mount a
         # node's volume for the admin socket, and would keep that node from changing its machine.
+        # No point is written while the first pod is down. A failing backup leaves its pod ready, so
+        # rely on the alert in servicemonitor.yaml, and read 'kubectl logs app-0 --container backup'.
         - name: backup
           image: statekeeper # the same as above
           # A pod is not ready while one of its containers is down. So the shell outlasts the command,
@@ -175,7 +181,7 @@ spec:
         - {name: backup, secret: {secretName: app-backup, defaultMode: 0440, optional: true}}
   # The store of each node. 32 times the memory limit holds ten times that limit in offloaded
   # records. docs/operate/sizing.md has the rule, and the IOPS that the storage class must offer. A
-  # StatefulSet cannot change this size: docs/operate/compose.md says how to enlarge existing volumes.
+  # StatefulSet cannot change this size: docs/operate/kubernetes.md says how to enlarge existing volumes.
   volumeClaimTemplates:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 64Gi}}}

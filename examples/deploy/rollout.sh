@@ -7,7 +7,11 @@
 # It deletes one outdated pod at a time, and Kubernetes creates it again from the new template. A
 # pod is deleted only while all others are ready, and all replicas are in place. A pod that
 # serves must also pass 'node ok-to-stop'. So a broken pod goes first, and a bad release stops at
-# one pod.
+# one pod. The check needs --backups plus two pods: three by default.
+#
+# The script waits while two pods are not ready, or a disk refuses writes. If the new release lacks an
+# actor type, it waits at the last pod that hosts it: to drop that type, delete the pod yourself. A pod
+# that is deleted for any other reason also gets the new template.
 #
 # It exits with 0 when all pods are up to date and ready, and with 1 if it has waited for TIMEOUT
 # seconds since its last step. You can interrupt it, and run it again. Do not run it twice at once,

@@ -68,6 +68,10 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 /// except to install a `tracing` subscriber of your own. Without one, each panic outside an actor
 /// is one line of the log, with the level ERROR. With one, panics go to the panic hook as usual.
 ///
+/// One user's nodes on a machine find each other through the data directory, so give each
+/// application its own `--data`. A service logs your binary's crate from the level info, and other
+/// crates from warn; `--log` and `RUST_LOG` change that.
+///
 /// Your parser must use clap 4. If a later release adds a flag, a variable or a command whose name
 /// you use already, [yours wins](statekeeper::guide::configuration#your-own-flags).
 ///

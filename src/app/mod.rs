@@ -14,7 +14,8 @@
 //! }
 //! ```
 //!
-//! The guide has [a complete program and a checklist](statekeeper::guide::production).
+//! `examples/bank.rs` is a complete program, with a flag, a route and a shell command of its own.
+//! The manual has [a checklist for production](statekeeper::guide::production).
 //!
 //! A program with a `main` of its own can use the pieces: [`HttpServer`],
 //! [`Node::leave_on_signal`](statekeeper::Node::leave_on_signal),

@@ -61,11 +61,35 @@ impl Drop for RebalanceGuard<'_> {
 
 impl Node {
     /// Rebalances the actors that are active now, on all members, and waits until none of them is
-    /// left to move: see [placement](crate::guide::placement).
+    /// left to move: see [placement](crate::guide::nodes#placement).
     ///
     /// It waits neither for a stable membership nor for sustained traffic, and works even if
     /// automatic [rebalancing is off](crate::NodeBuilder::never_rebalance). It takes at least two
-    /// seconds, and at most five minutes.
+    /// seconds, and at most five minutes. It fails after 15 seconds without all replicas in place.
+    ///
+    /// On overloaded nodes, whose reports are late, it can move too many actors. So it can if a
+    /// node fails meanwhile. Repeat it once the moved actors have had 32 calls.
+    ///
+    /// # Which actors move
+    /// These rules apply in this order, also to automatic rebalancing:
+    ///
+    /// 1. No actor moves to a node that is short of memory.
+    /// 2. An actor whose jobs have waited half a second moves to a node where they can run, or
+    ///    whose queue is less than half as long. It stays if one of its jobs runs.
+    /// 3. An actor without jobs moves to the node that makes more than eight of nine of its calls.
+    ///    It then stays, whatever the load, unless that share falls to about three of four.
+    /// 4. When a node is 10 % off its share of a type's busy actors, those with mixed callers or
+    ///    only timers move, until all hosts are within 2 %. An actor is busy for 30 seconds after
+    ///    each call but its first, and while it has a job. All busy actors count the same.
+    ///
+    /// A move restarts running jobs, so their actor moves last, and only on request unless it has
+    /// mixed callers. An actor stays if it has 1 MiB of loaded table rows, or if its current calls
+    /// take over 0.3 seconds to finish. New calls wait for those, and for a few round trips. A node
+    /// moves at most 1,600 actors or 26 MB a second.
+    ///
+    /// Automatic moves need the same pattern of callers for ten seconds. They pause while a node
+    /// drains, and while the members differ in their release of statekeeper or in
+    /// [`Config::release`](crate::config::Config::release).
     ///
     /// # Errors
     /// See [`RebalanceError`].

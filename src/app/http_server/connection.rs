@@ -39,7 +39,7 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 const HEAD_TIME_MAX: Duration = Duration::from_secs(65 * 60);
 /// After this much silence, TCP probes whether the client's machine still exists.
 const PROBE_AFTER: Duration = Duration::from_secs(60);
-/// The size limit of a request head, in bytes.
+/// The size limit of a request head, in bytes. A head of up to twice this size may still pass.
 const HEAD_MAX: usize = 32 << 10;
 /// The write timeout: how long a client may read nothing while output is pending.
 const STALL_MAX: Duration = Duration::from_secs(30);

@@ -7,6 +7,10 @@
 //!
 //! Editors may add a byte-order mark or a final Ctrl-Z, or save the file as UTF-16. None of that
 //! changes the secret.
+//!
+//! The node removes the group's permissions from the file. They stay if it belongs to another user
+//! or cannot be changed, as in a container, so keep other users out of that group. All users may
+//! read only a secret that is mounted read-only from memory, as by Docker Swarm or Kubernetes.
 
 use std::fmt;
 use std::io;

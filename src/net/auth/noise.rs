@@ -11,6 +11,9 @@
 //! a channel [`Binding`], which is equal at its two ends and differs between any two connections.
 //! The [handshake](super::handshake) proves the cookie over the binding, which rules out a man in
 //! the middle.
+//!
+//! The pattern is `Noise_NN_25519_AESGCM_SHA256`, as `snow` implements it. Ciphers and hashes come
+//! from `ring`, and the key exchange from `curve25519-dalek`.
 
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
