@@ -1,4 +1,5 @@
-//! The conventions of `docs/internals/CONTRIBUTING.md`: vocabulary, comments, and the place of unit tests.
+//! The conventions of `docs/internals/CONTRIBUTING.md`: vocabulary, comments, and the place of unit
+//! tests.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -137,9 +138,12 @@ fn comments_wrap_at_100_columns() {
 fn the_files_that_comments_and_docs_name_exist() {
     let mut texts = all_sources();
     let files: Vec<PathBuf> = texts.iter().map(|(path, _)| path.clone()).collect();
-    for page in fs::read_dir(root().join("docs")).expect("the pages") {
-        let path = page.expect("a page").path();
-        if path.extension().is_some_and(|it| it == "md") {
+    let mut unread = vec![root().join("docs")];
+    while let Some(path) = unread.pop() {
+        if path.is_dir() {
+            let entries = fs::read_dir(&path).expect("a folder of the manual");
+            unread.extend(entries.map(|entry| entry.expect("an entry").path()));
+        } else if path.extension().is_some_and(|it| it == "md") {
             texts.push((path.clone(), fs::read_to_string(path).expect("a page")));
         }
     }

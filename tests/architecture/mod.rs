@@ -1,5 +1,5 @@
-//! The rules of `docs/internals/ARCHITECTURE.md` that a compiler does not check: imports point down, the
-//! protocol stays pure, and rules and invariants are documented.
+//! The rules of `docs/internals/ARCHITECTURE.md` that a compiler does not check: imports point
+//! down, the protocol stays pure, and rules and invariants are documented.
 
 mod conventions;
 mod manual;
