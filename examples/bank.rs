@@ -1,5 +1,5 @@
 //! A complete production program: accounts with interest, as a JSON API and with a route and a
-//! shell command of its own. The page "Production" of the guide explains it.
+//! shell command of its own.
 
 use std::process::ExitCode;
 use std::time::Duration;

@@ -312,7 +312,7 @@ pub enum CallError {
     /// More nodes were lost at once than the backups cover, and no operator has accepted the loss
     /// yet. Not carried out. With disks, only the calls and lists that need the [missing
     /// nodes](crate::ViewInfo::missing_nodes) fail, and only until those nodes are back. If it
-    /// names no node, the actor may be [damaged](crate::guide::offloading#damage) on all disks, or
+    /// names no node, the actor may be [damaged](crate::guide::disks#damage) on all disks, or
     /// one of its [tables](crate::guide::tables#unreadable-tables) may have lost a page.
     #[error("refused, something may be lost{} nodes with disks bring it back when they start, so try again later; 'backup recover' restores it from a backup, and 'accept_loss' goes on without it", cause_of_loss(.0))]
     PossibleLoss(Vec<NodeName>),
@@ -363,7 +363,7 @@ pub enum CallError {
     /// The call would create an actor or grow a state, and there is no capacity: a node is out of
     /// [memory](crate::guide::memory), or has reached its limit of actors. Reads, deletes and
     /// writes that do not grow a state still work, but see
-    /// [offloading](crate::guide::offloading) if a disk is full. Not carried out.
+    /// [`NodeBuilder::disk_max`](crate::NodeBuilder::disk_max) if a disk is full. Not carried out.
     #[doc(alias = "out of memory")]
     #[error(
         "no room for a new name or a larger state: a node is at its limit of memory or of actors; delete some, start more nodes, raise the limit on all, or free the disks that have an alarm"
@@ -373,7 +373,7 @@ pub enum CallError {
     #[error("bad name: {0}")]
     Key(&'static str),
     /// No member of the cluster hosts the actor type. Or the state or the call belongs to another
-    /// [release](crate::guide::upgrades) of the application, which this node or the actor's node
+    /// [release](crate::guide::migrations) of the application, which this node or the actor's node
     /// does not run. Not carried out.
     ///
     /// During a deploy, HTTP reports this error in place of 404 for what only another release may
@@ -383,6 +383,10 @@ pub enum CallError {
     ///   the `VERSION` of that type;
     /// - a type that this node neither exposes nor hosts, while another member hosts both that type
     ///   and one of this node's types.
+    ///
+    /// While the members differ in that way, the HTTP API and the shell also report it for a call
+    /// that their node does not know. For a type with methods or with `PUBLIC_CALLS`, it replaces
+    /// every `bad_call`.
     ///
     /// If such a request has an `Idempotency-Key`, its outcome is `unknown`, since an upgraded node
     /// may have applied an earlier try. Nodes do not announce their routes. So a method or a type

@@ -103,7 +103,8 @@ impl Default for HttpStats {
 }
 
 impl HttpStats {
-    /// Counts a response. A status above 599 is not counted.
+    /// Counts a response. A status above 599 is not counted. An error that is sent as an event
+    /// counts with its own status.
     pub fn count_response(&self, status: u16) {
         if let Some(count) = self.responses.get(usize::from(status)) {
             count.fetch_add(1, Relaxed);

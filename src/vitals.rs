@@ -88,7 +88,7 @@ pub struct Vitals {
     pub largest_states: Vec<LargestState>,
     /// How many of its actors were called repeatedly, and in the last 30 seconds, or have a job.
     pub busy: u64,
-    /// How many actors it has [moved](crate::guide::placement) to other nodes.
+    /// How many actors it has [moved](crate::guide::nodes#placement) to other nodes.
     pub moves: u64,
     /// How many [sends](crate::Context::send) of its actors were handled by their receivers.
     /// An `or_else` call is a send too. A send may be counted again after a failover, or if its
@@ -128,8 +128,8 @@ pub struct Vitals {
     pub jobs_dropped: u64,
     /// How many items [`Node::unreadable`](crate::Node::unreadable) lists.
     pub unreadable: u64,
-    /// How many of its copies of passivated actors are [offloaded](crate::guide::offloading), and
-    /// so only on its disk.
+    /// How many of its copies of passivated actors are
+    /// [offloaded](crate::guide::memory#offloading), and so only on its disk.
     pub offloaded: u64,
     /// The bytes of these copies.
     pub offloaded_bytes: u64,

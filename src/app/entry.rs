@@ -59,10 +59,12 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 /// ```
 ///
 /// `setup` runs in the runtime, after the log has started and before the node starts, so it can
-/// connect to a database. It also runs for `replay`, `help COMMAND` and `--print-openapi`. It does
-/// not run for `cluster status`, `--remsh` and the other tools, which need no flags of yours.
+/// connect to a database. It also runs for `replay`, `help COMMAND` and `--print-openapi`, so give
+/// those your required flags too. It does not run for `cluster status`, `--remsh` and the other
+/// tools, which need no flags of yours.
 ///
-/// The process re-executes itself once, to [configure its allocator](statekeeper::guide::memory).
+/// The process re-executes itself once, to
+/// [configure its allocator](statekeeper::guide::memory#the-allocator).
 /// The process also starts copies of itself: the guardian, the other nodes of `--cluster`, and the
 /// node if the process is the first one of a container. So `main` should do nothing else before,
 /// except to install a `tracing` subscriber of your own. Without one, each panic outside an actor

@@ -17,6 +17,9 @@ use super::timeout::TimedOut;
 /// Return a refusal with `Err(refusal.into())`. If it implements `Error`, callers can write
 /// `.await??`. In a plain `Result`, an error of your own that is named `CallError` refuses if it
 /// can be serialized, and fails otherwise.
+///
+/// A refusal that has left the serialized state unchanged does not deserialize it. So the actor
+/// keeps a change of what is not serialized, such as a `#[serde(skip)]` field.
 pub type Reply<T, E> = Result<T, MethodError<E>>;
 
 /// Marks an error of your domain, so that `?` and `into` make it the refusal of a [`Reply`].

@@ -339,6 +339,9 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// This also runs on each state that the dashboard shows, or that the read-only HTTP token
     /// reads. It then runs once for each method, with a sample call that has empty values.
     /// Events, and the states that the main token reads under `/servers`, are not redacted.
+    ///
+    /// A panic's message and the name of a caller are never redacted. A node that does not host the
+    /// type, or cannot build the sample call, shows no state.
     fn redact(&self, _state: Option<&mut Self::State>, _call: &mut Self::Call) {}
 
     /// The restart policy for actors of this type.

@@ -135,8 +135,8 @@ impl<G: GenServer> Timer<'_, G> {
     /// [periodic timers](crate::guide::timers#periodic-timers).
     ///
     /// A timer with another name knows nothing of those ticks, and neither does one that was
-    /// cancelled before. In any timer's handler, a `first` in the past skips the tick at
-    /// `cx.now()`.
+    /// cancelled before. So a handler that cancels the timer first drops its due tick. In any
+    /// timer's handler, a `first` in the past skips the tick at `cx.now()`.
     pub fn every_from<C>(self, first: SystemTime, period: Duration, call: C) -> Result<(), BoxError>
     where
         G: Accepts<C>,

@@ -8,8 +8,8 @@
 //! [`TypedApi`] builds such a service for [the users of your
 //! application](statekeeper::guide::typed_api): a route for each method, and no token.
 //!
-//! The [entry point](statekeeper::guide::production) sets all this up. With a `main` of your own,
-//! use a web server that limits its connections, such as `HttpServer` of the feature `app`:
+//! The entry point `app::main` of the feature `app` sets all this up. With a `main` of your own,
+//! use a web server that limits its connections, such as `HttpServer` of that feature:
 //!
 //! ```no_run
 //! use statekeeper::app::HttpServer;
@@ -209,6 +209,11 @@ impl Http {
 
     /// Adds a [read-only token](statekeeper::security), for people who watch the dashboard.
     /// Of two equal tokens, the one with fewer rights applies.
+    ///
+    /// It lists the actors of exposed types, and reads their events and their
+    /// [redacted](statekeeper::GenServer::redact) states. It sees the metrics, and the figures of
+    /// all types. It cannot list or read a type with secret keys, nor see an error or an alarm's
+    /// text that could contain a key.
     #[must_use]
     pub fn read_token(mut self, token: Token) -> Self {
         self.tokens.insert(TokenScope::ReadOnly, token);

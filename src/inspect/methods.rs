@@ -35,7 +35,8 @@ pub struct MethodFigures {
     pub refusals: u64,
     /// The errors and the panics.
     pub failures: u64,
-    /// The calls that were refused for overload. The caller's node counts them.
+    /// The calls that were refused for overload. The caller's node counts them for each try. Casts,
+    /// and requests that a limit of HTTP refuses, do not count.
     pub overloads: u64,
     /// The calls that timed out. The caller's node counts them.
     pub timeouts: u64,

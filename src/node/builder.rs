@@ -54,7 +54,8 @@ impl NodeBuilder {
     /// So, like any tokio code, a handler should not block its thread. That delays the calling
     /// task, timeouts included, or calls from other nodes, and tokio may leave the network unread
     /// meanwhile. Use [`tokio::task::spawn_blocking`] for such work. A method that computes for
-    /// long no longer runs inline [after its first calls](crate::guide::overload).
+    /// long no longer runs inline
+    /// [after its first calls](crate::guide::overload#handlers-that-compute).
     #[must_use]
     pub fn register<G: GenServer>(self, server: G) -> Self {
         self.host(Hosted::new(server, false))
@@ -122,6 +123,10 @@ impl NodeBuilder {
     /// to 2.5 times the budget free. Do not lower the limit below the size of the store plus that
     /// reserve, or the store may not even accept deletions.
     ///
+    /// A restart needs space for all records that have changed meanwhile, so raise the limit of a
+    /// node that is near it. A node that joins with a full or hung disk still gets its whole share
+    /// of the replicas, and fills its memory: keep it stopped until its disk works.
+    ///
     /// While a node cannot offload, the first write after an activation counts as growth by its
     /// whole record, and can fail with [`CallError::Full`](crate::CallError::Full). Its memory can
     /// still run out, since reads keep a record in memory if its stored replies exceed 512 bytes.
@@ -138,6 +143,8 @@ impl NodeBuilder {
     ///
     /// Set it on all nodes: the shortest limit applies. It needs a majority, and cannot be combined
     /// with [`Refuse`](crate::config::OnPossibleLoss::Refuse).
+    ///
+    /// If all nodes set this, work that is retried after a crash waits for the whole repair.
     #[must_use]
     pub fn give_up_after(mut self, limit: Duration) -> Self {
         self.platform.give_up_after = Some(limit);
@@ -198,9 +205,9 @@ impl NodeBuilder {
     }
 
     /// Sets how long the membership must be stable before actors are
-    /// [rebalanced](crate::guide::placement): 30 seconds by default. Allow more than the pause
-    /// between two nodes of a rolling restart. After a member has gone, the wait is ten times as
-    /// long. Waiting jobs move without this wait.
+    /// [rebalanced](crate::guide::nodes#placement): 30 seconds by default. Allow more than the
+    /// pause between two nodes of a rolling restart. After a member has gone, the wait is ten times
+    /// as long. Waiting jobs move without this wait.
     ///
     /// In a [`testing::Cluster`](crate::testing::Cluster), actors are rebalanced automatically only
     /// if this is set.

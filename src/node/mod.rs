@@ -155,6 +155,9 @@ impl Node {
     /// Joins this node and `peer` (`NAME[@HOST[:PORT]]`) into one cluster. Nodes of the same user
     /// on this machine are found by name, others at port 21500 unless another is given.
     ///
+    /// It never merges two clusters. To move a node, decommission it, and start it with the other
+    /// seed list.
+    ///
     /// # Errors
     /// See [`ConnectError`]. Fails within 5 s if the peer does not answer.
     #[doc(alias = "join")]
@@ -185,8 +188,12 @@ impl Node {
 
     /// The members that were lost, and have not returned, been replaced or been
     /// [forgotten](Self::forget), the oldest first: see [the
-    /// guide](crate::guide::operation#missing-members). Unlike the
+    /// guide](crate::guide::nodes#replace-a-dead-machine). Unlike the
     /// [missing nodes](ViewInfo::missing_nodes) of an outage, they usually keep no actor waiting.
+    ///
+    /// Only a node with the same role is a replacement: host or frontend, with or without a disk.
+    /// It is final after ten minutes. A graceful stop makes no member missing. The list survives
+    /// restarts, and a cold start in which some node keeps its name.
     pub fn missing_members(&self) -> Vec<MissingMember> {
         self.shared.members.shortfall().members
     }
@@ -445,7 +452,8 @@ impl Node {
     ///
     /// If all members have [disks](crate::NodeBuilder::disk), the node first waits a second for the
     /// others. If they all leave within that time, this is a full shutdown and none hands over, as
-    /// with [`stop_all`](Self::stop_all).
+    /// with [`stop_all`](Self::stop_all). If they stop one by one, only the store of the last node
+    /// has its latest state.
     ///
     /// # Errors
     /// See [`Failure`]. The node has stopped regardless.

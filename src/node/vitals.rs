@@ -189,6 +189,9 @@ impl Node {
 
     /// Lists the [jobs](crate::Job) of this node's active actors, the oldest first. Beyond those
     /// that run, a node knows at most 10,000 that wait.
+    ///
+    /// While over 5,000 jobs of a type wait, the list omits those that begin a backoff. The command
+    /// `actor show` always has all jobs of its actor.
     pub fn jobs(&self) -> Vec<JobInfo> {
         jobs::list(&self.shared)
     }

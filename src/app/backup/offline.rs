@@ -43,7 +43,9 @@ struct ListedPoint {
     cluster: String,
     level: PointLevel,
     parent: Option<String>,
+    /// Archived pages count too.
     actors: u64,
+    /// The size without its ancestors.
     bytes: u64,
     pause_ms: u64,
     marks: Vec<PointMark>,

@@ -33,6 +33,8 @@ pub(crate) struct HttpOptions {
     /// The file with the bearer token that each request must carry; give the same one to all nodes
     /// behind a load balancer [default: http-token in the data directory, created at the first
     /// start]
+    // A node prints the token that it has created only in a shell on a terminal, or in that of
+    // `--cluster`. A service logs the name of the file. A token from this flag is never printed.
     #[arg(
         id = "http-token-file",
         long,

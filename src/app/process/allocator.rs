@@ -48,6 +48,7 @@ pub(crate) fn configure() {
 
 /// Disables transparent huge pages, since one used byte keeps such a page resident. Children
 /// inherit the setting, so it changes only if the host or the allocator would use those pages.
+/// A child that needs huge pages can clear it in `Command::pre_exec`.
 #[cfg(target_os = "linux")]
 fn disable_huge_pages() {
     let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
@@ -74,7 +75,8 @@ fn hide_from_children(added: &str) {
     }
 }
 
-/// Whether the command was `ld.so PROGRAM`. The executable is then the loader.
+/// Whether the command was `ld.so PROGRAM`. The executable is then the loader, so the process
+/// cannot re-execute itself, and its user must set the variables.
 fn is_started_by_loader() -> bool {
     let file = executable::file();
     let name = file.file_name().unwrap_or_default().to_string_lossy();

@@ -1,4 +1,17 @@
 //! The players in Erlang: the Erlang original's module `interface`, and its player process.
+//!
+//! | function of `interface` | result |
+//! | --- | --- |
+//! | `reward_player(Name, Amount)` | the new total, or `{error, out_of_range}`; a non-integer crashes the player with `badarith` |
+//! | `points(Name)` | the total, or `undefined` |
+//! | `delete_player(Name)` | whether the player existed |
+//! | `local_players()` | `[{Name, Points}]` of this node |
+//! | `players()` | all names in the cluster |
+//! | `whereis(Name)` | `{Node, Keepers}` or `undefined`; a passivated player's `Node` is `undefined` |
+//! | `cluster()` | the members |
+//!
+//! `reward_player` and `delete_player` take an optional id as the last argument. The process
+//! `player` takes `{Name, {reward, Amount}}` and `{Name, points}`.
 
 use statekeeper::erlang::{Erlang, Exception, Term};
 use statekeeper::{CallError, Node, NodeName, Server};

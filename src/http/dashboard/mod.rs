@@ -11,6 +11,9 @@
 //! The dashboard is served as one document, since behind a load balancer a second request may reach
 //! another release. Its scripts are ES modules for the type checker, and are joined into one for
 //! the browser. So an import renames nothing, and top-level names are unique.
+//!
+//! An actor's page never waits in the mailbox, but activates a passivated actor of an exposed type.
+//! Links contain no token.
 
 pub(super) mod activity;
 mod cache;

@@ -245,9 +245,9 @@ impl TypedApi {
     ///   only its direct calls have an effect. The reads that the method makes store no actor
     ///   either.
     /// - Only the node that gets the request checks the names, so an owner with an older release
-    ///   still ignores a new argument. The search for unknown names is
-    ///   [bounded](statekeeper::guide::limits). Give a struct `#[serde(deny_unknown_fields)]` if it
-    ///   must never accept one.
+    ///   still ignores a new argument. To check a name such as an alias, the node deserializes the
+    ///   call again: at most 128 times, and 8 MiB in all. Further names pass, so give a struct
+    ///   `#[serde(deny_unknown_fields)]` if it must never accept an unknown one.
     /// - A retry must have the same names and values, in any order. A reused key is noticed only
     ///   while the first reply is stored. Later, any request with it gets `answer_lost`.
     pub fn strict(mut self) -> Self {

@@ -23,7 +23,7 @@ use crate::net::auth::noise::PLAIN_MAX;
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The flow control window: how many bytes of pieces a lane may have in flight. A lane sends one
 /// window per round trip, which is 256 MB a second at 1 ms. A larger window would delay small
-/// frames for longer.
+/// frames for longer. So this also limits large messages, whatever the bandwidth.
 pub(super) const WINDOW: usize = 256 * 1024;
 /// The minimum size of a piece. No piece is added to a record with less space.
 const PIECE_MIN: usize = 1024;

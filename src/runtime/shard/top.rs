@@ -8,6 +8,9 @@
 //!
 //! A full table keeps only the leaders of each order. A dropped actor returns with its next
 //! sample, and its figures begin anew. Lock this table before that of the active actors.
+//!
+//! A large actor without recent calls can take five minutes to appear. An actor that has moved has
+//! a row for each node.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

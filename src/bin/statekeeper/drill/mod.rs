@@ -6,6 +6,9 @@
 //! ```
 //! The node that receives the command runs the drill, and is never its victim. `load.rs` generates
 //! the load, and `victim.rs` has the exchange with the node that is killed.
+//!
+//! The failover is real, so another loss before the repair can lose data. The drill's players stay
+//! if its own node ends first.
 
 mod load;
 pub(crate) mod victim;

@@ -43,7 +43,7 @@ fn check(expected: &str) {
 #[ignore = "slow"]
 fn a_program_that_names_its_provider_has_its_own_tls_beside_a_node() {
     if env::var_os(NAME).is_some() {
-        // The line that the manual gives.
+        // The manual advises this call.
         let _ = ring::default_provider().install_default();
     }
     if !is_node() {
