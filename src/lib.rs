@@ -1,23 +1,8 @@
 //! Replicated stateful actors whose state survives the loss of their node.
 //!
-//! Each key names one actor in the whole cluster. The first node that is asked creates it. Before
-//! an actor's reply is sent, *keepers* on other nodes hold the state that the reply is based on. An
-//! actor that crashes is restarted by its supervisor from the backup. After the loss of a node, the
-//! next call reactivates the actor on the node that gets the call. A node that is partitioned from
-//! the majority does not answer.
-//!
-//! ```text
-//!   a call, on any node
-//!        │
-//!        ▼
-//!   the key's shard ──(not the owner)── home of the key ──▶ the owner's node
-//!        │ owner
-//!        ▼
-//!   the actor: one of its methods ──────▶ new state ──▶ keepers on other nodes
-//!                                                          │ all have it, and the lease holds
-//!                                                          ▼
-//!                                                       the reply
-//! ```
+//! Each key names one actor in the whole cluster, and any node can call it. Each change is
+//! replicated to another node before the reply. If the actor's node is lost, the next call
+//! activates the actor elsewhere, with its state. No database or coordinator is needed.
 //!
 //! ```no_run
 //! use serde::{Deserialize, Serialize};
@@ -46,9 +31,65 @@
 //! # }
 //! ```
 //!
-//! Continue with the [manual](guide). [`security`] describes the threat model.
+//! [Getting started](guide::getting_started) runs such a counter on three nodes, and
+//! [concepts](guide::concepts) explains the terms. The module [`guide`] has the whole manual.
+//!
+//! # Where to find what
+//!
+//! | to | use | read |
+//! | --- | --- | --- |
+//! | define an actor | the attribute [`actor`], [`Context`], [`Reply`] | [actors](guide::actors) |
+//! | call an actor | [`Node::actor`], [`ActorRequest`], [`CallError`] | [actors](guide::actors), [errors](guide::errors) |
+//! | retry a call safely | [`ActorRequest::retry_for`], [`ActorRequest::with_id`], [`Outcome`] | [retries](guide::retries) |
+//! | change another actor exactly once | [`ActorRequest::send`], [`Sent`], [`SendResult`] | [sends](guide::sends) |
+//! | run a method later | [`Context::timer`], [`Timer`] | [timers](guide::timers) |
+//! | do slow work in a job | [`Context::job`], [`JobContext`], [`JobFailure`] | [jobs](guide::jobs) |
+//! | emit and follow events | [`Context::emit`], [`Events`], [`Position`] | [events](guide::events) |
+//! | keep many rows in an actor | [`Table`], [`TableIndex`], [`Context::table`] | [tables](guide::tables) |
+//! | change a stored type | [`GenServer::VERSION`], [`GenServer::migrate`] | [migrations](guide::migrations) |
+//! | test | [`testing::solo`], [`testing::Cluster`], [`testing::Simulation`] | [testing](guide::testing) |
+//! | run a node | [`app::main`], [`App`] | [production](guide::production) |
+//! | run a node in your own `main` | [`Node::builder`], [`config::Config`], [`Node::leave`] | [custom `main`](guide::custom_main) |
+//! | serve HTTP to your users | [`TypedApi`] | [typed API](guide::typed_api), [routes](guide::routes) |
+//! | serve HTTP to your backends | [`Http`] | [HTTP API](guide::http) |
+//! | write actors in the style of Erlang | [`GenServer`], [`Server`] | [`GenServer`](guide::gen_server) |
+//! | operate a cluster | [`Node::vitals`], [`Alarm`], [`Node::ok_to_stop`], [`admin`] | [monitoring](guide::monitoring), [nodes](guide::nodes), [backup](guide::backup), [`security`] |
+//!
+//! # Cargo features
+//!
+//! Most programs set `default-features = false`, and enable `app`, `macros` and `mimalloc`.
+//! [Cargo features](guide::features) has the details.
+//!
+//! | feature | default | adds |
+//! | --- | --- | --- |
+//! | `macros` | yes | the attribute [`actor`] |
+//! | `app` | no | [`app::main`], which makes your program a complete node; it enables `http` and `erlang` |
+//! | `http` | no | [`Http`] and [`TypedApi`], as services for your web server |
+//! | `openapi` | no | the OpenAPI document of a typed API, and the schema of [`JobFailure`] |
+//! | `erlang` | through `cli` | [`Erlang`], a listener for calls from Erlang and Elixir |
+//! | `mimalloc` | no | mimalloc as the global allocator |
+//! | `ractor_cluster` | yes | remote ractor actors over the links between nodes |
+//! | `cli` | yes | the binary `statekeeper` |
 //!
 //! To read the source, begin with [`guide::source`], which describes the architecture.
+//!
+// The first of two link definitions wins. So a link leads to its item if the feature is enabled,
+// and otherwise to the page about features.
+#![cfg_attr(feature = "macros", doc = "[`actor`]: macro@crate::actor")]
+#![cfg_attr(feature = "app", doc = "[`app::main`]: crate::app::main")]
+#![cfg_attr(feature = "app", doc = "[`App`]: crate::app::App")]
+#![cfg_attr(feature = "http", doc = "[`Http`]: crate::http::Http")]
+#![cfg_attr(feature = "http", doc = "[`TypedApi`]: crate::http::TypedApi")]
+#![cfg_attr(feature = "erlang", doc = "[`Erlang`]: crate::erlang::Erlang")]
+//! [`actor`]: guide::features
+//! [`app::main`]: guide::features
+//! [`App`]: guide::features
+//! [`Http`]: guide::features
+//! [`TypedApi`]: guide::features
+//! [`Erlang`]: guide::features
+
+// On docs.rs, each item shows the feature that it needs.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 // The binary can compile `http` and `app` as modules of its own, so they refer to this crate as
 // `statekeeper`, as any user does.
@@ -160,7 +201,7 @@ pub use protocol::shard::TIMERS_MAX;
 pub use protocol::tables::ROW_BYTES_MAX;
 pub use protocol::types::{ClusterId, Epoch, NodeName};
 /// Makes an actor type of a struct, and a call of each method in its `impl` block. See
-/// [actors](guide::actors), and [what it generates](guide::gen_server).
+/// [actors](guide::actors), and [what it generates](guide::gen_server). Needs the feature `macros`.
 ///
 #[cfg(feature = "macros")]
 pub use statekeeper_macros::actor;

@@ -1,6 +1,6 @@
 //! The entry point of a production node: one call gives your binary the flags, the signals, the
-//! guardian, the HTTP server, the admin shell and the tools of the binary `statekeeper`. It needs
-//! the feature `app`.
+//! guardian, the HTTP server, the admin shell and the tools of the binary `statekeeper`.
+//! Needs the feature `app`.
 //!
 //! ```no_run
 //! # #[derive(Default, serde::Serialize, serde::Deserialize)]

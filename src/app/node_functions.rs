@@ -119,6 +119,7 @@ impl Node {
 
     /// Like [`import`](Self::import), but an actor that exists gets the state, tables, timers,
     /// sends, jobs and events of the export. If it has several lines, the last one wins.
+    /// Needs the feature `app`.
     ///
     /// First stop the clients, and wait until no send has been under way for ten seconds. Otherwise
     /// such a send can still change a replaced actor. So can the casts and calls of timers that are

@@ -1,6 +1,6 @@
 //! The Erlang listener: to an unmodified `erl` or `iex` on this machine, the node looks like an
-//! Erlang node. It speaks the Erlang distribution protocol for Erlang and Elixir, and needs the
-//! feature `erlang`.
+//! Erlang node. It speaks the Erlang distribution protocol for Erlang and Elixir.
+//! Needs the feature `erlang`.
 //!
 //! ```no_run
 //! use statekeeper::erlang::Erlang;

@@ -4,8 +4,8 @@
 use axum::response::{IntoResponse, Response};
 use statekeeper::CallError;
 
-/// The problem details that the [typed API](crate::guide::typed_api#errors) responds with. It needs
-/// the feature `http`, and axum 0.8.
+/// The problem details that the [typed API](crate::guide::typed_api#errors) responds with, for
+/// axum 0.8. Needs the feature `http`.
 impl IntoResponse for CallError {
     fn into_response(self) -> Response {
         statekeeper::http::problem_for_users(self)

@@ -1,5 +1,5 @@
 //! A node's HTTP API: its actors as JSON, health checks, metrics, and a dashboard of the cluster.
-//! It needs the feature `http`.
+//! Needs the feature `http`.
 //!
 //! [`Http`] builds a `tower` service, which your web server mounts beside its own routes. It opens
 //! no socket, and installs nothing global. The guide describes [the

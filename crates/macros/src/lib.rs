@@ -31,7 +31,7 @@ use quote::quote;
 
 use self::block::Block;
 
-/// The feature `macros` provides this attribute.
+/// The crate `statekeeper` re-exports this attribute from `statekeeper-macros`.
 #[proc_macro_attribute]
 pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
     let mut item = match source::parse(item.clone().into()) {

@@ -58,14 +58,14 @@ impl Interface {
         self
     }
 
-    /// Sets the schema of the state.
+    /// Sets the schema of the state. Needs the feature `openapi`.
     #[cfg(feature = "openapi")]
     pub fn state_schema<S: JsonSchema>(mut self) -> Self {
         self.schemas.set_state::<S>();
         self
     }
 
-    /// Sets the schema of the events.
+    /// Sets the schema of the events. Needs the feature `openapi`.
     #[cfg(feature = "openapi")]
     pub fn event_schema<E: JsonSchema>(mut self) -> Self {
         self.schemas.set_event::<E>();
@@ -136,6 +136,7 @@ impl<T, E> PublicMethod<T, E> {
 
     /// Gives the document the schemas of the reply and the refusal, and those of the arguments:
     /// the fields of the struct `A`. Call it after [`refusal`](Self::refusal).
+    /// Needs the feature `openapi`.
     #[cfg(feature = "openapi")]
     pub fn schemas<A: JsonSchema>(mut self) -> Self
     where

@@ -267,7 +267,7 @@ impl TypedApi {
     }
 
     /// Changes the OpenAPI document after it is generated, for example to set its title, or to add
-    /// your security scheme and your own routes.
+    /// your security scheme and your own routes. Needs the feature `openapi`.
     #[cfg(feature = "openapi")]
     pub fn amend_openapi(
         mut self,
@@ -277,7 +277,7 @@ impl TypedApi {
         self
     }
 
-    /// The OpenAPI 3.1 document of these routes. It needs the feature `openapi`, and no node.
+    /// The OpenAPI 3.1 document of these routes, even without a node. Needs the feature `openapi`.
     ///
     /// - A type without the option `openapi` has its routes here, with any JSON as its values.
     /// - A parameter takes `#[schemars(..)]`, but only the method can enforce such a constraint.
