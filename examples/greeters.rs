@@ -4,6 +4,14 @@
 //! cargo run --example greeters -- one          # in one terminal
 //! cargo run --example greeters -- two one      # in another: the two greeters greet each other
 //! ```
+//!
+//! - Give such a ractor actor no name, or one that is unique in the cluster. In ractor 0.16.5, when
+//!   `chat` stops on one node, the other nodes unregister their own `chat`.
+//! - Remote ractor calls are slower than statekeeper calls. Each such ractor actor takes memory on
+//!   every node.
+//! - An undecodable message makes its peer's ractor actors unreachable until the nodes reconnect.
+//! - `ractor_cluster` enables rustls with `aws-lc-rs`. If you use another provider, call its
+//!   `install_default` first in `main`.
 
 use std::collections::BTreeSet;
 use std::error::Error;

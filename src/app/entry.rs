@@ -75,7 +75,10 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 /// crates from warn; `--log` and `RUST_LOG` change that.
 ///
 /// Your parser must use clap 4. If a later release adds a flag, a variable or a command whose name
-/// you use already, [yours wins](statekeeper::guide::configuration#your-own-flags).
+/// you use already, yours wins. The built-in flag then gets a prefix, as in
+/// `--statekeeper-http-streams`, and the built-in variable is not read. The built-in command still
+/// works in the shell. If `job list` would start a node because you have a positional argument, add
+/// `--node NODE_NAME`.
 ///
 /// The exit code is 0 after a graceful shutdown, 65 for bad arguments, and 1 after any other error,
 /// including one of `setup`.

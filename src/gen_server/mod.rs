@@ -326,6 +326,12 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// earlier release has stored, or a call from a node of that release. This runs at each read,
     /// so it must depend only on its argument.
     ///
+    /// You need this after you rewrite a `GenServer` with methods. Pending timers and sends keep
+    /// their old form, such as `Add(5)`, while a method's call is stored as `add { amount: 5 }`. A
+    /// periodic timer keeps its old form until it is set again. During that upgrade, an old node
+    /// answers a new call with [`CallError::NotHosted`]. If its `Call` is not an enum, the error is
+    /// [`CallError::Codec`], which is not retried.
+    ///
     /// # Errors
     /// The call is then [unreadable](crate::guide::migrations#what-a-release-cannot-read), as it is
     /// by default.

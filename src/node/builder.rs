@@ -107,6 +107,10 @@ impl NodeBuilder {
     /// Give all nodes a disk, even those that host nothing, since they keep backups. A
     /// [`solo`](Self::solo) node can have one, too. If the `init` of an actor type reads a
     /// database, keep that type [off the disk](GenServer::ON_DISK).
+    ///
+    /// A running node checks its offloaded records, but does not notice damage to the rest of its
+    /// store. If you suspect a disk, run `cluster erase --wait` before a full shutdown. That
+    /// rewrites those files from memory.
     #[doc(alias = "persistence", alias = "storage")]
     #[must_use]
     pub fn disk(mut self) -> Self {

@@ -82,6 +82,7 @@ type Extract = Box<dyn Fn(&Span, &Headers) + Send + Sync>;
 /// - `init` and crash reports run in the span too. It ends with the handler, so only the caller's
 ///   span includes the network and the replication.
 /// - Span fields reach the logs of other nodes. To keep spans local, give the layer a filter.
+/// - Avoid `FmtSpan::ACTIVE` and `FULL`: they write where a subscriber's panic cannot be caught.
 #[must_use = "a layer does nothing until a subscriber has it"]
 pub struct CallLayer {
     /// [`fields::text`] for the type of the subscriber that has this layer.

@@ -62,7 +62,8 @@ const FINISH_MAX: Duration = Duration::from_secs(5);
 /// closed at the limit, so its client must reconnect, as browsers do.
 ///
 /// If the service does not read a request's body, the server discards it, or responds with
-/// `Connection: close`. So a refusal never breaks the client's next request.
+/// `Connection: close`. So a refusal never breaks the client's next request. A client that closes
+/// its sending side early, as `nc -N` does, may get no response although its call has run.
 ///
 /// Each request has the client's address in the extension `axum::extract::ConnectInfo<SocketAddr>`.
 ///

@@ -59,6 +59,14 @@ pub(super) struct KeyDepths {
 pub(super) type IndexUndoLog = Vec<(Key, Option<IndexEntry>)>;
 
 /// A line of an index file. There is one for each actor that differs from the parent.
+///
+/// To read a point, apply the indexes of its ancestors from the full point on, and then its own:
+///
+/// | a line | meaning |
+/// | --- | --- |
+/// | with `file` | The actor's export line is in the data file with that number. |
+/// | only with `version` | The actor keeps its export line, but has this version. |
+/// | with `removed` | The actor does not exist. |
 #[derive(Default, Serialize, Deserialize)]
 struct IndexLine {
     #[serde(rename = "type")]

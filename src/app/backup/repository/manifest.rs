@@ -21,7 +21,8 @@ pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
 pub(super) const WRONG_CHECKSUM: &str = "is damaged: its checksum is wrong";
 pub(super) const LATER_FORMAT: &str = "has a later format, which needs a later release";
 
-/// Describes a restore point. This is `point` in the file `manifest.json`.
+/// Describes a restore point. The file `manifest.json` is `{"sha256":"…","point":{…}}`, with this
+/// as `point`, and the checksum of its exact text.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PointManifest {
     /// Always 1 so far. A release refuses a later format than its own.
