@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 /// The version of an actor's state. It grows with each change, whichever node makes it.
 ///
 /// A new cluster counts from the beginning, unless its nodes have the old data directories.
+///
+/// Versions are ordered by `generation`, then by `number`. If a database stores them as fencing
+/// tokens, reset them there before you start a new cluster, or its writes would be rejected.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]

@@ -18,7 +18,20 @@
 //! ```
 //! The guide has [the calls and the errors](crate::guide::erlang).
 //!
+//! # Differences from a BEAM node
+//!
+//! - The node is hidden, so `global` and `pg` ignore it. It never initiates a connection.
+//! - It runs no Erlang code, and ignores plain messages. Monitors and links work.
+//! - It speaks plain TCP over IPv4, on a random port that only epmd publishes. The first `erl`
+//!   starts epmd. Erlang nodes that use `inet_tls` or `inet6_tcp`, or run without epmd, cannot
+//!   connect.
+//! - Requests have [limits](crate::guide::limits#erlang-listener) on their size and number.
+//!
 //! # Less common clients
+//!
+//! ```sh
+//! erl_call -sname app_node1 -a 'gen_server call [player, {ann, points}]'
+//! ```
 //!
 //! - `erl_call` and `ei_rpc` call a module's functions, and reach an actor through
 //!   `gen_server:call/2`. A failed call returns `{badrpc, timeout}` or

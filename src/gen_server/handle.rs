@@ -22,6 +22,9 @@ use super::{GenServer, ReplyTo, state_for_client};
 
 /// A handle to one actor, wherever it runs. Creating a handle costs nothing, since no node is
 /// contacted. A handle does not keep its node running.
+///
+/// The client of a type with methods has these methods too. If a method of yours has the same name,
+/// reach this one with `client.as_ref()`.
 #[doc(alias = "actor", alias = "ActorRef", alias = "grain")]
 pub struct Server<G> {
     pub(crate) raw: RawHandle,
@@ -205,6 +208,9 @@ impl<G: GenServer> Server<G> {
     /// latest. It also keeps 6 KiB of older small answers: about a hundred numbers or more. A retry
     /// whose answer has been evicted fails with [`CallError::Answer`], which means that the call
     /// was carried out.
+    ///
+    /// If that call had failed or was refused, such a retry fails without the reason. Even a first
+    /// try can arrive after the window, if it was stuck on a hung node.
     ///
     /// Each id adds 8 bytes to the actor's replicas, up to 140 KB, and a read with an id is
     /// replicated like a write. Passivation drops expired ids. An erasure of deleted data evicts

@@ -82,6 +82,11 @@ pub use reply::{Answer, BoxError, ReplyTo};
 /// An actor handles one call at a time. The state that [`handle_call`](Self::handle_call) leaves
 /// behind is replicated to other nodes before the caller gets the answer.
 ///
+/// A block with the attribute `actor` may have these items of this trait and of
+/// [`History`](crate::History), without `self`: the constants `DURABLE`, `ON_DISK`, `SECRET_KEYS`,
+/// `VERSION`, `EVENT_VERSION` and `RETENTION`, and the functions `migrate`, `migrate_event`,
+/// `migrate_call`, `redact` and `restart`.
+///
 /// ```
 /// use serde::{Deserialize, Serialize};
 /// use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
@@ -128,6 +133,10 @@ pub use reply::{Answer, BoxError, ReplyTo};
 /// back. If the error comes from a call to another actor, and a retry may succeed, the caller gets
 /// that error instead. A panic also ends the actor: the caller gets [`CallError::Crashed`], and the
 /// supervisor restarts the actor at once from its last backup.
+///
+/// A call that ends the whole process is a [poison message](crate::guide::errors#poison-messages),
+/// and is quarantined after it has crashed three nodes. A client that repeats the call under a new
+/// id starts the count again. A call that crashes its caller's own node is not counted.
 ///
 /// The first call installs a panic hook, so that a crash report includes the source location. This
 /// hook passes all panics outside of handlers to the previous hook. If the application sets another
@@ -234,6 +243,9 @@ pub trait GenServer: Sized + Send + Sync + 'static {
 
     /// The types of the [jobs](crate::Job) that the handlers start. A node needs this list to
     /// continue a job from a backup. So keep a type in it while such jobs exist.
+    ///
+    /// The attribute `actor` lists each `#[job]` here. Its option `jobs(YourJob)` adds the types
+    /// that you have written as `impl Job`.
     const JOBS: &'static [JobType<Self>] = &[];
 
     /// The [tables](crate::Table) that the handlers open, at most eight. A node needs this list to
@@ -260,8 +272,11 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// All serde attributes work. But **some values do not survive a failover**, since they are
     /// serialized alike: `Some(None)`, `Some(())` and `Some(serde_json::Value::Null)` come back as
     /// `None`. A debug build fails each call that leaves such a state. A release build checks only
-    /// the 1st, 2nd, 4th, 8th … state of the type, and acknowledges the others. The manual lists
-    /// [the types to avoid](crate::guide::actors#values-that-do-not-survive-a-failover).
+    /// the 1st, 2nd, 4th, 8th … state of the type, and acknowledges the others.
+    ///
+    /// A `#[serde(skip)]` field comes back as its default, and an `untagged` variant that resembles
+    /// an earlier one as that variant. The check misses both. A `u128` or `i128` inside `flatten`,
+    /// `tag` or `untagged` comes back as an error or as another value, so use a string there.
     ///
     /// From 4 KiB on, only the changed bytes are replicated. A rollback deserializes the state,
     /// which reorders a `HashMap`, so the next change replicates all of it. To avoid that, refuse a
@@ -301,6 +316,9 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// most 3.5 seconds, and the sends of the actors that stay on the node wait too. The log names
     /// the type of a handler that blocks its thread for a second.
     ///
+    /// The actor's timers fire late meanwhile. A timeout of the caller cancels neither the handler
+    /// nor the calls in the mailbox.
+    ///
     /// External side effects, in a database for example, may happen more than once. If the actor
     /// crashes or its node is lost before the state is replicated, the call or its retry starts
     /// over from the last backup.
@@ -331,6 +349,10 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// periodic timer keeps its old form until it is set again. During that upgrade, an old node
     /// answers a new call with [`CallError::NotHosted`]. If its `Call` is not an enum, the error is
     /// [`CallError::Codec`], which is not retried.
+    ///
+    /// For such a rewrite, keep the type's name, and serialize the struct as the state was. A
+    /// newtype such as `struct Counter(i64)` does that. Jobs continue if `#[job]` has their name
+    /// and their fields. HTTP clients must use the new form.
     ///
     /// # Errors
     /// The call is then [unreadable](crate::guide::migrations#what-a-release-cannot-read), as it is

@@ -50,9 +50,18 @@ impl<G: GenServer> Context<G> {
     /// [`CallError::Overloaded`], and nothing has changed. See
     /// [calling other actors](crate::guide::sends).
     ///
+    /// A send can be lost or repeated only if one of the two actors loses its state. That takes
+    /// more failures than the [guarantees](crate::guide::guarantees) allow, a partial restore, or a
+    /// cold start with a type that stays off the disks. The restore of a whole backup keeps it
+    /// exactly once.
+    ///
     /// A handler that sends more than an empty outbox holds fails for good. The handler of a send
     /// may fill the outbox to twice its limits, and then waits for capacity. If the actor has
     /// filled it with sends to itself, that handler fails.
+    ///
+    /// Do not let sends multiply in a cycle. Actors that answer each send with several sends to
+    /// each other fill their outboxes, and then wait for each other forever. Only a release whose
+    /// handlers send less ends that.
     ///
     /// An `or_else` call or a result creates a deleted sender anew, unless its type has the option
     /// `missing`. A deleted receiver gets no earlier send again.

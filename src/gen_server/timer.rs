@@ -137,6 +137,9 @@ impl<G: GenServer> Timer<'_, G> {
     /// A timer with another name knows nothing of those ticks, and neither does one that was
     /// cancelled before. So a handler that cancels the timer first drops its due tick. In any
     /// timer's handler, a `first` in the past skips the tick at `cx.now()`.
+    ///
+    /// Set the timer again whenever your program starts. That restores it if it was dropped as a
+    /// [poison message](crate::guide::errors#poison-messages).
     pub fn every_from<C>(self, first: SystemTime, period: Duration, call: C) -> Result<(), BoxError>
     where
         G: Accepts<C>,

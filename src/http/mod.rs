@@ -169,6 +169,9 @@ impl Http {
     /// - The call of a `GenServer` omits its `ReplyTo`: `Deposit(u64, ReplyTo<_>)` is
     ///   `{"Deposit": 5}`, and `struct Add(i64, ReplyTo<_>)` is `[5]`. In a tuple variant of an
     ///   enum with `untagged`, `tag` or `content`, write `null` in its place.
+    ///
+    /// Bytes, and maps whose keys are not strings, look as in an
+    /// [export](statekeeper::guide::formats#export).
     #[must_use]
     pub fn expose<G: ActorType>(mut self) -> Self {
         self.types.add::<G::Actor>(Exposure::Calls);

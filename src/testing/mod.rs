@@ -2,6 +2,8 @@
 //! several nodes. A [`Simulation`] injects faults into your actors in virtual time. [`replay`]
 //! reproduces a crash, and [`assert_compatible`] guards the calls. See
 //! [testing](crate::guide::testing).
+//!
+//! [`simulate`](fn@simulate) checks one actor for linearizability, without assertions of yours.
 
 // | file | job |
 // | --- | --- |

@@ -127,6 +127,8 @@ impl Simulation {
     /// handler waits for tokio or I/O. The message has the seed and a short trace. If `seeds` is a
     /// single seed, the trace has up to 10,000 lines.
     ///
+    /// In the trace, a `!` marks a fault, or a handler that runs again.
+    ///
     /// The fault injector avoids losing several nodes with one call, since the cluster would
     /// quarantine that call as a poison message.
     #[track_caller]

@@ -95,6 +95,9 @@ impl<G> Context<G> {
     /// Events do not count towards the size limit of the state. If they cannot be archived as fast
     /// as they come, the caller gets [`CallError::Overloaded`], and nothing has changed.
     ///
+    /// Older events are archived in pages, which are actors of the built-in type
+    /// `statekeeper.page`. A hung disk stalls that.
+    ///
     /// # Errors
     /// The event cannot be serialized, does not survive a round trip, or has more than
     /// [`EVENT_BYTES_MAX`](crate::EVENT_BYTES_MAX). Or this call's events have more than 1 MiB.

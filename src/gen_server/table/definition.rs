@@ -45,6 +45,8 @@ use super::super::stored::{Decoder, StoredValue};
 ///
 /// A load unloads the least recently used tables to get its memory. An actor with 1 MiB of loaded
 /// rows is not rebalanced.
+///
+/// If the metric `table_loads_total` keeps rising, the busy tables do not fit: add memory or nodes.
 #[doc(alias = "map", alias = "collection", alias = "storage")]
 pub struct Table<K, V> {
     pub(super) name: &'static str,

@@ -250,6 +250,9 @@ impl TypedApi {
     ///   `#[serde(deny_unknown_fields)]` if it must never accept an unknown one.
     /// - A retry must have the same names and values, in any order. A reused key is noticed only
     ///   while the first reply is stored. Later, any request with it gets `answer_lost`.
+    ///
+    /// Each query parameter counts as an argument, so a layer must remove a token that clients send
+    /// there.
     pub fn strict(mut self) -> Self {
         self.is_strict = true;
         self.refuse_reused_keys()
