@@ -355,6 +355,14 @@ pub enum CallError {
     /// Too many requests are already waiting ([backpressure](crate::guide::overload)), or the
     /// actor's outbox has no capacity for the handler's [sends](crate::Context::send). This try was
     /// not carried out.
+    ///
+    /// An actor refuses a call that would time out in its mailbox, and estimates that wait from its
+    /// recent handlers. So a burst that fits is admitted, and a single handler that hangs causes
+    /// timeouts, not refusals. The estimate covers all methods of the actor. After slow calls, a
+    /// burst of quick ones may be refused: give it a longer timeout.
+    ///
+    /// Calls and casts get half of a busy actor's time. Timers, sends and jobs share the other
+    /// half, so they can overtake calls.
     #[doc(alias = "backpressure")]
     #[error(
         "overloaded, try again: too many requests wait for the actor or on this node, or too many sends in the actor's outbox"

@@ -108,9 +108,21 @@ impl NodeBuilder {
     /// [`solo`](Self::solo) node can have one, too. If the `init` of an actor type reads a
     /// database, keep that type [off the disk](GenServer::ON_DISK).
     ///
+    /// A write puts the changed bytes on the disk, or the whole record if it is small or was
+    /// passivated. Compaction writes as much again. So if large actors are passivated between their
+    /// calls, keep what changes often in a small actor, or in events. Offloading writes each
+    /// changed record twice, reads it up to eight times, and reads 32 MiB a second for its checks.
+    ///
+    /// If every node has all the data, as with three nodes and two backups, a restart is fastest.
+    /// But while one node is down, no other can take its replicas.
+    ///
     /// A running node checks its offloaded records, but does not notice damage to the rest of its
     /// store. If you suspect a disk, run `cluster erase --wait` before a full shutdown. That
     /// rewrites those files from memory.
+    ///
+    /// If you use [`Context::version`](crate::Context::version) as a fencing token, wait four
+    /// minutes after the cluster's last cold start before you restore copies of its data
+    /// directories. Otherwise the restored cluster may use the same versions again.
     #[doc(alias = "persistence", alias = "storage")]
     #[must_use]
     pub fn disk(mut self) -> Self {

@@ -1,7 +1,16 @@
 //! The export format: one actor as one line of JSON. Users keep such files, so every later release
 //! must read each line that this one writes.
 //!
-//! `docs/reference/formats.md` describes the fields of a line, and `trailer.rs` its delimiters.
+//! `docs/reference/formats.md` describes the fields that users write. These are the others:
+//!
+//! - `version` has `generation` and `number`. In the first line it also has `export_start`, and in
+//!   the last `export_end` with the `count` of lines: see `trailer.rs`.
+//! - `history` has the recent `events`, and the `segments` that list the archived pages.
+//! - `tables` has for each its `name`, `rows`, `bytes`, and the `journal` of its edits.
+//! - `sends`, `stream` and `last_send` are the sends under way, and their numbering.
+//! - `received` has the latest send of each sender, so that none is handled twice.
+//! - `deleted` is `true` in place of `state`, for a deleted actor that still has `sends` or
+//!   `received`.
 //!
 //! An import also reads what other tools make of an export: UTF-16, `null` for a missing field, and
 //! values of other types, such as `5.0` for an integer. A state, a call or an input that needs such

@@ -1,5 +1,5 @@
 //! `docs/reference/limits.md` against the constants that enforce the limits. The page has the
-//! limits that a user can meet. An internal bound is explained at its constant.
+//! limits that users commonly meet. Any other bound is explained at its constant.
 
 use super::constants::value;
 use super::{Facts, assert_same, plain, read, rows};
@@ -14,13 +14,10 @@ const LIMITS: &str = "
 | Key length | protocol/src/types/key.rs | KEY_BYTES_MAX |
 | Size of a serialized event | protocol/src/history/stored.rs | EVENT_BYTES_MAX |
 | Size of a serialized state | protocol/src/blob.rs | VALUE_BYTES_MAX |
-| State size without an alarm | node/alarms/limits.rs | STATE_NEAR |
 | Nesting of arrays | encoding.rs | DEPTH_MAX |
 | Mailbox | protocol/src/engine/calls/backpressure.rs | waiting_max / SHARDS / KEY_SHARE |
 | Time for a call | config/mod.rs | call_timeout |
 | Named timers | protocol/src/shard/schedule.rs | TIMERS_MAX |
-| Actors in a chain | call/payload.rs | CALL_CHAIN_MAX |
-| Text of a failure | call/outcome.rs | REASON_MAX |
 | Sends in an actor's outbox | protocol/src/sends/outbox.rs | OUTBOX_SENDS_MAX |
 | Size of an outbox | protocol/src/sends/outbox.rs | OUTBOX_BYTES_MAX |
 | Sends in an outbox for one | protocol/src/sends/outbox.rs | RECEIVER_SENDS_MAX |
@@ -31,77 +28,50 @@ const LIMITS: &str = "
 | Jobs of an actor | protocol/src/jobs.rs | JOBS_MAX |
 | Size of their inputs | protocol/src/jobs.rs | JOB_BYTES_MAX |
 | Running jobs | runtime/jobs/permits.rs | RUNNING_MAX |
-| Waiting jobs | runtime/jobs/tasks.rs | WAITING_MAX |
 | Backoff between | protocol/src/jobs.rs | BACKOFF_MS_MAX |
-| Lost nodes that | protocol/src/jobs.rs | LOST_NODES_MAX |
 | Time for running jobs | node/jobs.rs | FINISH_GRACE |
-| Tries of a job | runtime/jobs/driver.rs | END_TRIES_MAX |
 | Size of the events of one call | gen_server/history/emit.rs | CALL_BYTES_MAX |
 | Events and table edits | protocol/src/sends/outbox.rs | OUTBOX_BYTES_MAX |
 | Size of a page that | protocol/src/blob.rs | VALUE_BYTES_MAX |
 | Tables | gen_server/table/table_type.rs | TABLES_MAX |
 | Size of a row, with | protocol/src/tables/stored.rs | ROW_BYTES_MAX |
-| Size of a row after | gen_server/table/maps.rs | MIGRATED_BYTES_MAX |
 | Size of the edits | gen_server/table/session.rs | CALL_BYTES_MAX |
 | Size of the rows of an actor | call/tables.rs | TABLES_BYTES_MAX |
-| Wait for memory | gen_server/table/session.rs | RESERVE_INTERVAL * RESERVE_TRIES |
 | Age of an id | protocol/src/dedup/old_ids.rs | REMEMBERED_MS |
 | Ids of one actor | protocol/src/dedup/old_ids.rs | REMEMBERED_IDS |
 | Stored replies | protocol/src/dedup/mod.rs | DEDUP_WINDOW_LEN |
-| Size of the stored replies | protocol/src/dedup/mod.rs | DEDUP_BYTES_MAX |
-| Size of a stored reply | protocol/src/dedup/mod.rs | SHORT_REPLY_MAX |
 | Size of a small reply | protocol/src/dedup/old_replies.rs | OLD_REPLY_MAX |
-| Older small replies | protocol/src/dedup/old_replies.rs | OLD_REPLIES_BYTES_MAX |
 | Time for Server::retry_for | gen_server/retry.rs | RETRIES_MAX |
 | Queued requests | config/mod.rs | waiting_max |
 | Queued bytes | config/mod.rs | waiting_bytes_max |
 | Active actors | config/mod.rs | awake_max |
 | Actors and replicas | config/mod.rs | actors_max |
-| Memory in use | protocol/src/memory.rs | PASSIVATE |
-| Size of a record that can be | protocol/src/stub.rs | OFFLOAD_BYTES_MIN |
 | Memory that passivation | protocol/src/memory.rs | GROW |
 | Size of the store (--disk-max) | storage/limit.rs | DEFAULT |
 | Free space | storage/limit.rs | RESERVE_MAX |
 | Crash files | crash_file.rs | FILES_MAX |
-| Names of all actor types | protocol/src/types/member.rs | HOSTS_BYTES_MAX |
-| Length of NAME | host/names.rs | NAME_MAX |
 | Open files | app/process/limits.rs | FILES_MIN |
-| Line in the shell | app/shell/input.rs | LINE_MAX |
 | Replicas of an actor | config/mod.rs | BACKUPS_MAX |
 | Members | protocol/src/membership/validate.rs | VIEW_MAX |
-| Rows of a list | inspect/listing.rs | LISTED_MAX |
-| Secrets in the cookie file | net/auth/cookie.rs | SECRETS_MAX |
-| Time without progress in the pause | node/backup.rs | BACKUP_PAUSE_TIMEOUT |
-| Repetitions of that pause | app/backup/create/capture.rs | PAUSE_RETRIES |
-| Changes that the command holds | app/backup/create/capture.rs | PAUSE_BUFFER_BYTES_MAX |
 | Length of a secret | net/auth/cookie.rs | SECRET_MIN |
 | Request body | http/body.rs | BODY_MAX |
-| Time to send the body | http/body.rs | BODY_TIME_MAX |
 | Requests a second | http/shares.rs | RATE_MAX |
 | Concurrent requests | http/shares.rs | REQUESTS_MIN |
-| Concurrent scrapes | http/guard.rs | SCRAPES_MAX |
 | Concurrent streams | http/shares.rs | STREAMS_MIN |
 | Events in a page | http/events.rs | EVENTS_MAX |
 | Concurrent lists | http/actors.rs | LISTS_MAX |
 | Keys in a page | http/actors.rs | PAGE_MAX |
-| Keys in a request | http/actors.rs | PLACES_MAX |
 | Length of an Idempotency-Key | http/idempotency.rs | ID_MAX |
 | Time for an authorization | http/typed/respond.rs | AUTHORIZATION_MAX |
 | Duration of a stream | http/typed/access.rs | STREAM_TIME |
 | Length of a token | http/token.rs | CHARS_MIN |
-| Tokens in a file | http/token.rs | TOKENS_MAX |
 | Connections | app/http_server/mod.rs | CONNECTIONS_MIN |
 | Request head | app/http_server/connection.rs | HEAD_MAX |
-| Time for a TLS handshake | app/http_server/connection.rs | HANDSHAKE_MAX |
 | Time until the next request | app/http_server/connection.rs | HEAD_TIME_MAX |
 | Time in which a client | app/http_server/connection.rs | STALL_MAX |
 | Size of a request | erlang/session.rs | FRAME_MAX |
-| Nesting in a request | erlang/codec.rs | DEPTH_MAX |
 | Pending requests of one peer | erlang/session.rs | JOBS_MAX |
-| Size of those requests | erlang/session.rs | BYTES_MAX |
 | Peers | erlang/listener.rs | PEERS_MAX |
-| Time in which a peer | erlang/connection.rs | WRITE_TIMEOUT |
-| Links and monitors | erlang/session.rs | WATCHERS_MAX |
 ";
 
 /// The first quantity in a cell, with sizes in bytes and times in milliseconds.

@@ -1,5 +1,15 @@
 //! The repository of restore points. All its functions block, and none asks a node.
-//! `docs/reference/formats.md` describes the files.
+//! A data file has export lines. A full point has all actors, and any other stores its difference
+//! from a parent point.
+//!
+//! ```text
+//!   REPO/
+//!     5f0c2a9e41d7b683/                  a cluster
+//!       20270103T140500.012Z-9c41e0b7/   a restore point
+//!         actors-0.jsonl.gz              any number of data files
+//!         index.jsonl.gz
+//!         manifest.json
+//! ```
 //!
 //! ```text
 //!   actors ─▶ PointDraft ─▶ data files, index, then the manifest ─▶ PointReader ─▶ actors

@@ -21,7 +21,8 @@ pub(super) enum FoundContent {
     Different,
 }
 
-/// The effect of a restore on a key.
+/// The effect of a restore on a key. A dry run and a merge print it as the `action` in a line of
+/// JSON, with the `type`, the `key` and perhaps a `reason`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum RestoreAction {

@@ -1,4 +1,17 @@
 //! Prints a view as text or as JSON, and says what it lacks.
+//!
+//! Scripts rely on these fields of `--json`, so every later release keeps them:
+//!
+//! - `cluster status`: `is_healthy`, `problem_count`, `serving`, `restore_point_age_ms` (or null),
+//!   `nodes`, `alarms`, `problems`, `notices` (which are not problems), `unanswered`, and the
+//!   `node` that was asked with its `epoch`.
+//! - A list, and `actor top`: `items`, `omitted` and `unanswered`, which has the `node` and the
+//!   `reason` for each node that did not answer.
+//! - An item of `backup list`: `id`, `time`, `cluster`, `level`, `parent`, `actors`, `bytes`,
+//!   `pause_ms`, `marks` and `damage` (null, or what is broken).
+//! - `type versions`: also `damaged`, the number of states that no disk can read.
+//! - `actor show`: `owner`, `keepers`, `queue`, `state`, `tables`, `timers`, `jobs`, `sends`,
+//!   `events`, `unanswered` and more. `state_error` and `events_error` say why those were not read.
 
 use serde::Serialize;
 use statekeeper::inspect::{Listing, OnNode, UnansweredNode};
