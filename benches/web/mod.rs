@@ -1,118 +1,237 @@
-//! Measures writes over HTTP, beside nginx and Restate. All are measured in turn in one run.
+//! The headline benchmark: the program that users run, beside what they would write instead. Both
+//! have the same routes and the same JSON, and run one after the other.
 //!
 //! ```text
-//!   wrk ──▶ nginx                                  a constant answer: the limit of HTTP here
-//!       ──▶ three nodes of the binary, with disks  an increment, replicated before its reply
-//!       ──▶ the same with --sure                   and fsynced
-//!       ──▶ three Restate nodes ──▶ `counter/`     an increment, fsynced on two nodes
+//!   wrk ──▶ three nodes of `node.rs`, with disks and the default settings
+//!       ──▶ three axum servers of `postgres/` ──▶ a primary ──▶ a synchronous standby
 //! ```
 //!
-//! Each request goes to one of 10,000 keys. The clients either all connect to the first node, which
-//! then owns the actors, or are spread over the three. Each round starts new processes, and each
-//! figure is the median of the rounds. A response other than 2xx fails the bench.
+//! | case | request | statekeeper replies after | PostgreSQL |
+//! | --- | --- | --- | --- |
+//! | write | adds to a number in one of 10,000 states of 2 KB | replication | `remote_write` |
+//! | durable write | the same | an fsync on two nodes | `synchronous_commit = on` |
+//! | read | returns such a state | | from the primary |
+//! | page | returns 50 of 100,000 rows of 100 bytes, by an index, from a random start | | the same |
 //!
-//! The bench needs `wrk`. It skips nginx if that is missing, and Restate unless `RESTATE_SERVER`
-//! names its binary (npm: `@restatedev/restate-server`).
+//! Clients on all three servers choose their keys at random, and each write has a new idempotency
+//! key. A system first takes five minutes of writes with the most connections, since its stored
+//! keys grow until then. The rounds of writes follow without a pause, and then those of reads. Each
+//! figure is the median of its rounds. CPU time is that of all servers, with their background work.
+//! `wrk` shares their cores, and corrects its latencies for coordinated omission.
 //!
-//! `cargo bench -- web [--seconds N] [--repeat N] [--connections N,N] [--plot FILE.svg]`
+//! PostgreSQL records a key and its reply in the transaction of the write, and deletes them after
+//! five minutes. A write is measured as one statement, which is the fastest way, and with a handler
+//! in Rust between a read and a write, as an actor has it. Three choices favour PostgreSQL: the
+//! number has a column of its own, the other fields are JSON that a read passes on unchanged, and
+//! no checkpoint falls into a run.
+//!
+//! The guarantees still differ:
+//!
+//! - With `remote_write`, the primary fsyncs before the reply. Our nodes do so within a second.
+//!   PostgreSQL has no setting that waits for the standby and for no disk.
+//! - PostgreSQL keeps each reply for five minutes. An actor keeps each id, but only its latest 120
+//!   to 300 replies.
+//! - Only statekeeper fails over by itself, and encrypts the links between its servers.
+//!
+//! An error status or a failed connection fails the benchmark. So does a standby that is not
+//! synchronous, a sum that does not fit the acknowledged writes, and a key that is applied twice.
+//!
+//! It needs `wrk`, and skips PostgreSQL unless Debian's is installed. A run takes 16 minutes. The
+//! numbers of connections must be multiples of three.
+//!
+//! ```text
+//!   cargo bench -- web [--only statekeeper|postgres] [--warm-up SECONDS] [--seconds N]
+//!       [--repeat N] [--connections N,N]
+//! ```
 
+mod data;
+mod database;
 mod servers;
 mod wrk;
 
 use std::collections::BTreeMap;
 
+use statekeeper_harness::bench::load::PLAYERS;
 use statekeeper_harness::bench::options::Options;
-use statekeeper_harness::bench::plot::{self, Chart};
-use statekeeper_harness::bench::report::median;
+use statekeeper_harness::bench::report::{median, print_table};
 use statekeeper_harness::bench::{Res, is_installed};
 
-use servers::System;
+use data::{LISTINGS, PAGE_ROWS};
+use servers::{Servers, System};
+use wrk::{Load, Round};
 
-/// The rates of the rounds, by system, whether the clients are spread, and connections.
-type Rates = BTreeMap<(System, bool), BTreeMap<usize, Vec<f64>>>;
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Case {
+    Write,
+    DurableWrite,
+    Read,
+    Page,
+}
+
+/// What executes a request.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Handler {
+    Actor,
+    Sql,
+    Rust,
+}
+
+/// The rounds by case, connections and handler.
+type Rounds = BTreeMap<(Case, u64, Handler), Vec<Round>>;
+
+struct Plan {
+    warm_up_seconds: u64,
+    round_seconds: u64,
+    repeat: usize,
+    connections: Vec<u64>,
+}
 
 pub(crate) fn run() -> Res<()> {
-    let options = Options::parse("--seconds --repeat --connections --plot", "")?;
-    let seconds = options.value("--seconds", 3)?;
-    let connections = options.list("--connections", &[1, 64, 256])?;
+    let options = Options::parse("--only --warm-up --seconds --repeat --connections", "")?;
+    let plan = Plan {
+        warm_up_seconds: options.value("--warm-up", 300)?,
+        round_seconds: options.value("--seconds", 3)?,
+        repeat: options.value("--repeat", 3)?,
+        connections: options.list("--connections", &[3, 66, 255])?,
+    };
+    if !plan.connections.iter().all(|count| count.is_multiple_of(3)) {
+        return Err("--connections takes multiples of three".into());
+    }
+    let mut systems = vec![System::Statekeeper, System::Postgres];
+    if let Some(only) = options.text("--only") {
+        systems.retain(|system| system.name() == only);
+        if systems.is_empty() {
+            return Err("--only takes statekeeper or postgres".into());
+        }
+    }
     if !is_installed("wrk") {
         return Ok(());
     }
-    let systems = Vec::from_iter(System::ALL.into_iter().filter(|it| it.is_available()));
-    let mut rates = Rates::new();
-    for round in 1..=options.value("--repeat", 3)? {
-        for system in &systems {
-            eprintln!("round {round}: {}", system.name());
-            let dir = tempfile::tempdir()?;
-            let servers = system.start(dir.path())?;
-            for is_spread in [false, true] {
-                if is_spread && servers.ports.len() == 1 {
-                    continue;
+    if systems.contains(&System::Postgres) && database::programs().is_none() {
+        eprintln!("SKIPPED: PostgreSQL, which is not in /usr/lib/postgresql");
+        systems.pop();
+    }
+    let programs = Vec::from_iter(systems.iter().map(|system| system.build()));
+    let mut rounds = Rounds::new();
+    let mut measured = systems.into_iter().zip(programs);
+    let outcome = measured.try_for_each(|(system, program)| {
+        measure(
+            system,
+            &Servers::start(system, program)?,
+            &plan,
+            &mut rounds,
+        )
+    });
+    // After a failure, the figures until then are still worth their minutes.
+    report(&rounds);
+    outcome
+}
+
+fn measure(system: System, servers: &Servers, plan: &Plan, rounds: &mut Rounds) -> Res<()> {
+    let handlers: &[Handler] = match system {
+        System::Statekeeper => &[Handler::Actor],
+        System::Postgres => &[Handler::Sql, Handler::Rust],
+    };
+    let with_handlers = |case| handlers.iter().map(move |handler| (case, *handler));
+    let writes = [Case::Write, Case::DurableWrite].into_iter();
+    let writes = Vec::from_iter(writes.flat_map(with_handlers));
+    let reads = [Case::Read, Case::Page].map(|case| (case, handlers[0]));
+
+    let announce = |step| eprintln!("{}: {step}", system.name());
+    announce("filling");
+    data::fill(servers)?;
+    announce("warming up");
+    let most = *plan.connections.iter().max().ok_or("no connections")?;
+    let warm_up = load(Case::Write, handlers[0]).run(servers, most, plan.warm_up_seconds)?;
+    announce(&format!(
+        "{:.0} writes a second; measuring",
+        warm_up.per_second
+    ));
+    let mut acknowledged = warm_up.responses;
+    // At the end of a round, each connection may have a write whose reply nobody reads.
+    let mut abandoned = most;
+    for group in [&writes[..], &reads] {
+        for &(case, handler) in std::iter::repeat_n(group, plan.repeat).flatten() {
+            for &connections in &plan.connections {
+                let round = load(case, handler).run(servers, connections, plan.round_seconds)?;
+                if writes.contains(&(case, handler)) {
+                    acknowledged += round.responses;
+                    abandoned += connections;
                 }
-                let load = wrk::Load::new(dir.path(), &servers, is_spread)?;
-                load.warm_up()?;
-                for count in connections.iter().filter(|it| **it >= load.threads) {
-                    let row = rates.entry((*system, is_spread)).or_default();
-                    row.entry(*count)
-                        .or_default()
-                        .push(load.rate(*count, seconds)?);
-                }
+                let row = rounds.entry((case, connections, handler));
+                row.or_default().push(round);
             }
         }
     }
-    report(&rates, &connections);
-    if let Some(file) = options.text("--plot") {
-        let line = |(row, columns): (_, &BTreeMap<usize, Vec<f64>>)| {
-            let points = columns
-                .iter()
-                .map(|(count, rates)| (*count as f64, median(rates)));
-            (name_of(row), points.collect())
-        };
-        let chart = Chart {
-            x: "connections",
-            y: "writes over HTTP per second",
-            lines: rates.iter().map(line).collect(),
-        };
-        plot::write(file, &[chart])?;
+
+    data::check_points(servers, acknowledged..=acknowledged + abandoned)?;
+    for (case, handler) in writes {
+        data::check_repeat(servers, &load(case, handler).path)?;
     }
+    if let Some(database) = &servers.database {
+        database.check()?;
+    }
+    eprintln!(
+        "{}: {acknowledged} writes, and all checks pass",
+        system.name()
+    );
     Ok(())
 }
 
-fn report(rates: &Rates, connections: &[usize]) {
-    let rate = |row, count| Some(median(rates.get(&row)?.get(&count)?));
-    let counts = connections.iter().map(|count| format!(" {count} |"));
-    println!(
-        "| requests/s with connections |{}",
-        String::from_iter(counts)
-    );
-    for row in rates.keys() {
-        let cell =
-            |count: &usize| rate(*row, *count).map_or(" |".into(), |it| format!(" {it:.0} |"));
-        println!(
-            "| {} |{}",
-            name_of(row),
-            String::from_iter(connections.iter().map(cell))
-        );
-    }
-    for (system, base) in [
-        (System::Ordinary, System::Nginx),
-        (System::Durable, System::Ordinary),
-        (System::Durable, System::Restate),
-    ] {
-        for (is_spread, count) in [false, true]
-            .into_iter()
-            .flat_map(|it| connections.iter().map(move |n| (it, *n)))
-        {
-            let row = (system, is_spread);
-            if let Some((rate, of_base)) = rate(row, count).zip(rate((base, is_spread), count)) {
-                let (name, base, ratio) = (name_of(&row), base.name(), rate / of_base);
-                println!("{name}, {count} connections: {ratio:.2} times {base}");
-            }
-        }
+fn load(case: Case, handler: Handler) -> Load {
+    let (method, path, numbers) = match case {
+        Case::Write => ("POST", "/actors/player/%d/reward", PLAYERS),
+        Case::DurableWrite => ("POST", "/durable/player/%d/reward", PLAYERS),
+        Case::Read => ("GET", "/actors/player/%d", PLAYERS),
+        Case::Page => (
+            "GET",
+            "/actors/market/all/page?from=%d",
+            LISTINGS - PAGE_ROWS,
+        ),
+    };
+    let path = match handler {
+        Handler::Actor | Handler::Sql => path.to_owned(),
+        Handler::Rust => format!("{path}_in_rust"),
+    };
+    Load {
+        method,
+        path,
+        numbers,
     }
 }
 
-fn name_of((system, is_spread): &(System, bool)) -> String {
-    let clients = if *is_spread { ", any node" } else { "" };
-    format!("{}{clients}", system.name())
+fn report(rounds: &Rounds) {
+    let median_of = |rounds: &[Round], figure: fn(&Round) -> f64| {
+        median(&Vec::from_iter(rounds.iter().map(figure)))
+    };
+    let rate = |rounds: &[Round]| median_of(rounds, |round| round.per_second);
+    print_table(rounds.iter().map(|(&(case, connections, handler), own)| {
+        let ours = rounds.get(&(case, connections, Handler::Actor));
+        let ours = ours.filter(|_| handler != Handler::Actor);
+        let ratio = ours.map(|ours| format!("{:.2}", rate(ours) / rate(own)));
+        let case = match case {
+            Case::Write => "write",
+            Case::DurableWrite => "durable write",
+            Case::Read => "read",
+            Case::Page => "page",
+        };
+        let system = match handler {
+            Handler::Actor => "statekeeper",
+            Handler::Sql => "PostgreSQL, one statement",
+            Handler::Rust => "PostgreSQL, handler in Rust",
+        };
+        let median_ms = median_of(own, |round| round.median_ms);
+        let p99_ms = median_of(own, |round| round.p99_ms);
+        let cpu_us = median_of(own, |round| round.cpu_us);
+        [
+            ("case", case.to_owned()),
+            ("connections", connections.to_string()),
+            ("system", system.to_owned()),
+            ("requests/s", format!("{:.0}", rate(own))),
+            ("median, ms", format!("{median_ms:.2}")),
+            ("p99, ms", format!("{p99_ms:.1}")),
+            ("CPU, us", format!("{cpu_us:.0}")),
+            ("our rate against it", ratio.unwrap_or_default()),
+        ]
+    }));
 }

@@ -1,77 +1,83 @@
-//! Generates the load with `wrk`, in a closed loop.
+//! Generates the load with `wrk`, in a closed loop, with one thread for each server.
 
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use statekeeper_harness::bench::Res;
-use statekeeper_harness::bench::load::PLAYERS;
 
-use super::servers::{Servers, TOKEN};
+use super::servers::Servers;
 
-/// The requests of one group of clients.
+/// Its arguments are a method, a path with `%d`, and how many numbers there are for that.
+const SCRIPT: &str = r#"
+    local threads = 0
+    function setup(thread)
+        threads = threads + 1
+        thread.addr = wrk.lookup('127.0.0.1', ports[threads])[1]
+        thread:set('seed', first_seed + threads)
+    end
+    function init(arguments)
+        method, path, numbers = arguments[1], arguments[2], tonumber(arguments[3])
+        math.randomseed(seed)
+    end
+    local function digits() return math.random(0, 0xffffffff) end
+    function request()
+        local target = path:format(math.random(0, numbers - 1))
+        if method == 'GET' then return wrk.format(method, target) end
+        local key = string.format('%08x-%08x-%08x-%08x', digits(), digits(), digits(), digits())
+        local headers = { ['Content-Type'] = 'application/json', ['Idempotency-Key'] = key }
+        return wrk.format(method, target, headers, '{"amount":1}')
+    end
+    function done(summary, latency)
+        local e = summary.errors
+        print(string.format('[%d,%d,%d,%d,%d]', e.connect + e.read + e.write + e.status + e.timeout,
+            summary.requests, summary.duration, latency:percentile(50), latency:percentile(99)))
+    end
+"#;
+
+/// The requests of a load.
 pub(crate) struct Load {
-    /// One for each node that is asked.
-    pub(crate) threads: usize,
-    script: PathBuf,
-    url: String,
+    pub(crate) method: &'static str,
+    /// Each request has a random number below `numbers` in the place of `%d`.
+    pub(crate) path: String,
+    pub(crate) numbers: usize,
+}
+
+pub(crate) struct Round {
+    pub(crate) responses: u64,
+    pub(crate) per_second: f64,
+    pub(crate) median_ms: f64,
+    pub(crate) p99_ms: f64,
+    /// The CPU time of all servers, for each response.
+    pub(crate) cpu_us: f64,
 }
 
 impl Load {
-    /// Clients of the first node or, with `is_spread`, of all nodes. The two use different keys.
-    pub(crate) fn new(dir: &Path, servers: &Servers, is_spread: bool) -> Res<Self> {
-        let Servers {
-            ports, path, body, ..
-        } = servers;
-        let threads = if is_spread { ports.len() } else { 1 };
-        let list = Vec::from_iter(ports.iter().map(u16::to_string)).join(", ");
-        let script = dir.join(format!("{threads}.lua"));
-        std::fs::write(
-            &script,
-            format!(
-                "local ports, count = {{ {list} }}, 0
-                wrk.headers['Content-Type'] = 'application/json'
-                wrk.headers['Authorization'] = 'Bearer {TOKEN}'
-                function setup(thread)
-                    count = count + 1
-                    thread.addr = wrk.lookup('127.0.0.1', ports[count])[1]
-                    thread:set('seed', count)
-                end
-                function init() math.randomseed(seed) end
-                function request()
-                    local key = 'p{threads}-' .. math.random({PLAYERS})
-                    return wrk.format('POST', string.format('{path}', key), nil, '{body}')
-                end"
-            ),
-        )?;
-        let url = format!("http://127.0.0.1:{}", ports[0]);
-        Ok(Self {
-            threads,
-            script,
-            url,
-        })
-    }
-
-    /// Creates most of the keys.
-    pub(crate) fn warm_up(&self) -> Res<()> {
-        self.rate(64, 3).map(drop)
-    }
-
-    /// The responses per second.
-    pub(crate) fn rate(&self, connections: usize, seconds: u64) -> Res<f64> {
+    /// Fails if a request does.
+    pub(crate) fn run(&self, servers: &Servers, connections: u64, seconds: u64) -> Res<Round> {
+        let ports = servers.addresses.iter().map(|address| address.port());
+        let ports = Vec::from_iter(ports.map(|port| port.to_string())).join(", ");
+        let seed = rand::random::<u32>();
+        let script = servers.dir.path().join("load.lua");
+        let constants = format!("local ports, first_seed = {{ {ports} }}, {seed}");
+        std::fs::write(&script, constants + SCRIPT)?;
         let mut wrk = Command::new("wrk");
-        wrk.args([
-            format!("-t{}", self.threads),
-            format!("-c{connections}"),
-            format!("-d{seconds}"),
-        ]);
-        let output = wrk.arg("-s").arg(&self.script).arg(&self.url).output()?;
-        let text = String::from_utf8(output.stdout)?;
-        match text
-            .lines()
-            .find_map(|line| line.strip_prefix("Requests/sec:"))
-        {
-            Some(rate) if !text.contains("Non-2xx") => Ok(rate.trim().parse()?),
-            _ => Err(format!("wrk: {text}{}", String::from_utf8_lossy(&output.stderr)).into()),
+        wrk.arg(format!("-t{}", servers.addresses.len()));
+        wrk.args([format!("-c{connections}"), format!("-d{seconds}")]);
+        wrk.args(["--timeout", "15", "--script"]).arg(script);
+        wrk.arg(format!("http://{}", servers.addresses[0]));
+        wrk.args([self.method, &self.path, &self.numbers.to_string()]);
+        let cpu_before = servers.cpu_us()?;
+        let output = wrk.output()?;
+        let cpu_us = servers.cpu_us()?.saturating_sub(cpu_before);
+        let text = String::from_utf8([output.stderr, output.stdout].concat())?;
+        match serde_json::from_str::<[u64; 5]>(text.lines().last().unwrap_or_default()) {
+            Ok([0, responses, duration_us, median_us, p99_us]) if responses > 0 => Ok(Round {
+                responses,
+                per_second: responses as f64 * 1e6 / duration_us as f64,
+                median_ms: median_us as f64 / 1e3,
+                p99_ms: p99_us as f64 / 1e3,
+                cpu_us: cpu_us as f64 / responses as f64,
+            }),
+            _ => Err(format!("{} has failed: {text}", self.path).into()),
         }
     }
 }

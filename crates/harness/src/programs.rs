@@ -96,6 +96,12 @@ pub fn build_all() -> [&'static Path; 8] {
     ]
 }
 
+/// Builds a program for a benchmark. `target` is `--bench` or `--example`, and `options` are
+/// further ones for cargo.
+pub fn for_benchmark(target: &str, name: &str, options: &[&str]) -> PathBuf {
+    build(cargo(root()).args([target, name]).args(options), name)
+}
+
 /// The version and the commit of each release, the latest one first.
 pub fn releases() -> Vec<(&'static str, &'static str)> {
     let lines = include_str!("../../../tests/releases.txt").lines().rev();
