@@ -37,6 +37,8 @@ pub mod cluster;
 #[cfg(feature = "nodes")]
 pub mod delay;
 #[cfg(feature = "nodes")]
+pub mod docker;
+#[cfg(feature = "nodes")]
 pub mod erlang;
 #[cfg(feature = "nodes")]
 pub mod hosts;

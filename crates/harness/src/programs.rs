@@ -44,10 +44,22 @@ pub fn ballast() -> &'static Path {
     BUILT.get_or_init(|| build(cargo(root()).args(["--test", "ballast"]), "ballast"))
 }
 
+/// The same application, as the previous release has it.
+pub fn previous_ballast() -> &'static Path {
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    BUILT.get_or_init(|| build_previous("ballast"))
+}
+
 /// The application of the tests of work on offloaded actors.
 pub fn dossiers() -> &'static Path {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     BUILT.get_or_init(|| build(cargo(root()).args(["--test", "dossiers"]), "dossiers"))
+}
+
+/// The application of the soak test.
+pub fn market() -> &'static Path {
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    BUILT.get_or_init(|| build(cargo(root()).args(["--test", "market"]), "market"))
 }
 
 /// The application whose actors are slow or fail, for the tests of an operator's tools.
@@ -83,14 +95,16 @@ pub fn previous_release() -> &'static Path {
 }
 
 /// Builds all of these programs, and returns their paths.
-pub fn build_all() -> [&'static Path; 8] {
+pub fn build_all() -> [&'static Path; 10] {
     [
         bank(),
         notes(),
         ballast(),
         dossiers(),
+        market(),
         troubles(),
         wallets(),
+        previous_ballast(),
         previous_wallets(),
         previous_release(),
     ]
@@ -129,7 +143,7 @@ fn build_previous(name: &str) -> PathBuf {
         // This fails if another test was faster.
         let _ = fs::rename(unpacked.path(), &sources);
     }
-    let wallets_kind = match sources.join("tests/programs").exists() {
+    let kind = match sources.join("tests/programs").exists() {
         true => "--test",
         false => "--example",
     };
@@ -141,7 +155,7 @@ fn build_previous(name: &str) -> PathBuf {
             "--config",
             "profile.dev.package.statekeeper-protocol.opt-level=0",
         ])
-        .args(["--bin", "statekeeper", wallets_kind, "wallets"]);
+        .args(["--bin", "statekeeper", kind, "wallets", kind, "ballast"]);
     build(&mut cargo, name)
 }
 

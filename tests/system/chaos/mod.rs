@@ -18,6 +18,7 @@ mod history;
 mod linear;
 mod linear_tests;
 mod run;
+mod soak;
 mod witness;
 
 use std::time::Duration;

@@ -3,7 +3,6 @@
 
 mod backup;
 mod budget;
-mod engine;
 mod ledger;
 mod project;
 mod secrets;

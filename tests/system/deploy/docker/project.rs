@@ -8,10 +8,9 @@ use std::{env, fs, thread};
 
 use serde_json::json;
 use statekeeper_harness::depth::at_depth;
+use statekeeper_harness::docker::unique_name;
 use statekeeper_harness::programs::binary;
 use statekeeper_harness::sandbox::Sandbox;
-
-use super::engine::unique_name;
 
 pub(super) const MANUAL: &str = include_str!("../../../../docs/operate/compose.md");
 

@@ -8,12 +8,11 @@ use std::sync::Mutex;
 use std::thread;
 
 use serde_json::{Value, json};
+use statekeeper_harness::docker::unique_name;
 use statekeeper_harness::http::{Request, Response, http_addr, sample, write_token};
 use statekeeper_harness::programs::ballast;
 use statekeeper_harness::sandbox::{Sandbox, run};
 use statekeeper_harness::{lock, wait_for, wait_until};
-
-use super::super::engine::unique_name;
 
 const FOLDER: &str = "tests/system/deploy/docker/budget";
 

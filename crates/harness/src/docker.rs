@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
-use statekeeper_harness::skipped::skipped;
+use crate::skipped::skipped;
 
 /// A unique name for what a test creates in the engine. None if `docker` fails with these
 /// arguments: the test is then reported as skipped.
-pub(super) fn unique_name(probe: &[&str]) -> Option<String> {
+pub fn unique_name(probe: &[&str]) -> Option<String> {
     let engine = Command::new("docker").args(probe).output();
     if !engine.is_ok_and(|it| it.status.success()) {
         skipped(

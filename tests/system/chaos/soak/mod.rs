@@ -1,0 +1,403 @@
+//! A soak test: one application uses all features at once, and meets one fault after the other.
+//!
+//! Its accounts take calls, and use sends with results, timers, jobs and events. Their work ends in
+//! the tables of books. Readers follow events and live reads. The nodes hold several times their
+//! memory on throttled disks, and a service writes restore points all the time.
+//!
+//! A seed orders the faults, and joins each with a surge of load. After each, all alarms must end
+//! and all readers must catch up. A calm period follows, in which the drift is measured. At the
+//! end the ledger must be exact: in this cluster, in a new one from a point that was written under
+//! load, and after a restore of the last point.
+//!
+//! The test needs root, Docker and 30 GB of disk. Its short form meets each fault once, with half
+//! the data and shorter waits. `SOAK_MINUTES` selects the long form, in which the load lasts that
+//! long. Only that checks the drift. `SOAK_LOG` names a file for the logs of a run that has passed.
+//!
+//! ```text
+//!   STATEKEEPER_TEST_SEED=1 .ci/run soak  # an hour; without the variable, with a new seed
+//! ```
+
+mod client;
+mod drift;
+mod ledger;
+mod reader;
+mod site;
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant, SystemTime};
+use std::{env, mem, thread};
+
+use serde_json::json;
+use statekeeper_harness::clients::ClientLoop;
+use statekeeper_harness::http::Request;
+use statekeeper_harness::rng::Rng;
+use statekeeper_harness::{lock, seeded_rng};
+
+use client::{Client, for_each};
+use drift::Sample;
+use ledger::{BOOKS, BUSY, Kind, Ledger, PROFILE_BYTES};
+use reader::Reader;
+use site::{MEMORY, NODES, Site};
+
+const CLIENTS: usize = 6;
+const CLIENT_PAUSE: Duration = Duration::from_millis(100);
+
+const BURST_TIMERS: usize = 2_000;
+
+/// The calls of so many clients take the hot actor longer than their timeout.
+const HOT_CLIENTS: usize = 60;
+const HOT_TIME: Duration = Duration::from_secs(30);
+
+/// The text that the erasure must remove from all disks.
+const SECRET: &str = "a-secret-to-be-erased";
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Kill,
+    PowerLoss,
+    /// A rolling restart. The first one deploys the release that migrates.
+    Deploy,
+    Erasure,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Surge {
+    TimerBurst,
+    HotActor,
+}
+
+/// What differs between the short and the long form.
+struct Form {
+    /// Faults are added until the load has lasted this long.
+    length: Duration,
+    /// With their replicas, the accounts take this many times the memory of all nodes.
+    times_memory: u64,
+    calm: Duration,
+    backup_interval: &'static str,
+    docker_options: &'static str,
+}
+
+struct Soak {
+    form: Form,
+    site: Site,
+    client: Client,
+    ledger: Ledger,
+    clients: ClientLoop,
+    readers: Vec<Reader>,
+    power_losses: AtomicU64,
+    /// Those of the ordinary clients, with their retries.
+    latencies: Mutex<Vec<Duration>>,
+    began: Instant,
+}
+
+#[test]
+#[ignore = "needs Docker"]
+fn all_features_at_once_keep_an_exact_ledger_through_all_faults() {
+    let form = match env::var("SOAK_MINUTES") {
+        Ok(minutes) => Form {
+            length: Duration::from_secs(60 * minutes.parse::<u64>().expect("a number")),
+            times_memory: 4,
+            calm: Duration::from_secs(45),
+            backup_interval: "1m",
+            docker_options: "",
+        },
+        Err(_) => Form {
+            length: Duration::ZERO,
+            times_memory: 2,
+            calm: Duration::from_secs(10),
+            backup_interval: "15s",
+            docker_options: "-e GRACE_SECONDS=20",
+        },
+    };
+    let mut rng = seeded_rng();
+    let Some(soak) = Soak::start(form) else {
+        return;
+    };
+    let (samples, point, after) = soak.under_load(&mut rng);
+    let Soak {
+        site,
+        client,
+        ledger,
+        ..
+    } = &soak;
+    ledger.audit(client);
+    soak.wait_until_healthy();
+    let (operations, taken_back) = (ledger.operations(), ledger.taken_back.load(Relaxed));
+    soak.say(&format!(
+        "{operations} operations are exact; power losses took back {taken_back}"
+    ));
+
+    let last_point = soak.next_point();
+    site.command("a", "backup verify repository");
+    site.replace();
+    for (point, ledger) in [(point, &ledger.of_point_after(after)), (last_point, ledger)] {
+        site.command(
+            "a",
+            &format!("backup restore repository --point {point} --replace"),
+        );
+        soak.say(&format!("point {point} is restored"));
+        ledger.audit(client);
+        soak.wait_until_healthy();
+        soak.say(&format!("{} operations are exact", ledger.operations()));
+    }
+
+    let logs = site.logs();
+    assert!(!logs.contains("panicked"), "a node has panicked");
+    if let Some(file) = env::var_os("SOAK_LOG") {
+        std::fs::write(file, logs).expect("a file for the logs");
+    }
+    if !soak.form.length.is_zero() {
+        drift::assert_none(&samples);
+    }
+}
+
+impl Soak {
+    /// Starts the nodes and fills them. None if the test is skipped.
+    fn start(form: Form) -> Option<Self> {
+        let began = Instant::now();
+        let site = Site::start(form.docker_options)?;
+        let client = Client::new(NODES.map(|node| site.addr(node)));
+        plant_secret(&client);
+        let node_bytes = (form.times_memory * MEMORY) as usize;
+        let ledger = Ledger::open(&client, NODES.len() * node_bytes / (2 * PROFILE_BYTES));
+        assert!(site.highest("offloaded_bytes") > (node_bytes as u64 - MEMORY) as f64);
+        site.start_backup(form.backup_interval);
+        let books = (0..BOOKS).map(|book| format!("/actors/book/{book}/largest"));
+        let accounts = (0..4).map(|account| format!("/actors/account/{account}/statement"));
+        let reads = books.chain(accounts).map(Reader::of_read);
+        Some(Self {
+            readers: reads.chain((2..8).map(Reader::of_events)).collect(),
+            form,
+            site,
+            client,
+            ledger,
+            clients: ClientLoop::default(),
+            power_losses: AtomicU64::new(0),
+            latencies: Mutex::default(),
+            began,
+        })
+    }
+
+    /// Injects the faults while the clients run. Returns the samples, and a restore point that was
+    /// written under load, after the returned time.
+    fn under_load(&self, rng: &mut Rng) -> (Vec<Sample>, String, Instant) {
+        let seeds = [(); CLIENTS].map(|()| rng.next_u64());
+        thread::scope(|scope| {
+            for reader in &self.readers {
+                scope.spawn(|| reader.run(&self.clients, &self.client, &self.power_losses));
+            }
+            let clients = seeds.map(|seed| move || self.run_client(Rng::new(seed)));
+            self.clients.run(clients, || {
+                let samples = self.inject_faults(rng);
+                let after = Instant::now();
+                (samples, self.next_point(), after)
+            })
+        })
+    }
+
+    fn run_client(&self, mut rng: Rng) {
+        let any_account = |rng: &mut Rng| {
+            let among = if rng.percent(85) {
+                BUSY
+            } else {
+                self.ledger.accounts()
+            };
+            rng.between(0, among as u64) as usize
+        };
+        self.clients.repeat(|| {
+            let kind = match rng.between(0, 10) {
+                0..4 => Kind::Deposit,
+                4..7 => Kind::Pay {
+                    payee: any_account(&mut rng),
+                },
+                7..9 => Kind::Remind {
+                    at: SystemTime::now() + Duration::from_millis(rng.between(0, 30_000)),
+                },
+                _ => Kind::Charge,
+            };
+            let began = Instant::now();
+            self.ledger
+                .operate(&self.client, any_account(&mut rng), kind, &mut rng);
+            lock(&self.latencies).push(began.elapsed());
+            CLIENT_PAUSE
+        });
+    }
+
+    /// Injects each fault once, and then further ones until the time is over.
+    fn inject_faults(&self, rng: &mut Rng) -> Vec<Sample> {
+        let end = Instant::now() + self.form.length;
+        self.say("the accounts are open, and the load begins");
+        let mut due = vec![Fault::Kill, Fault::PowerLoss, Fault::Deploy, Fault::Erasure];
+        let mut surges = [Surge::TimerBurst, Surge::HotActor];
+        surges.rotate_left(rng.between(0, 2) as usize);
+        let mut samples = Vec::new();
+        while !due.is_empty() || Instant::now() < end {
+            let fault = match due.len() as u64 {
+                0 => rng.pick(&[Fault::Kill, Fault::Kill, Fault::PowerLoss, Fault::Deploy]),
+                left => Some(due.swap_remove(rng.between(0, left) as usize)),
+            };
+            surges.reverse();
+            self.step(fault.expect("a fault"), surges[0], rng);
+            samples.push(self.calm());
+        }
+        samples
+    }
+
+    /// Injects a fault at the height of a surge, and waits until the cluster has recovered.
+    fn step(&self, fault: Fault, surge: Surge, rng: &mut Rng) {
+        self.say(&format!("{fault:?} with {surge:?}"));
+        thread::scope(|scope| {
+            match surge {
+                Surge::TimerBurst => self.set_off_timers(rng),
+                Surge::HotActor => {
+                    let end = Instant::now() + HOT_TIME;
+                    for _ in 0..HOT_CLIENTS {
+                        scope.spawn(move || {
+                            while Instant::now() < end {
+                                self.ledger.pass(&self.client);
+                            }
+                        });
+                    }
+                    thread::sleep(HOT_TIME / 2);
+                }
+            }
+            thread::sleep(Duration::from_millis(rng.between(0, 5_000)));
+            self.inject(fault, rng);
+        });
+        self.wait_until_healthy();
+        for reader in &self.readers {
+            let count = self.client.get(&reader.read)["count"].as_u64();
+            let what = format!("{} reaches {count:?}", reader.stream);
+            self.clients
+                .wait_until(&what, || Some(reader.count.load(Relaxed)) >= count);
+        }
+        let longest = lock(&self.latencies).drain(..).max().unwrap_or_default();
+        let failures = self.client.take_failures();
+        self.say(&format!(
+            "recovered; longest call {longest:.1?}; retries {failures:?}"
+        ));
+    }
+
+    /// Sets timers in offloaded accounts, and returns when they are all due at once.
+    fn set_off_timers(&self, rng: &mut Rng) {
+        let at = SystemTime::now() + Duration::from_secs(40);
+        let first =
+            rng.between(BUSY as u64, (self.ledger.accounts() - BURST_TIMERS) as u64) as usize;
+        for_each(BURST_TIMERS, |number| {
+            let account = first + number;
+            let rng = &mut Rng::new(account as u64);
+            self.ledger
+                .operate(&self.client, account, Kind::Remind { at }, rng);
+        });
+        thread::sleep(at.duration_since(SystemTime::now()).unwrap_or_default());
+    }
+
+    fn inject(&self, fault: Fault, rng: &mut Rng) {
+        let site = &self.site;
+        match fault {
+            Fault::Kill => {
+                let node = rng.pick(&NODES).expect("a node");
+                site.kill(&[node]);
+                // It returns before the others notice, during their repair, or after that.
+                let seconds = rng.pick(&[0, 15, 60]).expect("a time");
+                self.say(&format!("{node} is killed for {seconds} s"));
+                thread::sleep(Duration::from_secs(seconds));
+                site.run(node);
+                site.wait_ready(node);
+            }
+            Fault::PowerLoss => {
+                let asked = Instant::now();
+                let on_disk = asked - Duration::from_secs_f64(site.highest("disk_behind_seconds"));
+                self.power_losses.fetch_add(1, Relaxed);
+                site.power_off();
+                self.ledger.record_power_loss(on_disk);
+                site.power_on();
+                site.start_backup(self.form.backup_interval);
+            }
+            Fault::Deploy => {
+                let was_migrated = site.is_migrated.swap(true, Relaxed);
+                NODES.into_iter().for_each(|node| site.restart(node));
+                if !was_migrated {
+                    self.say("the new release runs");
+                    site.command("b", "type migrate book");
+                    site.command("b", "type migrate account");
+                }
+            }
+            Fault::Erasure => {
+                assert_ne!(site.files_with(SECRET), "");
+                for actor in ["account", "book"] {
+                    self.client
+                        .send(&Request::new(&format!("DELETE /actors/{actor}/secret")));
+                }
+                site.command("c", "cluster erase --wait");
+                assert_eq!(site.files_with(SECRET), "");
+            }
+        }
+    }
+
+    /// Measures a period without faults, in which no try may fail.
+    fn calm(&self) -> Sample {
+        thread::sleep(self.form.calm);
+        let sample = Sample::take(&self.site, &mem::take(&mut *lock(&self.latencies)));
+        let failures = self.client.take_failures();
+        self.say(&format!("calm: {sample}; retries {failures:?}"));
+        sample
+    }
+
+    /// Waits until all replicas are in place, no background work is late, and all alarms have
+    /// ended.
+    fn wait_until_healthy(&self) {
+        self.site.command("a", "node ok-to-stop --wait 5m");
+        wait_long(|| {
+            let alarms = self.site.alarms();
+            let behind = self.site.highest("work_behind_seconds");
+            (alarms.is_empty() && behind < 5.0)
+                .then_some(())
+                .ok_or(format!("work is {behind} s behind; alarms: {alarms:?}"))
+        });
+        self.site.assert_all_run();
+    }
+
+    /// Waits for a restore point that the service begins after this call, and returns its id.
+    fn next_point(&self) -> String {
+        // The next one to be listed may have begun already.
+        let earlier = self.site.points().len() + 1;
+        wait_long(|| {
+            let point = self.site.points().into_iter().nth(earlier);
+            point.ok_or("no new restore point".into())
+        })
+    }
+
+    fn say(&self, text: &str) {
+        let seconds = self.began.elapsed().as_secs();
+        eprintln!("{:3}:{:02} {text}", seconds / 60, seconds % 60);
+    }
+}
+
+/// Puts the secret into a state that will be offloaded, into pages of events, and into a table.
+fn plant_secret(client: &Client) {
+    let note = SECRET.repeat(100);
+    client.post("/actors/account/secret/open", &json!({"profile": note}));
+    for id in 0..20 {
+        let ticket = json!({"id": id, "euros": 1, "book": "secret", "note": note});
+        client.post("/actors/account/secret/deposit", &json!({"ticket": ticket}));
+        client.post(
+            "/actors/book/secret/place",
+            &json!({"euros": 1, "note": note}),
+        );
+    }
+}
+
+/// Waits for something that can take minutes. After the timeout, panics with the latest error.
+#[track_caller]
+fn wait_long<T>(mut look: impl FnMut() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + Duration::from_secs(600);
+    loop {
+        match look() {
+            Ok(found) => return found,
+            Err(error) => assert!(Instant::now() < deadline, "after ten minutes: {error}"),
+        }
+        thread::sleep(Duration::from_secs(2));
+    }
+}
