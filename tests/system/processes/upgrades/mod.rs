@@ -1,5 +1,7 @@
 //! Upgrades and rollbacks of the wallet application on real processes, under load, through HAProxy.
 
+mod offloaded;
+
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
