@@ -155,8 +155,8 @@ pub enum Failure {
     NoLoss,
     /// This node is alone already, or is leaving.
     NotMember,
-    /// The node stopped without handing over its actors, because too few members answered or had
-    /// enough memory.
+    /// The node stopped without handing over all its actors, because the time ran out, or too few
+    /// members answered or had enough memory.
     NotHandedOver,
     /// The command was abandoned: this node left or began a new incarnation first, or too many
     /// commands were pending.
@@ -210,7 +210,7 @@ impl fmt::Display for Failure {
             Self::NoLoss => "there is no possible loss that waits to be accepted",
             Self::NotMember => "this node is not in a cluster",
             Self::NotHandedOver => {
-                "left without handing over, too few members answered or had the memory: the others have all that was acknowledged, unless they are lost too"
+                "left without handing over, since the time ran out or too few members answered or had the memory: the others have all that was acknowledged, unless they are lost too"
             }
             Self::Overtaken => "the view changed meanwhile; look at 'view' and try again",
         };

@@ -55,6 +55,16 @@ impl ViewInfo {
         self.status.answers() && self.missing_nodes().is_empty()
     }
 
+    /// What a joining or suspended node waits for, and what to do about it.
+    pub(crate) fn describe_wait(&self) -> String {
+        match self.status {
+            Status::Joining if self.waiting_for.is_empty() => {
+                "waiting to be admitted; a cluster that repairs its replicas admits a node only afterwards, which 'cluster status' shows on a member".to_owned()
+            }
+            _ => unlinked::waits_for(self.waiting_for.iter().map(NodeName::as_str)),
+        }
+    }
+
     /// The information in that view, for a node that is not serving yet.
     pub(crate) fn of(view: &View) -> Self {
         let name = |id: &NodeId| id.name.clone();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::Node;
-use crate::error::{DiskError, Stopped, waits_for};
+use crate::error::{DiskError, Stopped};
 use crate::info::{self, DiskInfo};
 use crate::log::warn;
 use crate::protocol::durability::{DiskStatus, FAILED_AFTER, Input};
@@ -152,7 +152,7 @@ impl Node {
             Status::Alone => "this node is alone".to_owned(),
             Status::Leaving => "this node leaves".to_owned(),
             Status::Refusing => "this node refuses, since something may be lost".to_owned(),
-            Status::Joining | Status::Suspended => waits_for(&view.waiting_for),
+            Status::Joining | Status::Suspended => view.describe_wait(),
         })
     }
 }

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 
 use super::slow_handlers::{self, SlowHandlerLog};
 use super::unreadable::{self, UnreadableLog};
-use crate::error::{CallError, waits_for};
+use crate::error::CallError;
 use crate::info::{self, ViewInfo};
 use crate::log::{info, warn};
 use crate::protocol::membership::Status;
@@ -136,7 +136,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::NoMajority => match view.status {
             Status::Suspended | Status::Joining => Some(format!(
                 "this node answers nobody: {}{}",
-                waits_for(&view.waiting_for),
+                view.describe_wait(),
                 recovery_advice(shared, view)
             )),
             Status::Alone => should_serve.then(|| CallError::Alone.to_string()),

@@ -31,7 +31,8 @@ pub(super) fn log_start(shared: &Shared, platform: &Platform, claim: &NameClaim)
 }
 
 /// Logs the last line: whether other nodes have this node's data.
-pub(super) fn log_end(shared: &Shared, why: &Stopped) {
+/// `silent` are the members that did not answer when the handover ended.
+pub(super) fn log_end(shared: &Shared, why: &Stopped, silent: &[NodeName]) {
     let node = &shared.name;
     let info = shared.members.info().clone();
     let stays = |name: &&NodeName| *name != node && !info.leaving.contains(name);
@@ -53,15 +54,16 @@ pub(super) fn log_end(shared: &Shared, why: &Stopped) {
         Stopped::Left(Ok(())) => {
             info!(target: TARGET, %node, "this node has left, and has handed everything over to {others}");
         }
-        Stopped::Left(Err(_)) if !refusing.is_empty() && info.waiting_for.is_empty() => {
+        Stopped::Left(Err(_)) if !refusing.is_empty() && silent.is_empty() => {
             warn!(target: TARGET, %node,
                 "this node has left without handing over: there is no memory for all copies on {refusing}; what was acknowledged is on other nodes, but some of it without a backup; start this node again, and stop no other one");
         }
+        Stopped::Left(Err(_)) if silent.is_empty() => {
+            warn!(target: TARGET, %node,
+                "this node has left without handing over all its records in time, which is usual if it has many; what was acknowledged is on {others}, which now make the missing copies; stop no other node until 'node ok-to-stop' allows it");
+        }
         Stopped::Left(Err(_)) => {
-            let whom = match info.waiting_for.is_empty() {
-                true => others,
-                false => names(&info.waiting_for),
-            };
+            let whom = names(silent);
             warn!(target: TARGET, %node,
                 "this node has left without handing over: no answer in time from {whom}; what was acknowledged is on other nodes, unless they are lost too");
         }

@@ -123,6 +123,7 @@ impl ShutdownHandle {
                 never = jobs::watch_lease(&shared) => match never {},
             };
             shared.begin_leave();
+            let silent = shared.members.info().waiting_for.clone();
             let depart_max = depart_timeout(began.elapsed());
             let departing = depart(Arc::clone(&shared), why.clone(), for_good, depart_max);
             let _ = timeout(depart_max, tokio::spawn(departing)).await;
@@ -137,7 +138,7 @@ impl ShutdownHandle {
                 }
             }
             if let Some(claim) = &claim {
-                ends::log_end(&shared, &why);
+                ends::log_end(&shared, &why, &silent);
                 if matches!(why, Stopped::Left(_)) {
                     claim.leave();
                 }

@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 
 use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::node::Spec;
+use statekeeper_harness::programs::ballast;
 use statekeeper_harness::sandbox::Sandbox;
 use statekeeper_harness::wait_until;
 
@@ -77,6 +78,43 @@ fn a_node_that_could_not_hand_over_says_to_whom() {
     let reported = "without handing over: no answer in time from b@";
     assert!(log.contains(reported), "{log}");
     cluster.cont("b");
+}
+
+/// No disk delivers its offloaded records, so neither the handover nor the repair can end.
+#[cfg(debug_assertions)]
+#[test]
+#[ignore = "slow"]
+fn a_node_with_much_data_says_why_its_handover_is_cut_short_and_its_return_waits() {
+    let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| {
+        let spec = spec.program(ballast()).option("--connect", "a,b,c");
+        spec.option("--memory-max", "64MiB")
+    });
+    for key in 0..300 {
+        let put = format!(r#"call item {key} {{"Put": [300000]}}"#);
+        assert_eq!(cluster.node("a").ask(&put), "300000");
+    }
+    assert_eq!(cluster.node("a").ask("wait_safe"), "ok");
+    let faults = ["a", "b", "c"].map(|name| cluster.data(name).join(format!("{name}.disk/fault")));
+    for fault in &faults {
+        std::fs::write(fault, "no descriptors").expect("a file");
+    }
+    let node = cluster.take("a");
+    assert!(!node.terminate().success());
+    let log = cluster.sandbox.log("a");
+    assert!(
+        log.contains("without handing over all its records in time"),
+        "{log}"
+    );
+
+    std::fs::remove_file(&faults[0]).expect("a file");
+    let node = cluster.add_as(node.spec.clone());
+    wait_until("its alarm names the repair", || {
+        node.ask("alarms").contains("waiting to be admitted")
+    });
+    for fault in &faults[1..] {
+        std::fs::remove_file(fault).expect("a file");
+    }
+    cluster.wait_serving();
 }
 
 #[test]
