@@ -1,6 +1,5 @@
 //! Checks whether a given member may stop, with both the data and the service safe.
 
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -22,6 +21,9 @@ const FLUSH_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 
 /// The pause between two checks.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A cluster with fewer members serves no call.
+const SERVING_MIN: usize = 2;
 
 /// The alarms of a member that cannot take over the share of another.
 const NO_HEADROOM: [AlarmKind; 3] = [
@@ -55,7 +57,8 @@ impl Node {
     /// - All copies are in place, and on the disks of the members that have one, as for
     ///   [`wait_safe`](Self::wait_safe). Only the disk of `node` itself may have failed, and it is
     ///   not the last working one.
-    /// - The other members are enough for each actor and its backups, and host all actor types.
+    /// - At least two other members remain, and they host all actor types. If each member has a
+    ///   copy of every actor, as three do with two backups, one copy is missing during the stop.
     /// - Each of them answers now, is not leaving, and has the memory and the disk space to take
     ///   over.
     ///
@@ -147,14 +150,13 @@ impl Node {
 
     /// The reason and the advice, if the cluster can spare no member.
     fn too_few(&self, view: &ViewInfo) -> Option<String> {
-        let needed = self.shared.stats.backups.load(Relaxed) + 1;
-        let remaining = view.members.len() as u64 - 1;
-        (remaining < needed).then(|| {
+        let remaining = view.members.len() - 1;
+        (remaining < SERVING_MIN).then(|| {
             let remedy = match self.missing_members().first() {
                 Some(member) => format!("start {}, which is missing, or add a node", member.node),
                 None => "add a node".to_owned(),
             };
-            format!("the cluster needs {needed} nodes to serve with its backups, and a stop would leave {remaining}; first {remedy}")
+            format!("the cluster needs {SERVING_MIN} nodes to serve, and a stop would leave {remaining}; first {remedy}")
         })
     }
 }

@@ -70,6 +70,23 @@ async fn after_the_loss_of_one_node_of_three_no_other_may_stop() -> Res {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn one_of_three_nodes_with_two_backups_may_stop() -> Res {
+    let two_backups = |config| {
+        steady(Config {
+            backups: 2,
+            ..config
+        })
+    };
+    let cluster = cluster(3, &Account, two_backups).await?;
+    let [a, b, c] = [0, 1, 2].map(|number| cluster.node(number));
+    may_stop(&a, &c).await?;
+    c.leave().await?;
+    assert_eq!(add(&actor(&a, "ann"), 1).await?, 1);
+    refuses(&a, &b, "do not stop").await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_last_host_of_a_type_may_not_stop_nor_any_node_while_another_leaves() -> Res {
     let builder = |config: Config| match config.name.starts_with("node0@") {
         true => steady(config).register(Account),
