@@ -52,6 +52,11 @@ pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     if !is_valid(bytes) {
         return Err("it is truncated, has bytes left over, or is nested too deeply".to_owned());
     }
+    read_valid(bytes)
+}
+
+/// As [`read`], for bytes that it has accepted before.
+pub(crate) fn read_valid<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let mut deserializer = Deserializer::from_read_ref(bytes).with_human_readable();
     T::deserialize(&mut deserializer).map_err(|error| format!("it cannot be deserialized: {error}"))
 }

@@ -184,7 +184,9 @@ pub(crate) fn with_json(outcome: &[u8], json: &str) -> Option<Blob> {
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
 pub(crate) fn json_in(answer: &[u8]) -> Option<(&str, &[u8])> {
     let tail = answer.strip_prefix(&[JSON])?;
-    let json = tail.utf8_chunks().next()?.valid();
+    // This is several times faster than `utf8_chunks`.
+    let end = str::from_utf8(tail).err()?.valid_up_to();
+    let json = str::from_utf8(&tail[..end]).ok()?;
     Some((json, tail[json.len()..].strip_prefix(&[JSON])?))
 }
 

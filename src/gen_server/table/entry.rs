@@ -61,7 +61,8 @@ pub(super) fn read<K: DeserializeOwned, V: DeserializeOwned>(
 
 /// Deserializes the entry of a loaded row. The load or the insertion has read it before.
 pub(super) fn read_again<K: DeserializeOwned, V: DeserializeOwned>(entry: &[u8]) -> (K, V) {
-    read(entry).unwrap_or_else(|reason| {
+    let row = encoding::split_state(entry).and_then(|(_, row)| encoding::read_valid(row));
+    row.unwrap_or_else(|reason| {
         panic!("a row of a table was readable before, and now {reason}; its deserialization must depend only on its bytes")
     })
 }
