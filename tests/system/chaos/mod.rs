@@ -4,11 +4,11 @@
 //! Nodes of the built binary run as separate hosts. Concurrent clients call through all of them,
 //! and retry an unanswered call on another node under the same id. A seed decides which processes
 //! are killed, frozen or partitioned, and which leave and join. The history of every player must be
-//! linearizable (see `linear`).
+//! linearizable (see `linear`). `soak` tests all features at once, for longer.
 //!
 //! ```text
 //!   # each kind of run, and the planted defects; a failure prints its seed
-//!   TEST_DEPTH=merge cargo test --test all chaos:: -- --include-ignored --test-threads 2
+//!   TEST_DEPTH=merge cargo test --test all chaos:: -- --include-ignored --skip soak --test-threads 2
 //! ```
 
 mod clients;

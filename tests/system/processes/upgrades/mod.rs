@@ -274,7 +274,7 @@ mod releases {
             deploy(&["c"], 1);
             wait_until("patches begin", || writes_patches(&it));
 
-            // The rollback follows the upgrade notes.
+            // An old node that joins without a store ends the new formats again.
             assert!(it.cluster.take("a").terminate().success());
             std::fs::remove_dir_all(it.cluster.data("a").join("a.disk")).expect("a store");
             it.cluster.add_as(spec(&it.cluster, "a", OLD_LIBRARY));
