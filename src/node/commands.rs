@@ -364,6 +364,10 @@ impl Node {
 
 /// Splits a line into words. A key or a name with spaces is in double quotes.
 fn words(line: &str) -> Vec<&str> {
+    // A search for spaces in the megabytes of an import would take longer than their decoding.
+    if let Some((export::REQUEST_PREFIX, request)) = line.split_once(' ') {
+        return vec![export::REQUEST_PREFIX, request.trim()];
+    }
     let (mut words, mut rest) = (Vec::new(), line.trim());
     while !rest.is_empty() {
         let quoted = rest.strip_prefix('"').and_then(|inner| {
