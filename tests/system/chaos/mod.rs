@@ -8,7 +8,7 @@
 //!
 //! ```text
 //!   # each kind of run, and the planted defects; a failure prints its seed
-//!   TEST_DEPTH=merge cargo test --test all chaos:: -- --include-ignored --skip soak --test-threads 2
+//!   TEST_DEPTH=merge cargo test --test all chaos:: -- --ignored --skip soak --test-threads 2
 //! ```
 
 mod clients;

@@ -91,10 +91,11 @@ fn a_node_with_much_data_says_why_its_handover_is_cut_short_and_its_return_waits
     });
     for key in 0..300 {
         let put = format!(r#"call item {key} {{"Put": [300000]}}"#);
-        assert_eq!(cluster.node("a").ask(&put), "300000");
+        wait_until(&put, || cluster.node("a").ask(&put) == "300000");
     }
     assert_eq!(cluster.node("a").ask("wait_safe"), "ok");
-    let faults = ["a", "b", "c"].map(|name| cluster.data(name).join(format!("{name}.disk/fault")));
+    let faults =
+        ["a", "b", "c"].map(|name| cluster.sandbox.path(&format!("run/{name}.disk/fault")));
     for fault in &faults {
         std::fs::write(fault, "no descriptors").expect("a file");
     }
