@@ -11,6 +11,7 @@ mod outages;
 mod patches;
 mod recorded;
 mod recorded_patches;
+mod recorded_tables;
 mod recorded_work;
 mod restore_mode;
 mod sizes;

@@ -8,6 +8,7 @@
 //!   tests/stores/2/cluster                  format 2: with stubs, value files and window entries
 //!   tests/stores/3/work                     format 3: see `recorded_work.rs`
 //!   tests/stores/4/patches                  format 4: see `recorded_patches.rs`
+//!   tests/stores/4/tables                   with tables: see `recorded_tables.rs`
 //! ```
 //! **These files never change**, and neither do [`Player`] and what [`check`] expects of them. If
 //! this test fails, the product is wrong. Each set has a deleted actor, timers, several files, and
