@@ -24,6 +24,7 @@ pub(super) struct Sample([f64; MEASURES.len()]);
 
 impl Sample {
     pub(super) fn take(site: &Site, latencies: &[Duration]) -> Self {
+        assert!(latencies.len() >= 50, "few calls end: {latencies:?}");
         let millis = Vec::from_iter(latencies.iter().map(|time| time.as_secs_f64() * 1e3));
         Self([
             site.highest("memory_resident_bytes") / MIB,
@@ -44,7 +45,7 @@ impl fmt::Display for Sample {
 }
 
 /// Compares the median of the last third of the samples with that of the first third.
-pub(super) fn assert_none(samples: &[Sample]) {
+pub(super) fn assert_no_drift(samples: &[Sample]) {
     let third = samples.len() / 3;
     let mut drifts = Vec::new();
     for (at, (name, factor)) in MEASURES.into_iter().enumerate() {

@@ -109,8 +109,7 @@ impl Ledger {
         });
     }
 
-    /// Calls the hot actor.
-    pub(super) fn pass(&self, client: &Client) {
+    pub(super) fn call_hot_actor(&self, client: &Client) {
         client.post("/actors/turnstile/gate/pass", &json!({}));
         self.passes.fetch_add(1, Relaxed);
     }

@@ -5,9 +5,10 @@
 //! memory on throttled disks, and a service writes restore points all the time.
 //!
 //! A seed orders the faults, and joins each with a surge of load. After each, all alarms must end
-//! and all readers must catch up. A calm period follows, in which the drift is measured. At the
-//! end the ledger must be exact: in this cluster, in a new one from a point that was written under
-//! load, and after a restore of the last point.
+//! and all readers must catch up. A calm period follows, in which the drift is measured. The first
+//! node keeps running through the second half, so that a leak has time to show. At the end the
+//! ledger must be exact: in this cluster, in a new one from a point that was written around a
+//! fault, and after a restore of the last point.
 //!
 //! The test needs root, Docker and 30 GB of disk. Its short form meets each fault once, with half
 //! the data and shorter waits. `SOAK_MINUTES` selects the long form, in which the load lasts that
@@ -24,7 +25,7 @@ mod reader;
 mod site;
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant, SystemTime};
 use std::{env, mem, thread};
 
@@ -54,12 +55,16 @@ const SECRET: &str = "a-secret-to-be-erased";
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
-    Kill,
+    /// Of one of these nodes.
+    Kill(&'static [&'static str]),
     PowerLoss,
     /// A rolling restart. The first one deploys the release that migrates.
     Deploy,
     Erasure,
 }
+
+const KILL_ANY: Fault = Fault::Kill(&NODES);
+const KILL_NOT_FIRST: Fault = Fault::Kill(NODES.split_at(1).1);
 
 #[derive(Clone, Copy, Debug)]
 enum Surge {
@@ -85,7 +90,8 @@ struct Soak {
     ledger: Ledger,
     clients: ClientLoop,
     readers: Vec<Reader>,
-    power_losses: AtomicU64,
+    /// From a power loss until the end of its calm period.
+    may_go_back: AtomicBool,
     /// Those of the ordinary clients, with their retries.
     latencies: Mutex<Vec<Duration>>,
     began: Instant,
@@ -131,7 +137,8 @@ fn all_features_at_once_keep_an_exact_ledger_through_all_faults() {
     let last_point = soak.next_point();
     site.command("a", "backup verify repository");
     site.replace();
-    for (point, ledger) in [(point, &ledger.of_point_after(after)), (last_point, ledger)] {
+    for (point, after) in [(point, after), (last_point, Instant::now())] {
+        let ledger = ledger.of_point_after(after);
         site.command(
             "a",
             &format!("backup restore repository --point {point} --replace"),
@@ -143,12 +150,16 @@ fn all_features_at_once_keep_an_exact_ledger_through_all_faults() {
     }
 
     let logs = site.logs();
-    assert!(!logs.contains("panicked"), "a node has panicked");
+    // The second text is the report of a handler's panic.
+    let has_panic = |line: &&str| {
+        line.contains("panicked") || line.contains(" crashed: ") && !line.contains("was killed")
+    };
+    assert_eq!(logs.lines().find(has_panic), None);
     if let Some(file) = env::var_os("SOAK_LOG") {
         std::fs::write(file, logs).expect("a file for the logs");
     }
     if !soak.form.length.is_zero() {
-        drift::assert_none(&samples);
+        drift::assert_no_drift(&samples);
     }
 }
 
@@ -173,25 +184,27 @@ impl Soak {
             client,
             ledger,
             clients: ClientLoop::default(),
-            power_losses: AtomicU64::new(0),
+            may_go_back: AtomicBool::new(false),
             latencies: Mutex::default(),
             began,
         })
     }
 
     /// Injects the faults while the clients run. Returns the samples, and a restore point that was
-    /// written under load, after the returned time.
+    /// written around a last kill, after the returned time.
     fn under_load(&self, rng: &mut Rng) -> (Vec<Sample>, String, Instant) {
         let seeds = [(); CLIENTS].map(|()| rng.next_u64());
         thread::scope(|scope| {
             for reader in &self.readers {
-                scope.spawn(|| reader.run(&self.clients, &self.client, &self.power_losses));
+                scope.spawn(|| reader.run(&self.clients, &self.client, &self.may_go_back));
             }
             let clients = seeds.map(|seed| move || self.run_client(Rng::new(seed)));
             self.clients.run(clients, || {
                 let samples = self.inject_faults(rng);
                 let after = Instant::now();
-                (samples, self.next_point(), after)
+                let point = scope.spawn(|| self.next_point());
+                self.step(KILL_NOT_FIRST, Surge::TimerBurst, rng);
+                (samples, point.join().expect("a point"), after)
             })
         })
     }
@@ -228,13 +241,14 @@ impl Soak {
     fn inject_faults(&self, rng: &mut Rng) -> Vec<Sample> {
         let end = Instant::now() + self.form.length;
         self.say("the accounts are open, and the load begins");
-        let mut due = vec![Fault::Kill, Fault::PowerLoss, Fault::Deploy, Fault::Erasure];
+        let mut due = vec![KILL_ANY, Fault::PowerLoss, Fault::Deploy, Fault::Erasure];
         let mut surges = [Surge::TimerBurst, Surge::HotActor];
         surges.rotate_left(rng.between(0, 2) as usize);
         let mut samples = Vec::new();
         while !due.is_empty() || Instant::now() < end {
             let fault = match due.len() as u64 {
-                0 => rng.pick(&[Fault::Kill, Fault::Kill, Fault::PowerLoss, Fault::Deploy]),
+                0 if Instant::now() + self.form.length / 2 > end => Some(KILL_NOT_FIRST),
+                0 => rng.pick(&[KILL_ANY, KILL_ANY, Fault::PowerLoss, Fault::Deploy]),
                 left => Some(due.swap_remove(rng.between(0, left) as usize)),
             };
             surges.reverse();
@@ -249,13 +263,13 @@ impl Soak {
         self.say(&format!("{fault:?} with {surge:?}"));
         thread::scope(|scope| {
             match surge {
-                Surge::TimerBurst => self.set_off_timers(rng),
+                Surge::TimerBurst => self.set_timers_and_wait(rng),
                 Surge::HotActor => {
                     let end = Instant::now() + HOT_TIME;
                     for _ in 0..HOT_CLIENTS {
                         scope.spawn(move || {
                             while Instant::now() < end {
-                                self.ledger.pass(&self.client);
+                                self.ledger.call_hot_actor(&self.client);
                             }
                         });
                     }
@@ -268,9 +282,10 @@ impl Soak {
         self.wait_until_healthy();
         for reader in &self.readers {
             let count = self.client.get(&reader.read)["count"].as_u64();
-            let what = format!("{} reaches {count:?}", reader.stream);
+            let count = count.expect("a count");
+            let what = format!("{} reaches {count}", reader.stream);
             self.clients
-                .wait_until(&what, || Some(reader.count.load(Relaxed)) >= count);
+                .wait_until(&what, || reader.count.load(Relaxed) >= count);
         }
         let longest = lock(&self.latencies).drain(..).max().unwrap_or_default();
         let failures = self.client.take_failures();
@@ -280,7 +295,7 @@ impl Soak {
     }
 
     /// Sets timers in offloaded accounts, and returns when they are all due at once.
-    fn set_off_timers(&self, rng: &mut Rng) {
+    fn set_timers_and_wait(&self, rng: &mut Rng) {
         let at = SystemTime::now() + Duration::from_secs(40);
         let first =
             rng.between(BUSY as u64, (self.ledger.accounts() - BURST_TIMERS) as u64) as usize;
@@ -296,8 +311,8 @@ impl Soak {
     fn inject(&self, fault: Fault, rng: &mut Rng) {
         let site = &self.site;
         match fault {
-            Fault::Kill => {
-                let node = rng.pick(&NODES).expect("a node");
+            Fault::Kill(nodes) => {
+                let node = rng.pick(nodes).expect("a node");
                 site.kill(&[node]);
                 // It returns before the others notice, during their repair, or after that.
                 let seconds = rng.pick(&[0, 15, 60]).expect("a time");
@@ -309,7 +324,7 @@ impl Soak {
             Fault::PowerLoss => {
                 let asked = Instant::now();
                 let on_disk = asked - Duration::from_secs_f64(site.highest("disk_behind_seconds"));
-                self.power_losses.fetch_add(1, Relaxed);
+                self.may_go_back.store(true, Relaxed);
                 site.power_off();
                 self.ledger.record_power_loss(on_disk);
                 site.power_on();
@@ -336,9 +351,10 @@ impl Soak {
         }
     }
 
-    /// Measures a period without faults, in which no try may fail.
+    /// Measures a period without faults.
     fn calm(&self) -> Sample {
         thread::sleep(self.form.calm);
+        self.may_go_back.store(false, Relaxed);
         let sample = Sample::take(&self.site, &mem::take(&mut *lock(&self.latencies)));
         let failures = self.client.take_failures();
         self.say(&format!("calm: {sample}; retries {failures:?}"));

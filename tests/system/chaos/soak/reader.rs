@@ -1,7 +1,8 @@
 //! Clients that follow an actor over server-sent events, and reconnect to any node as a browser
 //! does.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::mem;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -27,8 +28,7 @@ struct Progress {
     last_event_id: Option<String>,
     /// The number of the previous event, unless the stream has begun anew since.
     number: Option<u64>,
-    /// How often the stream has gone back.
-    setbacks: u64,
+    has_gone_back: bool,
 }
 
 impl Reader {
@@ -47,8 +47,8 @@ impl Reader {
         }
     }
 
-    /// Reads until the clients stop. Each power loss may take the stream back once.
-    pub(super) fn run(&self, clients: &ClientLoop, client: &Client, power_losses: &AtomicU64) {
+    /// Reads until the clients stop. Only a power loss may take the stream back.
+    pub(super) fn run(&self, clients: &ClientLoop, client: &Client, may_go_back: &AtomicBool) {
         let mut progress = Progress::default();
         let mut response = None;
         clients.repeat(|| {
@@ -67,8 +67,8 @@ impl Reader {
             for frame in frames.split("\n\n") {
                 self.take(frame, &mut progress);
             }
-            let may_go_back = progress.setbacks <= power_losses.load(Relaxed);
-            assert!(may_go_back, "{} has lost changes: {frames}", self.stream);
+            let is_sound = !mem::take(&mut progress.has_gone_back) || may_go_back.load(Relaxed);
+            assert!(is_sound, "{} has lost changes: {frames}", self.stream);
             Duration::ZERO
         });
     }
@@ -96,11 +96,11 @@ impl Reader {
             "start" | "problem" => {}
             "reset" => {
                 progress.number = None;
-                progress.setbacks += 1;
+                progress.has_gone_back = true;
             }
             "reply" => {
                 let count = data["count"].as_u64().expect("a count");
-                progress.setbacks += u64::from(count < self.count.swap(count, Relaxed));
+                progress.has_gone_back |= count < self.count.swap(count, Relaxed);
             }
             "message" => {
                 let number = data["number"].as_u64().expect("a number");

@@ -82,6 +82,7 @@ impl Site {
 
     /// Kills all processes. The file systems then drop all that was not fsynced.
     pub(super) fn power_off(&self) {
+        self.assert_all_run();
         *lock(&self.backup) = None;
         self.kill(&NODES);
         for node in NODES {
@@ -158,9 +159,14 @@ impl Site {
         });
     }
 
-    /// Checks that no node has ended, and that the kernel has killed no process for memory.
+    /// Checks that neither a node nor the backup has ended, and that the kernel has killed no
+    /// process for memory.
     #[track_caller]
     pub(super) fn assert_all_run(&self) {
+        let ended = lock(&self.backup)
+            .as_mut()
+            .and_then(KillOnDrop::exit_status);
+        assert_eq!(ended, None, "the backup service has ended");
         let all = NODES.map(|node| self.container(node)).join(" ");
         let states = self.sh(&format!(
             "docker inspect --format '{{{{json .State}}}}' {all}"
