@@ -23,7 +23,7 @@
 //! five minutes. A write is measured as one statement, which is the fastest way, and with a handler
 //! in Rust between a read and a write, as an actor has it. Three choices favour PostgreSQL: the
 //! number has a column of its own, the other fields are JSON that a read passes on unchanged, and
-//! no checkpoint falls into a run.
+//! no checkpoint falls into a run. Each of its servers has a pool of 16 connections.
 //!
 //! The guarantees still differ:
 //!
@@ -37,7 +37,7 @@
 //! synchronous, a sum that does not fit the acknowledged writes, and a key that is applied twice.
 //!
 //! It needs `wrk`, and skips PostgreSQL unless Debian's is installed. A run takes 16 minutes. The
-//! numbers of connections must be multiples of three.
+//! numbers of connections must be multiples of three. `TMPDIR` must be on a real disk.
 //!
 //! ```text
 //!   cargo bench -- web [--only statekeeper|postgres] [--warm-up SECONDS] [--seconds N]

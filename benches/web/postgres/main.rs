@@ -2,6 +2,7 @@
 //! and the port of the primary.
 
 use std::error::Error;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 
 use axum::extract::{Path, Query, State};
@@ -22,6 +23,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The connections of each pool.
 const POOL_SIZE: usize = 16;
+
+/// The idempotency keys since the last deletion.
+static NEW_KEYS: AtomicI64 = AtomicI64::new(0);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -52,13 +56,17 @@ fn pool(port: &str, synchronous_commit: &str) -> Result<Pool, Box<dyn Error>> {
     Ok(Pool::builder(manager).max_size(POOL_SIZE).build()?)
 }
 
-/// Deletes the old idempotency keys, so often that each round has its share of that work.
+/// Deletes an expired idempotency key for each new one, as under a steady load. So no round pays
+/// for the keys of a faster one.
 async fn expire_keys(pool: Pool) {
-    const DELETE: &str = "DELETE FROM replies WHERE created_at < now() - interval '5 minutes'";
+    const DELETE: &str = "DELETE FROM replies WHERE ctid = ANY (ARRAY (
+        SELECT ctid FROM replies WHERE created_at < now() - interval '5 minutes'
+        ORDER BY created_at LIMIT $1 FOR UPDATE SKIP LOCKED))";
     loop {
-        tokio::time::sleep(Duration::from_secs(3)).await;
-        let client = pool.get().await.expect("a connection");
-        client.batch_execute(DELETE).await.expect("a deletion");
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        let (client, count) = (pool.get().await, NEW_KEYS.swap(0, Relaxed));
+        let client = client.expect("a connection");
+        client.execute(DELETE, &[&count]).await.expect("a deletion");
     }
 }
 
@@ -113,6 +121,7 @@ async fn reward<const IN_RUST: bool>(
     let id = headers.get("idempotency-key");
     let id = id.ok_or(Failure(StatusCode::BAD_REQUEST))?.to_str()?;
     let mut client = pool.get().await?;
+    NEW_KEYS.fetch_add(1, Relaxed);
     let written = match IN_RUST {
         true => reward_in_rust(&mut client, &key, id, amount).await,
         false => reward_in_sql(&client, &key, id, amount).await,
