@@ -59,7 +59,7 @@ impl ViewInfo {
     pub(crate) fn describe_wait(&self) -> String {
         match self.status {
             Status::Joining if self.waiting_for.is_empty() => {
-                "waiting to be admitted; a cluster that repairs its replicas admits a node only afterwards, which 'cluster status' shows on a member".to_owned()
+                "waiting to be admitted, perhaps until a repair of replicas ends; run 'cluster status' on a member".to_owned()
             }
             _ => unlinked::waits_for(self.waiting_for.iter().map(NodeName::as_str)),
         }

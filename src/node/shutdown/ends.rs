@@ -60,7 +60,7 @@ pub(super) fn log_end(shared: &Shared, why: &Stopped, silent: &[NodeName]) {
         }
         Stopped::Left(Err(_)) if silent.is_empty() => {
             warn!(target: TARGET, %node,
-                "this node has left without handing over all its records in time, which is usual if it has many; what was acknowledged is on {others}, which now make the missing copies; stop no other node until 'node ok-to-stop' allows it");
+                "this node has left without handing over all its records in time, since it has many or a disk is slow; what was acknowledged is on {others}, which now make the missing copies; stop no other node until 'node ok-to-stop' allows it");
         }
         Stopped::Left(Err(_)) => {
             let whom = names(silent);
