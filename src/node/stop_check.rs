@@ -123,10 +123,14 @@ impl Node {
 
     /// Checks that the members of `view` can go on without `node`.
     async fn check_without(&self, node: &NodeName, view: &ViewInfo) -> Result<(), String> {
+        // This comes first, since too few members may never have all copies.
+        if let Some(reason) = self.too_few(view) {
+            return Err(reason);
+        }
         if let Some(reason) = self.unsafe_reason(Some(node)) {
             return Err(format!("{reason}; see 'alarm list', and ask again"));
         }
-        if let Some(reason) = self.too_few(view).or_else(|| last_host(view, node)) {
+        if let Some(reason) = last_host(view, node) {
             return Err(reason);
         }
         let mut disks = self.disks();

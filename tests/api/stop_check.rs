@@ -82,7 +82,7 @@ async fn one_of_three_nodes_with_two_backups_may_stop() -> Res {
     may_stop(&a, &c).await?;
     c.leave().await?;
     assert_eq!(add(&actor(&a, "ann"), 1).await?, 1);
-    refuses(&a, &b, "do not stop").await;
+    refuses(&a, &b, "a stop would leave 1").await;
     Ok(())
 }
 
