@@ -7,6 +7,10 @@
 //! `GenServer` writes, so the actor also rolls back a read-only call that has changed anything.
 //! `init` is exempt, since a read creates its actor.
 
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::Pin;
+
 /// Why a write has failed.
 pub(crate) const READ_ONLY_REFUSAL: &str = "a request that may only read has tried to change an actor; let its method take `&mut self`, or use POST with a grant for `Action::Write` of that method";
 
@@ -26,21 +30,38 @@ bitflags::bitflags! {
     }
 }
 
-tokio::task_local! {
-    static CURRENT: CallMode;
+thread_local! {
+    /// A task-local of tokio would do the same, but makes each call measurably dearer.
+    static CURRENT: Cell<CallMode> = const { Cell::new(CallMode::empty()) };
+}
+
+/// Puts the earlier mode back, also after a panic.
+struct ModeGuard(CallMode);
+
+impl Drop for ModeGuard {
+    #[inline]
+    fn drop(&mut self) {
+        CURRENT.set(self.0);
+    }
 }
 
 impl CallMode {
     /// Runs a handler in this mode. It may call other actors through a node, which does not know
     /// its context.
-    pub(crate) fn scope<F: Future>(self, handler: F) -> impl Future<Output = F::Output> {
-        CURRENT.scope(self, handler)
+    pub(crate) fn scope<F: Future>(
+        self,
+        mut handler: Pin<&mut F>,
+    ) -> impl Future<Output = F::Output> {
+        poll_fn(move |cx| {
+            let _guard = ModeGuard(CURRENT.replace(self));
+            handler.as_mut().poll(cx)
+        })
     }
 
     /// The mode of the handler that is running on this thread.
     #[inline]
     pub(crate) fn current() -> Self {
-        CURRENT.try_with(Self::clone).unwrap_or_default()
+        CURRENT.get()
     }
 
     /// The options that a handler passes on to its own calls.

@@ -133,8 +133,8 @@ impl Live {
             let value = <dyn Any>::downcast_mut(&mut **value).expect(OF_ITS_TYPE);
             let handler = pin!(handlers.handle_call(&cx, call, value));
             let (suspensions, key) = (&this_node.suspensions, &instance.key);
-            mode.scope(suspensions.track(names, key, encoded, handler))
-                .await
+            let tracked = pin!(suspensions.track(names, key, encoded, handler));
+            mode.scope(tracked).await
         };
         let answer = handled.map_err(|error| {
             let session = cx.tables.get().map(Box::as_ref);
