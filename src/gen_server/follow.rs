@@ -179,7 +179,7 @@ impl RawHandle {
     ) -> Result<Blob, CallError> {
         // In the queue, the read of a handler would hide its deadlock.
         if call::of_handler(&request).is_some() {
-            return Box::pin(self.encoded_reply(Ok((key, request)))).await;
+            return self.encoded_reply(Ok((key, request))).await;
         }
         let id = ReadId {
             payload: request.payload.clone(),

@@ -78,8 +78,9 @@ impl<G: GenServer> Server<G> {
         ask: impl FnOnce(ReplyTo<T>) -> G::Call,
     ) -> Result<T, CallError> {
         let raw = &self.raw;
-        let request = raw.prepare(|id, waiting| raw.encode(id, waiting, &ask(ReplyTo::NOBODY)));
-        decode_reply(&raw.encoded_reply(request).await?)
+        let encode = |id, waiting: &_| raw.encode(id, waiting, &ask(ReplyTo::NOBODY));
+        let reply = raw.encoded_reply(raw.prepare(encode));
+        decode_reply(&reply.await?)
     }
 
     /// Deletes the actor with its state and all its backups. Returns false if it does not exist.

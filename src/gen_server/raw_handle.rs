@@ -5,7 +5,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{Either, select};
+use futures_util::FutureExt;
+use futures_util::future::{Either, ready, select};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use smol_str::SmolStr;
@@ -238,14 +239,57 @@ impl RawHandle {
         Ok((key, request))
     }
 
-    /// Sends a request, and waits for its reply: see [`decode_reply`].
-    pub(super) async fn encoded_reply(
+    /// Sends a request, and returns the future of its reply: see [`decode_reply`].
+    ///
+    /// This is no `async fn`, which would keep several copies of the request. The future of a plain
+    /// call is small, since it leaves the CPU cache while its client waits.
+    pub(super) fn encoded_reply<'a>(
+        &'a self,
+        request: Result<(KeyRef<'a>, Request), CallError>,
+    ) -> impl Future<Output = Result<Blob, CallError>> {
+        let meter = self.transport.meter(self.actor_kind, self.spec.name);
+        let reading = meter.map(Meter::begin);
+        let answer = match request {
+            Ok((key, request)) if self.is_plain() => Either::Left(self.try_plain(key, request)),
+            request => Either::Right(Box::pin(self.try_with_options(request))),
+        };
+        answer.inspect(|answer| {
+            if let Some(reading) = reading {
+                reading.end(answer.as_ref().err());
+            }
+        })
+    }
+
+    /// Whether a call has no id and no retries, and waits only for its reply.
+    fn is_plain(&self) -> bool {
+        self.once.is_none()
+            && self.retries.is_none()
+            && self.handler.is_none()
+            && !self.is_durable
+            && self.transport.admit(self.actor_kind).is_none()
+    }
+
+    /// Makes the only try of a [plain](Self::is_plain) call.
+    fn try_plain<'a>(
+        &'a self,
+        key: KeyRef<'a>,
+        request: Request,
+    ) -> impl Future<Output = Result<Blob, CallError>> {
+        let operation = request.payload.slice(request.call());
+        let request = self.stamped(request, None);
+        let outcome = match self.transport.ask(key, request, self.call_timeout) {
+            Ok(started) => Either::Left(started.outcome()),
+            Err(error) => Either::Right(ready(Err(error))),
+        };
+        outcome.map(move |outcome| self.answer_in(outcome, &operation))
+    }
+
+    /// Makes the tries of any other call.
+    async fn try_with_options(
         &self,
         request: Result<(KeyRef<'_>, Request), CallError>,
     ) -> Result<Blob, CallError> {
         let tries = self.once.as_deref();
-        let meter = self.transport.meter(self.actor_kind, self.spec.name);
-        let reading = meter.map(Meter::begin);
         let answer = match (request, self.retries) {
             (Ok((key, request)), None) => {
                 self.try_once(key, &self.stamped(request, tries), tries)
@@ -257,9 +301,6 @@ impl RawHandle {
                 None => error,
             }),
         };
-        if let Some(reading) = reading {
-            reading.end(answer.as_ref().err());
-        }
         if let (Err(error), Some(handler)) = (&answer, &self.handler) {
             handler.record_failure(error);
         }
@@ -297,7 +338,7 @@ impl RawHandle {
                 Either::Left((known, _)) => return known,
                 Either::Right(_) => {
                     let timeout_ms = clock::ms_of(time);
-                    self.record_unanswered(&request, UnansweredCause::TimedOut(timeout_ms));
+                    self.record_unanswered(request.call(), UnansweredCause::TimedOut(timeout_ms));
                     return Err(tries.failed(CallError::Unknown { timeout_ms }, false, made_ms));
                 }
             };
@@ -345,30 +386,42 @@ impl RawHandle {
         }
         under_way.into_iter().for_each(InFlightTry::end);
         let by_actor = outcome.is_ok();
-        let answered =
-            outcome.and_then(|outcome| call::read_outcome(&outcome).map(drop).map(|()| outcome));
-        match answered {
-            Err(CallError::Overloaded) => {
-                self.record_unanswered(request, UnansweredCause::Overloaded)
-            }
-            // A handler that passes on the timeout of its own call has counted as a failure.
-            Err(CallError::Unknown { timeout_ms }) if !by_actor => {
-                self.record_unanswered(request, UnansweredCause::TimedOut(timeout_ms));
-            }
-            _ => {}
-        }
+        let answered = self.answer_in(outcome, request.call());
         let Some(tries) = tries else { return answered };
         answered
             .inspect(|_| tries.answered())
             .map_err(|error| tries.failed(error, by_actor, made_ms))
     }
 
+    /// The outcome of a try if it has an answer, or else its error. This counts refusals and
+    /// timeouts for the method in `operation`.
+    fn answer_in(
+        &self,
+        outcome: Result<Blob, CallError>,
+        operation: &[u8],
+    ) -> Result<Blob, CallError> {
+        let by_actor = outcome.is_ok();
+        let answered =
+            outcome.and_then(|outcome| call::read_outcome(&outcome).map(drop).map(|()| outcome));
+        match answered {
+            Err(CallError::Overloaded) => {
+                self.record_unanswered(operation, UnansweredCause::Overloaded)
+            }
+            // A handler that passes on the timeout of its own call has counted as a failure.
+            Err(CallError::Unknown { timeout_ms }) if !by_actor => {
+                self.record_unanswered(operation, UnansweredCause::TimedOut(timeout_ms));
+            }
+            _ => {}
+        }
+        answered
+    }
+
     #[cold]
-    fn record_unanswered(&self, request: &Request, cause: UnansweredCause) {
+    fn record_unanswered(&self, operation: &[u8], cause: UnansweredCause) {
         self.transport.record_unanswered(UnansweredCall {
             spec: self.spec,
             key: &self.name,
-            operation: request.call(),
+            operation,
             cause,
         });
     }
