@@ -13,7 +13,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::shard::{Backup, Cast, FailureKind, FinalSnapshot, MailboxShares, Retry};
 use crate::trace::CallSpan;
-use crate::util::discard::discard_boxed;
+use crate::util::discard::discard;
 
 use super::activation::Instance;
 use super::contain::contained;
@@ -82,7 +82,7 @@ impl Drop for ActiveActor {
             && let Some(state) = live.state
             && state.value.has_destructor()
         {
-            discard_boxed(state.value);
+            discard(state);
         }
     }
 }
@@ -210,6 +210,7 @@ impl ActiveActor {
         let ActorContent::Live(live) = &mut self.content else {
             unreachable!("it was just decoded");
         };
+        live.prefetch_state();
         if let Some(retry) = live.backup.deduplicate(request) {
             let ran = match retry {
                 Retry::Replied(first) if live.backup.is_reused(request) => {

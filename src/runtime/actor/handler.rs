@@ -95,16 +95,16 @@ impl Live {
         if !backup.tables().is_empty() {
             cx.tables = tables::begin(backup, instance, this_node).into();
         }
-        let DecodedState { value, .. } = match (&mut *state, backup.state()) {
+        let decoded = match (&mut *state, backup.state()) {
             (Some(state), _) => state,
             (None, None) => {
                 let init = pin!(handlers.init(&cx));
                 let init = this_node
                     .suspensions
                     .track(names, &instance.key, encoded, init);
-                let value = Box::new(init.await.map_err(|error| failed(&cx, instance, &error))?);
+                let value = init.await.map_err(|error| failed(&cx, instance, &error))?;
                 let written = None;
-                state.insert(DecodedState { value, written })
+                state.insert(Box::new(DecodedState { written, value }))
             }
             (None, Some(backup)) => match hosting.handlers.read_state(backup) {
                 Ok(decoded) => state.insert(decoded),
@@ -114,6 +114,7 @@ impl Live {
                 }
             },
         };
+        let value = &mut decoded.value;
         // Only now end the timer: if this release cannot deserialize the call or the state, the
         // timer stays for one that can.
         backup.end_timer();
@@ -130,7 +131,7 @@ impl Live {
             false => None,
         };
         let handled = {
-            let value = <dyn Any>::downcast_mut(&mut **value).expect(OF_ITS_TYPE);
+            let value = <dyn Any>::downcast_mut(value).expect(OF_ITS_TYPE);
             let handler = pin!(handlers.handle_call(&cx, call, value));
             let (suspensions, key) = (&this_node.suspensions, &instance.key);
             let tracked = pin!(suspensions.track(names, key, encoded, handler));
@@ -210,7 +211,7 @@ impl Live {
             deletes,
         } = output;
         let Self { backup, state, .. } = self;
-        let DecodedState { value, written } = state.as_mut().expect("a handler has run");
+        let DecodedState { value, written } = state.as_deref_mut().expect("a handler has run");
         let is_read_only = mode.contains(CallMode::READ_ONLY);
         let bad_state = bad_state(instance);
         if call::is_refusal(&reply) {
@@ -295,7 +296,7 @@ impl Live {
             discard(state.take());
             return Ok(Done::plain(done.reply, StateChange::None));
         }
-        let checked = hosting.check(&**value, &now, is_changed);
+        let checked = hosting.check(&*value, &now, is_changed);
         checked.map_err(bad_state)?;
         if is_changed {
             *written = None;

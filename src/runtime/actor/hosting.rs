@@ -62,7 +62,7 @@ pub(crate) trait AnyHandlers: Any + Send + Sync {
     /// they may have fields that only another release knows.
     fn convert_state(&self, state: &Blob) -> Result<Blob, String>;
     /// Deserializes the state of a backup.
-    fn read_state(&self, backup: &Blob) -> Result<DecodedState, String>;
+    fn read_state(&self, backup: &Blob) -> Result<Box<DecodedState>, String>;
     fn check_round_trip(&self, state: &dyn Any, written: &[u8]) -> Result<(), String>;
     /// The state and the call for a crash file, redacted by the actor type.
     fn redacted(&self, state: Option<&Blob>, call: &[u8]) -> Result<(Option<Blob>, Blob), String>;
@@ -182,13 +182,13 @@ impl<G: GenServer> AnyHandlers for G {
         written
     }
 
-    fn read_state(&self, backup: &Blob) -> Result<DecodedState, String> {
-        let value = Box::new(states::<G>().read(backup)?);
+    fn read_state(&self, backup: &Blob) -> Result<Box<DecodedState>, String> {
+        let value = states::<G>().read(backup)?;
         // The advice at the end keeps this from counting as a call that is too large.
-        let written = encoding::write_state(G::VERSION, &*value)
+        let written = encoding::write_state(G::VERSION, &value)
             .map_err(|reason| reason + "; fix its type or its migration")?;
         let written = (written != *backup).then(|| Box::new(written));
-        Ok(DecodedState { value, written })
+        Ok(Box::new(DecodedState { written, value }))
     }
 
     fn check_round_trip(&self, state: &dyn Any, written: &[u8]) -> Result<(), String> {

@@ -22,21 +22,21 @@ pub(super) struct Live {
     /// The transport for calls to other actors. A running handler takes it.
     pub(super) transport: Option<Arc<dyn CallTransport>>,
     /// None until the state is initialized or deserialized, and after a handler error.
-    pub(super) state: Option<DecodedState>,
+    pub(super) state: Option<Box<DecodedState>>,
     /// Why a table is unreadable, if the last handler has failed for that.
     pub(super) unreadable_table: Option<Box<str>>,
 }
 
 /// A deserialized state.
-pub(crate) struct DecodedState {
-    pub(super) value: Box<dyn AnyState>,
+pub(crate) struct DecodedState<S: ?Sized = dyn AnyState> {
     /// The serialized state, if it differs from the backup: another release wrote the backup, or a
     /// `HashMap` has another order.
     pub(super) written: Option<Box<Blob>>,
+    pub(super) value: S,
 }
 
 /// The state of any actor type.
-pub(super) trait AnyState: Any + Send {
+pub(crate) trait AnyState: Any + Send {
     /// See [`encoding::rewrite_state`].
     fn rewrite(&self, version: u32, before: Option<&Blob>) -> Result<Blob, String>;
     fn has_destructor(&self) -> bool;
@@ -53,6 +53,13 @@ impl<S: Serialize + Send + 'static> AnyState for S {
 }
 
 impl Live {
+    /// Loads the first cache line of the state, so that its cache miss overlaps with that of the
+    /// dedup window.
+    #[inline]
+    pub(super) fn prefetch_state(&self) {
+        std::hint::black_box(self.state.as_ref().map(|state| state.written.is_some()));
+    }
+
     /// Answers a deadlock probe. No handler is running, so the actor waits for nobody.
     pub(super) fn answer_deadlock_probe(&self) -> Result<Done, CallFailure> {
         Done::answering(&(false, [(); 0]))

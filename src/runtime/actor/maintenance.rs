@@ -148,10 +148,10 @@ impl Live {
         else {
             return Done::answering(&false);
         };
-        let migrated = decoded.written.map_or_else(|| state.clone(), |it| *it);
-        let checked = hosting.check(&*decoded.value, &migrated, true);
+        let migrated = decoded.written.as_deref().unwrap_or(state).clone();
+        let checked = hosting.check(&decoded.value, &migrated, true);
         // The next call reloads the state from the backup.
-        discard((decoded.value, self.state.take()));
+        discard((decoded, self.state.take()));
         checked.map_err(|reason| CallFailure::Codec(state_error(at.0.shown_key(), &reason)))?;
         let reply = Done::answering(&true)?.reply;
         Ok(Done::plain(reply, StateChange::State(migrated)))
