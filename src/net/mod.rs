@@ -167,6 +167,11 @@ impl Net {
         connect::dial::identify(&self.hub, addr).await
     }
 
+    /// The linked nodes, whether they are members or not.
+    pub(crate) fn linked(&self) -> impl Iterator<Item = NodeName> + use<> {
+        connect::remote_shell::linked(&self.hub).into_iter()
+    }
+
     /// Returns the linked nodes that match `name`, which is a full or a short name.
     ///
     /// # Errors

@@ -80,9 +80,7 @@ pub(crate) enum AskError {
 /// # Errors
 /// The reason why there is no link, if dials to such a node are failing.
 pub(crate) fn find(hub: &Hub, name: &str) -> Result<Vec<NodeName>, String> {
-    let links = hub.links().into_iter();
-    let links = links.filter(|link| link.stage() <= Stage::Up);
-    let linked: BTreeSet<NodeName> = links.map(|link| link.peer_id().name.clone()).collect();
+    let linked = linked(hub);
     let meant = NodeName::new(name).meant(name, &linked);
     match unlinked::reason(hub.name.as_str(), name) {
         Some((name, reason)) if meant.is_empty() => {
@@ -90,6 +88,13 @@ pub(crate) fn find(hub: &Hub, name: &str) -> Result<Vec<NodeName>, String> {
         }
         Some(_) | None => Ok(meant.into_iter().cloned().collect()),
     }
+}
+
+/// The nodes that this one has a link to.
+pub(crate) fn linked(hub: &Hub) -> BTreeSet<NodeName> {
+    let links = hub.links().into_iter();
+    let links = links.filter(|link| link.stage() <= Stage::Up);
+    links.map(|link| link.peer_id().name.clone()).collect()
 }
 
 /// Sends a request to a linked node, and streams its response to `to`. If the connection breaks,

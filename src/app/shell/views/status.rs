@@ -48,9 +48,9 @@ pub(super) fn text(status: &ClusterStatus) -> Vec<String> {
         lines.extend([String::new(), format!("last restore point: {age} ago")]);
     }
     let mut problems = alarms(status);
+    problems.extend(status.nodes.iter().filter_map(node_problem));
     if problems.is_empty() && status.serving < count {
-        let advice = "'--remsh NODE --eval view' shows what a node waits for";
-        problems.push(format!("- not all nodes serve; {advice}"));
+        problems.push("- a node is shutting down, or has just been lost; ask again".to_owned());
     }
     let item = |problem: &ClusterProblem| format!("- {}", problem.text);
     problems.extend(status.problems.iter().map(item));
@@ -70,6 +70,17 @@ pub(crate) fn shows_outage(lines: &[String]) -> bool {
         || first
             .parse()
             .is_ok_and(|status: Value| status["serving"] == 0)
+}
+
+/// The line for a node that does not serve. A missing one has its alarm instead.
+fn node_problem(NodeSummary { node, state, .. }: &NodeSummary) -> Option<String> {
+    let advice = match state.as_str() {
+        "serving" | "syncing" | "missing" => return None,
+        "unreachable" => "see whether it runs and can be reached".to_owned(),
+        "leaving" => "wait until it has stopped".to_owned(),
+        _ => format!("'--remsh {node} --eval view' shows what it waits for"),
+    };
+    Some(format!("- {node} is {state}; {advice}"))
 }
 
 /// One line for each distinct alarm, with the nodes that have raised it.
