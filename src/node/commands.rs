@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::admin::{Answer, NO_COMMAND, Question};
 use crate::call::{self, ListedTimer};
-use crate::error::{Failure, waits_for};
+use crate::error::{DiskError, Failure, waits_for};
 use crate::export;
 use crate::info::{DiskInfo, Whereis};
 use crate::inspect::work::SlowHandler;
@@ -274,7 +274,12 @@ impl Node {
                 let rebalanced = Box::pin(self.rebalance()).await.map_err(failed)?;
                 Ok(vec![format!("moved: {}", rebalanced.moved)])
             }
-            ["stop_all"] => done(self.stop_all().await),
+            ["stop_all"] => match self.stop_all().await {
+                Err(error @ DiskError::NoDisk(_)) => Err(failed(format!(
+                    "{error}; no node has stopped; SIGTERM stops a node without a disk"
+                ))),
+                stopped => done(stopped),
+            },
             ["leave"] => done(self.leave_for_good().await),
             [name, ..] => {
                 let is_it = |(usage, _): &&(&str, &str)| usage.split(' ').next() == Some(name);

@@ -104,7 +104,8 @@ pub(super) fn verify_all(repository: &Repository) -> Result<(), String> {
         0 => Err(NO_POINT.to_owned()),
         _ if intact == count => print_result(&[done]),
         _ => Err(format!(
-            "only {done}; 'backup create --full' writes a point that needs no earlier one"
+            "only {done}; 'backup create --full' writes a point that needs no earlier one, and \
+             the damaged points stay until they expire"
         )),
     }
 }

@@ -69,6 +69,7 @@ fn stop_all_stops_nobody_while_a_member_has_no_disk() {
             refused.starts_with("error: there is no disk on c"),
             "{refused}"
         );
+        assert!(refused.contains("no node has stopped"), "{refused}");
     }
     stage.check_all();
 }
