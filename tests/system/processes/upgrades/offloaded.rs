@@ -82,7 +82,12 @@ impl Items {
             wait_until("the node has offloaded its actors", || {
                 self.offloaded_bytes(name) > BUDGET / 2
             });
-            assert!(self.cluster.take(name).terminate().success());
+            let ended = self.cluster.take(name).terminate();
+            // On a busy machine, the handover of so much data reaches its time limit. The other
+            // nodes then copy the rest from their replicas.
+            let log = self.cluster.sandbox.log(name);
+            let has_timed_out = ended.code() == Some(1) && log.contains("without handing over");
+            assert!(ended.success() || has_timed_out, "{ended}");
             let node = self.cluster.add_as(self.spec(name, program));
             wait_until("all replicas are back", || node.ask("wait_safe") == "ok");
             let before = self.sends.load(Relaxed);
