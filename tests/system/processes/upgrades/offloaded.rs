@@ -19,6 +19,11 @@ const BUDGET: u64 = 96 << 20;
 const ACTORS: usize = 1_500;
 const STATE_BYTES: u64 = 120_000;
 const CLIENTS: usize = 4;
+/// How this release and the previous one log a handover that has reached its time limit.
+const HANDOVER_TIMEOUTS: [&str; 2] = [
+    "without handing over all its records in time",
+    "without handing over: no answer in time",
+];
 
 struct Items {
     cluster: Cluster,
@@ -76,18 +81,26 @@ impl Items {
         sample(&metrics, "statekeeper_offloaded_bytes").expect("the metric") as u64
     }
 
+    /// Stops a node gracefully. On a busy machine, the handover of so much data reaches its time
+    /// limit. The other nodes then copy the rest from their replicas.
+    fn stop(&self, name: &str) {
+        let logged = self.cluster.sandbox.log(name).len();
+        let ended = self.cluster.take(name).terminate();
+        let last_lines = self.cluster.sandbox.log(name).split_off(logged);
+        let has_timed_out = HANDOVER_TIMEOUTS.iter().any(|it| last_lines.contains(it));
+        assert!(
+            ended.success() || (ended.code() == Some(1) && has_timed_out),
+            "{ended}: {last_lines}"
+        );
+    }
+
     /// Replaces these nodes one by one. Each starts on a store with offloaded actors.
     fn deploy(&self, names: &[&str], program: &Path) {
         for name in names {
             wait_until("the node has offloaded its actors", || {
                 self.offloaded_bytes(name) > BUDGET / 2
             });
-            let ended = self.cluster.take(name).terminate();
-            // On a busy machine, the handover of so much data reaches its time limit. The other
-            // nodes then copy the rest from their replicas.
-            let log = self.cluster.sandbox.log(name);
-            let has_timed_out = ended.code() == Some(1) && log.contains("without handing over");
-            assert!(ended.success() || has_timed_out, "{ended}");
+            self.stop(name);
             let node = self.cluster.add_as(self.spec(name, program));
             wait_until("all replicas are back", || node.ask("wait_safe") == "ok");
             let before = self.sends.load(Relaxed);
