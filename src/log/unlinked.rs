@@ -437,7 +437,7 @@ impl Group<'_> {
         };
         // A service has no interactive shell, so the text says how to open one.
         format!(
-            "{names}: {what}, or type 'forget {gone}' in a node's shell (--remsh) if {is} gone for good{}",
+            "{names}: {what}, or type 'forget {gone}' in a node's shell (--remsh) if {is} gone for good, which gives up any data that no other node has{}",
             self.end()
         )
     }
@@ -504,7 +504,8 @@ mod tests {
         assert_eq!(
             waits_for(["b@unlinked", "d@unlinked", "c@unlinked"]),
             "waiting for b@unlinked, c@unlinked: nobody listens at h:1, h:2; start them there, or correct the address, \
-             or type 'forget b@unlinked c@unlinked' in a node's shell (--remsh) if they are gone for good; \
+             or type 'forget b@unlinked c@unlinked' in a node's shell (--remsh) if they are gone for good, \
+             which gives up any data that no other node has; \
              and for d@unlinked: a living node has the same name, at h:3 or connected to it; start each node under a name of its own"
         );
         clear("a@unlinked", "b@unlinked");

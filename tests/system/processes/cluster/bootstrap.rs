@@ -127,7 +127,10 @@ fn a_node_that_waits_for_others_says_for_whom_and_goes_on_without_them_when_told
         assert!(refused.contains("waiting for c@"), "{refused}");
         let (_, advice) = refused.split_once("or type '").expect("an advice");
         let (command, when) = advice.split_once('\'').expect("a command");
-        assert_eq!(when, " in a node's shell (--remsh) if it is gone for good");
+        assert_eq!(
+            when,
+            " in a node's shell (--remsh) if it is gone for good, which gives up any data that no other node has"
+        );
         command.to_owned()
     };
     let advice = two.iter().map(advised).next_back().expect("two");
