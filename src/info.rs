@@ -45,9 +45,13 @@ impl ViewInfo {
     /// the nodes are back.
     pub fn missing_nodes(&self) -> Vec<NodeName> {
         let is_lost = |name: &&NodeName| self.possible_loss.iter().any(|(_, it)| it.contains(name));
-        let all_wait = matches!(self.status, Status::Joining | Status::Refusing);
-        let awaited = self.waiting_for.iter().filter(|_| !all_wait);
+        let awaited = self.waiting_for.iter().filter(|_| !self.awaits_cluster());
         awaited.filter(is_lost).cloned().collect()
+    }
+
+    /// Whether this node still waits for its cluster, or for a possible loss to be accepted.
+    pub(crate) fn awaits_cluster(&self) -> bool {
+        matches!(self.status, Status::Joining | Status::Refusing)
     }
 
     /// Whether this node serves, and no actor waits for a [missing node](Self::missing_nodes).

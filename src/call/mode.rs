@@ -31,7 +31,7 @@ bitflags::bitflags! {
 }
 
 thread_local! {
-    /// A task-local of tokio would do the same, but makes each call measurably dearer.
+    /// It is set for each poll, since a handler may move between threads.
     static CURRENT: Cell<CallMode> = const { Cell::new(CallMode::empty()) };
 }
 

@@ -260,7 +260,8 @@ impl RawHandle {
         })
     }
 
-    /// Whether a call has no id and no retries, and waits only for its reply.
+    /// Whether a call has no id and no retries, and waits only for its reply. It skips
+    /// [`try_once`](Self::try_once), so each option that adds a step there must be listed here.
     fn is_plain(&self) -> bool {
         self.once.is_none()
             && self.retries.is_none()

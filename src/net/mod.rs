@@ -169,7 +169,7 @@ impl Net {
 
     /// The linked nodes, whether they are members or not.
     pub(crate) fn linked(&self) -> impl Iterator<Item = NodeName> + use<> {
-        connect::remote_shell::linked(&self.hub).into_iter()
+        self.hub.linked().into_iter()
     }
 
     /// Returns the linked nodes that match `name`, which is a full or a short name.

@@ -11,7 +11,6 @@
 //! buffers more of a response than it must: the initiator forwards each record before it reads the
 //! next. Truncation is detected by whoever deserializes the response.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +79,7 @@ pub(crate) enum AskError {
 /// # Errors
 /// The reason why there is no link, if dials to such a node are failing.
 pub(crate) fn find(hub: &Hub, name: &str) -> Result<Vec<NodeName>, String> {
-    let linked = linked(hub);
+    let linked = hub.linked();
     let meant = NodeName::new(name).meant(name, &linked);
     match unlinked::reason(hub.name.as_str(), name) {
         Some((name, reason)) if meant.is_empty() => {
@@ -88,13 +87,6 @@ pub(crate) fn find(hub: &Hub, name: &str) -> Result<Vec<NodeName>, String> {
         }
         Some(_) | None => Ok(meant.into_iter().cloned().collect()),
     }
-}
-
-/// The nodes that this one has a link to.
-pub(crate) fn linked(hub: &Hub) -> BTreeSet<NodeName> {
-    let links = hub.links().into_iter();
-    let links = links.filter(|link| link.stage() <= Stage::Up);
-    links.map(|link| link.peer_id().name.clone()).collect()
 }
 
 /// Sends a request to a linked node, and streams its response to `to`. If the connection breaks,

@@ -1,7 +1,7 @@
 //! The shared state of the network layer, chiefly the connection table: the links by peer name.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
@@ -317,6 +317,13 @@ impl Hub {
     /// All links that are not gone.
     pub(crate) fn links(&self) -> Vec<Arc<Link>> {
         self.read().all.values().cloned().collect()
+    }
+
+    /// The nodes that this one has a link to, whether they are members or not.
+    pub(crate) fn linked(&self) -> BTreeSet<NodeName> {
+        let links = self.links().into_iter();
+        let links = links.filter(|link| link.stage() <= Stage::Up);
+        links.map(|link| link.peer_id().name.clone()).collect()
     }
 
     /// Subscribes to changes of the links.

@@ -30,7 +30,6 @@ use crate::inspect::{
     TopActor, TopOrder, TypeInfo, UnansweredNode,
 };
 use crate::log::one_line;
-use crate::protocol::membership::Status;
 use crate::protocol::types::{ActorKind, Key, NodeName};
 use crate::vitals::{Alarm, AlarmKind, Vitals};
 
@@ -225,12 +224,11 @@ impl Inspector<'_> {
     /// starts, the running nodes are no members yet, so all linked ones are asked.
     async fn ask_all<T: DeserializeOwned>(self, query: NodeQuery) -> Listing<OnNode<T>> {
         let view = self.node.view();
+        let awaits_cluster = view.awaits_cluster();
         let mut nodes = BTreeSet::from_iter(view.members.into_iter().chain(view.waiting_for));
         nodes.insert(self.node.name().clone());
         nodes.extend(status::missing(self.node));
-        if matches!(view.status, Status::Joining | Status::Refusing)
-            && let Some(net) = self.node.shared.net()
-        {
+        if awaits_cluster && let Some(net) = self.node.shared.net() {
             nodes.extend(net.linked());
         }
         self.ask_each(nodes, query).await
