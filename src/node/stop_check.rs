@@ -158,7 +158,7 @@ impl Node {
         (remaining < SERVING_MIN).then(|| {
             let remedy = match self.missing_members().first() {
                 Some(member) => format!("start {}, which is missing, or add a node", member.node),
-                None => "add a node".to_owned(),
+                None => "start a stopped node, or add one".to_owned(),
             };
             format!("the cluster needs {SERVING_MIN} nodes to serve, and a stop would leave {remaining}; first {remedy}")
         })

@@ -129,7 +129,7 @@ fn a_node_that_waits_for_others_says_for_whom_and_goes_on_without_them_when_told
         let (command, when) = advice.split_once('\'').expect("a command");
         assert_eq!(
             when,
-            " in a node's shell (--remsh) if it is gone for good, which gives up any data that no other node has"
+            " in a node's shell (--remsh) if it is gone for good; that gives up any data that no other node has, which 'backup recover' restores from a backup"
         );
         command.to_owned()
     };

@@ -54,10 +54,7 @@ fn a_restore_that_leaves_a_node_out_waits_though_no_player_has_changed() {
             |line: &String| line.contains(", b@") && line.contains("older than the others");
         lines.iter().any(is_reported)
     });
-    stage.wait_logged(
-        "c",
-        "a backup must replace the data directories of all nodes",
-    );
+    stage.wait_logged("c", "copies must replace the data directories of all nodes");
 }
 
 #[test]
