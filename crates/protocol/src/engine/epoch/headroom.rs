@@ -19,8 +19,8 @@
 //!   loss, together with the members that are already lost, would be reported as a possible loss.
 //!   The members forget a loss only when a barrier is complete, and the owner does not send `Done`
 //!   before its keepers have the version that was read.
-//! - *All other replies wait for all keepers:* the replies to a write and to its retry, and the
-//!   reply to a read if no member is lost, or if the owner got the key after it had sent `Done`.
+//! - *All other replies wait for all keepers:* the replies to a write and to its duplicates, and
+//!   the reply to a read if no member is lost, or if the owner got the key after sending `Done`.
 //! - *A full member drops its surplus records before the barrier*, or a new member would not help:
 //!   see `slots/sweep.rs`.
 //!
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn the_retry_of_a_write_waits_for_the_keeper_and_that_of_a_read_does_not() {
+    fn any_duplicate_of_a_write_waits_for_the_keeper_and_the_retry_of_a_read_does_not() {
         let mut shard = Fixture::of("a@h");
         shard.ask(1, request(1));
         let mut backup = Backup::read(&[], 0).expect("it is new");
@@ -276,8 +276,11 @@ mod tests {
         shard.acked("b@h", 1);
         shard.report_refusing(&["c@h"]);
         shard.step(Input::Install(view(2, &["a@h", "c@h"])));
-        for (n, answered) in [(1, 0), (2, 1)] {
-            shard.ask(n, retried(n.into()));
+        // A first attempt can arrive after its retry, and is then not marked.
+        for (token, request, answered) in
+            [(1, retried(1), 0), (2, request(1), 0), (3, retried(2), 1)]
+        {
+            shard.ask(token, request);
             assert_eq!(answers(&shard.ran("again", None)).len(), answered);
         }
     }

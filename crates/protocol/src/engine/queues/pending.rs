@@ -133,13 +133,23 @@ impl PendingRequest {
     }
 }
 
+/// What the request of a held reply has done to its actor.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum ReplyCause {
+    /// It has changed nothing but the dedup window.
+    Read,
+    /// It has made a version, or it repeats a request with a client's id.
+    Write,
+    /// It has changed nothing, but an earlier attempt may have.
+    ReadOrDuplicate,
+}
+
 /// A request that was handled, and whose reply waits for the keepers.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[must_use = "a reply is counted until it is sent or dropped"]
 pub(crate) struct HeldReply {
     ver: u64,
-    /// Whether the request changed nothing, and is not a retry of one that may have been a write.
-    is_read: bool,
+    cause: ReplyCause,
     /// Whether the keeper passes the reply on, so that this node need not send it.
     is_delegated: bool,
     pending: PendingRequest,
@@ -152,8 +162,8 @@ impl HeldReply {
         self.ver
     }
 
-    pub(crate) fn is_read(&self) -> bool {
-        self.is_read
+    pub(crate) fn cause(&self) -> ReplyCause {
+        self.cause
     }
 
     pub(crate) fn set_delegated(&mut self, is_delegated: bool) {
@@ -162,7 +172,7 @@ impl HeldReply {
 
     /// Clears the field that only the rules for full members read, for the model checker.
     pub(crate) fn forget_history(&mut self) {
-        self.is_read = false;
+        self.cause = ReplyCause::Write;
     }
 
     pub(crate) fn pending(&self) -> &PendingRequest {
@@ -292,13 +302,13 @@ impl PendingRequests {
         &mut self,
         pending: PendingRequest,
         ver: u64,
-        is_read: bool,
+        cause: ReplyCause,
         reply: Blob,
     ) -> HeldReply {
         self.bytes += reply.len();
         HeldReply {
             ver,
-            is_read,
+            cause,
             is_delegated: false,
             pending,
             reply,

@@ -22,7 +22,9 @@ use crate::defect::Defect;
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::context::StepContext;
 use crate::engine::input::Ran;
-use crate::engine::queues::pending::{HeldReply, Origin, PendingRequest, PendingRequests};
+use crate::engine::queues::pending::{
+    HeldReply, Origin, PendingRequest, PendingRequests, ReplyCause,
+};
 use crate::engine::request::{CallAnswer, Request};
 use crate::engine::slots::{Own, OwnedSlot, PREFETCHED, Slot, Slots, Swept};
 use crate::snapshot::Snapshot;
@@ -177,14 +179,17 @@ impl Owner<'_> {
         if let Some(data) = data {
             self.own.write(data);
         }
-        // A request with a client's id creates a version, unless it is a retry.
-        let request = pending.request();
-        let may_be_write =
-            || changed || request.once || request.again && self.may_remember(request);
-        let is_read = is_first_read || !may_be_write();
+        let cause = if is_first_read {
+            ReplyCause::Read
+        } else if changed || pending.request().once {
+            // A request with a client's id creates a version, unless it is a retry.
+            ReplyCause::Write
+        } else {
+            ReplyCause::ReadOrDuplicate
+        };
         let mut handled = self
             .pending_requests
-            .hold_reply(pending, self.own.ver, is_read, reply);
+            .hold_reply(pending, self.own.ver, cause, reply);
         if handled.pending().request().is_durable {
             self.own.end_deferral();
         }
@@ -204,20 +209,12 @@ impl Owner<'_> {
             self.shed(out);
         }
         let needs_new_ack = changed && self.cx.layout.backups() > 0;
-        if !needs_new_ack || is_read || planted.has(Defect::ReplyBeforeAck) {
+        if !needs_new_ack || is_first_read || planted.has(Defect::ReplyBeforeAck) {
             self.send_replies(leased, out);
         }
         if !awaits_disks {
             self.shed(out);
         }
-    }
-
-    /// Whether the dedup window may contain this request, which then may have been a write.
-    #[cold]
-    fn may_remember(&self, request: &Request) -> bool {
-        let is_new =
-            |it: Snapshot| it.dedup.lookup(request.ids(), self.cx.planted) == DedupResult::New;
-        !self.own.data.is_empty() && !codec::read(&self.own.data).is_ok_and(is_new)
     }
 
     /// Sends the replies whose version every keeper has, if this node may answer.
@@ -270,8 +267,8 @@ impl Owner<'_> {
     fn send_degraded(&mut self, out: &mut dyn Effects) {
         let (cx, planted) = (self.cx, self.cx.planted);
         let may_leave = |own: &Own, handled: &HeldReply| {
-            let is_read = handled.is_read() || planted.has(Defect::WriteWithoutKeeper);
-            is_read && is_readable(cx, own, handled.ver())
+            is_readable(cx, own, handled.ver())
+                && (is_read(cx, own, handled) || planted.has(Defect::WriteWithoutKeeper))
         };
         let next = |own: &Own| own.waiting.iter().position(|it| may_leave(own, it));
         while let Some(handled) = next(&self.own).and_then(|at| self.own.waiting_mut().remove(at)) {
@@ -377,6 +374,22 @@ pub(crate) fn revisit_lagging(
                 }
                 .revisit(leased, put_by, out);
             }
+        }
+    }
+}
+
+/// Whether a reply acknowledges no write. Only the dedup window tells a read from a duplicate,
+/// since a first attempt may arrive after its retry.
+fn is_read(cx: &StepContext, own: &Own, handled: &HeldReply) -> bool {
+    let ids = handled.pending().request().ids();
+    let may_have_it = |it: Snapshot| it.dedup.lookup(ids, cx.planted) != DedupResult::New;
+    match handled.cause() {
+        ReplyCause::Read => true,
+        ReplyCause::Write => false,
+        ReplyCause::ReadOrDuplicate => {
+            let is_only_attempt = ids.id.is_none() && !ids.again;
+            // An actor without a readable snapshot has no dedup window either.
+            is_only_attempt || !codec::read(&own.data).is_ok_and(may_have_it)
         }
     }
 }
