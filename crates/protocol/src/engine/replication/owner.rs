@@ -379,7 +379,8 @@ pub(crate) fn revisit_lagging(
 }
 
 /// Whether a reply acknowledges no write. Only the dedup window tells a read from a duplicate,
-/// since a first attempt may arrive after its retry.
+/// since a first attempt may arrive after its retry. The window has forwarded reads too, so one
+/// that is still held when a later version stores it waits like a write.
 fn is_read(cx: &StepContext, own: &Own, handled: &HeldReply) -> bool {
     let ids = handled.pending().request().ids();
     let may_have_it = |it: Snapshot| it.dedup.lookup(ids, cx.planted) != DedupResult::New;
