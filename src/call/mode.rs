@@ -31,7 +31,7 @@ bitflags::bitflags! {
 }
 
 thread_local! {
-    /// It is set for each poll, since a handler may move between threads.
+    /// The mode of the running handler. Each poll sets it, since a handler may change its thread.
     static CURRENT: Cell<CallMode> = const { Cell::new(CallMode::empty()) };
 }
 

@@ -260,7 +260,7 @@ impl RawHandle {
         })
     }
 
-    /// Whether a call has no id and no retries, and waits only for its reply. It skips
+    /// Whether a call has no id and no retries, and waits only for its reply. Such a call skips
     /// [`try_once`](Self::try_once), so each option that adds a step there must be listed here.
     fn is_plain(&self) -> bool {
         self.once.is_none()

@@ -133,14 +133,15 @@ impl PendingRequest {
     }
 }
 
-/// What the request of a held reply has done to its actor.
+/// The kind of request that a held reply answers. A degraded cluster sends only replies to reads
+/// without all keepers.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum ReplyCause {
-    /// It has changed nothing but the dedup window.
+    /// The request has changed nothing but the dedup window.
     Read,
-    /// It has made a version, or it repeats a request with a client's id.
+    /// The request has made a version, or repeats a request with a client's id.
     Write,
-    /// It has changed nothing, but an earlier attempt may have.
+    /// The request has changed nothing, but another attempt of it may have.
     ReadOrDuplicate,
 }
 
