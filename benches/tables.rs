@@ -8,6 +8,9 @@
 //! - The first use after the kill of the owner takes at most 0.1 s for each MB, with the failover.
 //! - A page of 50 rows by an index costs at most 1.5 times as much at 100,000 rows as at 1,000.
 //!
+//! Most of an update's time is spent outside the handler, on the sends and the fsyncs that store
+//! and delete pages.
+//!
 //! ```text
 //!   cargo bench -- tables [--megabytes N,N] [--pairs N]
 //! ```

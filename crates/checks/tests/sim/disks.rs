@@ -78,6 +78,15 @@ impl Disk {
         last_manifest(&self.log[..self.synced])
     }
 
+    /// Whether this store shows that the other one is an old copy.
+    pub fn exposes(&self, other: &Self) -> bool {
+        let changes = other.manifest().map_or(0, |manifest| manifest.changes);
+        let mut entries = self.manifest().into_iter().flat_map(|it| &it.entries);
+        entries.any(|entry| {
+            entry.store == Some(other.id) && !entry.was_marked_failed && entry.changes > changes
+        })
+    }
+
     /// Begins a new store with that manifest.
     fn replace(&mut self, manifest: Manifest, sets_aside: bool) {
         let old = std::mem::replace(&mut self.log, vec![Entry::Manifest(manifest)]);

@@ -171,18 +171,8 @@ impl Run {
 /// Whether only the store at that place shows that another store is an old copy. Without it, no
 /// node can tell.
 fn is_only_witness(cluster: &Cluster, place: Place) -> bool {
-    let exposes = |witness: &Disk, copy: &Disk| {
-        let changes = copy.manifest().map_or(0, |manifest| manifest.changes);
-        let mut entries = witness
-            .manifest()
-            .into_iter()
-            .flat_map(|manifest| &manifest.entries);
-        entries.any(|entry| {
-            entry.store == Some(copy.id) && !entry.was_marked_failed && entry.changes > changes
-        })
-    };
     let others = || cluster.disks.iter().filter(|(at, _)| **at != place);
     others().any(|(_, copy)| {
-        exposes(&cluster.disks[&place], copy) && !others().any(|(_, other)| exposes(other, copy))
+        cluster.disks[&place].exposes(copy) && !others().any(|(_, other)| other.exposes(copy))
     })
 }
