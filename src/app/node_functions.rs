@@ -125,6 +125,9 @@ impl Node {
     /// such a send can still change a replaced actor. So can the casts and calls of timers that are
     /// not replaced yet. A repetition fires the timers again.
     ///
+    /// A line discards the record of a [damaged](statekeeper::guide::disks#damage) actor for good,
+    /// even if the line is then refused as invalid. So first try to get its value file back.
+    ///
     /// # Errors
     /// As for [`import`](Self::import). A line is also invalid if its state is unreadable at a
     /// known schema version, and would replace a readable one. To import it, delete that actor.

@@ -39,7 +39,8 @@ pub struct Config {
     #[doc(alias = "data directory")]
     pub data: Option<PathBuf>,
     /// The file with the shared secret. The default is `~/.statekeeper.cookie`, created at the
-    /// first start.
+    /// first start. Its group may read a file that belongs to another user, or is mounted
+    /// read-only. Keep other users out of that group, since the cookie gives full access.
     #[doc(alias = "shared secret")]
     pub cookie_file: Option<PathBuf>,
     /// Whether a crash writes a file with the call and the state before it: see

@@ -255,6 +255,9 @@ impl Erlang {
     /// `~/.erlang.cookie`. The node reads the file for each new peer, and refuses it if other users
     /// have access. It also refuses the cluster's cookie, because an impostor node could test
     /// guesses against the proof of any shell that connects.
+    ///
+    /// On this node, the cookie opens only what you expose. But whoever has it can run any code on
+    /// the Erlang nodes that share it.
     pub fn cookie_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.cookie = CookieFile::Named(path.into());
         self

@@ -106,7 +106,8 @@ impl<G: GenServer> Server<G> {
 
     /// Sends a fire-and-forget call, with at-most-once delivery. It may be lost if this node or the
     /// actor's node is lost, if too many calls are waiting on one of them, or if the casting actor
-    /// loses its node before its change is replicated.
+    /// loses its node before its change is replicated. It is also dropped while its actor is
+    /// unavailable, as after the loss of several nodes.
     ///
     /// # Errors
     /// See [`CallError`]. The call was not sent.

@@ -160,7 +160,9 @@ impl NodeBuilder {
     /// Set it on all nodes: the shortest limit applies. It needs a majority, and cannot be combined
     /// with [`Refuse`](crate::config::OnPossibleLoss::Refuse).
     ///
-    /// If all nodes set this, work that is retried after a crash waits for the whole repair.
+    /// If all nodes set this, work that is retried after a crash waits for the whole repair. So set
+    /// it if a data directory does not outlive its process. Otherwise a poison message can crash a
+    /// second node that has the last copy of offloaded actors.
     #[must_use]
     pub fn give_up_after(mut self, limit: Duration) -> Self {
         self.platform.give_up_after = Some(limit);

@@ -50,6 +50,9 @@ impl Node {
     /// If a member is missing, or a stop could end the service, this only logs a warning. So call
     /// [`ok_to_stop`](Self::ok_to_stop) before you stop a node.
     ///
+    /// This also succeeds if an actor is [damaged](crate::guide::disks#damage) on all members. So
+    /// check `unreadable list` before you delete an old store, which may have a readable copy.
+    ///
     /// # Errors
     /// [`DiskError::NotSafe`] if the timeout expires first, or this node leaves.
     #[doc(alias = "rolling restart")]

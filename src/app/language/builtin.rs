@@ -406,7 +406,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         erlang: "import(\"all.jsonl\").",
         example: "cluster import all.jsonl",
         about: "restores the actors of an export",
-        details: "Creates the actors of a file that 'cluster export' has written, in this cluster or another one. An existing actor stays as it is; with --replace it gets the state and the timers of the file. A truncated or incomplete export is an error; --allow-incomplete imports what it has. An unreadable state replaces a readable one only with --allow-unreadable.",
+        details: "Creates the actors of a file that 'cluster export' has written, in this cluster or another one. An existing actor stays as it is; with --replace it gets the state and the timers of the file. A truncated or incomplete export is an error; --allow-incomplete imports what it has. An unreadable state replaces a readable one only with --allow-unreadable, but states of a later schema version, or of a type without a host, are not checked.",
         unlisted: "[--allow-incomplete] [--allow-unreadable]",
         ..Verb::EMPTY
     },

@@ -108,7 +108,8 @@ impl<K: TableKey, V: TableRow> Table<K, V> {
 
     /// Sets the schema version of the rows, which is 0 by default. Rows of an earlier version go
     /// through `migrate`, like a state through [`GenServer::migrate`](crate::GenServer::migrate).
-    /// Keys are not migrated.
+    /// Keys are not migrated. A migrated row may have 128 KiB with its key. If one is larger, the
+    /// whole table is [unreadable](crate::guide::tables#unreadable-tables).
     ///
     /// Rows are migrated at each load, until the command `type migrate` has rewritten the journals.
     /// That also drops overwritten and removed rows, so run it before you erase deleted data.
