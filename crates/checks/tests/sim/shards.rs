@@ -72,7 +72,8 @@ impl Cluster {
         }
         let lease = process.lease(self.now);
         let driven = &mut process.shards[shard];
-        let installs = matches!(input, Input::Install { .. });
+        // A shard skips a view that waits for stores.
+        let installs = matches!(&input, Input::Install { view, .. } if !view.waits());
         // All answers that are queued after an install are new.
         let judged = if installs {
             Vec::new()
