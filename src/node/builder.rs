@@ -62,7 +62,7 @@ impl NodeBuilder {
     }
 
     /// Like [`register`](Self::register), but actors of this type share the ractor actor of their
-    /// shard. Use this for very many actors: each takes a tenth of the memory (see
+    /// shard. Use this for very many actors: each takes an eighth of the memory (see
     /// [speed](crate::guide::speed)).
     ///
     /// The guarantees are the same, but these actors are not visible in ractor. Nodes of one
