@@ -122,7 +122,7 @@ pub enum Event {
 pub enum FaultEnd {
     Partition(Vec<(Place, Place)>),
     Boot(Place),
-    Forget(Place, NodeName),
+    Forget(Place),
     /// The operator forgets a node that may be running, but has lost its store.
     ForgetStore(NodeName),
     AcceptLoss(u64),

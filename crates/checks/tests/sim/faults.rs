@@ -5,7 +5,7 @@ use statekeeper_protocol::membership::Status;
 use statekeeper_protocol::types::NodeId;
 
 use super::cluster::{Cluster, Event, FaultEnd};
-use super::network::{Payload, Place};
+use super::network::{Payload, Place, name_at};
 use super::process::{Leaving, Process};
 
 /// The most nodes that run at once. They run at `PLACES` places.
@@ -170,7 +170,7 @@ impl Cluster {
         if self.rng.percent(10) && members > 2 {
             // The machine is gone for good, and the operator forgets the node.
             let delay = self.rng.between(2_500, 6_000);
-            self.after(delay, Event::FaultEnd(FaultEnd::Forget(place, id.name)));
+            self.after(delay, Event::FaultEnd(FaultEnd::Forget(place)));
             self.after(delay + 10_000, Event::FaultEnd(FaultEnd::Boot(place)));
         } else {
             let delay = self.rng.between(100, 6_000);
@@ -377,13 +377,13 @@ impl Cluster {
                     self.after(2_000, Event::FaultEnd(FaultEnd::Boot(place)));
                 }
             }
-            FaultEnd::Forget(place, name) => {
+            FaultEnd::Forget(place) => {
                 // Without the stores that expose an old copy, no node can detect it.
                 let store = self.disks.get(&place);
                 let is_witness =
                     store.is_some_and(|it| self.disks.values().any(|other| it.exposes(other)));
-                if !is_witness && self.processes.values().all(|p| p.id().name != name) {
-                    self.forget(&name);
+                if !is_witness && self.at(place).is_none() {
+                    self.forget(&name_at(place));
                 }
             }
             FaultEnd::ForgetStore(name) => {

@@ -7,7 +7,7 @@ use statekeeper_protocol::types::{Hosts, Member, NodeId, NodeName, StoreId};
 
 use super::cluster::{Cluster, Event};
 use super::disks::Disk;
-use super::network::{End, LinkId, Payload, Place};
+use super::network::{End, LinkId, Payload, Place, name_at};
 use super::process::Process;
 
 impl Cluster {
@@ -16,10 +16,7 @@ impl Cluster {
         let before = self.incarnations.get(&place).copied();
         let incarnation = NodeId::next_incarnation(1, before, self.plan.planted);
         self.incarnations.insert(place, incarnation);
-        let mut me = Member::new(
-            NodeId::new(format!("n{place}@h"), incarnation),
-            format!("h:{place}"),
-        );
+        let mut me = member_at(place, incarnation);
         if self.plan.has_frontends && place % 2 == 1 {
             me.hosts = Hosts::of(&[]).expect("no names are not too many");
         }
@@ -45,11 +42,8 @@ impl Cluster {
         if self.plan.keeps_files {
             memory = self.files.get(&place).cloned().unwrap_or_default();
         }
-        memory.known.extend(
-            (0..self.plan.listed).map(|place| {
-                Member::new(NodeId::new(format!("n{place}@h"), 0), format!("h:{place}"))
-            }),
-        );
+        let listed = (0..self.plan.listed).map(|place| member_at(place, 0));
+        memory.known.extend(listed);
         let mut process = Process::new(number, me, place, &memory, &self.plan, seed, clock);
         if self.plan.has_disks {
             let disk = self.disks.entry(place);
@@ -117,13 +111,10 @@ impl Cluster {
 
     /// A restarted machine resets the connections that it does not know.
     pub(super) fn reset_links(&mut self, place: Place) {
-        let name = format!("n{place}@h");
+        let name = name_at(place);
         let mut stale = Vec::new();
         for process in self.processes.values() {
-            let of_place = process
-                .links
-                .iter()
-                .filter(|(peer, _)| peer.name.as_str() == name);
+            let of_place = process.links.iter().filter(|(peer, _)| peer.name == name);
             stale.extend(of_place.map(|(peer, link)| (process.number, *link, peer.clone())));
         }
         for (process, link, peer) in stale {
@@ -315,4 +306,9 @@ impl Cluster {
             self.receive(&End { place, process, id }, from, payload);
         }
     }
+}
+
+fn member_at(place: Place, incarnation: u64) -> Member {
+    let id = NodeId::new(name_at(place).as_str(), incarnation);
+    Member::new(id, format!("h:{place}"))
 }

@@ -11,12 +11,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use statekeeper_protocol::engine::{Copied, Msg};
 use statekeeper_protocol::membership;
 use statekeeper_protocol::shard::{FRAME_BYTES, FrameHead, FrameMessage, FrameWriter};
-use statekeeper_protocol::types::{ClusterId, Key, NodeId};
+use statekeeper_protocol::types::{ClusterId, Key, NodeId, NodeName};
 
 use statekeeper_harness::rng::Rng;
 
 /// The address of a process.
 pub type Place = usize;
+
+/// The name of each incarnation at this place.
+pub fn name_at(place: Place) -> NodeName {
+    NodeName::new(format!("n{place}@h"))
+}
 
 /// Identifies a connection.
 pub type LinkId = u64;

@@ -3,12 +3,12 @@
 
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::membership::OnPossibleLoss;
-use statekeeper_protocol::types::{NodeId, StoreId};
+use statekeeper_protocol::types::StoreId;
 
 use super::cluster::{Cluster, Event, FaultEnd};
 use super::disk_clients::Run;
 use super::disks::Disk;
-use super::network::Place;
+use super::network::{Place, name_at};
 use super::run::{Counts, Failure, catch_panic, judged};
 use super::upgrade::is_mixed;
 
@@ -163,7 +163,7 @@ impl Run {
         cluster.count(what);
         cluster.is_harmed = true;
         cluster.disks.insert(place, disk);
-        let name = NodeId::new(format!("n{place}@h"), 0).name;
+        let name = name_at(place);
         cluster.after(2_500, Event::FaultEnd(FaultEnd::ForgetStore(name)));
     }
 }
