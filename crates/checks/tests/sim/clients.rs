@@ -274,20 +274,20 @@ impl Cluster {
     /// The handler has failed: the operation is not applied, and no attempt of it will be.
     fn failed(&mut self, client: usize, counted: &Counted) {
         self.count("failures");
-        self.checker.failed(counted);
         if let Some(current) = &mut self.clients.current[client] {
             current.maybe = false;
             // There is no retry.
             current.id = None;
         }
         self.retry_or_abandon(client, false);
+        self.checker.failed(counted);
     }
 
     /// The actor has evicted its reply, and knows only whether the operation failed.
     fn forgotten(&mut self, client: usize, op: OpId, failed: bool) {
         self.count("replies forgotten");
         if let Some(op) = self.checker.ops.get_mut(&op) {
-            op.end = if failed { End::Refused } else { End::Executed };
+            op.end = if failed { End::Failed } else { End::Executed };
         }
         self.clients.current[client] = None;
         self.after(self.plan.client_pace, Event::Client(client));

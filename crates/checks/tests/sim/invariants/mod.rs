@@ -56,6 +56,8 @@ pub enum End {
     Acked(u64),
     /// A retry learned that the operation was executed, and that its reply is evicted.
     Executed,
+    /// The handler failed, and its actor has stored that outcome for all other attempts.
+    Failed,
     /// Every attempt was refused as not executed.
     Refused,
     /// The client stopped waiting. The operation may have been executed.
@@ -161,9 +163,10 @@ impl Invariants {
 
     /// A client learns that its operation failed. It sees as much as a read does.
     pub fn failed(&mut self, counted: &Counted) {
-        let Some(op) = self.ops.get(&counted.op) else {
+        let Some(op) = self.ops.get_mut(&counted.op) else {
             return;
         };
+        op.end = End::Failed;
         let op = Op {
             is_read: true,
             ..op.clone()

@@ -3,15 +3,18 @@
 
 use super::{End, OpId, Verdict};
 
-/// The acknowledged operations that are not in the log of their key.
+/// The operations whose acknowledged outcome is lost. A failure is stored like a write: once it is
+/// lost, another attempt may apply its operation.
 pub fn missing(ops: &[(OpId, End)], log: &[OpId]) -> Vec<OpId> {
-    ops.iter()
-        .filter(|(id, end)| matches!(end, End::Acked(_) | End::Executed) && !log.contains(id))
-        .map(|(id, _)| *id)
-        .collect()
+    let is_lost = |(id, end): &&(OpId, End)| match end {
+        End::Acked(_) | End::Executed => !log.contains(id),
+        End::Failed => log.contains(id),
+        End::Open | End::Refused | End::Unknown => false,
+    };
+    ops.iter().filter(is_lost).map(|(id, _)| *id).collect()
 }
 
-/// Every acknowledged write is at the position that its answer gave.
+/// Every acknowledged write is at the position that its answer gave, and no failed one is applied.
 pub fn of_log(key: usize, ops: &[(OpId, End)], log: &[OpId]) -> Verdict {
     for (id, end) in ops {
         if let End::Acked(count) = end
@@ -19,6 +22,11 @@ pub fn of_log(key: usize, ops: &[(OpId, End)], log: &[OpId]) -> Verdict {
         {
             return Err(format!(
                 "I2: operation {id} of key {key} is not number {count}: {log:?}"
+            ));
+        }
+        if *end == End::Failed && log.contains(id) {
+            return Err(format!(
+                "I2: operation {id} of key {key} failed, and was applied: {log:?}"
             ));
         }
     }
