@@ -157,6 +157,7 @@ impl Run {
             }
             if rounds >= 4 && self.cluster.may_need_operator() {
                 self.cluster.forget_the_awaited();
+                self.cluster.replace_foreign_stores();
             }
         }
         self.read_all()?;

@@ -9,6 +9,7 @@ use statekeeper_protocol::shard::Input;
 use statekeeper_protocol::types::{ClusterId, NodeName};
 
 use super::cluster::{Cluster, Event, FaultEnd, ToMembers};
+use super::disks::Disk;
 use super::network::Conditions;
 use super::process::{ALL, Leaving, Process};
 
@@ -91,6 +92,25 @@ impl Cluster {
         let waits = self.processes.values().flat_map(|p| p.members.waits());
         let names: BTreeSet<NodeName> = waits.map(|(name, _)| name).collect();
         names.iter().for_each(|name| self.forget(name));
+    }
+
+    /// Restarts each node whose store is of a former cluster with an empty one. If an operator
+    /// forgot that node while it had the last store, the others have begun anew, and it never joins
+    /// them.
+    pub fn replace_foreign_stores(&mut self) {
+        let is_foreign = |disk: &Disk| {
+            let manifest = disk.manifest();
+            manifest.is_some_and(|it| Some(it.cluster) != self.line())
+        };
+        let foreign = self.processes.values();
+        let foreign = foreign.filter(|p| self.disks.get(&p.place).is_some_and(is_foreign));
+        for (p, place) in Vec::from_iter(foreign.map(|p| (p.number, p.place))) {
+            self.log(|| format!("the operator replaces the store at {place}"));
+            self.kill(p, false);
+            self.disks.remove(&place);
+            self.files.remove(&place);
+            self.boot(place);
+        }
     }
 
     /// Ends all faults at once. Nodes that are down restart.
