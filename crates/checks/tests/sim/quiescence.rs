@@ -1,5 +1,5 @@
 //! Tracks since when the cluster is quiescent: no fault, view change or link failure has disturbed
-//! it. Some guarantees hold only in such periods.
+//! it, and no member refuses copies. Some guarantees hold only in such periods.
 
 use statekeeper_protocol::membership::Status;
 use statekeeper_protocol::types::Hosts;
@@ -33,6 +33,7 @@ impl Cluster {
             p.paused_until < self.now
                 && p.passed.max(self.now + p.latency) <= self.now + LATENCY_MAX
                 && p.leaving == Leaving::No
+                && !p.pressure.is_degraded()
                 && links.count() + 1 == self.processes.len()
         };
         self.network.is_quiescent(self.now)
