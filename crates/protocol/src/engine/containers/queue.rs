@@ -44,9 +44,12 @@ impl<T> Queue<T> {
 
     /// Removes the oldest item.
     pub fn pop_front(&mut self) -> Option<T> {
-        let item = self.first.take()?;
-        self.first = self.take_from_tail(VecDeque::pop_front);
-        Some(item)
+        // Items are large, and the usual case copies the first one only once.
+        if self.tail.is_none() {
+            return self.first.take();
+        }
+        let next = self.take_from_tail(VecDeque::pop_front);
+        std::mem::replace(&mut self.first, next)
     }
 
     pub(crate) fn pop_front_if(&mut self, wanted: impl FnOnce(&T) -> bool) -> Option<T> {
