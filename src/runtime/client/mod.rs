@@ -21,7 +21,8 @@ use std::borrow::Cow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Either};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 
@@ -245,26 +246,23 @@ impl Calls for NodeTransport {
         let is_durable_probe = request.is_durable && probe.is_some();
         let durable_since = is_durable_probe.then(|| shared.members.conditions().epoch);
         let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&shard.this_node)));
-        let (wait, is_limited) = match shard.call(key, request, client).map_err(refused)? {
+        let answer = match shard.call(key, request, client).map_err(refused)? {
             CallReply::Now(CallAnswer::Reply(outcome)) => return Ok(StartedCall::Now(outcome)),
             CallReply::Now(other) => return Err(shared.refusal(&other)),
-            CallReply::Later(wait) => (wait, true),
-            CallReply::FromHandler(wait) => (wait, false),
+            CallReply::Later(wait) => Either::Left(wait.answer()),
+            // A timer is large, so the future of the usual call leaves no space for one.
+            CallReply::FromHandler(wait) => Either::Right(Box::pin(async move {
+                timeout(call_timeout, wait.answer()).await.ok().flatten()
+            })),
         };
-        let (shard, node) = (shard_of(key), Arc::clone(shared));
-        let outcome = async move {
-            let answer = match is_limited {
-                true => wait.answer().await,
-                false => timeout(call_timeout, wait.answer()).await.ok().flatten(),
-            };
-            match answer {
-                Some(CallAnswer::Reply(outcome)) => Ok(outcome),
-                // This does not count as a refused write.
-                Some(CallAnswer::Full) if probe.is_some() => Err(CallError::Full),
-                Some(other) => Err(node.refusal(&other)),
-                None => Err(unanswered(&node.shards[shard], call_timeout)),
-            }
-        };
+        let (shard, node, is_probe) = (shard_of(key), Arc::clone(shared), probe.is_some());
+        let outcome = answer.map(move |answer| match answer {
+            Some(CallAnswer::Reply(outcome)) => Ok(outcome),
+            // This does not count as a refused write.
+            Some(CallAnswer::Full) if is_probe => Err(CallError::Full),
+            Some(other) => Err(node.refusal(&other)),
+            None => Err(unanswered(&node.shards[shard], call_timeout)),
+        });
         let outcome: BoxFuture<'static, _> = match of_handler {
             None => Box::pin(outcome),
             Some((call, at, this_node)) => Box::pin(async move {

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use slab::Slab;
 use tokio::sync::oneshot;
 
@@ -96,20 +97,26 @@ pub(crate) enum CallReply {
 #[derive(Debug)]
 pub(crate) struct ReplyReceiver<T> {
     answer: oneshot::Receiver<T>,
-    _counted: WaitingGuard,
+    counted: WaitingGuard,
 }
 
 impl<T> ReplyReceiver<T> {
     /// Creates a reply channel, and returns both halves.
     pub(crate) fn begin(load: &Arc<ShardLoad>) -> (oneshot::Sender<T>, Self) {
         let (reply_tx, answer) = oneshot::channel();
-        let _counted = load.wait();
-        (reply_tx, Self { answer, _counted })
+        let counted = load.wait();
+        (reply_tx, Self { answer, counted })
     }
 
     /// Waits for the answer. Returns None if the sender was dropped.
-    pub(crate) async fn answer(self) -> Option<T> {
-        self.answer.await.ok()
+    ///
+    /// This is no `async fn`, which would store the receiver twice.
+    pub(crate) fn answer(self) -> impl Future<Output = Option<T>> {
+        let Self { answer, counted } = self;
+        answer.map(move |answer| {
+            drop(counted);
+            answer.ok()
+        })
     }
 }
 
