@@ -6,7 +6,6 @@ use std::cell::Cell;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::hint::black_box;
 use std::ops::Deref;
 
 use bytes::Bytes;
@@ -52,13 +51,6 @@ impl Blob {
                 Self(Repr::Long(bytes.slice_ref(piece)))
             }
             Repr::Long(_) | Repr::Short { .. } => piece.into(),
-        }
-    }
-
-    /// Reads the last inline byte, to prefetch this memory into the CPU cache.
-    pub fn prefetch(&self) {
-        if let Repr::Short { bytes, .. } = &self.0 {
-            black_box(bytes[SHORT_MAX - 1]);
         }
     }
 }

@@ -408,6 +408,7 @@ pub mod balance;
 pub mod blob;
 pub mod codec;
 pub mod conditions;
+pub mod cpu_cache;
 pub mod dedup;
 #[doc(hidden)]
 pub mod defect;

@@ -10,6 +10,7 @@ use crate::gen_server::GenServer;
 use crate::log::{blocked, one_line, warn};
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
+use crate::protocol::cpu_cache;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::shard::{Backup, Cast, FailureKind, FinalSnapshot, MailboxShares, Retry};
 use crate::trace::CallSpan;
@@ -96,6 +97,17 @@ impl ActiveActor {
             content,
             shares: MailboxShares::default(),
             refuses: false,
+        }
+    }
+
+    /// Prefetches the state and the dedup window, so that they arrive while a request is set up.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        if let ActorContent::Live(live) = &self.content {
+            live.backup.prefetch();
+            if let Some(state) = &live.state {
+                cpu_cache::prefetch(&**state);
+            }
         }
     }
 
@@ -210,7 +222,6 @@ impl ActiveActor {
         let ActorContent::Live(live) = &mut self.content else {
             unreachable!("it was just decoded");
         };
-        live.prefetch_state();
         if let Some(retry) = live.backup.deduplicate(request) {
             let ran = match retry {
                 Retry::Replied(first) if live.backup.is_reused(request) => {

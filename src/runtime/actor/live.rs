@@ -53,13 +53,6 @@ impl<S: Serialize + Send + 'static> AnyState for S {
 }
 
 impl Live {
-    /// Loads the first cache line of the state, so that its cache miss overlaps with that of the
-    /// dedup window.
-    #[inline]
-    pub(super) fn prefetch_state(&self) {
-        std::hint::black_box(self.state.as_ref().map(|state| state.written.is_some()));
-    }
-
     /// Answers a deadlock probe. No handler is running, so the actor waits for nobody.
     pub(super) fn answer_deadlock_probe(&self) -> Result<Done, CallFailure> {
         Done::answering(&(false, [(); 0]))

@@ -8,6 +8,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use hashbrown::HashTable;
 use ractor::ActorId;
 
+use crate::protocol::cpu_cache;
 use crate::protocol::engine::Request;
 use crate::protocol::shard::FinalSnapshot;
 use crate::protocol::types::{Key, KeyRef, spread};
@@ -158,9 +159,8 @@ impl ResidentTable {
     fn find(&self, key: KeyRef<'_>) -> Option<&Arc<dyn Resident>> {
         let hash = spread(key.hash());
         let is_it = |entry: &ResidentEntry| {
-            // These loads prefetch the actor, and the second cache line of its activation.
-            black_box(Arc::strong_count(&entry.actor));
-            black_box(entry.instance.used());
+            cpu_cache::prefetch(&*entry.actor);
+            cpu_cache::prefetch(&*entry.instance);
             entry.hash == hash && key.is(&entry.instance.key)
         };
         self.actors.find(hash, is_it).map(|entry| &entry.actor)

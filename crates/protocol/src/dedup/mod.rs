@@ -66,6 +66,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::blob::{Blob, Raw};
 use super::codec;
+use super::cpu_cache;
 use super::defect::{Defect, Planted};
 use super::types::RequestId;
 
@@ -271,6 +272,12 @@ impl<B: Deref<Target = [u8]>> DedupWindow<B> {
             return reply.map_or(DedupResult::Forgotten, DedupResult::Replied);
         }
         DedupResult::New
+    }
+
+    /// Prefetches the entries.
+    #[inline]
+    pub fn prefetch(&self) {
+        cpu_cache::prefetch(&self.entries[..]);
     }
 
     /// Whether the window has the reply to another call under the client's id of this request.

@@ -270,6 +270,12 @@ impl Backup {
         self.ver
     }
 
+    /// Prefetches the dedup window, which each request reads.
+    #[inline]
+    pub fn prefetch(&self) {
+        self.dedup.prefetch();
+    }
+
     /// Deduplicates a request: returns what is known of an earlier attempt, or None if the handler
     /// must run.
     pub fn deduplicate(&self, request: &Request) -> Option<Retry> {

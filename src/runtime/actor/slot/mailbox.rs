@@ -66,6 +66,7 @@ impl ActorSlot {
         request: Request,
         queued_at: Option<Instant>,
     ) -> Result<(ActiveActor, Served), Running> {
+        actor.prefetch();
         let pool = &self.shard.this_node.compute;
         let cost = actor.hosting.costs.of(actor.hosting.variant_of, &request);
         let computing = cost.filter(MethodCost::computes).map(|cost| cost.on_thread);

@@ -1,15 +1,13 @@
-//! Group prefetching (Chen, Ailamaki, Gibbons and Mowry, 2004), with plain loads. Many concurrent
-//! cache misses cost little more than one. The actors do not fit into the CPU cache, and a step
-//! waits for a chain of loads: the bucket in the table, the slot, and what the slot points to. So
-//! before a batch of steps we read the memory that they will need. The loads for one key do not
-//! depend on those for another, so the processor overlaps them.
-
-use std::hint::black_box;
-use std::mem::discriminant;
+//! Group prefetching (Chen, Ailamaki, Gibbons and Mowry, 2004). Many concurrent cache misses cost
+//! little more than one. The actors do not fit into the CPU cache, and a step waits for a chain of
+//! loads: the bucket in the table, the slot, and what the slot points to. So before a batch of
+//! steps we prefetch the first link of all chains, then the second, and so on. The loads for one
+//! key do not depend on those for another, so the processor overlaps them.
 
 use smallvec::SmallVec;
 
 use super::slot::Slot;
+use crate::cpu_cache;
 use crate::engine::containers::table::{KeyedSlot, SlotTable};
 use crate::types::KeyRef;
 
@@ -27,58 +25,44 @@ pub(super) fn prefetch_keys<'a>(table: &SlotTable<Slot>, keys: impl Iterator<Ite
     }
 }
 
-/// Touches every cache line of the slots in these buckets: first one line of each slot, then the
-/// next line of each. The fewer instructions there are between two loads, the more loads the
-/// processor has in flight.
+/// Prefetches the slots in these buckets, and what they point to.
 pub(super) fn prefetch(table: &SlotTable<Slot>, buckets: &[usize]) {
-    for (_, slot) in &first_lines(table, buckets) {
-        match slot {
-            Slot::Rec(rec) => {
-                black_box((rec.ver, rec.stamp, rec.data.first().copied()));
-            }
-            Slot::Own(own) => {
-                let keeper = own.keepers.first().map(|(_, acked)| *acked);
-                let byte = own.data.first().copied();
-                black_box((own.ver, byte, keeper, own.running.is_empty()));
-                if let Some(handled) = own.waiting.front() {
-                    // The beginning of the request, and its second cache line.
-                    let pending = handled.pending();
-                    black_box((
-                        pending.request().id.is_some(),
-                        discriminant(pending.origin()),
-                    ));
-                    handled.reply().prefetch();
-                }
-            }
+    let slots = prefetch_slots(table, buckets);
+    for (_, slot) in &slots {
+        if let Slot::Own(own) = slot {
+            cpu_cache::prefetch(&**own);
         }
     }
+    prefetch_data(&slots);
 }
 
 /// The same for a checkpoint, which needs only the versions and the states.
 pub(super) fn prefetch_states(table: &SlotTable<Slot>, buckets: &[usize]) {
-    for (_, slot) in &first_lines(table, buckets) {
-        black_box((slot.version(), slot.data().first().copied()));
+    let slots = prefetch_slots(table, buckets);
+    for (_, slot) in &slots {
+        if let Slot::Own(own) = slot {
+            cpu_cache::prefetch(&own.ver);
+            cpu_cache::prefetch(&own.data);
+        }
     }
+    prefetch_data(&slots);
 }
 
-/// Reads the first cache line of the slots in these buckets, and returns the slots.
+/// Prefetches the slots in these buckets, and returns them.
 #[inline(always)]
-fn first_lines<'a>(
+fn prefetch_slots<'a>(
     table: &'a SlotTable<Slot>,
     buckets: &[usize],
 ) -> SmallVec<[&'a KeyedSlot<Slot>; PREFETCHED]> {
-    let mut slots = SmallVec::<[&KeyedSlot<Slot>; PREFETCHED]>::new();
-    slots.extend(
-        buckets
-            .iter()
-            .filter_map(|bucket| table.content_at(*bucket)),
-    );
-    for (name, slot) in &slots {
-        // Reads the variant without a branch, which the processor would mispredict half of the
-        // time.
-        black_box((name.kind(), discriminant(slot)));
-    }
-    slots
+    let slots = buckets.iter().filter_map(|at| table.content_at(*at));
+    slots.inspect(|slot| cpu_cache::prefetch(*slot)).collect()
+}
+
+/// Prefetches the beginning of each snapshot.
+#[inline(always)]
+fn prefetch_data(slots: &[&KeyedSlot<Slot>]) {
+    let firsts = slots.iter().filter_map(|(_, slot)| slot.data().first());
+    firsts.for_each(cpu_cache::prefetch);
 }
 
 #[cfg(test)]
