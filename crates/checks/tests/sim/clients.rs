@@ -279,6 +279,7 @@ impl Cluster {
             // There is no retry.
             current.id = None;
         }
+        // This ends the operation as refused, so the checker must learn of the failure afterwards.
         self.retry_or_abandon(client, false);
         self.checker.failed(counted);
     }
