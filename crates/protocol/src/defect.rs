@@ -382,6 +382,10 @@ defects! {
     LatestUnawaited,
     /// Lost stores are counted from the latest view, not from the last view that was on all disks.
     LossFromLatest,
+    /// A cold start forgets that the changes of the latest view have fewer copies.
+    SmallViewForgotten,
+    /// The store of a former member hides that all stores of a later view are lost.
+    FormerMemberSuffices,
     /// A store's records are restored although it was not purged at the latest GC epoch.
     StaleStoreCounts,
     /// An old copy of a store counts as the store itself.

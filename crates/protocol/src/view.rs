@@ -92,6 +92,10 @@ pub struct Restored {
     /// proves that the store was an old copy.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub changes: Vec<(StoreId, u64)>,
+    /// Whether a view since the base was small, so that some changes may have only two copies: see
+    /// `durability/recovery_plan.rs`. Needs protocol level 2.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub follows_small_view: bool,
 }
 
 impl View {

@@ -205,6 +205,18 @@ fn losses_and_outages_are_read_and_written_as_recorded() {
 }
 
 #[test]
+fn a_cold_start_after_a_small_view_is_read_and_written_as_recorded() {
+    let mut view = restored_view();
+    let mut store = store_info();
+    if let Some(restored) = view.recovery.as_mut().and_then(|it| it.restored.as_mut()) {
+        restored.follows_small_view = true;
+    }
+    store.summary.manifest.enter(&view);
+    assert!(store.manifest().follows_small_view);
+    check_codec("small_view", &[("a view and a store", (view, store))]);
+}
+
+#[test]
 fn a_cluster_that_began_empty_is_read_and_written_as_recorded() {
     let mut view = restored_view();
     let mut store = store_info();

@@ -64,6 +64,9 @@ pub struct Manifest {
     /// See [`View::emptied_at`].
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub emptied_at: Epoch,
+    /// Whether a cold start since the base has followed a small view: see `recovery_plan.rs`.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub follows_small_view: bool,
 }
 
 /// A member's incarnation, as recorded in the manifest.
@@ -246,13 +249,15 @@ impl Manifest {
         view.outages().clone_into(&mut self.outages);
         self.restore = view.latest_restore();
         self.emptied_at = view.emptied_at();
+        let restored = view.restored().filter(|it| it.epoch == view.epoch);
+        self.follows_small_view |= restored.is_some_and(|it| it.follows_small_view);
         self.learn_types(view);
     }
 
     /// Makes the manifest's view the base, because its copies are on all disks. Earlier members
     /// have nothing that these disks lack, so their entries are dropped.
     pub fn advance_base(&mut self) {
-        self.base = self.epoch;
+        (self.base, self.follows_small_view) = (self.epoch, false);
         self.entries.retain(|entry| entry.until >= self.base);
     }
 

@@ -18,6 +18,12 @@
 //! - *A loss is counted from the base view*, not from the latest one: a member that was evicted
 //!   just before the power loss had copies that no other disk has yet. If data would be lost, wait
 //!   for such members too.
+//! - *After a small view, only one store may be missing.* A view is *small* if the backups seem to
+//!   cover the loss of all its members, since former members are counted too. Its changes have fewer
+//!   copies, but at least two. Views only shrink between two bases, unless a cold start adds members.
+//!   So a cold start records whether the latest view was small, and that holds until the next base.
+//! - *Former members do not suffice.* An emptied store does not know the base, so theirs may seem to
+//!   be the latest one. If several stores lack, a member of the latest view must have all its copies.
 //! - *A store whose last checkpoint failed counts towards a loss like a missing one.* Its node may
 //!   have kept running for hours, in views that no store here has recorded.
 //! - *The latest manifest has the open losses and outages.* An outage ends when all its stores are
@@ -47,6 +53,8 @@ pub struct RecoveryPlan<'a> {
     base: Epoch,
     gc_epoch: Epoch,
     backups: usize,
+    /// Whether an earlier cold start since the base has followed a small view.
+    follows_small_view: bool,
     planted: Planted,
 }
 
@@ -85,14 +93,14 @@ impl<'a> RecoveryPlan<'a> {
         };
         let mut entries = merged(manifests());
         entries.retain(|entry| entry.until >= from);
+        let since_base = || manifests().filter(|it| it.epoch >= base);
         // If the number of backups has changed since the base, some copies were placed with the
         // lower number.
-        let backups = manifests()
-            .filter(|it| it.epoch >= base)
-            .map(|it| it.backups);
+        let backups = since_base().map(|it| it.backups);
         Self {
             gc_epoch: latest_of(|it| it.gc_epoch),
             backups: backups.min().unwrap_or_default() as usize,
+            follows_small_view: since_base().any(|it| it.follows_small_view),
             cluster,
             present,
             entries,
@@ -159,6 +167,7 @@ impl<'a> RecoveryPlan<'a> {
             is_lossy,
             previous: self.incarnations(has_previous),
             changes: ours.map(|(_, it)| (it.id, it.manifest().changes)).collect(),
+            follows_small_view: waiting.has_level(2) && self.has_small_view(),
         });
         if let Some(manifest) = self.latest_manifest() {
             view.record_restore(manifest.restore);
@@ -281,7 +290,12 @@ impl<'a> RecoveryPlan<'a> {
             (self.is_present(it) || self.had_nothing(it)) && !self.has_failed_checkpoint(it)
         });
         let may_have_gone_on = 2 * witnesses <= members && members - witnesses > 1;
-        self.holders().is_empty() || may_have_gone_on || !self.has_copies_without(&lacking)
+        // Each change has at least two copies.
+        let has_only_former = lacking.len() > 1 && !self.has_current_holder();
+        self.holders().is_empty()
+            || has_only_former
+            || may_have_gone_on
+            || !self.has_copies_without(&lacking)
     }
 
     /// The stores to wait for.
@@ -421,6 +435,16 @@ impl<'a> RecoveryPlan<'a> {
                 .any(|it| it.manifest().begun <= self.base)
     }
 
+    /// Whether a member of the latest view brings all its copies of the base. Its store must have
+    /// recorded that incarnation, since a cold start may have found it outdated.
+    fn has_current_holder(&self) -> bool {
+        let (holders, _) = self.count_members(|entry| {
+            let mut recorded = self.stores_of(entry).flat_map(|it| &it.manifest().entries);
+            self.is_whole(entry) && recorded.any(|it| it.incarnation == entry.incarnation)
+        });
+        holders > 0 || self.planted.has(Defect::FormerMemberSuffices)
+    }
+
     /// Whether that member had just joined, so that no manifest records a change on its disk, and
     /// its store is present with all that it ever had.
     fn had_nothing(&self, entry: &MemberEntry) -> bool {
@@ -446,8 +470,18 @@ impl<'a> RecoveryPlan<'a> {
         })
     }
 
+    /// Whether a view since the base was small.
+    fn has_small_view(&self) -> bool {
+        let members = self.last_incarnations(|entry| entry.until == self.latest);
+        (self.follows_small_view || self.has_copies_without(&members))
+            && !self.planted.has(Defect::SmallViewForgotten)
+    }
+
     /// Whether each actor has a copy left without these members: see `placement.rs`.
     fn has_copies_without(&self, missing: &[&MemberEntry]) -> bool {
+        if self.follows_small_view && missing.len() > 1 {
+            return false;
+        }
         let holders: BTreeSet<_> = self.entries.iter().map(holder).collect();
         let machines = || {
             let gone: Option<Vec<Site>> = missing.iter().map(|entry| entry.site).collect();

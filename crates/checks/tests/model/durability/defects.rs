@@ -54,6 +54,20 @@ fn a_loss_that_is_counted_from_the_latest_view_is_not_reported() {
 }
 
 #[test]
+fn a_small_view_that_is_forgotten_is_lost_in_silence() {
+    assert_caught(Defect::SmallViewForgotten, SMALL_VIEW, Violation::CameBack);
+}
+
+#[test]
+fn a_former_member_that_suffices_hides_the_loss_of_a_later_base() {
+    assert_caught(
+        Defect::FormerMemberSuffices,
+        SMALL_BASE,
+        Violation::CameBack,
+    );
+}
+
+#[test]
 fn a_stale_store_that_counts_brings_a_deleted_actor_back() {
     let opening = &[
         Change(0),

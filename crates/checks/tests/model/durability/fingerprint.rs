@@ -53,7 +53,8 @@ impl Fingerprinter<'_> {
     fn cluster(&mut self, cluster: &Cluster) {
         self.view(&cluster.view);
         self.add(&[cluster.living, cluster.holders, cluster.tombstone as u8]);
-        self.add(&[cluster.is_synced.into(), cluster.vanished.min(2) as u8]);
+        self.add(&[cluster.is_synced.into(), cluster.vanished.min(3) as u8]);
+        self.add(&[cluster.backups as u8]);
         let (world, view) = (self.world, &cluster.view);
         let is_read = |it: &&Rc<Node>| !world.is_past_stores() && it.disk.newest().is_some();
         let newcomers = world.nodes.iter().filter(|it| it.process.is_none());
@@ -154,7 +155,7 @@ impl Fingerprinter<'_> {
             .losses
             .iter()
             .any(|(epoch, _)| *epoch >= manifest.begun);
-        self.add(&[keeps_previous.into()]);
+        self.add(&[keeps_previous.into(), manifest.follows_small_view.into()]);
         entries.into_iter().for_each(|entry| self.entry(entry));
     }
 

@@ -1,8 +1,8 @@
 //! Durability, model-checked: what was durable comes back, what was deleted does not, versions
 //! grow, and the nodes can always serve again.
 //!
-//! There are three nodes, and one actor, x, with one backup. x lives on the first two members of a
-//! view. It changes once, or is deleted. Each disk may lag arbitrarily.
+//! There are three nodes, and one actor, x, with one or two backups. x lives on the first members of
+//! a view. It changes once, or is deleted. Each disk may lag arbitrarily.
 //!
 //! | shipped | abstract |
 //! | --- | --- |
@@ -19,7 +19,7 @@
 //! any store of the members comes back, including previous and outdated stores. A node deletes a
 //! previous store only when the working disks have all copies.
 //!
-//! The model has no second backup, no fourth node, no sites, no nodes without stores, no compaction
+//! The model has no fourth node, no sites, no nodes without stores, no compaction
 //! and no graceful shutdowns. It has no damaged stores, and three nodes cannot have an outage: see
 //! `model/outage/mod.rs`. Two views of three nodes cannot both serve, so it says nothing about two
 //! clusters. One of two members cannot know whether the other has continued with a newcomer; no
@@ -51,6 +51,7 @@ struct Config {
     faults: u8,
     /// The search begins after these steps.
     opening: &'static [Step],
+    backups: u32,
     /// The cluster begins without a. When a joins, x moves from c to a.
     a_joins: bool,
     changes: bool,
@@ -86,6 +87,7 @@ struct Config {
 const STILL: Config = Config {
     faults: 2,
     opening: &[],
+    backups: 1,
     a_joins: false,
     changes: false,
     deletes: false,
@@ -182,6 +184,37 @@ const OUTDATED: Config = Config {
     changes: false,
     refuses: false,
     ..OLD_COPY
+};
+/// With two backups, x changes in a view without a. Both its disks have the change, but neither has
+/// recorded that view as the base. Then the power fails, and the store of b is lost.
+const SMALL_VIEW: Config = Config {
+    faults: 5,
+    opening: &[
+        Step::Fault(Fault::Kill(0)),
+        Step::VoteOutTheDead,
+        Step::Barrier,
+        Step::Change(1),
+        Step::Write(1),
+        Step::Write(2),
+        Step::Fault(Fault::PowerLoss),
+        Step::Fault(Fault::LoseStore(1)),
+    ],
+    backups: 2,
+    kills: true,
+    ..LOSSES
+};
+/// The same, but that view has become the base. The store of a does not know that.
+const SMALL_BASE: Config = Config {
+    opening: &[
+        Step::Fault(Fault::Kill(0)),
+        Step::VoteOutTheDead,
+        Step::Barrier,
+        Step::Change(1),
+        Step::WriteAll,
+        Step::Fault(Fault::PowerLoss),
+        Step::Fault(Fault::LoseStore(1)),
+    ],
+    ..SMALL_VIEW
 };
 const DURABLE: Config = Config {
     is_durable: true,
@@ -317,6 +350,22 @@ fn what_is_lost_with_stores_is_reported() {
 #[test]
 fn what_is_lost_with_an_old_copy_of_a_store_is_reported() {
     check(OLD_COPY, &[REPORTS_LOSS, LACKS_STORE], Medium);
+}
+
+#[test]
+fn what_is_lost_with_all_stores_of_a_small_view_is_reported() {
+    check(SMALL_VIEW, &[REPORTS_LOSS, LACKS_STORE], Medium);
+    check(SMALL_BASE, &[REPORTS_LOSS, LACKS_STORE], Medium);
+}
+
+#[test]
+fn two_backups_lose_nothing_in_three_kills_or_power_losses() {
+    let config = Config {
+        faults: 3,
+        backups: 2,
+        ..KILLS
+    };
+    check(config, &[RESTORES_CHANGE, SURVIVOR_RESTORES], Medium);
 }
 
 #[test]

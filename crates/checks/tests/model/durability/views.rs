@@ -22,10 +22,11 @@ impl World {
         self.at(1).0.keep(Some(Version::Old));
     }
 
-    /// Puts the newest copy of x on its two homes, and drops all others.
+    /// Puts the newest copy of x on its homes, and drops all others.
     pub(super) fn barrier(&mut self, config: &Config) {
         let cluster = self.cluster_mut();
         (cluster.is_synced, cluster.holders, cluster.vanished) = (true, cluster.living, 0);
+        cluster.backups = config.backups;
         let (living, homes, tombstone) = (cluster.living, cluster.homes(), cluster.tombstone);
         let newest = self.newest(living).filter(|_| tombstone != Tombstone::Due);
         let is_tombstone = config.deletes && newest == Some(Version::New);
@@ -74,7 +75,7 @@ impl World {
         cluster.holders &= cluster.living;
         // With three nodes, the survivors of a possible loss never outnumber the vanished members.
         // So the view waits, whatever the cluster config says.
-        if cluster.vanished > 1 || cluster.holders == 0 {
+        if cluster.vanished > cluster.backups || cluster.holders == 0 {
             let goes_on = config.planted.has(Defect::SurvivorsGoOn);
             next = if goes_on {
                 next.after_loss()
@@ -111,6 +112,9 @@ impl World {
         let holders = holders.map(bit).sum();
         let cluster = self.cluster_mut();
         (cluster.holders, cluster.vanished) = (holders, restored.missing.len() as u32);
+        if restored.follows_small_view {
+            cluster.backups = 1;
+        }
         self.install(config, next);
         if restored.is_lossy && self.newest(there) < newest {
             self.wrong = Some(Violation::LeftOut);
@@ -168,7 +172,9 @@ impl World {
 
     fn start(&mut self, config: &Config, place: NodeIndex) {
         self.incarnations += 1;
-        let process = Process::start(&self.nodes[place].disk, self.incarnations, config.planted);
+        let disk = &self.nodes[place].disk;
+        let mut process = Process::start(disk, self.incarnations, config.planted);
+        process.me.cluster_config.backups = config.backups.into();
         self.node_mut(place).process = Some(process);
     }
 
@@ -190,6 +196,7 @@ impl World {
             is_synced: false,
             holders: 0,
             vanished: 0,
+            backups: config.backups,
             tombstone: Tombstone::Unmarked,
         });
         self.install(config, view);

@@ -84,6 +84,8 @@ pub(super) struct Cluster {
     pub(super) holders: NodeSet,
     /// How many members were evicted since that barrier.
     pub(super) vanished: u32,
+    /// How many of them the copies cover.
+    pub(super) backups: u32,
     pub(super) tombstone: Tombstone,
 }
 
@@ -121,9 +123,10 @@ impl Cluster {
         members.map(|member| bit(index_of(member.store))).sum()
     }
 
-    /// Where x lives: on the first two members.
+    /// Where x lives: on the first members.
     pub(super) fn homes(&self) -> NodeSet {
-        each(self.members()).take(2).map(bit).sum()
+        let copies = self.view.cluster_config.backups as usize + 1;
+        each(self.members()).take(copies).map(bit).sum()
     }
 }
 
@@ -195,7 +198,7 @@ impl World {
         let answers = |place| !self.process(place).disks.holds_answers();
         self.cluster.as_ref().filter(|cluster| {
             let homes = cluster.homes();
-            let has_homes = homes.count_ones() == 2 && homes & !cluster.living == 0;
+            let has_homes = homes.count_ones() >= 2 && homes & !cluster.living == 0;
             cluster.is_synced && has_homes && each(homes).all(answers)
         })
     }
@@ -307,14 +310,16 @@ impl World {
         });
         let down = ALL & !running & !self.gone;
         let used = places(|place| self.nodes[place].disk.manifest.epoch > Epoch(0));
+        // Without any store or memory a new cluster would begin, which this model does not have.
+        let losable = down & places(|place| (used | running) & !bit(place) != 0);
         let with_space = places(|place| running & bit(place) != 0 && !self.process(place).is_full);
         let is_three = |it: &Cluster| it.living == ALL && !it.view.waits();
         let can_vote = self.cluster.as_ref().is_some_and(is_three);
         let mut faults = Vec::from_iter((running != 0).then_some(Fault::PowerLoss));
         faults.extend(only_if(config.kills, running).map(Fault::Kill));
         faults.extend(only_if(config.evicts && can_vote, ALL).map(Fault::Evict));
-        faults.extend(only_if(config.loses && self.gone == 0, down).map(Fault::GoForGood));
-        faults.extend(only_if(config.loses, down & used).map(Fault::LoseStore));
+        faults.extend(only_if(config.loses && self.gone == 0, losable).map(Fault::GoForGood));
+        faults.extend(only_if(config.loses, losable & used).map(Fault::LoseStore));
         faults.extend(only_if(config.fills, with_space).map(Fault::FillDisk));
         faults.extend((self.copy.is_some() && down & bit(0) != 0).then_some(Fault::PutCopyBack));
         faults

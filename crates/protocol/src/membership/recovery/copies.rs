@@ -23,6 +23,8 @@ pub(crate) struct CopyTracker {
     holders: Sites,
     /// The members that have vanished since then without handing over.
     vanished: Sites,
+    /// Whether some changes may have only two copies: see [`Restored::follows_small_view`].
+    follows_small_view: bool,
     /// None unless this node has installed every view since that barrier, and these views track
     /// losses.
     history: Option<RankingHistory>,
@@ -40,6 +42,7 @@ impl CopyTracker {
     /// Records that all copies of `view` are in place.
     pub(crate) fn complete(&mut self, view: &View) {
         self.vanished.clear();
+        self.follows_small_view = false;
         self.history = view.tracks_losses().then(|| RankingHistory {
             first: view.epoch,
             last: view.epoch,
@@ -55,7 +58,7 @@ impl CopyTracker {
     /// actors.
     pub(crate) fn join(&mut self, view: &View, me: &NodeId) {
         let others = view.members.iter().filter(|m| m.id != *me);
-        self.history = None;
+        (self.history, self.follows_small_view) = (None, false);
         // This node does not know which placement rule placed their copies.
         self.holders = others.map(|member| (member.id.clone(), None)).collect();
         self.vanished = view.vanished().iter().cloned().collect();
@@ -65,7 +68,7 @@ impl CopyTracker {
     /// fewer copies. Any loss has been reported already.
     pub(crate) fn restore(&mut self, view: &View, restored: &Restored) {
         let holders = view.ids().filter(|id| restored.holders.contains(id));
-        self.history = None;
+        (self.history, self.follows_small_view) = (None, restored.follows_small_view);
         // This node does not know which placement rule placed the copies.
         self.holders = holders.map(|id| (id.clone(), None)).collect();
         self.vanished = restored
@@ -110,6 +113,7 @@ impl CopyTracker {
     /// Whether every actor still has a copy, given that it had `backups` backups. Members that are
     /// leaving in `view` have no new copies.
     pub(crate) fn all_survive(&self, backups: usize, view: &View) -> bool {
+        let backups = if self.follows_small_view { 1 } else { backups };
         let few = self.vanished.len() <= backups;
         let has_vanished = |id: &NodeId| self.vanished.contains_key(id);
         let all = !self.holders.is_empty() && self.holders.keys().all(has_vanished);
@@ -188,6 +192,33 @@ mod tests {
         };
         copies.vanish(&last.members[..2], &remaining);
         copies.all_survive(1, &remaining)
+    }
+
+    #[test]
+    fn after_a_small_view_only_one_member_may_vanish_until_the_copies_are_in_place() {
+        let all = view(&[1, 2, 3, 4, 5]);
+        let survives = |vanished: usize, follows_small_view, is_complete| {
+            let restored = Restored {
+                holders: all.ids().cloned().collect(),
+                follows_small_view,
+                ..Restored::default()
+            };
+            let mut copies = CopyTracker::default();
+            copies.restore(&all, &restored);
+            if is_complete {
+                copies.complete(&all);
+            }
+            let remaining = View {
+                members: all.members[vanished..].to_vec(),
+                ..all.clone()
+            };
+            copies.vanish(&all.members[..vanished], &remaining);
+            copies.all_survive(2, &remaining)
+        };
+        assert!(survives(2, false, false));
+        assert!(survives(1, true, false));
+        assert!(!survives(2, true, false));
+        assert!(survives(2, true, true));
     }
 
     #[test]
