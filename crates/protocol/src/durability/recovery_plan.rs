@@ -235,7 +235,9 @@ impl<'a> RecoveryPlan<'a> {
         self.incarnations(|store| whole.iter().any(|entry| entry.store == Some(store.id)))
     }
 
-    /// The incarnations whose stores lack changes, or have been in no view since the base.
+    /// The incarnations whose stores lack changes, or have been in no view since the base. What a
+    /// store lacks from before it has begun does not count: it would begin again at each cold start,
+    /// and so seem to lack the changes that it has written since.
     pub fn behind(&self) -> Vec<NodeId> {
         self.incarnations(|store| {
             let mut entries = self
@@ -243,7 +245,9 @@ impl<'a> RecoveryPlan<'a> {
                 .iter()
                 .filter(|it| it.store == Some(store.id))
                 .peekable();
-            entries.peek().is_none() || entries.any(|entry| !self.is_present(entry))
+            let lacks =
+                |it: &MemberEntry| it.until >= store.manifest().begun && !self.is_present(it);
+            entries.peek().is_none() || entries.any(lacks)
         })
     }
 

@@ -417,6 +417,29 @@ fn a_store_that_was_in_no_view_since_the_base_holds_no_copies() {
 }
 
 #[test]
+fn a_store_that_was_restored_as_behind_does_not_begin_again_at_the_next_cold_start() {
+    let three = Three::new();
+    let mut restored = view(10, &[0, 1, 2]);
+    for member in &mut restored.members {
+        member.id.incarnation += 1;
+    }
+    let mut stores = [0, 1, 2].map(|node| three.store(node));
+    for store in &mut stores {
+        store.summary.manifest.enter(&restored);
+    }
+    stores[2].summary.manifest.begun = restored.epoch;
+    let incarnations = [0, 1, 2].map(id);
+    let present = incarnations.iter().zip(&stores).collect();
+    let plan = RecoveryPlan::of(CLUSTER, present, Planted::NONE);
+    assert_eq!(plan.behind(), []);
+    assert_eq!(
+        plan.holders(),
+        [id(0), id(1)],
+        "it still lacks older copies"
+    );
+}
+
+#[test]
 fn a_newcomer_deletes_its_records_unless_the_cluster_may_lack_them() {
     let sets_aside = |next: View| {
         let mut disks = Durability::new(Some(Three::new().store(2)), Planted::NONE);
