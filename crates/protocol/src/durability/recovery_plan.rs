@@ -19,11 +19,13 @@
 //!   just before the power loss had copies that no other disk has yet. If data would be lost, wait
 //!   for such members too.
 //! - *After a small view, only one store may be missing.* A view is *small* if the backups seem to
-//!   cover the loss of all its members, since former members are counted too. Its changes have fewer
-//!   copies, but at least two. Views only shrink between two bases, unless a cold start adds members.
-//!   So a cold start records whether the latest view was small, and that holds until the next base.
-//! - *Former members do not suffice.* An emptied store does not know the base, so theirs may seem to
-//!   be the latest one. If several stores lack, a member of the latest view must have all its copies.
+//!   cover the loss of all its members, since former members are counted too. Its changes have
+//!   fewer copies, but at least two. A newcomer waits for a base, so only a cold start can hide a
+//!   small view behind a larger one. It records that, and the record holds until the next base.
+//!   Manifests do not say who is leaving, so a leaving member counts towards a view's size.
+//! - *Former members do not suffice.* An emptied store does not know the base, so an older one may
+//!   seem to be the latest. If several stores are missing, a member of the latest view must bring
+//!   all its copies.
 //! - *A store whose last checkpoint failed counts towards a loss like a missing one.* Its node may
 //!   have kept running for hours, in views that no store here has recorded.
 //! - *The latest manifest has the open losses and outages.* An outage ends when all its stores are
@@ -235,9 +237,9 @@ impl<'a> RecoveryPlan<'a> {
         self.incarnations(|store| whole.iter().any(|entry| entry.store == Some(store.id)))
     }
 
-    /// The incarnations whose stores lack changes, or have been in no view since the base. What a
-    /// store lacks from before it has begun does not count: it would begin again at each cold start,
-    /// and so seem to lack the changes that it has written since.
+    /// The incarnations whose stores lack changes, or have been in no view since the base. Changes
+    /// from before [`Manifest::begun`] do not count. Otherwise the store would begin again at each
+    /// cold start, and so seem to lack the changes that it has written since.
     pub fn behind(&self) -> Vec<NodeId> {
         self.incarnations(|store| {
             let mut entries = self

@@ -1,8 +1,8 @@
 //! Durability, model-checked: what was durable comes back, what was deleted does not, versions
 //! grow, and the nodes can always serve again.
 //!
-//! There are three nodes, and one actor, x, with one or two backups. x lives on the first members of
-//! a view. It changes once, or is deleted. Each disk may lag arbitrarily.
+//! There are three nodes, and one actor, x, with one or two backups. x lives on the first members
+//! of a view. It changes once, or is deleted. Each disk may lag arbitrarily.
 //!
 //! | shipped | abstract |
 //! | --- | --- |
@@ -19,8 +19,8 @@
 //! any store of the members comes back, including previous and outdated stores. A node deletes a
 //! previous store only when the working disks have all copies.
 //!
-//! The model has no fourth node, no sites, no nodes without stores, no compaction
-//! and no graceful shutdowns. It has no damaged stores, and three nodes cannot have an outage: see
+//! The model has no fourth node, no sites, no nodes without stores, no compaction and no graceful
+//! shutdowns. It has no damaged stores, and three nodes cannot have an outage: see
 //! `model/outage/mod.rs`. Two views of three nodes cannot both serve, so it says nothing about two
 //! clusters. One of two members cannot know whether the other has continued with a newcomer; no
 //! search has enough faults for that scenario.
