@@ -285,7 +285,7 @@ fn some_view(rng: &mut Rng, like: &View, ids: &[NodeId]) -> View {
             is_lossy: rng.percent(50),
             previous: ids.to_vec(),
             changes: vec![(StoreId(rng.between(0, 5)), number(rng, 1))],
-            follows_small_view: ids.len() % 2 == 0,
+            follows_small_view: ids.len().is_multiple_of(2),
         }),
         _ => view,
     }
