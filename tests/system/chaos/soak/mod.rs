@@ -14,6 +14,9 @@
 //! the data and shorter waits. `SOAK_MINUTES` selects the long form, in which the load lasts that
 //! long. Only that checks the drift. `SOAK_LOG` names a file for the logs of a run that has passed.
 //!
+//! Give the long form two cores of its own. Latency rises severalfold when no core is idle, and the
+//! check cannot tell that from a drift.
+//!
 //! ```text
 //!   STATEKEEPER_TEST_SEED=1 .ci/run soak  # an hour; without the variable, with a new seed
 //! ```
