@@ -2,7 +2,8 @@
 //! moves. This is the data that the actor, its shard and its clients share.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 
 use crate::call::Version;
 use crate::log::{SECRET, without_key};
@@ -160,15 +161,17 @@ impl Instance {
         self.callers.load(Relaxed).into()
     }
 
-    /// Opens the actor to direct calls, or closes it. Returns whether it was open. A client checks
-    /// the flag only after it has taken the actor, and the driver checks for pending work only
-    /// after it has cleared the flag. The actor's lock orders the two.
+    /// Opens the actor to direct calls, or closes it. Returns whether it was open.
+    ///
+    /// A client checks the flag before it takes the actor, and so finds the calls that were queued
+    /// before the actor was opened. It checks again afterwards, and the driver checks for pending
+    /// work only after it has cleared the flag. The actor's lock orders these two.
     pub(crate) fn set_open(&self, is_open: bool) -> bool {
-        self.is_open.swap(is_open, Relaxed)
+        self.is_open.swap(is_open, Release)
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        self.is_open.load(Relaxed)
+        self.is_open.load(Acquire)
     }
 
     /// Counts an item that the actor puts into the inbox of its shard.

@@ -50,6 +50,8 @@ pub(super) struct ActiveActors {
     /// The pages that were activated lately, each with its tick.
     pages: VecDeque<(Key, u32)>,
     failed_starts: HashMap<Key, FailedStarts>,
+    /// The actors that have started, and are still closed to direct calls.
+    started: Vec<Arc<Instance>>,
     /// Actors whose queues a task must run.
     runnable: Vec<Arc<dyn Resident>>,
     /// Whether this node is leaving and its actors have drained: see [`retire`](Self::retire).
@@ -81,6 +83,7 @@ impl ActiveActors {
             by_ractor_id: HashMap::new(),
             pages: VecDeque::new(),
             failed_starts: HashMap::new(),
+            started: Vec::new(),
             runnable: Vec::new(),
             are_retired: false,
             bytes: 0,
@@ -96,7 +99,8 @@ impl ActiveActors {
         actor.filter(|actor| actor.instance().gen_ == gen_)
     }
 
-    /// Starts an actor from `data`, its backup at version `ver`.
+    /// Starts an actor from `data`, its backup at version `ver`. It is closed to direct calls until
+    /// [`open_started`](Self::open_started), since they would overtake the calls that wait for it.
     pub(super) fn start(&mut self, key: Key, gen_: Epoch, data: Blob, ver: u64) {
         if let Some(before) = self.shard.residents.get(key.borrowed()) {
             self.stop(before.instance());
@@ -108,6 +112,7 @@ impl ActiveActors {
         let hosted = self.shared.hosted(key.kind());
         self.bytes += hosted.active_bytes() + data.len();
         let mut instance = Instance::new(key, gen_, self.idle.now());
+        instance.set_open(false);
         instance.has_secret_key = hosted.meter().spec.has_secret_keys;
         instance.usage.meter = Some(Arc::clone(hosted.meter()));
         instance.set_bytes(data.len());
@@ -127,7 +132,15 @@ impl ActiveActors {
             self.by_ractor_id
                 .insert(ractor_actor, Arc::clone(actor.instance()));
         }
+        self.started.push(Arc::clone(actor.instance()));
         self.shard.residents.insert(actor);
+    }
+
+    /// Opens the actors that have started to direct calls. Their waiting calls must be queued.
+    pub(super) fn open_started(&mut self) {
+        while let Some(instance) = self.started.pop() {
+            instance.set_open(true);
+        }
     }
 
     /// Puts a call into an actor's queue. A task runs the queue after the shard's round.

@@ -80,13 +80,14 @@ struct ResidentEntry {
 impl Residents {
     /// The actor with that key, if it is active here.
     pub(crate) fn get(&self, key: KeyRef<'_>) -> Option<Arc<dyn Resident>> {
-        self.read().find(key).cloned()
+        self.read().find(key).map(ResidentEntry::actor)
     }
 
     /// The actor with that key, if it is active here and clients may call it directly.
     pub(crate) fn get_open(&self, key: KeyRef<'_>) -> Option<Arc<dyn Resident>> {
         let table = self.read();
-        table.find(key).filter(|_| !table.is_closed).cloned()
+        let entry = table.find(key).filter(|it| it.instance.is_open());
+        entry.filter(|_| !table.is_closed).map(ResidentEntry::actor)
     }
 
     /// Prefetches the actors with these keys, so that their cache misses overlap.
@@ -155,14 +156,20 @@ impl Residents {
     }
 }
 
+impl ResidentEntry {
+    fn actor(&self) -> Arc<dyn Resident> {
+        Arc::clone(&self.actor)
+    }
+}
+
 impl ResidentTable {
-    fn find(&self, key: KeyRef<'_>) -> Option<&Arc<dyn Resident>> {
+    fn find(&self, key: KeyRef<'_>) -> Option<&ResidentEntry> {
         let hash = spread(key.hash());
         let is_it = |entry: &ResidentEntry| {
             cpu_cache::prefetch(&*entry.actor);
             cpu_cache::prefetch(&*entry.instance);
             entry.hash == hash && key.is(&entry.instance.key)
         };
-        self.actors.find(hash, is_it).map(|entry| &entry.actor)
+        self.actors.find(hash, is_it)
     }
 }

@@ -270,6 +270,7 @@ mod tests {
         CallRejection, CallReply, ClientInfo, ReplySender,
     };
     use crate::runtime::inbox::messages::ToShard;
+    use crate::runtime::shard::actors::ActiveActors;
     use crate::runtime::shard::backpressure::Queued;
     use crate::runtime::shard::residents::NotIdle;
 
@@ -365,12 +366,11 @@ mod tests {
         Member::new(NodeId::new(name, 1), "127.0.0.1:1")
     }
 
-    /// Starts a shard with its ractor actor.
-    async fn start() -> (Arc<Runner>, ActorCell) {
+    fn shared() -> Arc<Shared> {
         let (cluster, config, me) = (ClusterId(1), Config::new("a@h"), member("a@h"));
         let idlers: Arc<dyn HostedType> = Arc::new(Hosted::new(Idlers, true));
         let types = HashMap::from([(ActorKind::of(Idlers::NAME), idlers)]);
-        let shared = Arc::new_cyclic(|itself| {
+        Arc::new_cyclic(|itself| {
             let transport = Arc::new(NodeTransport::Internal(itself.clone()));
             Shared::new(
                 transport,
@@ -380,13 +380,18 @@ mod tests {
                 types,
                 Planted::NONE,
             )
-        });
+        })
+    }
+
+    /// Starts a shard with its ractor actor.
+    async fn start() -> (Arc<Runner>, ActorCell) {
+        let shared = shared();
         let runner = Arc::new(Runner::new(Arc::clone(&shared.shards[0])));
         let actor = ShardActor {
             runner: Arc::clone(&runner),
             shared,
         };
-        let view = View::alone(cluster, me);
+        let view = View::alone(ClusterId(1), member("a@h"));
         let (actor, _) = Actor::spawn(None, actor, view).await.unwrap();
         runner.shard.inbox.bind(actor.clone());
         (runner, actor.get_cell())
@@ -440,7 +445,7 @@ mod tests {
         shard.residents.insert(Fake::actor(|| {}));
         let killed = kill(shard);
         runner.run_if_idle();
-        assert_eq!(killed.await, Ok(true));
+        assert!(killed.await.is_err(), "the kill has not ended");
         let has_ended = || actor.get_status() == ActorStatus::Stopped;
         until("the actor has ended", has_ended).await;
         until("the shard has ended", || shard.inbox.is_closed()).await;
@@ -468,6 +473,21 @@ mod tests {
         let is_here = || shard.residents.get_open(key.borrowed()).is_some();
         until("it is active here", is_here).await;
         key
+    }
+
+    #[tokio::test]
+    async fn no_direct_call_overtakes_the_calls_that_wait_for_an_actor_to_start() {
+        let ((_runner, supervisor), shared) = (start().await, shared());
+        let (shard, key) = (Arc::clone(&shared.shards[0]), key("one"));
+        let mut actors = ActiveActors::new(shared, Arc::clone(&shard), supervisor);
+        actors.start(key.clone(), Epoch(1), Default::default(), 0);
+        let _reply = shard.call(key.borrowed(), Request::default(), client());
+        let mut items = Vec::new();
+        shard.inbox.take(&mut items);
+        assert!(matches!(items[..], [ToShard::Call { .. }]), "it is queued");
+
+        actors.open_started();
+        assert!(shard.residents.get_open(key.borrowed()).is_some());
     }
 
     /// An outcome arrives after its activation has ended. The call then goes to the next

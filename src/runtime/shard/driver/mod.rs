@@ -533,11 +533,11 @@ impl Driver {
 
     fn kill(&mut self, key: &Key, reply_tx: oneshot::Sender<bool>) {
         let actor = self.handle.residents.get(key.borrowed());
-        let _ = reply_tx.send(actor.is_some());
-        if let Some(actor) = actor {
-            self.take_final_snapshot(&*actor);
+        if let Some(actor) = &actor {
+            self.take_final_snapshot(&**actor);
             actor.kill();
         }
+        let _ = reply_tx.send(actor.is_some());
     }
 
     fn take_final_snapshot(&mut self, actor: &dyn Resident) {
@@ -590,6 +590,7 @@ impl Driver {
         while let Some(effect) = self.shard.next_effect() {
             self.effect(effect);
         }
+        self.actors.open_started();
     }
 
     /// Executes one effect. A client may have stopped waiting, so sending an answer may fail.
