@@ -40,8 +40,8 @@ impl Scene {
         });
         let cluster = cluster.await?;
         let slow = cluster.node(0).actor::<Counter>("slow");
-        // The first call creates the actor on this node. Later calls go to it directly, bypassing
-        // its shard.
+        // The first call creates the actor on this node. The next one usually goes to it directly.
+        // It goes through the shard if the first one's task has not released the actor yet.
         assert_eq!(add(&slow.clone().timeout(WAIT_TIMEOUT), 5).await?, 5);
         // The call to the witness must succeed also while the node leaves.
         let steps = [Wait, CallTo("witness".into(), vec![Add(1)]), Add(1)];
@@ -106,7 +106,7 @@ async fn nobody_waits_for_ever_behind_a_slow_call() -> Res {
         let slow = (&mut scene.slow).await?;
         assert!(matches!(slow, Err(CallError::Unknown { .. })));
         // These calls have unknown outcomes, and are still queued. The restarted actor handles each
-        // of them once. The slow call is dropped.
+        // of them once, before any new call.
         assert!(scene.cluster.node(0).kill::<Counter>("slow").await?);
         scene.counter.gate.open();
         let sum = loop {
@@ -115,8 +115,13 @@ async fn nobody_waits_for_ever_behind_a_slow_call() -> Res {
                 sum => break sum?,
             }
         };
-        assert!((306..400).contains(&sum), "{sum}");
-        assert_eq!(scene.counter.gate.arrivals(), 1);
+        // The slow call runs again if its shard has it. A direct call is dropped.
+        let least = match scene.counter.gate.arrivals() {
+            1 => 306,
+            2 => 307,
+            arrivals => panic!("the slow call began {arrivals} times"),
+        };
+        assert!((least..400).contains(&sum), "{sum}");
         Ok(())
     })
     .await

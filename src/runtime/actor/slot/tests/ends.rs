@@ -40,6 +40,18 @@ async fn one_that_is_killed_while_it_waits_gives_its_call_back() {
 }
 
 #[tokio::test]
+async fn one_that_is_killed_drops_a_direct_call_for_which_nobody_waits() {
+    for is_shared in SHARING_MODES {
+        let bench = Bench::new(is_shared).await;
+        let actor = bench.actor("slow");
+        drop(bench.call("slow", -10));
+        actor.kill();
+        // A call that is given back reaches the shard before the exit.
+        assert_eq!(bench.hears().await, "slow ended");
+    }
+}
+
+#[tokio::test]
 async fn an_actor_that_its_shard_stops_reports_nothing() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
