@@ -64,9 +64,9 @@ pub(crate) fn read_valid<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String>
 /// Like [`read`], with the exact conversions and the messages for values from outside. Without
 /// these features, a node has no such values.
 pub(crate) fn convert<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    #[cfg(any(feature = "erlang", feature = "http-parts"))]
+    #[cfg(any(feature = "erlang", feature = "http"))]
     return crate::lenient::convert(&read(bytes)?);
-    #[cfg(not(any(feature = "erlang", feature = "http-parts")))]
+    #[cfg(not(any(feature = "erlang", feature = "http")))]
     read(bytes)
 }
 

@@ -91,11 +91,6 @@
 // On docs.rs, each item shows the feature that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-// The binary can compile `http` and `app` as modules of its own, so they refer to this crate as
-// `statekeeper`, as any user does.
-#[cfg(feature = "http")]
-extern crate self as statekeeper;
-
 #[doc(alias = "admin socket", alias = "remote shell")]
 pub mod admin;
 // The unit tests can link this crate a second time, and a program has only one allocator.
@@ -119,15 +114,12 @@ pub mod guide;
 mod host;
 #[cfg(feature = "http")]
 pub mod http;
-#[cfg(feature = "http")]
-#[path = "http/call_error.rs"]
-mod http_call_error;
 #[doc(hidden)]
 pub mod http_stats;
 mod info;
 #[doc(hidden)]
 pub mod inspect;
-#[cfg(any(feature = "erlang", feature = "http-parts"))]
+#[cfg(any(feature = "erlang", feature = "http"))]
 mod lenient;
 mod log;
 mod net;
@@ -138,7 +130,7 @@ mod storage;
 mod supervisor;
 pub mod testing;
 mod trace;
-#[cfg(any(feature = "erlang", feature = "http-parts"))]
+#[cfg(any(feature = "erlang", feature = "http"))]
 #[doc(hidden)]
 pub mod untyped;
 mod util;

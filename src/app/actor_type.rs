@@ -3,10 +3,10 @@
 
 use std::path::Path;
 
+use crate::untyped::{self, Privilege, Unanswered};
+use crate::{BoxError, CallError, Events, GenServer, Node, NodeBuilder, testing};
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use rmpv::Value;
-use statekeeper::untyped::{self, Privilege, Unanswered};
-use statekeeper::{BoxError, CallError, Events, GenServer, Node, NodeBuilder, testing};
 
 use crate::http::json;
 
@@ -72,7 +72,7 @@ impl TypeOperations {
 
 impl ActorAddress<'_> {
     /// The handle for a change.
-    fn actor<G: GenServer>(&self) -> statekeeper::Server<G> {
+    fn actor<G: GenServer>(&self) -> crate::Server<G> {
         let mut actor = self.node.actor::<G>(self.key);
         if let Some(id) = self.id {
             actor = actor.with_id(id);

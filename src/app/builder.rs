@@ -3,10 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::admin::Answer;
+use crate::erlang::Erlang;
+use crate::{ActorRegistry, ActorType, BoxError, GenServer, Node, NodeBuilder, NodeName};
 use futures_util::future::BoxFuture;
-use statekeeper::admin::Answer;
-use statekeeper::erlang::Erlang;
-use statekeeper::{ActorRegistry, ActorType, BoxError, GenServer, Node, NodeBuilder, NodeName};
 
 use crate::app::actor_type::{HostedActors, TypeOperations};
 use crate::app::http_server::handler::{self, HttpService, RequestHandler};
@@ -87,14 +87,14 @@ impl App {
     }
 
     /// Lets clients with the token read and call the actors of that type [as
-    /// JSON](statekeeper::guide::http), and with `--erlang` also [from
-    /// Erlang](statekeeper::guide::erlang). They may call its `#[public]` methods, or the
+    /// JSON](crate::guide::http), and with `--erlang` also [from
+    /// Erlang](crate::guide::erlang). They may call its `#[public]` methods, or the
     /// [`PUBLIC_CALLS`](GenServer::PUBLIC_CALLS) of a `GenServer`.
     pub fn expose<G: ActorType>(mut self) -> Self {
         let is_durable = self.options.is_durable();
         self.erlang.push(Box::new(move |erlang| {
             erlang.expose_with::<G::Actor, _>(move |actor, call| {
-                statekeeper::erlang::call(if is_durable { actor.durable() } else { actor }, call)
+                crate::erlang::call(if is_durable { actor.durable() } else { actor }, call)
             })
         }));
         self.exposing::<G::Actor>(if is_durable {
@@ -114,7 +114,7 @@ impl App {
     /// token, so authenticate your users yourself. A second call replaces the first.
     ///
     /// Your service gets every request except these, which go to the [HTTP
-    /// API](statekeeper::guide::http):
+    /// API](crate::guide::http):
     ///
     /// - `/healthz`, `/readyz` and `/metrics`
     /// - `/servers/TYPE`, `/counts/TYPE`, `/places/TYPE` and below, for each exposed type
@@ -125,7 +125,7 @@ impl App {
     }
 
     /// Like [`routes`](Self::routes), for routes that nest a [typed
-    /// API](statekeeper::guide::typed_api). `routes` gets its service. The flags `--durable`,
+    /// API](crate::guide::typed_api). `routes` gets its service. The flags `--durable`,
     /// `--http-rate`, `--http-requests`, `--http-streams` and `--http-refuse-reused-keys` apply to
     /// it, and `--print-openapi` prints its document.
     #[cfg_attr(not(feature = "openapi"), allow(unused_mut))]

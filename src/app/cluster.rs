@@ -13,10 +13,10 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use crate::admin::{Attached, Question};
+use crate::{Node, NodeName, Status, ViewInfo};
 use anyhow::{Context, Result, bail};
 use futures_util::future::BoxFuture;
-use statekeeper::admin::{Attached, Question};
-use statekeeper::{Node, NodeName, Status, ViewInfo};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -3,11 +3,11 @@
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
+use crate::{BoxError, StartError};
 use anyhow::{Result, anyhow};
 use clap::ArgMatches;
 use futures_util::future::LocalBoxFuture;
 use nix::sys::signal::Signal;
-use statekeeper::{BoxError, StartError};
 use tokio::runtime::Builder;
 
 use crate::app::builder::App;
@@ -64,7 +64,7 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 /// tools, which need no flags of yours.
 ///
 /// The process re-executes itself once, to
-/// [configure its allocator](statekeeper::guide::memory#the-allocator).
+/// [configure its allocator](crate::guide::memory#the-allocator).
 /// The process also starts copies of itself: the guardian, the other nodes of `--cluster`, and the
 /// node if the process is the first one of a container. So `main` should do nothing else before,
 /// except to install a `tracing` subscriber of your own. Without one, each panic outside an actor
@@ -87,7 +87,7 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 /// Within a tokio runtime, or if the argument of `setup` does not contain [`Options`].
 pub fn main<A: clap::Parser>(setup: impl AsyncFnOnce(A) -> Result<App, BoxError>) -> ExitCode {
     if std::env::args_os().skip(1).eq([GUARDIAN]) {
-        statekeeper::guardian::watch();
+        crate::guardian::watch();
         return ExitCode::SUCCESS;
     }
     // The name of a closure begins with its crate, which is also the target of its log events.
@@ -113,7 +113,7 @@ fn run(line: &CommandLine, own_crate: &str, setup: Setup<'_>) -> ExitCode {
     if options.starts_node() {
         allocator::configure();
     }
-    statekeeper::set_program(usage::program());
+    crate::set_program(usage::program());
     let is_init = options.starts_node() && !options.node.no_guardian && init::is_first_process();
     let has_shell = !options.no_shell && !shell::is_unattended();
     let log = Log::start(

@@ -3,10 +3,10 @@
 use std::path::{self, PathBuf};
 use std::time::Duration;
 
+use crate::NodeName;
+use crate::erlang::{Door, Erlang, Term};
 use anyhow::{Result, ensure};
 use clap::builder::FalseyValueParser;
-use statekeeper::NodeName;
-use statekeeper::erlang::{Door, Erlang, Term};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// Short enough that, with the leave that follows, the binary exits before `docker stop` kills it.

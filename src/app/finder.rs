@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::AttachError;
+use crate::admin::{Attached, Question};
 use anyhow::{Context, Result, bail};
 use futures_util::StreamExt;
 use futures_util::future::join;
 use futures_util::stream::FuturesUnordered;
-use statekeeper::AttachError;
-use statekeeper::admin::{Attached, Question};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::app::language::verb::{CommandScope, Verb};

@@ -4,10 +4,10 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
+use crate::admin::Attached;
+use crate::{Failure, Node, NodeName, Status, Stopped};
 use anyhow::{Context, Result};
 use futures_util::FutureExt;
-use statekeeper::admin::Attached;
-use statekeeper::{Failure, Node, NodeName, Status, Stopped};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::app::builder::App;

@@ -15,11 +15,11 @@
 //! ```
 //!
 //! `examples/bank.rs` is a complete program, with a flag, a route and a shell command of its own.
-//! The manual has [a checklist for production](statekeeper::guide::production).
+//! The manual has [a checklist for production](crate::guide::production).
 //!
 //! A program with a `main` of its own can use the pieces: [`HttpServer`],
-//! [`Node::leave_on_signal`](statekeeper::Node::leave_on_signal),
-//! [`Node::export`](statekeeper::Node::export) and [`Node::import`](statekeeper::Node::import).
+//! [`Node::leave_on_signal`](crate::Node::leave_on_signal),
+//! [`Node::export`](crate::Node::export) and [`Node::import`](crate::Node::import).
 
 // | file | job |
 // | --- | --- |
@@ -42,9 +42,6 @@
 // | `log/` | the log, as text or JSON |
 // | `node_functions.rs` | the pieces that are functions of `Node` |
 
-// Without the feature `app`, the binary compiles these files as a module of its own, as it does
-// with `http`. So they use only the public API of the library.
-
 mod actor_type;
 mod backup;
 mod builder;
@@ -57,7 +54,6 @@ mod http_server;
 mod language;
 mod lifecycle;
 mod log;
-#[cfg(feature = "app")]
 mod node_functions;
 mod options;
 mod process;
@@ -73,7 +69,6 @@ pub use builder::App;
 pub use entry::main;
 pub use http_server::HttpServer;
 pub use http_server::handler::HttpService;
-#[cfg(feature = "app")]
 pub use node_functions::{ImportCounts, TransferError};
 pub use options::Options;
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use statekeeper::{BoxError, Failure, Node, Stopped};
+use crate::{BoxError, Failure, Node, Stopped};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::app::export::noun::ActorNoun;
@@ -31,12 +31,12 @@ pub struct TransferError(String);
 
 impl Node {
     /// Writes all actors of the cluster as lines of JSON, while the cluster serves, and returns
-    /// their number. See [backup](statekeeper::guide::backup#export-to-a-file). Needs the feature
+    /// their number. See [backup](crate::guide::backup#export-to-a-file). Needs the feature
     /// `app`.
     ///
     /// Each actor is exported as it was at some moment during the export, so the export is not a
     /// snapshot of all actors at one moment. But it is consistent with
-    /// [sends](statekeeper::Context::send): they pause meanwhile, and those under way are exported.
+    /// [sends](crate::Context::send): they pause meanwhile, and those under way are exported.
     /// The writer is flushed, but not fsynced.
     ///
     /// Use a fast writer. No page of events or rows is archived during the pause, so a busy actor
@@ -103,7 +103,7 @@ impl Node {
     /// # Errors
     /// The reader fails, or the cluster does not serve. Or some lines are invalid, or the export is
     /// incomplete: then all valid lines have been imported, but their timers, sends and jobs stay
-    /// [paused](statekeeper::guide::recovery#import-a-file).
+    /// [paused](crate::guide::recovery#import-a-file).
     ///
     /// If the error says not to repeat the import, give the command `resume_imported` to
     /// [`reply`](Self::reply). Do so too if a power loss right after the import raises the alarm
@@ -125,7 +125,7 @@ impl Node {
     /// such a send can still change a replaced actor. So can the casts and calls of timers that are
     /// not replaced yet. A repetition fires the timers again.
     ///
-    /// A line discards the record of a [damaged](statekeeper::guide::disks#damage) actor for good,
+    /// A line discards the record of a [damaged](crate::guide::disks#damage) actor for good,
     /// even if the line is then refused as invalid. So first try to get its value file back.
     ///
     /// # Errors

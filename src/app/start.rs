@@ -3,9 +3,9 @@
 use std::io::{self, IsTerminal};
 use std::sync::Arc;
 
+use crate::Node;
+use crate::erlang::{Door, Erlang};
 use anyhow::{Context, Result};
-use statekeeper::Node;
-use statekeeper::erlang::{Door, Erlang};
 
 use crate::app::builder::{App, configured};
 use crate::app::cluster::{self, Children};

@@ -3,10 +3,10 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use crate::admin::{Attached, Question};
 use anyhow::{Result, ensure};
 use futures_util::future::join_all;
 use serde_json::json;
-use statekeeper::admin::{Attached, Question};
 use tokio::time::timeout;
 
 use crate::app::options::Options;

@@ -6,10 +6,10 @@ use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use crate::testing;
 use anyhow::Result;
 use clap_complete::Shell;
 use futures_util::FutureExt;
-use statekeeper::testing;
 
 use crate::app::builder::App;
 use crate::app::export::stores;

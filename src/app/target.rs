@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use crate::admin::{Answer, Attached, Question};
+use crate::{Node, NodeName};
 use futures_util::future::BoxFuture;
-use statekeeper::admin::{Answer, Attached, Question};
-use statekeeper::{Node, NodeName};
 
 use crate::app::language::render;
 

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::Node;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use axum::http::Uri;
 use futures_util::FutureExt;
-use statekeeper::Node;
 use tokio::net::TcpListener;
 use tokio::sync::{SetOnce, oneshot};
 use tokio::task::JoinHandle;

@@ -46,7 +46,7 @@ pub(crate) use outcome::{
     is_unit, of_first_use, read_history_slice, read_outcome, read_send_reply, refused, reused,
     with_json,
 };
-#[cfg(any(feature = "erlang", feature = "http-parts"))]
+#[cfg(any(feature = "erlang", feature = "http"))]
 pub(crate) use outcome::{NO_ANSWER, json_in};
 #[cfg(test)]
 pub(crate) use payload::sample_request;

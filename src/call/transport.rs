@@ -53,7 +53,7 @@ pub(crate) trait Calls {
     }
 
     /// Whether the node still looks for its cluster, and so does not know the members' releases.
-    #[cfg(any(feature = "erlang", feature = "http-parts"))]
+    #[cfg(any(feature = "erlang", feature = "http"))]
     fn is_joining(&self) -> bool {
         false
     }

@@ -108,7 +108,7 @@ impl<G: GenServer> Server<G> {
     }
 
     /// Reads the state for a follower: see [`shared_read`](RawHandle::shared_read).
-    #[cfg(feature = "http-parts")]
+    #[cfg(feature = "http")]
     pub(crate) async fn shared_state(
         &self,
         needed: Option<Version>,
@@ -122,7 +122,7 @@ impl<G: GenServer> Server<G> {
 
 impl RawHandle {
     /// Like [`follow`](Server::follow), with the call and the replies serialized.
-    #[cfg(any(feature = "erlang", feature = "http-parts"))]
+    #[cfg(any(feature = "erlang", feature = "http"))]
     pub(crate) fn follow_encoded(
         &self,
         call: Vec<u8>,

@@ -198,7 +198,7 @@ impl RawHandle {
     }
 
     /// Like [`encode`](Self::encode), for a call that is serialized already. A job has none.
-    #[cfg(any(feature = "erlang", feature = "http-parts"))]
+    #[cfg(any(feature = "erlang", feature = "http"))]
     pub(super) fn request_of(
         &self,
         id: Option<RequestId>,
@@ -470,7 +470,7 @@ pub(crate) fn decode_reply<T: DeserializeOwned>(outcome: &[u8]) -> Result<T, Cal
 }
 
 /// The functions that `untyped` uses to retry a call, and to notice a reused id.
-#[cfg(any(feature = "erlang", feature = "http-parts"))]
+#[cfg(any(feature = "erlang", feature = "http"))]
 impl RawHandle {
     /// Like [`call`](crate::Server::call), with the call and the reply serialized. A call whose
     /// reply is lost with a node is sent up to `resends` more times.

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::untyped::{self, CallMode, Privilege, UntypedCall};
+use crate::{CallError, CallId, Node, NodeName, Version};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -17,8 +19,6 @@ use futures_util::{StreamExt, stream};
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use statekeeper::untyped::{self, CallMode, Privilege, UntypedCall};
-use statekeeper::{CallError, CallId, Node, NodeName, Version};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use crate::Node;
 use axum::body::Body;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use futures_util::StreamExt;
 use http_body::Body as _;
 use rmpv::Value;
-use statekeeper::Node;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
@@ -214,8 +214,8 @@ fn check_size(bytes: usize) -> Result<(), Problem> {
 
 #[cfg(test)]
 mod tests {
+    use crate::testing;
     use futures_util::FutureExt;
-    use statekeeper::testing;
 
     use super::*;
 

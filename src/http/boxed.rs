@@ -4,9 +4,9 @@ use std::any::Any;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use crate::BoxError;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
-use statekeeper::BoxError;
 
 /// The body of a response of the [`Service`](super::Service), or of a request to the bounded HTTP
 /// server.

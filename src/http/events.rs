@@ -3,6 +3,7 @@
 use std::convert::{Infallible, identity};
 use std::time::{Duration, UNIX_EPOCH};
 
+use crate::{Event, Events, HistoryError, Node, Position};
 use axum::extract::Query;
 use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri};
@@ -13,7 +14,6 @@ use futures_util::{Stream, StreamExt};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
-use statekeeper::{Event, Events, HistoryError, Node, Position};
 
 use super::boxed::Body;
 use super::json;
@@ -137,7 +137,7 @@ fn raw(value: &impl Serialize) -> Result<Box<RawValue>, String> {
 }
 
 /// Answers a request to one of your own routes with an actor's events, as server-sent events. The
-/// stream is [that of the HTTP API](statekeeper::guide::events#over-http): a browser's
+/// stream is [that of the HTTP API](crate::guide::events#over-http): a browser's
 /// `EventSource` resumes it on any node.
 ///
 /// The route decides who may read which actor. The stream ends when `node` stops serving.
@@ -171,7 +171,7 @@ where
 
 /// Like [`event_stream`], for a reader who may not see everything. `map` returns what the stream
 /// has in the place of an event, or None to leave the event out. The values have the JSON of serde,
-/// and problems have no internal details, as in the [typed API](statekeeper::guide::typed_api).
+/// and problems have no internal details, as in the [typed API](crate::guide::typed_api).
 #[doc(alias = "filter")]
 pub async fn mapped_event_stream<E, V: Serialize>(
     node: &Node,

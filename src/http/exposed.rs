@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use crate::untyped::{self, CallMode, EncodedReply, Privilege, UntypedCall};
+use crate::{CallError, CallId, Events, GenServer, Names, Node, Server, Version, Whereis};
 use axum::http::StatusCode;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use rmpv::Value;
-use statekeeper::untyped::{self, CallMode, EncodedReply, Privilege, UntypedCall};
-use statekeeper::{CallError, CallId, Events, GenServer, Names, Node, Server, Version, Whereis};
 
 use super::json;
 use super::problem::Problem;

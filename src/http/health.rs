@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::Node;
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
 use futures_util::FutureExt;
-use statekeeper::Node;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 

@@ -1,10 +1,10 @@
 //! The header `Idempotency-Key`, which gives a call its id.
 
+use crate::CallId;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Response, StatusCode};
 use axum::response::IntoResponse;
-use statekeeper::CallId;
 
 use super::problem::Problem;
 

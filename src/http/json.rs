@@ -9,11 +9,11 @@
 //!                                 JSON parsers
 //! ```
 
+use crate::{VALUE_BYTES_MAX, untyped};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use rmpv::Value;
 use serde::Serialize;
-use statekeeper::{VALUE_BYTES_MAX, untyped};
 
 const BYTES: &str = "$bytes";
 const MAP: &str = "$map";

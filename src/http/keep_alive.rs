@@ -9,13 +9,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use crate::Node;
 use axum::body::Body;
 use axum::http::header::{CONNECTION, EXPECT};
 use axum::http::{HeaderValue, Request, Response, StatusCode, Version};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use http_body::{Body as _, Frame, SizeHint};
-use statekeeper::Node;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 

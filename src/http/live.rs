@@ -5,11 +5,11 @@ use std::future::ready;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
+use crate::Node;
 use axum::response::Response;
 use axum::response::sse::Event;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
-use statekeeper::Node;
 use tokio::time::sleep;
 
 use super::events;

@@ -5,6 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use crate::http_stats::CloseReason;
+use crate::inspect::{MethodFigures, MethodStats};
+use crate::{AlarmKind, CallCounts, Node, Vitals};
 use axum::Router;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -17,9 +20,6 @@ use prometheus_client::encoding::{
 };
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
-use statekeeper::http_stats::CloseReason;
-use statekeeper::inspect::{MethodFigures, MethodStats};
-use statekeeper::{AlarmKind, CallCounts, Node, Vitals};
 
 use super::own_metrics::OwnMetrics;
 

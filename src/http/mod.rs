@@ -3,10 +3,10 @@
 //!
 //! [`Http`] builds a `tower` service, which your web server mounts beside its own routes. It opens
 //! no socket, and installs nothing global. The guide describes [the
-//! requests](statekeeper::guide::http), and [what to monitor](statekeeper::guide::monitoring).
+//! requests](crate::guide::http), and [what to monitor](crate::guide::monitoring).
 //!
 //! [`TypedApi`] builds such a service for [the users of your
-//! application](statekeeper::guide::typed_api): a route for each method, and no token.
+//! application](crate::guide::typed_api): a route for each method, and no token.
 //!
 //! The entry point `app::main` of the feature `app` sets all this up. With a `main` of your own,
 //! use a web server that limits its connections, such as `HttpServer` of that feature:
@@ -36,15 +36,11 @@
 // | `keep_alive.rs` | whether a connection stays open after a response |
 // | `exposed.rs`, `json.rs` | the exposed actor types, and their values as JSON |
 // | `idempotency.rs` | the header `Idempotency-Key` |
-// | `problem.rs`, `call_error.rs` | error responses |
+// | `problem.rs` | error responses |
 // | `typed/` | the typed API, with its authorization and its OpenAPI document |
 // | `health.rs` | the liveness and readiness probes |
 // | `metrics.rs`, `own_metrics.rs` | `/metrics`: the node's, and the application's |
 // | `dashboard/` | the dashboard and its backend |
-
-// The binary compiles these files as a module of its own, so they use only the public API. If the
-// binary enabled the feature, every application with the default features would link `serde_json`
-// and `http`, whose impls break type inference.
 
 mod actors;
 mod body;
@@ -74,10 +70,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use crate::{ActorType, BoxError, GenServer, Node};
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
-use statekeeper::{ActorType, BoxError, GenServer, Node};
 
 use self::actors::ActorsApi;
 use self::dashboard::{Dashboard, activity, cluster};
@@ -95,7 +91,7 @@ pub use guard::Admitted;
 pub use idempotency::IdempotencyKey;
 pub use problem::RefusalResponse;
 #[doc(hidden)]
-pub use problem::{problem_for_users, starting};
+pub use problem::starting;
 #[doc(hidden)]
 pub use service::Counted;
 pub use service::Service;
@@ -171,14 +167,14 @@ impl Http {
     ///   enum with `untagged`, `tag` or `content`, write `null` in its place.
     ///
     /// Bytes, and maps whose keys are not strings, look as in an
-    /// [export](statekeeper::guide::formats#export).
+    /// [export](crate::guide::formats#export).
     #[must_use]
     pub fn expose<G: ActorType>(mut self) -> Self {
         self.types.add::<G::Actor>(Exposure::Calls);
         self
     }
 
-    /// Like [`expose`](Self::expose), but each call is [durable](statekeeper::Server::durable): its
+    /// Like [`expose`](Self::expose), but each call is [durable](crate::Server::durable): its
     /// reply waits for the fsync.
     #[doc(alias = "fsync")]
     #[must_use]
@@ -210,11 +206,11 @@ impl Http {
         self
     }
 
-    /// Adds a [read-only token](statekeeper::security), for people who watch the dashboard.
+    /// Adds a [read-only token](crate::security), for people who watch the dashboard.
     /// Of two equal tokens, the one with fewer rights applies.
     ///
     /// It lists the actors of exposed types, and reads their events and their
-    /// [redacted](statekeeper::GenServer::redact) states. It sees the metrics, and the figures of
+    /// [redacted](crate::GenServer::redact) states. It sees the metrics, and the figures of
     /// all types. It cannot list or read a type with secret keys, nor see an error or an alarm's
     /// text that could contain a key.
     #[must_use]
@@ -269,7 +265,7 @@ impl Http {
 
     /// Sets the limit on concurrent requests, at least one. Those for one actor may take three
     /// quarters of it. Further requests get the status 503. The
-    /// [default](statekeeper::guide::limits#http-api) follows the memory budget.
+    /// [default](crate::guide::limits#http-api) follows the memory budget.
     #[must_use]
     pub fn requests_max(mut self, requests: usize) -> Self {
         self.limits.requests_max = Some(requests.max(1));

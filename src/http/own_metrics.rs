@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use statekeeper::BoxError;
+use crate::BoxError;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;

@@ -4,6 +4,8 @@
 
 use std::fmt::Display;
 
+use crate::untyped::{self, Unanswered};
+use crate::{CallError, CallId, Outcome, Position, Refusal, http_stats};
 use axum::body::to_bytes;
 use axum::http::header::{
     ACCEPT, ALLOW, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE,
@@ -12,8 +14,6 @@ use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use axum::response::{IntoResponse, Response, sse};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
-use statekeeper::untyped::{self, Unanswered};
-use statekeeper::{CallError, CallId, Outcome, Position, Refusal, http_stats};
 
 use super::json;
 
@@ -307,7 +307,7 @@ impl IntoResponse for Problem {
 }
 
 /// A refusal as a response of axum 0.8, for your own routes. It has the status and the problem
-/// details that the [typed API](statekeeper::guide::typed_api#refusals) responds with. Its outcome
+/// details that the [typed API](crate::guide::typed_api#refusals) responds with. Its outcome
 /// is `not_done`, so do not use it for an `Err` whose handler has kept its changes.
 ///
 /// ```
@@ -325,14 +325,17 @@ impl<E: Refusal> IntoResponse for RefusalResponse<E> {
     fn into_response(self) -> Response {
         match to_raw_value(&self.0) {
             Ok(json) => Problem::refused(self.0.http_status(), json, true).into_response(),
-            Err(error) => problem_for_users(CallError::Codec(format!("a refusal: {error}"))),
+            Err(error) => CallError::Codec(format!("a refusal: {error}")).into_response(),
         }
     }
 }
 
-/// The response to a failed call in a route of the application.
-pub fn problem_for_users(error: CallError) -> Response {
-    Problem::from(error).concealed().into_response()
+/// The problem details that the [typed API](crate::guide::typed_api#errors) responds with, for
+/// axum 0.8. Needs the feature `http`.
+impl IntoResponse for CallError {
+    fn into_response(self) -> Response {
+        Problem::from(self).concealed().into_response()
+    }
 }
 
 /// Whether a request asks for server-sent events, as a browser's `EventSource` does.

@@ -6,11 +6,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use crate::{BoxError, Node, NodeName};
 use axum::Router;
 use axum::http::{Request, Response, StatusCode};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use statekeeper::{BoxError, Node, NodeName};
 
 use super::actors::ActorsApi;
 use super::boxed::{Body, boxed};

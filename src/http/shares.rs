@@ -9,7 +9,7 @@ use std::collections::hash_map::Entry;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
-use statekeeper::Node;
+use crate::Node;
 
 /// The default rate limit, in requests per second. `Http::rate_max` overrides it.
 pub const RATE_MAX: u32 = 50_000;

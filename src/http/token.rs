@@ -7,9 +7,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use statekeeper::http_stats::log_reload;
-use statekeeper::secret_file::{self, GroupAccess, SecretFileError};
-use statekeeper::shell_word;
+use crate::http_stats::log_reload;
+use crate::secret_file::{self, GroupAccess, SecretFileError};
+use crate::shell_word;
 use subtle::ConstantTimeEq;
 use tokio::sync::RwLock;
 use tokio::task::{JoinHandle, spawn_blocking};

@@ -275,7 +275,7 @@ pub fn follow<G: GenServer>(
 
 /// Reads the state together with the node's other followers. It includes the `needed` version, or
 /// without one all that was written until now.
-#[cfg(feature = "http-parts")]
+#[cfg(feature = "http")]
 pub async fn shared_state<G: GenServer>(
     actor: &Server<G>,
     needed: Option<call::Version>,

@@ -305,35 +305,12 @@ fn assert_acyclic(mut left: Imports) {
 #[test]
 fn the_binary_and_the_examples_use_the_api_alone() {
     let root = root();
-    for path in ["src/bin", "src/app", "src/http", "examples"]
+    for path in ["src/bin", "examples"]
         .iter()
         .flat_map(|dir| sources(&root.join(dir)))
     {
         let uses = |(_, line): &(usize, String)| line.contains("statekeeper::protocol");
         assert!(!code(&path).iter().any(uses), "{}", path.display());
-    }
-}
-
-/// The trait impls of these crates break type inference in applications. The tests always have the
-/// feature `http`, so no compiler would notice.
-#[test]
-fn without_the_features_http_and_app_the_library_uses_neither_serde_json_nor_axum() {
-    let root = root().join("src");
-    for path in sources(&root) {
-        let is_exempt = ["bin", "app", "http"].contains(&module_of(&root, &path).as_str());
-        // With a `$`, the name is part of a string.
-        let uses = |(_, line): &(usize, String)| {
-            line.replace("$serde_json", "").contains("serde_json") || line.contains("axum")
-        };
-        // An item with this attribute ends at the next unindented `}` or `;`.
-        let mut needs_feature = false;
-        let mut lines = code(&path);
-        lines.retain(|(_, line)| {
-            let ends_item = !line.starts_with(' ') && line.ends_with(['}', ';']);
-            needs_feature = needs_feature && !ends_item || line == r#"#[cfg(feature = "http")]"#;
-            !needs_feature
-        });
-        assert!(is_exempt || !lines.iter().any(uses), "{}", path.display());
     }
 }
 

@@ -1,8 +1,8 @@
 //! Finds a node for a `backup` command, and sends it typed requests. Each error is a text for the
 //! user.
 
-use statekeeper::export::backup::{BackupReply, BackupRequest, ClusterDescription, VersionPage};
-use statekeeper::export::{NOT_UNDERSTOOD, TransferReply, TransferRequest};
+use crate::export::backup::{BackupReply, BackupRequest, ClusterDescription, VersionPage};
+use crate::export::{NOT_UNDERSTOOD, TransferReply, TransferRequest};
 
 use crate::app::export::client::{TransferClient, unexpected};
 use crate::app::finder::NodeFinder;

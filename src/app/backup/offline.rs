@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
+use crate::inspect::Listing;
 use serde::Serialize;
-use statekeeper::inspect::Listing;
 
 use super::repository::{
     self, Catalog, ChosenPoint, NO_POINT, PointChoice, PointLevel, PointMark, PointReader,

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use statekeeper::admin::Question;
-use statekeeper::export::{self, TransferReply, TransferRequest};
+use crate::admin::Question;
+use crate::export::{self, TransferReply, TransferRequest};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::app::target::ShellTarget;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use statekeeper::export::backup::{BackupReply, BackupRequest, FETCH_HASHES_MAX, shard_of_hash};
-use statekeeper::export::{Saved, TransferReply, TransferRequest};
+use crate::export::backup::{BackupReply, BackupRequest, FETCH_HASHES_MAX, shard_of_hash};
+use crate::export::{Saved, TransferReply, TransferRequest};
 
 use super::client::{TransferClient, unexpected};
 use crate::app::target::ShellTarget;

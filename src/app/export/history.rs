@@ -1,10 +1,10 @@
 //! The fields `history` and `tables` of an export line. As with `line.rs`, every later release must
 //! read what this one writes.
 
+use crate::export::{SavedEvent, SavedHistory, SavedSegment, SavedTable};
+use crate::{Position, Retention};
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
-use statekeeper::export::{SavedEvent, SavedHistory, SavedSegment, SavedTable};
-use statekeeper::{Position, Retention};
 
 use crate::http::json;
 

@@ -1,9 +1,9 @@
 //! The field `jobs` of an export line. As with `line.rs`, every later release must read what this
 //! one writes.
 
+use crate::export::SavedJob;
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
-use statekeeper::export::SavedJob;
 
 use crate::http::json;
 

@@ -20,10 +20,10 @@
 
 use std::collections::BTreeSet;
 
+use crate::export::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedSendState, SavedTimer};
+use crate::{Version, untyped};
 use rmpv::Value;
 use serde::{Deserialize, Deserializer, Serialize};
-use statekeeper::export::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedSendState, SavedTimer};
-use statekeeper::{Version, untyped};
 
 use super::history::{ExportEvents, ExportTable};
 use super::job::ExportJob;

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::mem;
 
-use statekeeper::export::backup::{BackupReply, BackupRequest};
-use statekeeper::export::{TransferReply, TransferRequest};
+use crate::export::backup::{BackupReply, BackupRequest};
+use crate::export::{TransferReply, TransferRequest};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::client::{TransferClient, run_blocking, unexpected};

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::{BufWriter, Write};
 
-use statekeeper::export::Saved;
+use crate::export::Saved;
 
 use super::line;
 use super::noun::ActorNoun;

@@ -4,7 +4,7 @@
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use statekeeper::export::Saved;
+use crate::export::Saved;
 
 use super::noun::ActorNoun;
 use crate::app::target::ShellTarget;

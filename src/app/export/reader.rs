@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use statekeeper::export::{BATCH_ACTORS_MAX, CONTENT_BYTES_MAX};
+use crate::export::{BATCH_ACTORS_MAX, CONTENT_BYTES_MAX};
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
 use super::split::{ActorText, Splitter};

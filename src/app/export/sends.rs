@@ -1,9 +1,9 @@
 //! The fields `sends` and `received` of an export line. As with `line.rs`, every later release must
 //! read what this one writes.
 
+use crate::export::{SavedHighWaterMark, SavedSend};
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
-use statekeeper::export::{SavedHighWaterMark, SavedSend};
 
 use crate::http::json;
 

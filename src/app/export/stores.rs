@@ -14,8 +14,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
-use statekeeper::export::LOST_ACTORS;
-use statekeeper::export::stores::{Merge, StoppedStore};
+use crate::export::LOST_ACTORS;
+use crate::export::stores::{Merge, StoppedStore};
 
 use super::noun::ActorNoun;
 use super::output::Output;

@@ -13,9 +13,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::export::LOST_ACTORS;
+use crate::untyped;
 use serde::{Deserialize, Serialize};
-use statekeeper::export::LOST_ACTORS;
-use statekeeper::untyped;
 
 /// The delimiters of one line. An export of a single line has both.
 #[derive(Default, Serialize, Deserialize)]

@@ -4,10 +4,10 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::sync::Arc;
 
+use crate::BoxError;
 use axum::http::{Request, Response};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use statekeeper::BoxError;
 
 use crate::http::Body;
 

@@ -23,9 +23,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use crate::Node;
+use crate::http_stats::CloseReason;
 use socket2::SockRef;
-use statekeeper::Node;
-use statekeeper::http_stats::CloseReason;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

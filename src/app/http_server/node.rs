@@ -3,8 +3,8 @@
 
 use std::sync::OnceLock;
 
-use statekeeper::Node;
-use statekeeper::http_stats::HttpStats;
+use crate::Node;
+use crate::http_stats::HttpStats;
 
 /// The node of a server, once it has one.
 #[derive(Default)]

@@ -4,9 +4,9 @@
 //! `** CRASH …`. An error is an `Err`, which scripts receive on standard error. No line contains
 //! control characters, whatever the actors' keys.
 
+use crate::admin::Answer;
+use crate::{CallError, Counters, Failure, NodeName, Status, ViewInfo};
 use serde::Serialize;
-use statekeeper::admin::Answer;
-use statekeeper::{CallError, Counters, Failure, NodeName, Status, ViewInfo};
 
 use super::syntax::{is_escaped, quoted};
 use super::verb::{Argument, CommandGroup, Verb};
@@ -205,7 +205,7 @@ pub fn one_line(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use statekeeper::{ClusterId, Crash, Epoch};
+    use crate::{ClusterId, Crash, Epoch};
 
     use super::*;
 

@@ -23,9 +23,9 @@ mod values;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::NodeBuilder;
 use clap::{Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
-use statekeeper::NodeBuilder;
 
 use self::admin::AdminCommand;
 use self::compat::variable;
@@ -259,7 +259,7 @@ pub enum RestartMethod {
 
 impl Options {
     /// Whether `--durable` was given. It applies to the shell, the HTTP APIs and Erlang. Your own
-    /// routes decide for themselves, with [`Server::durable`](statekeeper::Server::durable).
+    /// routes decide for themselves, with [`Server::durable`](crate::Server::durable).
     pub const fn is_durable(&self) -> bool {
         self.sure
     }

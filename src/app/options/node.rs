@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::config::{Config, Millis, OnPossibleLoss, Timings, WAITING_BYTES_MIN};
+use crate::{Node, NodeBuilder};
 use clap::ValueEnum;
-use statekeeper::config::{Config, Millis, OnPossibleLoss, Timings, WAITING_BYTES_MIN};
-use statekeeper::{Node, NodeBuilder};
 
 use super::compat::variable;
 use super::usage::{DISKS, FAILURES, LOAD};

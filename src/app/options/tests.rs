@@ -2,8 +2,8 @@
 
 use std::ffi::OsString;
 
+use crate::config::{Config, Millis};
 use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches, Parser};
-use statekeeper::config::{Config, Millis};
 
 use super::admin::{AdminCommand, with_completions};
 use super::compat::NEW_FLAG_PREFIX;

@@ -6,8 +6,8 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
 
+use crate::{Node, ViewInfo};
 use sd_notify::{NotifyState, notify, watchdog_enabled};
-use statekeeper::{Node, ViewInfo};
 use tokio::time::interval;
 
 /// A message for systemd.

@@ -7,8 +7,8 @@
 //! | The node has a `main` of its own. | [`NO_COMMAND`] |
 //! | The command is `node leave`. | [`USE_LEAVE`] |
 
-use statekeeper::NodeName;
-use statekeeper::admin::NO_COMMAND;
+use crate::NodeName;
+use crate::admin::NO_COMMAND;
 
 use crate::app::language::builtin::{BACKUP, REPLACEABLE};
 use crate::app::language::verb::Verb;

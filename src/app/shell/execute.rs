@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::admin::{Answer, Question};
+use crate::inspect::Listing;
+use crate::untyped::{self, Unanswered};
+use crate::{Node, NodeName, Outcome, export};
 use futures_util::future::BoxFuture;
-use statekeeper::admin::{Answer, Question};
-use statekeeper::inspect::Listing;
-use statekeeper::untyped::{self, Unanswered};
-use statekeeper::{Node, NodeName, Outcome, export};
 
 use crate::app::actor_type::{ActorAddress, TypeOperations};
 use crate::app::language::builtin::{AFTER, BACKUP, ID};

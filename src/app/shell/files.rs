@@ -8,7 +8,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::PathBuf;
 
-use statekeeper::admin::Answer;
+use crate::admin::Answer;
 use tokio::io::AsyncSeekExt;
 use tokio::task::spawn_blocking;
 

@@ -30,11 +30,11 @@ use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 
+use crate::admin::{Answer, Question};
+use crate::export::FOR_THE_SHELL;
 use anyhow::Result;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use statekeeper::admin::{Answer, Question};
-use statekeeper::export::FOR_THE_SHELL;
 use tokio::sync::RwLock;
 
 pub(crate) use self::output::{print, print_answer, print_error, warn};

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use statekeeper::admin::Answer;
+use crate::admin::Answer;
 
 use crate::app::language::render;
 

@@ -16,34 +16,11 @@ mod erlang;
 mod players;
 mod shell;
 
-// The default features must leave `app` and `http` out of the library: the trait impls of their
-// dependencies break type inference in applications. So the binary then compiles the same files.
-#[cfg(not(feature = "app"))]
-#[path = "../../app/mod.rs"]
-#[allow(
-    dead_code,
-    unreachable_pub,
-    unused_imports,
-    reason = "it is a public module of the library, too"
-)]
-mod app;
-#[cfg(not(feature = "app"))]
-#[path = "../../http/mod.rs"]
-#[allow(
-    dead_code,
-    unreachable_pub,
-    unused_imports,
-    reason = "it is a public module of the library, too"
-)]
-mod http;
-
 use std::process::ExitCode;
 
-#[cfg(feature = "app")]
-use statekeeper::app;
+use statekeeper::app::internal::{Demo, quoted};
+use statekeeper::app::{self, App, Options};
 
-use crate::app::internal::{Demo, quoted};
-use crate::app::{App, Options};
 use crate::players::Player;
 
 /// Starts a node with its shell: stateful actors whose state survives their node.

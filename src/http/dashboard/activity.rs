@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use crate::Inspector;
+use crate::inspect::{ClusterActivity, Diagnosis, Listing, TopActor, TopOrder, TypeInfo};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
@@ -11,8 +13,6 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use futures_util::future::join;
 use serde::{Deserialize, Serialize};
-use statekeeper::Inspector;
-use statekeeper::inspect::{ClusterActivity, Diagnosis, Listing, TopActor, TopOrder, TypeInfo};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::inspect::status_name;
+use crate::{CallCounts, Node, NodeName, Vitals};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -13,8 +15,6 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use futures_util::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
-use statekeeper::inspect::status_name;
-use statekeeper::{CallCounts, Node, NodeName, Vitals};
 use tokio::time::{Instant, timeout};
 
 use super::super::exposed::ExposedTypes;

@@ -5,11 +5,11 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::{ActorType, CallError, GenServer, Node, http_stats};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
-use statekeeper::{ActorType, CallError, GenServer, Node, http_stats};
 
 use super::super::problem::Problem;
 use super::super::shares::ShareHolder;
@@ -17,7 +17,7 @@ use super::super::shares::ShareHolder;
 /// How long a stream lasts, unless its grant says otherwise.
 const STREAM_TIME: Duration = Duration::from_secs(5 * 60);
 
-/// A request to a [typed API](statekeeper::http::TypedApi), as its authorization function sees it.
+/// A request to a [typed API](crate::http::TypedApi), as its authorization function sees it.
 /// The type, the key and the action are decoded, and are exactly those that a grant would reach. So
 /// decide by them, and not by the URI.
 pub struct Access {
@@ -117,7 +117,7 @@ pub enum Action {
 pub type MethodOf<A> = <<A as ActorType>::Actor as HasMethods>::Method;
 
 /// An actor type whose methods an authorization function can name with [`MethodOf`]. The attribute
-/// [`actor`](statekeeper::guide::actors) implements it.
+/// [`actor`](crate::guide::actors) implements it.
 pub trait HasMethods: GenServer {
     /// An enum with a variant for each method that has a route.
     type Method: Copy;
@@ -143,7 +143,7 @@ pub struct Grant {
 
 impl Grant {
     /// Allows the request for the user of this name. The method reads the name with
-    /// [`Context::caller`](statekeeper::Context::caller). Each name has its own idempotency keys,
+    /// [`Context::caller`](crate::Context::caller). Each name has its own idempotency keys,
     /// so no two users may share one.
     pub fn to(caller: impl Into<String>) -> Self {
         Self {
@@ -179,7 +179,7 @@ impl Grant {
     /// If the request opens a stream, runs `task` beside it, and drops `task` when the stream
     /// closes. Any other request never polls it. Nothing is dropped if the node crashes, so let
     /// what the task announces expire: see [who is
-    /// online](statekeeper::guide::typed_api#who-is-online). A second call replaces the first.
+    /// online](crate::guide::typed_api#who-is-online). A second call replaces the first.
     ///
     /// The task may change actors, even if the grant is for a read.
     #[doc(alias = "presence", alias = "on_connect", alias = "on_disconnect")]

@@ -3,18 +3,18 @@
 use std::fmt;
 use std::marker::PhantomData;
 
+use crate::GenServer;
 #[cfg(feature = "openapi")]
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use statekeeper::GenServer;
 
 use super::reply::ReplyFormat;
 #[cfg(feature = "openapi")]
 use super::schemas::{MethodSchemas, TypeSchemas};
 
-/// An actor type that a [typed API](statekeeper::http::TypedApi) can expose. The attribute
-/// [`actor`](statekeeper::guide::actors) implements it. For a `GenServer`, list the methods
+/// An actor type that a [typed API](crate::http::TypedApi) can expose. The attribute
+/// [`actor`](crate::guide::actors) implements it. For a `GenServer`, list the methods
 /// yourself, as in `Interface::new("An account.").method(PublicMethod::<i64>::write("take"))`.
 ///
 /// Each method must also pass [`GenServer::PUBLIC_CALLS`]. A public call that is not listed gets no
@@ -117,7 +117,7 @@ impl<T: Serialize + DeserializeOwned> PublicMethod<T> {
     }
 
     /// Declares that the reply is a `Result<T, E>`. `status` chooses the status of an `Err`, as
-    /// [`Refusal::http_status`](statekeeper::Refusal::http_status) does.
+    /// [`Refusal::http_status`](crate::Refusal::http_status) does.
     pub fn refusal<E>(mut self, status: fn(&E) -> u16) -> PublicMethod<T, E>
     where
         E: Serialize + DeserializeOwned + 'static,

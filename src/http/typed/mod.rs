@@ -25,8 +25,8 @@ mod types;
 
 use std::fmt;
 
+use crate::{ActorType, GenServer, History, Node};
 use axum::http::HeaderValue;
-use statekeeper::{ActorType, GenServer, History, Node};
 
 use self::access::{Access, Denial, Grant};
 use self::interface::HasInterface;
@@ -42,7 +42,7 @@ use super::shares::ApiLimits;
 /// A builder for an API that you can give to your users: a route for each public method, such as
 /// `POST /actors/wallet/ann/deposit`. It has no token and none of the operator's routes, and allows
 /// nothing until you [authorize](Self::authorize) it. See [the
-/// guide](statekeeper::guide::typed_api).
+/// guide](crate::guide::typed_api).
 ///
 /// ```
 /// # #[derive(Default, serde::Serialize, serde::Deserialize)]
@@ -74,7 +74,7 @@ use super::shares::ApiLimits;
 ///
 /// # Limits
 ///
-/// Each typed API has its own count for each [limit](statekeeper::guide::limits). One named caller
+/// Each typed API has its own count for each [limit](crate::guide::limits). One named caller
 /// can take half of the concurrent requests and streams, and two thirds of the connections. An
 /// anonymous client has no such share. Nor is there one of the rate limit, the concurrent listings,
 /// the time of an actor, the memory for large bodies and reads, or the authorization functions that
@@ -156,7 +156,7 @@ impl TypedApi {
     }
 
     /// Like [`expose`](Self::expose), and makes the calls and deletions of that type
-    /// [durable](statekeeper::Server::durable).
+    /// [durable](crate::Server::durable).
     pub fn expose_durable<A: ActorType<Actor: HasInterface>>(self) -> Self {
         self.expose::<A>().with::<A>(|it| it.is_durable = true)
     }
@@ -237,7 +237,7 @@ impl TypedApi {
         self
     }
 
-    /// Enables [strict mode](statekeeper::guide::typed_api#strict-mode), which new APIs should use.
+    /// Enables [strict mode](crate::guide::typed_api#strict-mode), which new APIs should use.
     /// An unknown argument gets the status 422, and so does an `Idempotency-Key` that comes again
     /// with another request. A read of an absent actor does not store it.
     ///

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use crate::http_stats::log_name_clash;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use schemars::SchemaGenerator;
 use serde_json::{Map, Value, json};
-use statekeeper::http_stats::log_name_clash;
 
 use super::super::actors::{KeyPage, PAGE_MAX};
 use super::super::events::EVENTS_MAX;

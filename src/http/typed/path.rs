@@ -6,11 +6,11 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use crate::Node;
 use axum::extract::Query;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
-use statekeeper::Node;
 
 use super::super::actors::{KEY_IN_QUERY, ListQuery, key_in_query, not_utf8};
 use super::super::idempotency::id_of;

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
+use crate::CallError;
+use crate::untyped::{self, EncodedReply};
 use rmpv::Value;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
-use statekeeper::CallError;
-use statekeeper::untyped::{self, EncodedReply};
 
 use super::super::json;
 use super::super::problem::Problem;

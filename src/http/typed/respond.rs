@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::untyped::{CallMode, MethodRequest, Privilege, UntypedCall};
+use crate::{CallError, CallId, Node, http_stats};
 use axum::body::Body;
 use axum::extract::{Query, Request};
 use axum::http::header::WWW_AUTHENTICATE;
@@ -14,8 +16,6 @@ use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use rmpv::Value;
-use statekeeper::untyped::{CallMode, MethodRequest, Privilege, UntypedCall};
-use statekeeper::{CallError, CallId, Node, http_stats};
 use tokio::time::timeout;
 
 use super::super::actors::{ActorsApi, ReadQuery};
@@ -99,7 +99,7 @@ impl TypedResponder {
                 .get(*kind)
                 .is_none_or(|routes| routes.has_secret_keys)
         {
-            *key = statekeeper::inspect::SECRET;
+            *key = crate::inspect::SECRET;
         }
         segments.join("/")
     }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use crate::History;
 use axum::http::request::Parts;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
-use statekeeper::History;
 
 use super::super::actors::ActorsApi;
 use super::super::events::{self, EventView};

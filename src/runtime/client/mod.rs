@@ -300,7 +300,7 @@ impl Calls for NodeTransport {
         }
     }
 
-    #[cfg(any(feature = "erlang", feature = "http-parts"))]
+    #[cfg(any(feature = "erlang", feature = "http"))]
     fn is_joining(&self) -> bool {
         use crate::protocol::membership::Status;
         self.node()

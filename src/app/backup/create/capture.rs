@@ -14,8 +14,8 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use crate::export::backup::{ClusterDescription, SHARDS, shard_of_hash};
 use futures_util::future::try_join_all;
-use statekeeper::export::backup::{ClusterDescription, SHARDS, shard_of_hash};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use statekeeper::export::backup::{BackupReply, BackupRequest, Blob};
+use crate::export::backup::{BackupReply, BackupRequest, Blob};
 
 use crate::app::export::client::unexpected;
 

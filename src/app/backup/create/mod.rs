@@ -15,7 +15,7 @@ mod shard;
 use std::cell::Cell;
 use std::time::Duration;
 
-use statekeeper::export::backup::{BackupRequest, ClusterDescription, SHARDS};
+use crate::export::backup::{BackupRequest, ClusterDescription, SHARDS};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::capture::{PointCapture, now_ms};

@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use statekeeper::export::backup::{BackupReply, BackupRequest};
+use crate::export::backup::{BackupReply, BackupRequest};
 use tokio::time::{Instant, timeout};
 
 use crate::app::backup::client::BackupClient;

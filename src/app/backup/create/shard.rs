@@ -5,9 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use statekeeper::export::backup::{
-    BackupReply, BackupRequest, FETCH_HASHES_MAX, key_of, shard_of_hash,
-};
+use crate::export::backup::{BackupReply, BackupRequest, FETCH_HASHES_MAX, key_of, shard_of_hash};
 use tokio::sync::Mutex;
 
 use super::changes::ChangeCollector;

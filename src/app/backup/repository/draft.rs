@@ -14,9 +14,9 @@ use std::mem;
 use std::ops::Range;
 use std::sync::Arc;
 
-use statekeeper::export::backup::{ClusterDescription, Key, key_of};
-use statekeeper::export::{PAGE_TYPES, Saved};
-use statekeeper::{Version, untyped};
+use crate::export::backup::{ClusterDescription, Key, key_of};
+use crate::export::{PAGE_TYPES, Saved};
+use crate::{Version, untyped};
 
 use super::catalog::Catalog;
 use super::downloads::Downloads;

@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::Version;
+use crate::export::Saved;
+use crate::export::backup::{Key, key_of};
 use serde::{Deserialize, Serialize};
-use statekeeper::Version;
-use statekeeper::export::Saved;
-use statekeeper::export::backup::{Key, key_of};
 
 use super::catalog::Catalog;
 use super::downloads::{Downloads, PointError};

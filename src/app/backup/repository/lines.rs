@@ -5,13 +5,13 @@
 
 use std::io::{BufRead, BufReader, BufWriter, Read, Write};
 
+use crate::export::Saved;
+use crate::export::backup::{Key, key_of};
 use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
-use statekeeper::export::Saved;
-use statekeeper::export::backup::{Key, key_of};
 
 use super::downloads::{Downloads, PointError};
 use super::manifest::PointFile;

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use statekeeper::export::Saved;
-use statekeeper::export::backup::Key;
+use crate::export::Saved;
+use crate::export::backup::Key;
 
 use super::catalog::Catalog;
 use super::downloads::{Downloads, PointError};

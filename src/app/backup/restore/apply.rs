@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use statekeeper::Version;
-use statekeeper::export::backup::{Key, key_of};
-use statekeeper::export::{Saved, SavedSendState};
+use crate::Version;
+use crate::export::backup::{Key, key_of};
+use crate::export::{Saved, SavedSendState};
 use tokio::sync::mpsc;
 
 use super::decision::{FoundContent, RestoreAction};

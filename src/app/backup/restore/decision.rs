@@ -1,7 +1,7 @@
 //! Decides what a restore does with one key. These functions are pure.
 
+use crate::Version;
 use serde::Serialize;
-use statekeeper::Version;
 
 /// The record that the cluster has for a key.
 #[derive(Clone, Copy, Debug)]

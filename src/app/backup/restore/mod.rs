@@ -38,8 +38,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
-use statekeeper::export::FENCED;
-use statekeeper::export::backup::{ClusterDescription, Key};
+use crate::export::FENCED;
+use crate::export::backup::{ClusterDescription, Key};
 use tokio::runtime::Builder;
 use tokio::time::{sleep, timeout};
 

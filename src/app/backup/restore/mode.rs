@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use statekeeper::export::backup::{BackupReply, BackupRequest, ClusterDescription};
+use crate::export::backup::{BackupReply, BackupRequest, ClusterDescription};
 
 use crate::app::backup::client::BackupClient;
 use crate::app::export::client::unexpected;

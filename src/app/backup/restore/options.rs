@@ -1,7 +1,7 @@
 //! The options of a restore, and the actors that it concerns.
 
-use statekeeper::export::PAGE_TYPES;
-use statekeeper::export::backup::{Key, key_of};
+use crate::export::PAGE_TYPES;
+use crate::export::backup::{Key, key_of};
 
 use crate::app::backup::repository::IndexEntry;
 

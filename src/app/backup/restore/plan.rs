@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::export::backup::Key;
 use serde::Serialize;
-use statekeeper::export::backup::Key;
 
 use super::decision::{FoundContent, ListingReason, RestoreAction, RestoreContext};
 use super::options::{RestoreOptions, RestoreScope, is_page};

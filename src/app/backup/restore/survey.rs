@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use statekeeper::export::Saved;
-use statekeeper::export::backup::{ActorVersion, Key, SHARDS, key_of};
+use crate::export::Saved;
+use crate::export::backup::{ActorVersion, Key, SHARDS, key_of};
 
 use super::decision::{FoundContent, FoundRecord, ListingReason};
 use super::options::RestoreScope;

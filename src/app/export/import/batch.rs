@@ -1,6 +1,6 @@
 //! The requests of an import for one batch, with their retries.
 
-use statekeeper::export::{
+use crate::export::{
     BATCH_ACTORS_MAX, Imported, PAGE_TYPES, Saved, TransferReply, TransferRequest,
 };
 

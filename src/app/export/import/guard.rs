@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use statekeeper::Version;
-use statekeeper::export::backup::key_of;
-use statekeeper::export::{NOT_UNDERSTOOD, Saved, SavedState, TransferReply, TransferRequest};
+use crate::Version;
+use crate::export::backup::key_of;
+use crate::export::{NOT_UNDERSTOOD, Saved, SavedState, TransferReply, TransferRequest};
 
 use super::batch::ImportBatch;
 use super::tally::NamedLines;

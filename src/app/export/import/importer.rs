@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
-use statekeeper::Version;
-use statekeeper::export::{NOT_UNDERSTOOD, Saved, TransferRequest};
+use crate::Version;
+use crate::export::{NOT_UNDERSTOOD, Saved, TransferRequest};
 use tokio::task::{JoinError, JoinSet};
 
 use super::batch::{ImportBatch, import_batch, resume_all, sync};

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
+use crate::Events;
+use crate::admin::Answer;
+use crate::inspect::{ActorDetails, ActorResidency, ActorTable, ActorTimer};
 use rmpv::Value;
 use serde::Serialize;
-use statekeeper::Events;
-use statekeeper::admin::Answer;
-use statekeeper::inspect::{ActorDetails, ActorResidency, ActorTable, ActorTimer};
 use tokio::time::timeout;
 
 use super::columns::{self, JOBS, SENDS};

@@ -1,7 +1,7 @@
 //! The columns of each list. Keys and names are quoted as they must be typed. Free text comes last.
 
-use statekeeper::inspect::{MethodStats, TopActor, TypeInfo};
-use statekeeper::{Alarm, JobInfo, SlowHandler, Unreadable, WaitingSends};
+use crate::inspect::{MethodStats, TopActor, TypeInfo};
+use crate::{Alarm, JobInfo, SlowHandler, Unreadable, WaitingSends};
 
 use super::table::{Column, joined};
 use super::units::{age, bytes, micros, relative};

@@ -13,8 +13,8 @@
 //! - `actor show`: `owner`, `keepers`, `queue`, `state`, `tables`, `timers`, `jobs`, `sends`,
 //!   `events`, `unanswered` and more. `state_error` and `events_error` say why those were not read.
 
+use crate::inspect::{Listing, OnNode, UnansweredNode};
 use serde::Serialize;
-use statekeeper::inspect::{Listing, OnNode, UnansweredNode};
 
 use super::table::{Column, table};
 use crate::app::language::builtin::AS_JSON;

@@ -17,9 +17,9 @@ mod status;
 pub(crate) mod table;
 pub(crate) mod units;
 
+use crate::Node;
+use crate::admin::Answer;
 use serde_json::json;
-use statekeeper::Node;
-use statekeeper::admin::Answer;
 
 pub(crate) use self::format::ViewFormat;
 pub(super) use self::status::shows_outage;

@@ -1,8 +1,8 @@
 //! The text of `cluster status`: the verdict, the nodes, and each problem with what to do next.
 
+use crate::Alarm;
+use crate::inspect::{ClusterProblem, ClusterStatus, NodeFigures, NodeSummary};
 use serde_json::Value;
-use statekeeper::Alarm;
-use statekeeper::inspect::{ClusterProblem, ClusterStatus, NodeFigures, NodeSummary};
 
 use super::format::unanswered;
 use super::table::{Column, joined, section, table};

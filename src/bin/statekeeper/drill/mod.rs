@@ -20,8 +20,8 @@ use tokio::time::{Instant, timeout};
 
 use self::load::{DrillCounts, DrillLoad};
 use self::victim::Victim;
-use crate::app::internal::{RestartMethod, Switches, child_control, render};
 use crate::players;
+use statekeeper::app::internal::{RestartMethod, Switches, child_control, render};
 
 /// The timeout for the cluster to be safe before the drill, and for a member to report its vitals.
 const READY_MAX: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use nix::sys::signal::{Signal, raise};
 use statekeeper::admin::{Answer, Attached, Question};
 use statekeeper::{Node, NodeName};
 
-use crate::app::internal::{RestartMethod, Switches, child_control, for_sh, program};
+use statekeeper::app::internal::{RestartMethod, Switches, child_control, for_sh, program};
 
 /// The shell command of this exchange.
 pub(crate) const COMMAND: &str = "statekeeper:drill";

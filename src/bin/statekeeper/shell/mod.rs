@@ -9,10 +9,10 @@ mod verbs;
 use statekeeper::admin::Answer;
 use statekeeper::{Node, NodeName};
 
-use crate::app::internal::render::error;
-use crate::app::internal::{AFTER, SHOWN_MAX, ShellCommand};
 use crate::drill::{self, victim};
 use crate::players;
+use statekeeper::app::internal::render::error;
+use statekeeper::app::internal::{AFTER, SHOWN_MAX, ShellCommand};
 
 pub(crate) use verbs::VERBS;
 

@@ -3,9 +3,9 @@
 use statekeeper::admin::Answer;
 use statekeeper::{CallError, LocalServer, NodeName, Whereis};
 
-use crate::app::internal::quoted;
-use crate::app::internal::render::{self, NONE, error, one_line};
 use crate::players::{PlayerNames, State};
+use statekeeper::app::internal::quoted;
+use statekeeper::app::internal::render::{self, NONE, error, one_line};
 
 /// The maximum width of the column of player names.
 const NAME_WIDTH: usize = 24;

@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 
 use super::VERBS;
-use crate::app::internal::render::{help, help_on};
-use crate::app::internal::{AFTER, Candidates, ParseError, ShellCommand, Vocabulary, quoted};
+use statekeeper::app::internal::render::{help, help_on};
+use statekeeper::app::internal::{AFTER, Candidates, ParseError, ShellCommand, Vocabulary, quoted};
 
 fn vocabulary() -> Vocabulary {
     Vocabulary::new(VERBS)

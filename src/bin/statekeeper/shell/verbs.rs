@@ -2,9 +2,9 @@
 
 use statekeeper::GenServer;
 
-use crate::app::internal::{Argument, COUNTERS, Verb};
 use crate::drill::victim;
 use crate::players::Player;
+use statekeeper::app::internal::{Argument, COUNTERS, Verb};
 
 const PLAYER: Argument = Argument::KeyOf(Player::NAME);
 

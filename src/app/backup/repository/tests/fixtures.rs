@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use statekeeper::export::Saved;
-use statekeeper::export::backup::{ClusterDescription, key_of};
+use crate::export::Saved;
+use crate::export::backup::{ClusterDescription, key_of};
 
 use super::super::backend::{Backend, FileContent, FileSizes, MISSING};
 use super::super::manifest::{DAY_MS, PointManifest};
