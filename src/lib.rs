@@ -142,8 +142,6 @@ mod wire;
 #[cfg_attr(not(doc), allow(missing_docs))]
 pub mod security {}
 
-/// The former name of [`admin`].
-pub use admin as door;
 pub use call::tables::TABLES_BYTES_MAX;
 pub use call::unreadable::UnreadableKind;
 pub use call::{CallId, Version};

@@ -68,12 +68,6 @@ impl<G: GenServer> Context<G> {
         actor.raw.mode = self.mode;
         actor.into()
     }
-
-    /// The former name of [`actor`](Self::actor).
-    #[deprecated(since = "0.2.18", note = "write `actor::<YourType>(key)`")]
-    pub fn server<H: GenServer>(&self, key: &str) -> Server<H> {
-        self.actor::<H>(key)
-    }
 }
 
 impl<G: HasClient> Context<G> {

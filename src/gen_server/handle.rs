@@ -2,19 +2,16 @@
 //! idempotency, timeout and durability.
 
 use std::fmt;
-use std::hash::Hash;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use siphasher::sip128::{Hasher128, SipHasher13};
 
 use crate::call::{self, CallId, CallTransport, ListedTimer};
 use crate::error::CallError;
 use crate::info::TimerInfo;
 use crate::protocol::blob::Blob;
-use crate::protocol::types::RequestId;
 
 use super::raw_handle::{RawHandle, decode_reply};
 use super::retry::{RETRIES_MAX, Tries};
@@ -223,23 +220,8 @@ impl<G: GenServer> Server<G> {
     /// taken effect.
     #[doc(alias = "idempotency key", alias = "dedup")]
     #[must_use]
-    pub fn with_id(self, id: impl Into<CallId>) -> Self {
-        self.under(id.into().into())
-    }
-
-    /// Like [`with_id`](Self::with_id), for any hashable value. Use this only for retries on the
-    /// same node: the hash of a value can differ between nodes built by different compilers, and
-    /// between integer types.
-    #[doc(alias = "idempotency key", alias = "dedup")]
-    #[must_use]
-    pub fn once(self, id: impl Hash) -> Self {
-        let mut hasher = SipHasher13::new();
-        id.hash(&mut hasher);
-        self.under(RequestId(hasher.finish128().as_u128()))
-    }
-
-    fn under(mut self, id: RequestId) -> Self {
-        self.raw.once = Some(Arc::new(Tries::new(id)));
+    pub fn with_id(mut self, id: impl Into<CallId>) -> Self {
+        self.raw.once = Some(Arc::new(Tries::new(id.into().into())));
         self
     }
 
@@ -277,13 +259,6 @@ impl<G: GenServer> Server<G> {
     pub fn durable(mut self) -> Self {
         self.raw.is_durable = true;
         self
-    }
-
-    /// The former name of [`durable`](Self::durable).
-    #[deprecated(since = "0.2.18", note = "it is called `durable` now")]
-    #[must_use]
-    pub fn sure(self) -> Self {
-        self.durable()
     }
 }
 

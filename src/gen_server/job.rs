@@ -315,12 +315,6 @@ impl<G: GenServer> JobContext<G> {
         Server::new(&self.actor.raw.transport, key).into()
     }
 
-    /// The former name of [`actor`](Self::actor).
-    #[deprecated(since = "0.2.18", note = "write `actor::<YourType>(key)`")]
-    pub fn server<H: GenServer>(&self, key: &str) -> Server<H> {
-        self.actor::<H>(key)
-    }
-
     /// Sleeps, in virtual time in a [simulation](crate::testing::Simulation).
     pub async fn sleep(&self, time: Duration) {
         self.actor.raw.transport.sleep(time).await;

@@ -184,12 +184,7 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// What such an actor tells others is durable first. Its casts and timers wait until their
     /// change is on disk, and its calls until its earlier changes are.
     #[doc(alias = "fsync")]
-    #[allow(deprecated)]
-    const DURABLE: bool = Self::SURE;
-
-    /// The former name of [`DURABLE`](Self::DURABLE), and its default.
-    #[deprecated(since = "0.2.18", note = "it is called `DURABLE` now")]
-    const SURE: bool = false;
+    const DURABLE: bool = false;
 
     /// Whether the keys are secrets, such as session tokens. If so, logs, spans, alarms, errors,
     /// `cluster status`, `actor top` and `method list` show `<secret>` in their place. The actor's

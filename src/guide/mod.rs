@@ -68,42 +68,6 @@ pages! {
     internals/verification,
 }
 
-macro_rules! moved {
-    ($since:literal: $($old:ident => $new:ident,)*) => { $(
-        #[doc = concat!("This subject is now on the page [`", stringify!($new), "`].")]
-        #[deprecated(since = $since, note = "the subject is on another page")]
-        pub mod $old {}
-    )* };
-}
-
-moved! {
-    "0.2.18":
-    changes => events,
-    checks => verification,
-    large_states => actors,
-    other_servers => sends,
-    places => design,
-    programs => examples,
-    running => custom_main,
-    servers => actors,
-    web => routes,
-}
-
-moved! {
-    "0.2.19":
-    databases => design,
-    deploy => production,
-    export => backup,
-    frontends => design,
-    indexes => design,
-    offloading => memory,
-    operation => nodes,
-    placement => nodes,
-    ractor => gen_server,
-    serialization => actors,
-    subscriptions => events,
-}
-
 #[cfg_attr(any(doc, doctest), doc = include_str!("links.md"))]
 #[cfg_attr(any(doc, doctest), doc = include_str!("../../CHANGELOG.md"))]
 pub mod changelog {}

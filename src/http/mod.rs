@@ -70,7 +70,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::{ActorType, BoxError, GenServer, Node};
+use crate::{ActorType, BoxError, Node};
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
@@ -137,8 +137,9 @@ impl Http {
     }
 
     /// Lets clients read and list the actors of that type, read their events, and call their
-    /// `#[public]` methods. A [`GenServer`] allows every call, even one that is meant for timers,
-    /// and deletion, unless it sets [`GenServer::PUBLIC_CALLS`].
+    /// `#[public]` methods. A [`GenServer`](crate::GenServer) allows every call, even one that is
+    /// meant for timers, and deletion, unless it sets
+    /// [`GenServer::PUBLIC_CALLS`](crate::GenServer::PUBLIC_CALLS).
     ///
     /// The parameter `?key=` counts only after the path segment `-`. Without it, `-` is an ordinary
     /// key.
@@ -181,13 +182,6 @@ impl Http {
     pub fn expose_durable<G: ActorType>(mut self) -> Self {
         self.types.add::<G::Actor>(Exposure::DurableCalls);
         self
-    }
-
-    /// The former name of [`expose_durable`](Self::expose_durable).
-    #[deprecated(since = "0.2.18", note = "it is called `expose_durable` now")]
-    #[must_use]
-    pub fn expose_sure<G: GenServer>(self) -> Self {
-        self.expose_durable::<G>()
     }
 
     /// Lets clients read, list and follow the actors of that type. Calls, casts and deletions get

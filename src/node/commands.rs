@@ -123,12 +123,6 @@ impl Node {
         }
     }
 
-    /// The former name of [`reply`](Self::reply).
-    #[deprecated(since = "0.2.18", note = "it is called `reply` now")]
-    pub async fn answer(&self, question: Question) -> Answer {
-        self.reply(question).await
-    }
-
     /// Executes a built-in command that is already split into words.
     #[doc(hidden)]
     pub fn run_command<'a>(&'a self, words: &'a [&str]) -> BoxFuture<'a, Answer> {

@@ -230,22 +230,10 @@ impl Node {
             .sum()
     }
 
-    /// The former name of [`actor_count`](Self::actor_count).
-    #[deprecated(since = "0.2.2", note = "it is called `actor_count` now")]
-    pub fn actors(&self) -> usize {
-        self.actor_count()
-    }
-
     /// How many actors this node holds, as owner or as keeper; see
     /// [`Config::actors_max`](crate::config::Config::actors_max).
     pub fn actor_count(&self) -> usize {
         self.holdings().total()
-    }
-
-    /// The former name of [`actor_count`](Self::actor_count).
-    #[deprecated(since = "0.2.18", note = "it is called `actor_count` now")]
-    pub fn server_count(&self) -> usize {
-        self.actor_count()
     }
 
     /// Waits until `condition` holds for this node's view of the cluster. If the node stops first,
@@ -263,12 +251,6 @@ impl Node {
     /// [methods](crate::guide::actors), and the [`Server`] of a [`GenServer`].
     pub fn actor<A: ActorType>(&self, key: &str) -> A::Client {
         Server::new(&self.transport, key).into()
-    }
-
-    /// The former name of [`actor`](Self::actor).
-    #[deprecated(since = "0.2.18", note = "write `actor::<YourType>(key)`")]
-    pub fn server<G: GenServer>(&self, key: &str) -> Server<G> {
-        Server::new(&self.transport, key)
     }
 
     /// The actors of type `G` that run on this node, sorted by key. The actors keep working during

@@ -62,12 +62,6 @@ impl Node {
         self.names_of(G::Actor::NAME, prefix)
     }
 
-    /// The former name of [`keys_with_prefix`](Self::keys_with_prefix).
-    #[deprecated(since = "0.2.18", note = "it is called `keys_with_prefix` now")]
-    pub fn names<G: GenServer>(&self, prefix: &str) -> Names {
-        self.keys_with_prefix::<G>(prefix)
-    }
-
     /// Like [`keys_with_prefix`](Self::keys_with_prefix), for a type that this program need not
     /// have.
     #[doc(hidden)]

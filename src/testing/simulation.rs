@@ -203,12 +203,6 @@ impl Sim {
         Server::new(&self.calls, key).into()
     }
 
-    /// The former name of [`actor`](Self::actor).
-    #[deprecated(since = "0.2.18", note = "write `actor::<YourType>(key)`")]
-    pub fn server<G: GenServer>(&self, key: &str) -> Server<G> {
-        self.actor::<G>(key)
-    }
-
     /// Runs a task concurrently with the test, as another client. Its error or panic fails the run.
     /// It is dropped when the test ends.
     pub fn spawn<T: 'static>(

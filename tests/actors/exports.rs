@@ -1,7 +1,7 @@
 //! Exports, and the requests that a shell makes for an export or an import.
 
 use statekeeper::Node;
-use statekeeper::door::Question;
+use statekeeper::admin::Question;
 use statekeeper::export::{self, ExportCursor, TransferReply, TransferRequest};
 
 use super::Res;

@@ -214,7 +214,8 @@ async fn an_actor_that_cannot_begin_does_not_exist() {
 #[tokio::test]
 async fn a_call_with_an_id_is_carried_out_once_however_often_it_is_tried() {
     let (_node, desk) = start().await;
-    let (first, second) = (desk.clone().once("first"), desk.clone().once(("second", 2)));
+    let first = desk.clone().with_id("first");
+    let second = desk.clone().with_id(("second", 2));
     for _ in 0..3 {
         assert_eq!(put(&first, "a").await, Ok(1));
         assert!(matches!(

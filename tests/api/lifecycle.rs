@@ -432,8 +432,8 @@ fn no_panic_of_the_applications_code_ends_a_node() {
             assert_eq!(add(&node, "slow").await, Ok(sum + 1));
             let unborn = node.actor::<Hostile>("unborn");
             assert!(unborn.call(Attack::Error).await.is_err());
-            let admin = statekeeper::door::Attached::to("a", None).expect("an admin socket");
-            let asked = statekeeper::door::Question::Run {
+            let admin = statekeeper::admin::Attached::to("a", None).expect("an admin socket");
+            let asked = statekeeper::admin::Question::Run {
                 line: "x".to_owned(),
                 person: false,
             };

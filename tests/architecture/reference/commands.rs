@@ -1,7 +1,7 @@
 //! `docs/reference/commands.md` against the binary, the shell's commands and a node's admin socket.
 
 use statekeeper::Node;
-use statekeeper::door::Question;
+use statekeeper::admin::Question;
 use syn::visit::Visit;
 use syn::{Expr, Lit, Member};
 

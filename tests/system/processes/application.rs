@@ -2,9 +2,12 @@
 
 use std::env;
 use std::fs;
+use std::panic::catch_unwind;
 use std::process::Stdio;
 
+use clap::{CommandFactory, FromArgMatches};
 use nix::sys::signal::Signal;
+use statekeeper::app::{App, Options};
 use statekeeper::{Node, Stopped};
 use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::http::{Request, http_addr, with_http, write_token};
@@ -235,4 +238,17 @@ fn a_node_of_any_program_leaves_on_a_signal() {
     sandbox.wait_logged("a", READY);
     program.signal(Signal::SIGTERM);
     assert!(program.0.wait().expect("its status").success());
+}
+
+#[test]
+fn an_own_command_replaces_only_the_later_built_in_ones() {
+    let add = |usage: &'static str| {
+        let parser = || Options::command().disable_help_subcommand(true);
+        let options = || Options::from_arg_matches(&parser().get_matches_from(["app", "a"]));
+        let app = || App::new(options().expect("they are valid"));
+        let add = || drop(app().command(usage, "", async |_, _| Ok(String::new())));
+        catch_unwind(add).is_ok()
+    };
+    assert!(["actors", "migrate TYPE", "versions"].into_iter().all(add));
+    assert!(!add("leave"));
 }

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use statekeeper::door::Question;
+use statekeeper::admin::Question;
 use statekeeper::export::{self, TransferReply, TransferRequest};
 use statekeeper::{BoxError, Node};
 use statekeeper_harness::cluster::Cluster;
@@ -77,7 +77,7 @@ fn a_truncated_export_is_an_error_unless_the_option_accepts_it() -> Res {
 }
 
 /// Answers like a node whose first export page lacks the actors of two missing nodes.
-async fn with_missing_nodes(node: Node, question: Question) -> statekeeper::door::Answer {
+async fn with_missing_nodes(node: Node, question: Question) -> statekeeper::admin::Answer {
     let order = match &question {
         Question::Run { line, .. } => line.strip_prefix(export::REQUEST_PREFIX),
         Question::Complete { .. } => None,

@@ -15,8 +15,8 @@ use bytes::Bytes;
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use statekeeper::admin::Question;
 use statekeeper::config::{Config, Millis, Timings};
-use statekeeper::door::Question;
 use statekeeper::{
     Answer, BoxError, Context, GenServer, Node, NodeBuilder, ReplyTo, Status, VALUE_BYTES_MAX,
 };

@@ -5,8 +5,8 @@ use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use statekeeper::admin::{Answer, Question};
 use statekeeper::config::Config;
-use statekeeper::door::{Answer, Question};
 use statekeeper::{BoxError, Context, GenServer, Node, ReplyTo};
 use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::sandbox::Sandbox;
