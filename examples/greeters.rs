@@ -10,8 +10,8 @@
 //! - Remote ractor calls are slower than statekeeper calls. Each such ractor actor takes memory on
 //!   every node.
 //! - An undecodable message makes its peer's ractor actors unreachable until the nodes reconnect.
-//! - `ractor_cluster` enables rustls with `aws-lc-rs`. If you use another provider, call its
-//!   `install_default` first in `main`.
+//! - `ractor_cluster` enables rustls with `aws-lc-rs`, and `app` with `ring`. If you use rustls
+//!   yourself, call a provider's `install_default` first in `main`.
 
 use std::collections::BTreeSet;
 use std::error::Error;

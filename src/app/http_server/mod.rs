@@ -113,6 +113,10 @@ impl HttpServer {
     /// follows changes of the files within two seconds, and keeps the previous certificate while
     /// they are invalid. It logs a warning if the certificate has expired.
     ///
+    /// The server uses rustls with the provider `ring`, and installs no default provider. If your
+    /// program links `aws-lc-rs` too, as the feature `ractor_cluster` does, rustls cannot choose
+    /// for your own connections. Then call a provider's `install_default` first in `main`.
+    ///
     /// # Errors
     /// A file cannot be read, or the key is not that of the certificate.
     pub fn tls(mut self, cert: impl AsRef<Path>, key: impl AsRef<Path>) -> io::Result<Self> {

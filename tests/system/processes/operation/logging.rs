@@ -21,7 +21,7 @@ use tracing_subscriber::fmt::format::FmtSpan;
 use crate::system::processes::network::own_tls;
 
 /// The variable that names the node that a process is to run.
-pub(crate) const NAME: &str = "LOGGING_NODE";
+const NAME: &str = "LOGGING_NODE";
 /// The variable that names the file for the node's answers, since its output may be broken.
 const ANSWERS: &str = "LOGGING_ANSWERS";
 
@@ -78,7 +78,7 @@ impl GenServer for Sum {
 /// - `KEY` adds 1.
 /// - `KEY MS` adds 100 after that time.
 /// - `KEY MS block` makes a handler block a worker for that time, and does not wait for it.
-/// - `tls` tries the application's own TLS.
+/// - `tls PROVIDER` makes an HTTPS request to the node, with the application's own TLS.
 pub(crate) fn is_node() -> bool {
     let Ok(name) = env::var(NAME) else {
         return false;
@@ -108,7 +108,7 @@ async fn serve(name: String) -> Result<(), BoxError> {
         let (key, later) = line.split_once(' ').unwrap_or((&line, ""));
         let actor = node.actor::<Sum>(key);
         if key == "tls" {
-            writeln!(answers, "{}", own_tls::hello())?;
+            writeln!(answers, "{}", own_tls::request(&node, later).await?)?;
             continue;
         }
         if let Some(ms) = later.strip_suffix(" block") {
