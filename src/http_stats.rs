@@ -1,23 +1,21 @@
 //! A node's HTTP statistics: responses, closed connections, and the certificate's validity. The
-//! HTTP API and the HTTP server use only the public API, so they share these through the node, and
-//! log through this module.
+//! HTTP API and the HTTP server share them through the node, whose alarms depend on them.
 
 use std::array;
-use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::log::throttle::Throttle;
-use crate::log::{info, one_line, warn};
+use crate::log::{info, warn};
 use crate::util::sync::lock;
 
-/// The log target of these lines, for filters.
-const TARGET: &str = "statekeeper::http";
+/// The log target of the lines about HTTP, for filters.
+pub(crate) const TARGET: &str = "statekeeper::http";
 
 /// The minimum interval between two log lines about one limit, or about connections that were
 /// closed for one reason. Anybody who reaches the port can cause them.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// For how long a refusal marks an API as overloaded.
 const OVERLOADED_FOR: Duration = Duration::from_secs(2);
@@ -29,30 +27,6 @@ const ALWAYS_LISTED: [usize; 5] = [200, 429, 500, 503, 504];
 /// How long before its expiry a certificate raises the alarm, at most.
 const EXPIRY_NOTICE_S: u64 = 14 * DAY_S;
 const DAY_S: u64 = 24 * 60 * 60;
-
-/// Logs why a request to `route` has failed, if its response does not say so. Clients can cause
-/// failures, so further ones in the same second are only counted.
-pub fn log_failure(route: &str, reason: &str) {
-    static THROTTLE: LazyLock<Throttle> = LazyLock::new(Throttle::default);
-    if let Some(suppressed) = THROTTLE.pass() {
-        let (route, reason) = (one_line(route), one_line(reason));
-        warn!(target: TARGET, suppressed, "a request to {route} has failed: {reason}");
-    }
-}
-
-/// Logs which limit has refused a request, since a typed API does not tell its users. Each text
-/// has a throttle of its own, so it must have nothing from the request.
-pub fn log_limit(limit: &'static str) {
-    static THROTTLES: Mutex<BTreeMap<&str, Throttle>> = Mutex::new(BTreeMap::new());
-    let throttle = || Throttle::every(LOG_INTERVAL);
-    let passed = lock(&THROTTLES)
-        .entry(limit)
-        .or_insert_with(throttle)
-        .pass();
-    if let Some(suppressed) = passed {
-        warn!(target: TARGET, suppressed, "a typed API has refused a request: too many {limit}");
-    }
-}
 
 /// The HTTP statistics of one node.
 #[derive(Debug)]
@@ -67,7 +41,7 @@ pub struct HttpStats {
 
 /// Why the HTTP server has closed a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CloseReason {
+pub(crate) enum CloseReason {
     /// The server was at its connection limit.
     Limit,
     /// The client sent no request within the keep-alive timeout.
@@ -105,14 +79,14 @@ impl Default for HttpStats {
 impl HttpStats {
     /// Counts a response. A status above 599 is not counted. An error that is sent as an event
     /// counts with its own status.
-    pub fn count_response(&self, status: u16) {
+    pub(crate) fn count_response(&self, status: u16) {
         if let Some(count) = self.responses.get(usize::from(status)) {
             count.fetch_add(1, Relaxed);
         }
     }
 
     /// Records that the limit on concurrent requests, or a share of it, has refused one.
-    pub fn record_overload(&self) {
+    pub(crate) fn record_overload(&self) {
         *lock(&self.refused_at) = Some(Instant::now());
     }
 
@@ -122,7 +96,7 @@ impl HttpStats {
     }
 
     /// Each status that has occurred or is always listed, with its count.
-    pub fn responses(&self) -> impl Iterator<Item = (usize, u64)> {
+    pub(crate) fn responses(&self) -> impl Iterator<Item = (usize, u64)> {
         let counts = self.responses.iter().map(|count| count.load(Relaxed));
         counts
             .enumerate()
@@ -130,7 +104,7 @@ impl HttpStats {
     }
 
     /// Counts a connection that the server has closed, and logs it unless another was just logged.
-    pub fn count_closed(&self, reason: CloseReason) {
+    pub(crate) fn count_closed(&self, reason: CloseReason) {
         if self.closed[reason as usize].pass().is_none() {
             return;
         }
@@ -142,7 +116,7 @@ impl HttpStats {
     }
 
     /// How many connections were closed for that reason.
-    pub fn closed(&self, reason: CloseReason) -> u64 {
+    pub(crate) fn closed(&self, reason: CloseReason) -> u64 {
         self.closed[reason as usize].total()
     }
 
@@ -152,14 +126,14 @@ impl HttpStats {
     }
 
     /// The certificate in use.
-    pub fn certificate(&self) -> Option<CertificateValidity> {
+    pub(crate) fn certificate(&self) -> Option<CertificateValidity> {
         lock(&self.certificate).clone()
     }
 }
 
 impl CloseReason {
     /// All reasons.
-    pub const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 5] = [
         Self::Limit,
         Self::Idle,
         Self::Stalled,
@@ -168,7 +142,7 @@ impl CloseReason {
     ];
 
     /// Its name in the metrics.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Limit => "limit",
             Self::Idle => "idle",
@@ -196,7 +170,7 @@ impl CloseReason {
 impl CertificateValidity {
     /// Why the certificate needs attention at this time, if it does. Renewal is usually due with a
     /// third of the lifetime left, so a short-lived certificate gets a sixth as notice.
-    pub fn warning(&self, now_s: u64) -> Option<String> {
+    pub(crate) fn warning(&self, now_s: u64) -> Option<String> {
         let lifetime_s = self.not_after_s.saturating_sub(self.not_before_s);
         let state = match self.not_after_s.checked_sub(now_s) {
             None => "has expired, so clients refuse it".to_owned(),
@@ -209,20 +183,6 @@ impl CertificateValidity {
             "the certificate in {file} {state}; replace that file and its key, which needs no restart"
         ))
     }
-}
-
-/// Logs whether a file with a secret was read again. `what` names it.
-pub fn log_reload(what: &str, result: Result<(), &str>) {
-    match result {
-        // The default filter shows this target, so an operator can confirm a rotation.
-        Ok(()) => info!(target: "statekeeper::journal", "{what} has changed, and is in use now"),
-        Err(reason) => warn!(target: TARGET, "{reason}; until then, the previous one stays in use"),
-    }
-}
-
-/// Logs that two operations or two types of an OpenAPI document have the same name.
-pub fn log_name_clash(clash: &str) {
-    warn!(target: TARGET, "names clash in the OpenAPI document: {clash}");
 }
 
 #[cfg(test)]

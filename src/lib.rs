@@ -90,6 +90,8 @@
 
 // On docs.rs, each item shows the feature that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
+// Some private items serve only `app` or `http`. A build with both finds the code that is dead.
+#![cfg_attr(not(feature = "app"), allow(dead_code))]
 
 #[doc(alias = "admin socket", alias = "remote shell")]
 pub mod admin;
@@ -170,8 +172,6 @@ pub use gen_server::table::table_type::TableType;
 pub use gen_server::timeout::TimedOut;
 pub use gen_server::timer::Timer;
 pub use gen_server::{Accepts, Answer, BoxError, CallFilter, Context, GenServer, JobType, ReplyTo};
-#[doc(hidden)]
-pub use host::secret_file;
 pub use info::{DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};
 #[doc(inline)]
 pub use inspect::work::{JobInfo, SlowHandler, WaitingSends};
@@ -199,8 +199,6 @@ pub use statekeeper_macros::actor;
 pub use statekeeper_protocol as protocol;
 pub use supervisor::{Restart, RestartKind};
 pub use trace::CallLayer;
-#[doc(hidden)]
-pub use util::advice::{set_program, shell_word};
 #[doc(hidden)]
 pub use util::duration::parse_duration;
 pub use vitals::{Alarm, AlarmKind, CallCounts, LargestState, LoadCounts, MissingMember, Vitals};

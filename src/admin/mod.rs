@@ -33,5 +33,4 @@ pub use self::protocol::{Answer, Question};
 
 /// The error for an unknown command begins with this text. Shells match it, and then retry a
 /// command of two words under its alias.
-#[doc(hidden)]
-pub const NO_COMMAND: &str = "no command is";
+pub(crate) const NO_COMMAND: &str = "no command is";

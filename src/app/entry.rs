@@ -18,6 +18,7 @@ use crate::app::options::{Options, Task, usage};
 use crate::app::process::{allocator, init, job, limits};
 use crate::app::shell::{self, print_error};
 use crate::app::{lifecycle, remote, status, subcommands};
+use crate::util::advice::set_program;
 
 /// The application's setup function, type-erased. It fails with a `clap::Error` if a flag of the
 /// application is missing.
@@ -113,7 +114,7 @@ fn run(line: &CommandLine, own_crate: &str, setup: Setup<'_>) -> ExitCode {
     if options.starts_node() {
         allocator::configure();
     }
-    crate::set_program(usage::program());
+    set_program(usage::program());
     let is_init = options.starts_node() && !options.node.no_guardian && init::is_first_process();
     let has_shell = !options.no_shell && !shell::is_unattended();
     let log = Log::start(

@@ -6,7 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crate::testing;
+use crate::crash_file::CrashFile;
 use anyhow::Result;
 use clap_complete::Shell;
 use futures_util::FutureExt;
@@ -85,8 +85,8 @@ pub(crate) fn openapi(app: App) -> ExitCode {
 
 /// Reproduces a crash with the actor type that the file names.
 pub(crate) async fn replay(file: &Path, app: App) -> ExitCode {
-    let name = match testing::crashed_type(file) {
-        Ok(name) => name,
+    let name = match CrashFile::read(file) {
+        Ok(crash) => crash.actor_type,
         Err(why) => return failed(&why),
     };
     let types = Vec::from_iter(app.registered.iter().map(|(it, _)| it));

@@ -1,12 +1,11 @@
-//! The protocol between a shell and a node for `export` and `import`. Only the binary uses it.
+//! The protocol between a shell and a node for `export` and `import`.
 //!
 //! ```text
 //!   file ◀─ JSON ─▶ shell ── request ─▶ admin ──▶ node ── key scan: the backups of a key range
 //!                         ◀─ reply ──── socket         └─ a request to each actor: take this state
 //! ```
 //! The shell has the file, and converts between MessagePack and JSON. So a node touches no path
-//! that a shell names, and applications do not link `serde_json`, whose impls break their type
-//! inference. A request travels as a line of text, like any command.
+//! that a shell names. A request travels as a line of text, like any command.
 //!
 //! Shells and nodes of adjacent releases are compatible: `tests/wire` pins these bytes.
 //!

@@ -17,5 +17,4 @@ pub(crate) mod names;
 pub(crate) mod permissions;
 mod record;
 pub(crate) mod registry;
-#[doc(hidden)]
-pub mod secret_file;
+pub(crate) mod secret_file;

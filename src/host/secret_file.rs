@@ -14,7 +14,7 @@ use crate::log::warn;
 
 /// What to do if the group of a secret file has permissions on it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum GroupAccess {
+pub(crate) enum GroupAccess {
     /// Accept the file. That is how containers get secrets.
     Allow,
     /// Accept the file, but remove the permissions if this user owns it. Kubernetes grants them at
@@ -26,7 +26,7 @@ pub enum GroupAccess {
 
 /// Why a secret file was not read.
 #[derive(Debug)]
-pub enum SecretFileError {
+pub(crate) enum SecretFileError {
     /// The file cannot be opened or read.
     Io(io::Error),
     /// The path names a directory, a pipe or a device.
@@ -43,7 +43,11 @@ pub enum SecretFileError {
 ///
 /// # Errors
 /// See [`SecretFileError`].
-pub fn read(path: &Path, group: GroupAccess, bytes_max: u64) -> Result<Vec<u8>, SecretFileError> {
+pub(crate) fn read(
+    path: &Path,
+    group: GroupAccess,
+    bytes_max: u64,
+) -> Result<Vec<u8>, SecretFileError> {
     // Check the file type before opening: opening a pipe would block until it has a writer.
     if !fs::metadata(path).map_err(SecretFileError::Io)?.is_file() {
         return Err(SecretFileError::NotAFile);
@@ -62,7 +66,7 @@ pub fn read(path: &Path, group: GroupAccess, bytes_max: u64) -> Result<Vec<u8>, 
 ///
 /// # Errors
 /// The file cannot be created.
-pub fn create_if_missing(path: &Path, secret: &str) -> io::Result<()> {
+pub(crate) fn create_if_missing(path: &Path, secret: &str) -> io::Result<()> {
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         _ => return Ok(()),

@@ -15,8 +15,7 @@ pub struct Body(pub(super) axum::body::Body);
 
 impl Body {
     /// Boxes any body.
-    #[doc(hidden)]
-    pub fn new<B>(body: B) -> Self
+    pub(crate) fn new<B>(body: B) -> Self
     where
         B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {

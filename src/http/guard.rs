@@ -39,9 +39,9 @@ const BURST: Duration = Duration::from_secs(1);
 /// An extension on each response to an authenticated request. A web server can use it to prefer
 /// such connections.
 #[derive(Clone, Copy, Debug)]
-pub struct Admitted {
+pub(crate) struct Admitted {
     /// The named caller of a typed API.
-    pub caller: Option<ShareHolder>,
+    pub(crate) caller: Option<ShareHolder>,
 }
 
 /// The rights of a token, in ascending order.

@@ -24,12 +24,12 @@ const PACKED: &str = "$msgpack";
 const DEPTH_MAX: usize = 100;
 
 /// A state or a reply in the form that `export` gives it.
-pub fn of_value(value: &impl Serialize) -> Result<Value, String> {
+pub(crate) fn of_value(value: &impl Serialize) -> Result<Value, String> {
     of_packed(&untyped::packed(value)?)
 }
 
 /// Deserializes MessagePack into a value that JSON can represent.
-pub fn of_packed(bytes: &[u8]) -> Result<Value, String> {
+pub(crate) fn of_packed(bytes: &[u8]) -> Result<Value, String> {
     let value = plain(unpack(bytes)?, 0);
     // An `f32` round-trips to 9 bytes in place of 5, and the state with its version must stay
     // within its limit.
@@ -44,12 +44,12 @@ pub fn of_packed(bytes: &[u8]) -> Result<Value, String> {
 
 /// Serializes a value as one line of JSON. JSON allows three of Unicode's line breaks in a string,
 /// but Python and other readers end a line there. So these are escaped.
-pub fn line(value: &impl Serialize) -> serde_json::Result<String> {
+pub(crate) fn line(value: &impl Serialize) -> serde_json::Result<String> {
     serde_json::to_string(value).map(escape_line_breaks)
 }
 
 /// Escapes the line breaks in the strings of this JSON, as [`line()`] does.
-pub fn escape_line_breaks(mut line: String) -> String {
+pub(crate) fn escape_line_breaks(mut line: String) -> String {
     if !line.is_ascii() {
         for line_break in ['\u{85}', '\u{2028}', '\u{2029}'] {
             line = line.replace(line_break, &format!("\\u{:04x}", u32::from(line_break)));
@@ -59,7 +59,7 @@ pub fn escape_line_breaks(mut line: String) -> String {
 }
 
 /// Parses JSON. An integer of more than 64 bits keeps its digits, for a type that can hold it.
-pub fn parse(text: &str) -> serde_json::Result<Value> {
+pub(crate) fn parse(text: &str) -> serde_json::Result<Value> {
     let mut value = serde_json::from_str(text)?;
     let mut large_floats = number_literals(text).filter(|literal| {
         let is_integer = literal.parse::<u64>().is_ok() || literal.parse::<i64>().is_ok();
@@ -107,7 +107,7 @@ fn number_literals(json: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Serializes a value that was parsed from JSON to MessagePack.
-pub fn packed(value: Value) -> Result<Vec<u8>, String> {
+pub(crate) fn packed(value: Value) -> Result<Vec<u8>, String> {
     Ok(pack(&original(value)?))
 }
 
@@ -155,7 +155,7 @@ fn base64(bytes: &[u8]) -> Value {
 }
 
 /// Restores the values that JSON represents as objects with one field.
-pub fn original(value: Value) -> Result<Value, String> {
+pub(crate) fn original(value: Value) -> Result<Value, String> {
     let mut fields = match value {
         Value::Array(items) => {
             return items

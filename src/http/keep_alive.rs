@@ -31,7 +31,7 @@ struct DiscardedOutside;
 ///
 /// Calls may nest, as when the HTTP server runs the API. Only the outermost one discards, so the
 /// limits apply once. Each checks its own `node`, since the outer one may have none.
-pub async fn respond<F, B>(
+pub(crate) async fn respond<F, B>(
     node: Option<&Node>,
     mut request: Request<Body>,
     respond: impl FnOnce(Request<Body>) -> F,

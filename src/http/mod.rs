@@ -37,6 +37,7 @@
 // | `exposed.rs`, `json.rs` | the exposed actor types, and their values as JSON |
 // | `idempotency.rs` | the header `Idempotency-Key` |
 // | `problem.rs` | error responses |
+// | `log.rs` | the log lines about failed requests and reloaded secrets |
 // | `typed/` | the typed API, with its authorization and its OpenAPI document |
 // | `health.rs` | the liveness and readiness probes |
 // | `metrics.rs`, `own_metrics.rs` | `/metrics`: the node's, and the application's |
@@ -51,11 +52,10 @@ mod exposed;
 mod guard;
 mod health;
 mod idempotency;
-#[doc(hidden)]
-pub mod json;
-#[doc(hidden)]
-pub mod keep_alive;
+pub(crate) mod json;
+pub(crate) mod keep_alive;
 mod live;
+pub(crate) mod log;
 mod metrics;
 mod own_metrics;
 mod problem;
@@ -86,22 +86,23 @@ pub use boxed::Body;
 #[doc(hidden)]
 pub use dashboard::cluster::Switches;
 pub use events::{event_stream, mapped_event_stream};
-#[doc(hidden)]
-pub use guard::Admitted;
 pub use idempotency::IdempotencyKey;
 pub use problem::RefusalResponse;
-#[doc(hidden)]
-pub use problem::starting;
-#[doc(hidden)]
-pub use service::Counted;
 pub use service::Service;
 pub use shares::RATE_MAX;
-#[doc(hidden)]
-pub use shares::{ApiLimits, ShareCounts, ShareHolder};
 pub use token::{Token, TokenError};
 pub use typed::TypedApi;
 pub use typed::access::{Access, Action, Denial, Grant, HasMethods, MethodOf};
 pub use typed::interface::{HasInterface, Interface, PublicMethod};
+
+pub(crate) use shares::ApiLimits;
+#[cfg(feature = "app")]
+pub(crate) use {
+    guard::Admitted,
+    problem::starting,
+    service::Counted,
+    shares::{ShareCounts, ShareHolder},
+};
 
 const OPENAPI: &str = include_str!("openapi.json");
 
@@ -289,24 +290,21 @@ impl Http {
     }
 
     /// Gives the dashboard buttons that kill and start nodes.
-    #[doc(hidden)]
     #[must_use]
-    pub fn switches(mut self, switches: Arc<dyn Switches>) -> Self {
+    pub(crate) fn switches(mut self, switches: Arc<dyn Switches>) -> Self {
         self.switches = Some(switches);
         self
     }
 
     /// Gives the dashboard the switch that rewards the players of the demo.
-    #[doc(hidden)]
     #[must_use]
-    pub fn demo(mut self) -> Self {
+    pub(crate) fn demo(mut self) -> Self {
         self.has_demo = true;
         self
     }
 
     /// The names of the exposed types.
-    #[doc(hidden)]
-    pub fn exposed_types(&self) -> Vec<&'static str> {
+    pub(crate) fn exposed_types(&self) -> Vec<&'static str> {
         self.types.names()
     }
 

@@ -5,7 +5,7 @@
 use std::fmt::Display;
 
 use crate::untyped::{self, Unanswered};
-use crate::{CallError, CallId, Outcome, Position, Refusal, http_stats};
+use crate::{CallError, CallId, Outcome, Position, Refusal};
 use axum::body::to_bytes;
 use axum::http::header::{
     ACCEPT, ALLOW, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE,
@@ -16,6 +16,7 @@ use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::json;
+use super::log::{log_failure, log_limit};
 
 /// The length limit of a detail, in characters. A detail may echo the client's input.
 const DETAIL_MAX: usize = 2_000;
@@ -88,15 +89,15 @@ impl Problem {
     pub(super) fn concealed_at(mut self, path: &str) -> Self {
         // A type that no node has registered would otherwise fail without a trace.
         if self.status == StatusCode::INTERNAL_SERVER_ERROR || self.code == "not_hosted" {
-            http_stats::log_failure(path, &self.detail);
+            log_failure(path, &self.detail);
         }
         if let Some(limit) = self.limit {
-            http_stats::log_limit(limit);
+            log_limit(limit);
         }
         let detail = match (self.status.as_u16(), self.outcome) {
             _ if self.refusal.is_some() => return self,
             (413, _) if self.cause.is_some() => {
-                http_stats::log_failure(path, &self.detail);
+                log_failure(path, &self.detail);
                 "the request, or what it would store or return, is too large; this try has changed nothing"
             }
             (429, _) => "there are too many requests; try again in a second",
@@ -382,7 +383,7 @@ pub(super) async fn for_event_source(response: Response) -> Response {
 }
 
 /// The response to any request while the node is starting, for example while it reads its store.
-pub async fn starting<B>(request: Request<B>) -> Response {
+pub(crate) async fn starting<B>(request: Request<B>) -> Response {
     let detail = "this node is still starting; try again, or ask another node";
     let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not_serving", detail);
     let mut response = problem.into_response();

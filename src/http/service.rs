@@ -118,7 +118,7 @@ async fn route(router: &Router, request: Request<axum::body::Body>) -> Response<
 
 /// An extension on each response that the node's metrics include already.
 #[derive(Clone, Copy, Debug)]
-pub struct Counted;
+pub(crate) struct Counted;
 
 impl Service {
     pub(super) fn of(responder: impl ApiResponder) -> Self {

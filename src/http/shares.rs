@@ -28,13 +28,13 @@ const ACTOR_FACTOR: usize = 3;
 
 /// The limits that the application or its flags have set for an API.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ApiLimits {
+pub(crate) struct ApiLimits {
     /// Requests per second.
-    pub rate_max: Option<u32>,
+    pub(crate) rate_max: Option<u32>,
     /// Concurrent requests.
-    pub requests_max: Option<usize>,
+    pub(crate) requests_max: Option<usize>,
     /// Concurrent streams.
-    pub streams_max: Option<usize>,
+    pub(crate) streams_max: Option<usize>,
 }
 
 impl ApiLimits {
@@ -60,7 +60,7 @@ impl ApiLimits {
 
 /// An actor or a named caller, as a hash for which no client can choose a collision.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct ShareHolder(u64);
+pub(crate) struct ShareHolder(u64);
 
 impl ShareHolder {
     pub(super) fn actor(kind: &str, key: &str) -> Self {
@@ -79,25 +79,25 @@ impl ShareHolder {
 
 /// How many permits each holder has. Only those with a permit have an entry.
 #[derive(Debug, Default)]
-pub struct ShareCounts(HashMap<ShareHolder, usize>);
+pub(crate) struct ShareCounts(HashMap<ShareHolder, usize>);
 
 impl ShareCounts {
     /// How many permits a holder has. A request without a holder has no share.
-    pub fn of(&self, holder: Option<ShareHolder>) -> usize {
+    pub(crate) fn of(&self, holder: Option<ShareHolder>) -> usize {
         holder
             .and_then(|holder| self.0.get(&holder).copied())
             .unwrap_or(0)
     }
 
     /// Counts a permit for each holder.
-    pub fn add(&mut self, holders: &[Option<ShareHolder>]) {
+    pub(crate) fn add(&mut self, holders: &[Option<ShareHolder>]) {
         for holder in holders.iter().flatten() {
             *self.0.entry(*holder).or_default() += 1;
         }
     }
 
     /// Takes one permit back from each holder.
-    pub fn remove(&mut self, holders: &[Option<ShareHolder>]) {
+    pub(crate) fn remove(&mut self, holders: &[Option<ShareHolder>]) {
         for holder in holders.iter().flatten() {
             match self.0.entry(*holder) {
                 Entry::Occupied(mut count) if *count.get() > 1 => *count.get_mut() -= 1,

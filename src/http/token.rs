@@ -7,9 +7,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::http_stats::log_reload;
-use crate::secret_file::{self, GroupAccess, SecretFileError};
-use crate::shell_word;
+use super::log::log_reload;
+use crate::host::secret_file::{self, GroupAccess, SecretFileError};
+use crate::util::advice::shell_word;
 use subtle::ConstantTimeEq;
 use tokio::sync::RwLock;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -99,7 +99,6 @@ impl Token {
     }
 
     /// Whether the two files have a line in common.
-    #[allow(dead_code, reason = "only `app` uses it")]
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         self.secrets.iter().any(|secret| other.is(secret))
     }

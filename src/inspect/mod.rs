@@ -28,6 +28,3 @@ pub use self::listing::{Listing, OnNode, UnansweredNode};
 pub use self::methods::{MethodFailure, MethodFigures, MethodStats, TopActor, TopOrder};
 pub use self::problems::{ClusterActivity, ClusterProblem, Diagnosis, ProblemKind};
 pub use self::status::{ClusterStatus, NodeFigures, NodeSummary, status_name};
-
-/// The text in place of a key that may be a secret.
-pub const SECRET: &str = crate::log::SECRET;

@@ -113,8 +113,7 @@ impl fmt::Debug for Node {
 
 impl Node {
     /// The time from the end of the drain until a leaving node has departed.
-    #[doc(hidden)]
-    pub const LEAVE_MAX: std::time::Duration = shutdown::LEAVE_MAX;
+    pub(crate) const LEAVE_MAX: std::time::Duration = shutdown::LEAVE_MAX;
 
     /// This node's name.
     pub fn name(&self) -> &NodeName {
@@ -128,8 +127,7 @@ impl Node {
 
     /// The release of the application, as [`Config::release`](crate::config::Config::release) names
     /// it.
-    #[doc(hidden)]
-    pub fn application_release(&self) -> &str {
+    pub(crate) fn application_release(&self) -> &str {
         &self.shared.config.release
     }
 
@@ -147,8 +145,7 @@ impl Node {
     }
 
     /// Whether the node has been told to leave.
-    #[doc(hidden)]
-    pub fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.shared.lifecycle.is_draining()
     }
 

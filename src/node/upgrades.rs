@@ -32,16 +32,14 @@ impl Node {
     }
 
     /// Whether the members have different releases of this actor type.
-    #[doc(hidden)]
-    pub fn has_mixed_releases(&self, actor_type: &str) -> bool {
+    pub(crate) fn has_mixed_releases(&self, actor_type: &str) -> bool {
         let conditions = self.shared.members.conditions();
         conditions.mixed.contains(&ActorKind::of(actor_type))
     }
 
     /// Whether this node lacks an actor type that another release of its program seems to have. A
     /// member that shares no type with this node has another role, so it does not count.
-    #[doc(hidden)]
-    pub fn lacks_type_of_peer(&self, actor_type: &str) -> bool {
+    pub(crate) fn lacks_type_of_peer(&self, actor_type: &str) -> bool {
         let hosts = self.view().hosts;
         let is_here = |nodes: &&Vec<_>| nodes.contains(self.name());
         let mut peers = hosts.values().filter(is_here).flatten();
@@ -97,8 +95,9 @@ impl Node {
     }
 
     /// Counts the states of the cluster by type and schema version, and those that are damaged.
-    #[doc(hidden)]
-    pub async fn version_counts(&self) -> Result<(BTreeMap<(String, u32), u64>, u64), CallError> {
+    pub(crate) async fn version_counts(
+        &self,
+    ) -> Result<(BTreeMap<(String, u32), u64>, u64), CallError> {
         let (mut counts, names) = (BTreeMap::new(), self.shared.type_names());
         let (mut pages, mut lost) = (scan(&self.shared, ActorKind(0), Selection::backups()), 0);
         while let Some(page) = pages.try_next().await? {

@@ -125,22 +125,19 @@ impl Node {
     }
 
     /// How many bytes the bodies of HTTP requests may take. So may the responses that are not read.
-    #[doc(hidden)]
-    pub fn memory_for_http(&self) -> usize {
+    pub(crate) fn memory_for_http(&self) -> usize {
         self.shared.memory().for_clients()
     }
 
     /// The memory budget, which the default limits of HTTP follow. 0 if there is none.
-    #[doc(hidden)]
-    pub fn budget_for_http(&self) -> usize {
+    pub(crate) fn budget_for_http(&self) -> usize {
         let bytes = self.shared.memory().budget().unwrap_or(0);
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
     /// The memory budget without the records that must stay in memory. The default limit on HTTP
     /// connections follows it.
-    #[doc(hidden)]
-    pub fn budget_for_connections(&self) -> usize {
+    pub(crate) fn budget_for_connections(&self) -> usize {
         let usage = self.shared.memory().usage();
         let pinned = usage.stored.saturating_sub(usage.offloadable.unwrap_or(0));
         self.budget_for_http().saturating_sub(pinned as usize)
@@ -148,8 +145,7 @@ impl Node {
 
     /// Waits until this node has the memory to read a state, and returns a guard for that read. The
     /// size of the state is not known yet, so the largest one on this node counts.
-    #[doc(hidden)]
-    pub async fn admit_state_read(&self) -> Result<impl Send + use<>, CallError> {
+    pub(crate) async fn admit_state_read(&self) -> Result<impl Send + use<>, CallError> {
         let reads = &self.shared.subscriptions.feeds.reads;
         match self.shared.memory().largest_state() {
             ..=SMALL_STATE_BYTES => Ok(None),
@@ -164,8 +160,7 @@ impl Node {
     }
 
     /// How many calls this node's actors have dropped because another call had their id.
-    #[doc(hidden)]
-    pub fn reused_ids(&self) -> u64 {
+    pub(crate) fn reused_ids(&self) -> u64 {
         self.shared.this_node.throttles.reused_ids.total()
     }
 

@@ -116,9 +116,3 @@ pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<
     };
     server.handle_call(&cx, call, &mut state).await.map(drop)
 }
-
-/// The name of the actor type that a crash file belongs to.
-#[doc(hidden)]
-pub fn crashed_type(file: &Path) -> Result<String, String> {
-    Ok(CrashFile::read(file)?.actor_type)
-}

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 static PROGRAM: OnceLock<String> = OnceLock::new();
 
 /// Records that this binary has the flags of `app::main`, and the name by which it was invoked.
-pub fn set_program(name: String) {
+pub(crate) fn set_program(name: String) {
     PROGRAM.get_or_init(|| name);
 }
 
@@ -20,7 +20,7 @@ pub(crate) fn program() -> String {
 }
 
 /// Escapes a path as one shell word. It uses no quotes, because messages put commands in quotes.
-pub fn shell_word(path: &Path) -> String {
+pub(crate) fn shell_word(path: &Path) -> String {
     let mut word = String::new();
     for char in path.to_string_lossy().chars() {
         if !char.is_alphanumeric() && !"/._-@".contains(char) {

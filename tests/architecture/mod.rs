@@ -228,8 +228,6 @@ fn uses(root: &Path, main: &str) -> Imports {
             }
         }
         // `pub(crate)` and `pub(super)` name nothing.
-        // The binary includes `app` by its path.
-        path.peek().filter(|name| main == "lib" || *name != "app")?;
         // `crate::protocol` is another crate, and no item of the root.
         path.peek()
             .filter(|name| *name != "protocol" || !at.is_empty())?;

@@ -67,8 +67,7 @@ impl<G: History> Server<G> {
 
 impl<G: GenServer> Server<G> {
     /// The history as events of any type, up to this schema version.
-    #[doc(hidden)]
-    pub fn events_as<E: DeserializeOwned>(&self, version: u32) -> Events<E> {
+    pub(crate) fn events_as<E: DeserializeOwned>(&self, version: u32) -> Events<E> {
         let source = HistorySource {
             transport: Arc::clone(&self.raw.transport),
             actor: Key::new(ActorKind::of(G::NAME), self.raw.name.clone()),
@@ -91,8 +90,7 @@ impl<E: DeserializeOwned> Events<E> {
     }
 
     /// The same history without the values, so that no event is unreadable.
-    #[doc(hidden)]
-    pub fn positions(&self) -> Events<IgnoredAny> {
+    pub(crate) fn positions(&self) -> Events<IgnoredAny> {
         Events::unmigrated(self.source.clone(), u32::MAX)
     }
 }

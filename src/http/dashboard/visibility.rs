@@ -14,7 +14,7 @@ use super::super::exposed::ExposedTypes;
 use super::super::guard::TokenScope;
 
 /// The placeholder for a key, or for a name that may contain one. `route.js` matches this text,
-/// and [`SECRET`](crate::inspect::SECRET).
+/// and [`SECRET`](crate::log::SECRET).
 const HIDDEN_KEY: &str = "<hidden>";
 /// The placeholder for a text that may contain a key.
 const HIDDEN_TEXT: &str = "(hidden from the read-only token)";

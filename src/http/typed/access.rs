@@ -5,12 +5,13 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::{ActorType, CallError, GenServer, Node, http_stats};
+use crate::{ActorType, CallError, GenServer, Node};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
 
+use super::super::log::log_failure;
 use super::super::problem::Problem;
 use super::super::shares::ShareHolder;
 
@@ -257,7 +258,7 @@ impl From<CallError> for Denial {
         }
         if !error.is_temporary() {
             let reason = format!("a call of its authorization function: {error}");
-            http_stats::log_failure("a typed API", &reason);
+            log_failure("a typed API", &reason);
         }
         Self::Unavailable
     }

@@ -259,8 +259,12 @@ impl TypedApi {
     }
 
     /// Applies the flags of `app::main`. A limit that the application has set stays.
-    #[doc(hidden)]
-    pub fn with_flags(mut self, is_durable: bool, limits: ApiLimits, refuses_reuse: bool) -> Self {
+    pub(crate) fn with_flags(
+        mut self,
+        is_durable: bool,
+        limits: ApiLimits,
+        refuses_reuse: bool,
+    ) -> Self {
         for routes in self.types.values_mut() {
             routes.is_durable |= is_durable;
         }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::http_stats::log_name_clash;
+use crate::http_stats::TARGET;
+use crate::log::warn;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use schemars::SchemaGenerator;
 use serde_json::{Map, Value, json};
@@ -326,4 +327,9 @@ fn unindented(text: &str) -> String {
         .lines()
         .map(|line| line.strip_prefix(' ').unwrap_or(line));
     Vec::from_iter(lines).join("\n").trim().to_owned()
+}
+
+/// Logs that two operations or two types have the same name.
+fn log_name_clash(clash: &str) {
+    warn!(target: TARGET, "names clash in the OpenAPI document: {clash}");
 }

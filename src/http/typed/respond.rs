@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::untyped::{CallMode, MethodRequest, Privilege, UntypedCall};
-use crate::{CallError, CallId, Node, http_stats};
+use crate::{CallError, CallId, Node};
 use axum::body::Body;
 use axum::extract::{Query, Request};
 use axum::http::header::WWW_AUTHENTICATE;
@@ -24,6 +24,7 @@ use super::super::exposed::Address;
 use super::super::guard::{self, Admitted, RequestLimits};
 use super::super::idempotency::{anonymous_key_reused, id_of, key_reused};
 use super::super::live;
+use super::super::log::{log_failure, log_limit};
 use super::super::problem::{Problem, json_response};
 use super::super::service::ApiResponder;
 use super::super::shares::SharedLimit;
@@ -99,7 +100,7 @@ impl TypedResponder {
                 .get(*kind)
                 .is_none_or(|routes| routes.has_secret_keys)
         {
-            *key = crate::inspect::SECRET;
+            *key = crate::log::SECRET;
         }
         segments.join("/")
     }
@@ -149,9 +150,7 @@ impl TypedResponder {
             .authorizations
             .try_acquire(Some(endpoint.share_holder()), None);
         let Some(_turn) = turn else {
-            http_stats::log_limit(
-                "authorizations in all or for one actor (--http-requests, requests_max)",
-            );
+            log_limit("authorizations in all or for one actor (--http-requests, requests_max)");
             return Err(Denial::Unavailable);
         };
         let key = (!matches!(action, Action::List(_))).then(|| endpoint.key.to_string());
@@ -165,7 +164,7 @@ impl TypedResponder {
         let decision = timeout(AUTHORIZATION_MAX, decision).await;
         decision.unwrap_or_else(|_| {
             let reason = format!("the authorization function took {AUTHORIZATION_MAX:?}");
-            http_stats::log_failure(&self.logged_path(request), &reason);
+            log_failure(&self.logged_path(request), &reason);
             Err(Denial::Unavailable)
         })
     }
