@@ -1,7 +1,6 @@
 //! Logging setup. The log goes to stderr, or above the prompt while a line is being edited.
-//! `json.rs` formats it for `--log-format json`, and `panics.rs` adds panics to it.
+//! `panics.rs` adds panics to it.
 
-mod json;
 mod panics;
 
 use std::io::{self, IsTerminal, Write};
@@ -9,10 +8,14 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-use tracing_subscriber::EnvFilter;
+use json_subscriber::JsonLayer;
+use serde_json::json;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Registry};
 
 use crate::app::options::{Level, LogFormat};
 
@@ -66,15 +69,19 @@ impl Log {
         };
         let colours =
             io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty());
-        let subscriber = tracing_subscriber::fmt()
-            .with_env_filter(filter)
-            .with_ansi(colours && format == LogFormat::Text)
-            // Such errors would go to stderr, but writing to stderr is what has failed.
-            .log_internal_errors(false)
-            .with_writer(log.clone());
         let installed = match format {
-            LogFormat::Text => subscriber.try_init(),
-            LogFormat::Json => subscriber.event_format(json::Json).try_init(),
+            LogFormat::Text => tracing_subscriber::fmt()
+                .with_env_filter(filter)
+                .with_ansi(colours)
+                // Such errors would go to stderr, but writing to stderr is what has failed.
+                .log_internal_errors(false)
+                .with_writer(log.clone())
+                .finish()
+                .try_init(),
+            LogFormat::Json => tracing_subscriber::registry()
+                .with(json_layer(log.clone()))
+                .with(filter)
+                .try_init(),
         };
         // The application's subscriber may panic itself, which inside the hook would abort.
         if installed.is_ok() {
@@ -85,15 +92,13 @@ impl Log {
 
     /// Writes one line, whatever the level.
     pub(crate) fn line(&self, line: &str) {
-        if self.is_json {
-            return self.write(json::line(tracing::Level::INFO, line));
-        }
-        let mut text = String::new();
-        // A `String` takes everything.
-        if self.has_times && SystemTime.format_time(&mut Writer::new(&mut text)).is_ok() {
-            text.push_str("  INFO statekeeper: ");
-        }
-        self.write(format!("{text}{line}\n"));
+        self.write(if self.is_json {
+            json_line(tracing::Level::INFO, line)
+        } else if self.has_times {
+            format!("{}  INFO statekeeper: {line}\n", now())
+        } else {
+            format!("{line}\n")
+        });
     }
 
     /// Forwards a log line of another node.
@@ -107,7 +112,7 @@ impl Log {
     /// Logs a fatal error if the log is JSON. Otherwise returns false.
     pub(crate) fn fatal_error(&self, error: &str) -> bool {
         if self.is_json {
-            self.write(json::line(tracing::Level::ERROR, error));
+            self.write(json_line(tracing::Level::ERROR, error));
         }
         self.is_json
     }
@@ -144,6 +149,48 @@ impl Log {
             }
         }
     }
+}
+
+/// Formats each event as one JSON object: `time`, `level`, `target`, the event's fields with its
+/// `message`, and `spans` if it has any.
+fn json_layer(log: Log) -> JsonLayer<Registry, Log> {
+    /// An application's field must not hide one of ours.
+    fn field_name<'a>(name: &'a str, _: &'a ()) -> &'a str {
+        match name {
+            "time" => "fields.time",
+            "level" => "fields.level",
+            "target" => "fields.target",
+            "spans" => "fields.spans",
+            other => other,
+        }
+    }
+    let mut layer = JsonLayer::new(log);
+    layer
+        .with_timer("time", SystemTime)
+        .with_level("level")
+        .with_target("target")
+        .with_span_list("spans")
+        .with_flattened_event_with_renames(field_name, ());
+    layer
+}
+
+/// One of the binary's own lines, as JSON. It is no event, since no filter may drop it.
+fn json_line(level: tracing::Level, message: &str) -> String {
+    let object = json!({
+        "time": now(),
+        "level": level.as_str(),
+        "target": "statekeeper",
+        "message": message,
+    });
+    format!("{object}\n")
+}
+
+/// The current time, as the subscriber formats it.
+fn now() -> String {
+    let mut time = String::new();
+    let written = SystemTime.format_time(&mut Writer::new(&mut time));
+    written.expect("a string takes everything");
+    time
 }
 
 /// The filter for a level. It passes only errors of ractor, since ractor warns of every connection
@@ -194,5 +241,46 @@ impl<'a> MakeWriter<'a> for Log {
 
     fn make_writer(&'a self) -> Self {
         self.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn events_and_own_lines_have_the_same_json_fields() {
+        let (sender, lines) = sync_channel(2);
+        let log = Log {
+            editor: Arc::new(Mutex::new(Some(sender))),
+            is_json: true,
+            ..Log::default()
+        };
+        log.line("two\nlines");
+        let subscriber = tracing_subscriber::registry().with(json_layer(log));
+        tracing::subscriber::with_default(subscriber, || {
+            let _span = tracing::info_span!("request", id = 7).entered();
+            tracing::warn!(target: "game", level = 3, won = true, "two\nlines");
+        });
+        let parse = |line: String| {
+            assert_eq!(line.find('\n'), Some(line.len() - 1), "{line}");
+            let mut object: Value = serde_json::from_str(&line).unwrap();
+            let time = object.as_object_mut().unwrap().remove("time").unwrap();
+            time.as_str().unwrap().parse::<jiff::Timestamp>().unwrap();
+            object
+        };
+        let own = json!({"level": "INFO", "target": "statekeeper", "message": "two\nlines"});
+        let event = json!({
+            "level": "WARN",
+            "target": "game",
+            "message": "two\nlines",
+            "fields.level": 3,
+            "won": true,
+            "spans": [{"name": "request", "id": 7}],
+        });
+        let objects: Vec<Value> = lines.try_iter().map(parse).collect();
+        assert_eq!(objects, [own, event]);
     }
 }
