@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::AttachError;
-use crate::admin::{Attached, Question};
+use crate::admin::Attached;
 use anyhow::{Context, Result, bail};
 use futures_util::StreamExt;
-use futures_util::future::join;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -87,8 +86,8 @@ pub(super) async fn find_named(name: &str, options: &Options) -> Result<Attached
     }
 }
 
-/// Chooses a node of this machine for a command without `--node`. Prefers one that serves, and then
-/// an upgraded one. Fails if the command could mean something else on another node.
+/// Chooses a node of this machine for a command without `--node`. Prefers one that serves.
+/// Fails if the command could mean something else on another node.
 async fn choose(verb: &Verb, scope: CommandScope, options: &Options) -> Result<Attached> {
     let nodes = local_nodes(options)?;
     if let [only] = &nodes[..] {
@@ -104,16 +103,12 @@ async fn choose(verb: &Verb, scope: CommandScope, options: &Options) -> Result<A
     }
     // A restore point changes no cluster, and must be made while another node is down.
     let is_harmless = verb.is_read_only || verb.name == "backup create";
-    let asked = nodes
-        .iter()
-        .map(|node| join(ReportedStatus::of(node.clone()), has_command(node, verb)));
+    let asked = nodes.iter().map(|node| ReportedStatus::of(node.clone()));
     let mut asked = FuturesUnordered::from_iter(asked);
     let mut deadline = Instant::now() + STATUS_MAX;
     let mut reports = Vec::new();
-    let mut upgraded = Vec::new();
-    while let Ok(Some((report, is_upgraded))) = timeout_at(deadline, asked.next()).await {
+    while let Ok(Some(report)) = timeout_at(deadline, asked.next()).await {
         if report.state.is_ok() {
-            upgraded.extend(is_upgraded.then(|| report.node.name().clone()));
             reports.push(report);
             if is_harmless {
                 deadline = deadline.min(Instant::now() + FURTHER_REPLIES_TIMEOUT);
@@ -140,20 +135,10 @@ async fn choose(verb: &Verb, scope: CommandScope, options: &Options) -> Result<A
         (
             !report.serves(),
             report.joined_cluster().is_none(),
-            !upgraded.contains(report.node.name()),
             report.node.name(),
         )
     });
     best.map(|report| report.node.clone()).with_context(|| {
         format!("no node here answers, so nothing was done; check the processes of {names}")
     })
-}
-
-/// Whether a node knows a command by this name. A node of release 0.2.18 knows none of two words.
-async fn has_command(node: &Attached, verb: &Verb) -> bool {
-    let question = Question::Run {
-        line: format!("help {}", verb.name),
-        person: false,
-    };
-    matches!(node.ask(&question).await, Ok(Ok(_)))
 }

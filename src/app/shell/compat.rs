@@ -3,7 +3,6 @@
 //!
 //! | case | the node's error |
 //! | --- | --- |
-//! | The node runs release 0.2.18. | `unknown command 'NOUN'` |
 //! | The node has a `main` of its own. | [`NO_COMMAND`] |
 //! | The command is `node leave`. | [`USE_LEAVE`] |
 
@@ -16,15 +15,13 @@ use crate::app::language::{render, syntax};
 use crate::app::options::usage::not_in_shell;
 
 /// The answer to the built-in `node leave`. The shell must end with the node, but only the node
-/// knows whether `node` is a command of its application. Only a shell of 0.2.18 shows this text.
+/// knows whether `node` is a command of its application.
 pub(super) const USE_LEAVE: &str = "error: nothing was done; in this shell, type 'leave'";
 
-/// Whether `error` is one of the three cases.
+/// Whether `error` is one of the two cases.
 pub(super) fn needs_alias(verb: &Verb, error: &str) -> bool {
     verb.noun().is_some_and(|noun| {
-        error == USE_LEAVE
-            || error.starts_with(&format!("error: unknown command '{noun}'"))
-            || error.starts_with(&format!("error: {NO_COMMAND} '{noun}'"))
+        error == USE_LEAVE || error.starts_with(&format!("error: {NO_COMMAND} '{noun}'"))
     })
 }
 
@@ -46,8 +43,8 @@ pub(super) fn lacks(node: &NodeName, verb: &Verb) -> String {
     }
     let nearest = verb.supersedes.first().unwrap_or(&"help");
     render::error(&format!(
-        "{node} lacks the command '{}': it runs an earlier release, or has a main of its own; \
-         ask an upgraded member (--node NAME@HOST), or try '--remsh {node} --eval {nearest}'",
+        "{node} lacks the command '{}': it has a main of its own; \
+         try '--remsh {node} --eval {nearest}'",
         verb.name
     ))
 }

@@ -202,6 +202,8 @@ fn a_program_built_on_the_library_answers_with_its_own_commands_and_those_of_eve
     assert!(found.stdout.contains("version 1"), "{found:?}");
     let checked = sandbox.eval("own", "node ok-to-stop nobody --wait 1ms");
     checked.assert_stderr(1, "nobody");
+    let lacking = sandbox.eval("own", "job list");
+    lacking.assert_stderr(1, "lacks the command 'job list'");
     let left = sandbox.eval("own", "node leave");
     left.assert_stdout(0, "ok\n");
     assert!(program.wait_for_end().success());
