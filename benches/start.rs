@@ -1,5 +1,5 @@
-//! Measures startup time, from `start.sh NAME` to its first prompt in a terminal. Also measures a
-//! graceful shutdown while the other nodes call the leaving node's players.
+//! Measures startup time, from `statekeeper NAME` to its first prompt in a terminal. Also measures
+//! a graceful shutdown while the other nodes call the leaving node's players.
 //!
 //! With `--nodes N`, it measures only how long N nodes of the binary take to become one cluster, if
 //! they start at once with one list.
@@ -10,7 +10,6 @@
 //! the bench.
 
 use std::fs::File;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -24,7 +23,7 @@ use statekeeper_harness::bench::report::quantile;
 use statekeeper_harness::bench::{Res, now_us};
 use statekeeper_harness::process::KillOnDrop;
 
-const START_TIMEOUT_MS: u64 = 600_000;
+const START_TIMEOUT_MS: u64 = 60_000;
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(120);
 /// The clients run this long before the node leaves, and after it has left.
 const AROUND: Duration = Duration::from_secs(1);
@@ -45,33 +44,25 @@ pub(crate) fn run() -> Res<()> {
 }
 
 fn start(times: usize, json: bool) -> Res<()> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("start.sh");
     let mut seconds = Vec::new();
-    // The first start may have to build, and is not counted.
-    for number in 0..=times {
+    for number in 1..=times {
         eprintln!("start {number} of {times}");
         let dir = tempfile::tempdir()?;
-        let mut command = Command::new(&script);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_statekeeper"));
         command
             .arg("bench")
             .env("TERM", "xterm")
+            .env("HOME", dir.path())
             .env("STATEKEEPER_DATA", dir.path().join("run"));
-        if number > 0 {
-            // Only the first start keeps the real `HOME`, which Cargo needs.
-            command.env("HOME", dir.path());
-        }
         let reading = Reading::new()
             .timeout_ms(Some(START_TIMEOUT_MS))
             .strip_ansi_escape_codes(true);
         let started = Instant::now();
         let mut session = spawn_with_options(command, reading)?;
         session.exp_regex(r"\(bench@[A-Za-z0-9_.-]+\)1> ")?;
-        let took = started.elapsed();
+        seconds.push(started.elapsed().as_secs_f64());
         session.send_control('d')?;
         session.exp_eof()?;
-        if number > 0 {
-            seconds.push(took.as_secs_f64());
-        }
     }
     let [median, worst] = [0.5, 1.0].map(|share| quantile(&seconds, share));
     if json {
@@ -79,7 +70,7 @@ fn start(times: usize, json: bool) -> Res<()> {
         println!("{row}");
     } else {
         println!(
-            "start.sh to its first prompt: {median:.3} s, the median of {times}; the slowest {worst:.3} s"
+            "a start to its first prompt: {median:.3} s, the median of {times}; the slowest {worst:.3} s"
         );
     }
     Ok(())

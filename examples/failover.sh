@@ -3,12 +3,17 @@
 # prints what happens.
 # Usage: failover.sh [PROGRAM]; an installed binary is 'statekeeper'
 set -eu
-program=${1:-$(dirname "$0")/../start.sh}
+program=${1:-}
+if [ -z "$program" ]; then
+    # start.sh runs cargo each time, which would count towards the time of the failover.
+    project=$(dirname "$0")/..
+    "$project/start.sh" --build
+    program=${CARGO_TARGET_DIR:-$project/target}/release/statekeeper
+fi
 dir=$(mktemp -d)
 pids=
 trap 'kill $pids 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
 nodes="app_node1,app_node2,app_node3"
-"$program" --version >/dev/null # rebuilds a stale binary, which a service does not
 
 for node in app_node1 app_node2 app_node3; do
     "$program" "$node" --data "$dir" --connect "$nodes" --no-shell 2>"$dir/$node.log" &

@@ -11,7 +11,7 @@
 //! | `editor.rs` | line editing in a terminal |
 //! | `input.rs` | reads a script from standard input |
 //! | `execute.rs` | executes a command, on the node's side |
-//! | `compat.rs` | falls back to the old name of a command |
+//! | `compat.rs` | falls back to the alias of a command |
 //! | `output.rs` | prints results, errors and warnings |
 //! | `views/` | the commands that show the whole cluster |
 //! | `files.rs` | `export` and `import`, whose file is on the shell's side |
@@ -112,7 +112,7 @@ enum ExitCommand {
 /// Whether the process has no interactive input: standard input is /dev/null, which Rust also opens
 /// in place of a closed one, or the node was started in the background of a terminal. Such a node
 /// does not take the terminal when it is brought to the foreground either: the user then wants to
-/// watch it, or to stop it with Ctrl-C. `start.sh` has the same rules.
+/// watch it, or to stop it with Ctrl-C.
 pub(crate) fn is_unattended() -> bool {
     if io::stdin().is_terminal() {
         return job::is_in_background();

@@ -14,8 +14,6 @@ use statekeeper_harness::programs::binary;
 use statekeeper_harness::sandbox::{Sandbox, is_running};
 use statekeeper_harness::{wait_for, wait_until};
 
-use super::starting::{built, start_sh};
-
 /// A terminal emulator that runs a shell.
 struct Window {
     program: KillOnDrop,
@@ -222,28 +220,18 @@ fn a_node_in_the_background_of_a_terminal_is_a_service() {
     let mut window = Window::open(sandbox, "window");
     // Also stop background jobs that write to the terminal.
     window.line("stty tostop");
-    let script = format!(
-        "CARGO_TARGET_DIR={} {}",
-        built(sandbox).display(),
-        start_sh().display()
-    );
     let a = cluster.node("a");
-    for (node, program) in [("t", &*script), ("u", binary())] {
-        window.line(&format!("{program} {node} --connect a &"));
-        wait_until("it has joined", || a.view().members == ["a", "b", node]);
-        sandbox.wait_logged("window", &format!("--remsh {node}@"));
-        assert_eq!(sandbox.eval(node, "reward_player p 5").code, Some(0));
-        // The node keeps running in the foreground, and Ctrl-C ends it.
-        window.answers(
-            &format!("fg; echo {node} $?"),
-            &format!(" {node} --connect a"),
-        );
-        assert_eq!(sandbox.eval(node, "reward_player p 5").code, Some(0));
-        window.line("\u{3}");
-        wait_until("it has left", || a.view().members == ["a", "b"]);
-        sandbox.wait_logged("window", &format!("{node} 0"));
-    }
-    assert_eq!(a.points("p"), 20);
+    window.line(&format!("{} t --connect a &", binary()));
+    wait_until("it has joined", || a.view().members == ["a", "b", "t"]);
+    sandbox.wait_logged("window", "--remsh t@");
+    assert_eq!(sandbox.eval("t", "reward_player p 5").code, Some(0));
+    // The node keeps running in the foreground, and Ctrl-C ends it.
+    window.answers("fg; echo status $?", " t --connect a");
+    assert_eq!(sandbox.eval("t", "reward_player p 5").code, Some(0));
+    window.line("\u{3}");
+    wait_until("it has left", || a.view().members == ["a", "b"]);
+    sandbox.wait_logged("window", "status 0");
+    assert_eq!(a.points("p"), 10);
 }
 
 #[test]

@@ -1,12 +1,11 @@
 //! How the binary and `start.sh` start and exit: arguments, exit codes, and output streams.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::os::unix::fs::{MetadataExt, symlink};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::thread;
 
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
@@ -15,21 +14,6 @@ use statekeeper_harness::process::KillOnDrop;
 use statekeeper_harness::programs::binary;
 use statekeeper_harness::sandbox::{Ended, Sandbox, is_running, run};
 use statekeeper_harness::{cluster::Cluster, wait_for, wait_until};
-
-/// Sets the time of the last build, to make it older or newer than all sources.
-fn date_build(target: &Path, time: SystemTime) {
-    let stamp = File::create(target.join("release/.statekeeper-built")).expect("a stamp");
-    stamp.set_modified(time).expect("its date");
-}
-
-/// A target directory with the binary under test as an up-to-date build.
-pub(crate) fn built(sandbox: &Sandbox) -> PathBuf {
-    let target = sandbox.path("target");
-    fs::create_dir_all(target.join("release")).expect("a directory");
-    symlink(binary(), target.join("release/statekeeper")).expect("a link");
-    date_build(&target, SystemTime::now());
-    target
-}
 
 /// Replaces an executable with a copy of another, as cargo does: by renaming a new file.
 ///
@@ -48,60 +32,51 @@ pub(crate) fn start_sh() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("start.sh")
 }
 
-/// `start.sh`, with the binary under test, and with a script in place of cargo.
-struct Starter {
-    sandbox: Arc<Sandbox>,
-    target: PathBuf,
+/// The `main.rs` of a stand-in for the binary. It prints `word`, its name, its arguments and its
+/// input, and exits with 3.
+fn stand_in(word: &str) -> String {
+    r#"fn main() {
+        let name = std::env::var("STATEKEEPER_PROGRAM").unwrap();
+        let arguments: Vec<String> = std::env::args().skip(1).collect();
+        let input = std::io::read_to_string(std::io::stdin()).unwrap();
+        print!("WORD {name} {arguments:?} {input}");
+        std::process::exit(3);
+    }"#
+    .replace("WORD", word)
 }
 
-impl Starter {
-    fn new(sandbox: &Arc<Sandbox>, cargo: &str) -> Self {
-        let (target, sandbox) = (built(sandbox), Arc::clone(sandbox));
-        fs::create_dir(sandbox.path("bin")).expect("a directory");
-        let starter = Self { sandbox, target };
-        starter.script(
-            "bin/cargo",
-            &format!("echo \"$@\" >>{}; {cargo}", starter.calls().display()),
-        );
-        starter
+/// Creates a project with `start.sh`, whose binary builds in a second.
+fn create_project(sandbox: &Sandbox) -> PathBuf {
+    let project = sandbox.path("a project");
+    fs::create_dir_all(project.join("src")).expect("a directory");
+    let package = "name = \"statekeeper\"\nversion = \"0.0.0\"\n";
+    let manifest = format!("[package]\n{package}edition = \"2024\"\n[features]\ncli = []\n");
+    for (file, text) in [
+        ("Cargo.toml", manifest),
+        (
+            "Cargo.lock",
+            format!("version = 4\n\n[[package]]\n{package}"),
+        ),
+        ("src/main.rs", stand_in("first")),
+    ] {
+        fs::write(project.join(file), text).expect("a file");
     }
+    install(start_sh(), &project.join("start.sh"));
+    project
+}
 
-    fn script(&self, name: &str, what: &str) {
-        let text = self.sandbox.path("script");
-        fs::write(&text, format!("#!/bin/sh\n{what}\n")).expect("a script");
-        install(text, &self.sandbox.path(name));
-    }
-
-    fn calls(&self) -> PathBuf {
-        self.sandbox.path("cargo-calls")
-    }
-
-    /// How often cargo was called since the last call of this method.
-    fn builds(&self) -> usize {
-        let calls = fs::read_to_string(self.calls()).unwrap_or_default();
-        let _ = fs::remove_file(self.calls());
-        calls.lines().count()
-    }
-
-    /// Replaces the binary with a script that prints its arguments and exits.
-    fn replace_program(&self, says: &str) {
-        self.script("target/release/statekeeper", &format!("echo {says} \"$@\""));
-    }
-
-    /// Makes the build older than the sources, as `git pull` does.
-    fn make_stale(&self) {
-        date_build(&self.target, SystemTime::UNIX_EPOCH);
-    }
-
-    fn command(&self, program: impl AsRef<Path>) -> Command {
-        let mut command = self.sandbox.command(program);
-        let path = std::env::var("PATH").unwrap_or_default();
-        let path = format!("{}:{path}", self.sandbox.path("bin").display());
-        command
-            .env("PATH", path)
-            .env("CARGO_TARGET_DIR", &self.target);
-        command
-    }
+/// Runs the `start.sh` of that project from the directory above it, with the real cargo.
+fn start_project(sandbox: &Sandbox, arguments: &[&str]) -> Command {
+    // The proxies of rustup would look for their toolchain in the sandbox.
+    let toolchain = Path::new(env!("CARGO")).parent().expect("a directory");
+    let path = std::env::var("PATH").unwrap_or_default();
+    let mut command = sandbox.command("sh");
+    command
+        .arg("a project/start.sh")
+        .args(arguments)
+        .current_dir(sandbox.path(""))
+        .env("PATH", format!("{}:{path}", toolchain.display()));
+    command
 }
 
 fn assert_usage(ended: &Ended) {
@@ -123,244 +98,48 @@ fn start_sh_without_arguments_prints_its_usage_and_exits_65() {
 
 #[test]
 #[ignore = "slow"]
-fn start_sh_passes_its_arguments_on() {
+fn start_sh_builds_once_and_executes_the_binary_in_three_terminals_at_once() {
+    let sandbox = &Sandbox::new();
+    create_project(sandbox);
+    let start = |name| {
+        let ended = run(start_project(sandbox, &[name, "x y"]), "view\n");
+        let stdout = format!("first a project/start.sh [\"{name}\", \"x y\"] view\n");
+        ended.assert_stdout(3, &stdout);
+        ended.stderr
+    };
+    let logs = thread::scope(|scope| {
+        let terminals = ["a", "b", "c"].map(|name| scope.spawn(move || start(name)));
+        terminals.map(|terminal| terminal.join().expect("a start"))
+    });
+    assert_eq!(logs.concat().matches("Compiling").count(), 1, "{logs:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn start_sh_follows_the_sources_and_the_target_directory() {
     let sandbox = Sandbox::new();
-    let target = built(&sandbox);
-    let call = |arguments: &[&str], input| {
-        let mut command = sandbox.command(start_sh());
-        command.env("CARGO_TARGET_DIR", &target).args(arguments);
-        run(command, input)
+    let project = create_project(&sandbox);
+    let start = |argument| {
+        let mut command = start_project(&sandbox, &[argument]);
+        command.env("CARGO_TARGET_DIR", "elsewhere");
+        run(command, "")
     };
-    assert_usage(&call(&["a", "--no-such-option"], ""));
-    assert_usage(&call(&["a b", "c"], ""));
-    let ended = call(&["a"], "nodes\n");
-    ended.assert_stdout(0, "(none)\n");
+    start("--build").assert_stdout(0, "");
+    assert!(sandbox.path("elsewhere/release/statekeeper").is_file());
+
+    fs::write(project.join("src/main.rs"), stand_in("second")).expect("a file");
+    start("a").assert_stdout(3, "second a project/start.sh [\"a\"] ");
+
+    fs::write(project.join("src/main.rs"), "no Rust").expect("a file");
+    start("a").assert_stdout(101, "");
 }
 
 #[test]
-#[ignore = "slow"]
-fn services_that_are_all_restarted_after_a_change_of_the_sources_keep_their_players() {
-    let sandbox = Arc::new(Sandbox::new());
-    let starter = Starter::new(&sandbox, "exit 1");
-    let names = ["s1", "s2", "s3"];
-    let start = |name: &str| {
-        let log = sandbox.open_log(name);
-        let mut command = starter.command(start_sh());
-        command
-            .args([name, "--connect", "s1,s2,s3"])
-            .stdin(Stdio::null())
-            .stderr(log);
-        KillOnDrop::spawn(&mut command)
-    };
-    let ask = |line: &str| sandbox.eval("s1", line).stdout;
-    let mut services = names.map(start);
-    wait_until("the cluster serves", || ask("reward_player p 0") == "0\n");
-    assert_eq!(ask("reward_player p 100"), "100\n");
-
-    starter.make_stale();
-    for service in &services {
-        service.signal(Signal::SIGTERM);
-    }
-    // Restart each node as soon as it exits, as a service manager does. The last one does not wait
-    // long for a peer.
-    let mut ending: Vec<_> = names.iter().zip(&mut services).collect();
-    wait_until("all services are restarted", || {
-        ending.retain_mut(|(name, service)| {
-            let Some(status) = service.exit_status() else {
-                return true;
-            };
-            assert!(status.success(), "{status}");
-            **service = start(name);
-            false
-        });
-        ending.is_empty()
-    });
-    wait_until("the cluster serves again", || {
-        ask("reward_player p 0") == "100\n"
-    });
-    assert_eq!(starter.builds(), 0);
-}
-
-#[test]
-#[ignore = "slow"]
-fn only_services_start_a_stale_program() {
-    let starter = Starter::new(&Arc::new(Sandbox::new()), "");
-    starter.replace_program("started");
-    let (null, closed, file, pipe) = ("</dev/null", "<&-", "<Cargo.toml", "<pipe");
-    for (arguments, variable, input, is_service) in [
-        ("a", "", null, true),
-        ("a", "", closed, true),
-        ("--cluster 3", "", closed, true),
-        ("--remsh a --eval view", "", null, true),
-        ("a", "", file, false),
-        ("a", "", pipe, false),
-        ("a --no-shell", "", pipe, true),
-        ("--no-shell a", "", file, true),
-        ("a", "1", pipe, true),
-        ("a", "yes", pipe, true),
-        ("a", "0", pipe, false),
-        ("a", "False", pipe, false),
-        ("a", "off", pipe, false),
-        ("--version", "", null, false),
-        ("replay x", "", null, false),
-        ("a --connect replay", "", null, true),
-    ] {
-        starter.make_stale();
-        let input = if input == pipe { "" } else { input };
-        let mut command = starter.command("sh");
-        command
-            .args([
-                "-c",
-                &format!("exec {} {arguments} {input}", start_sh().display()),
-            ])
-            .env("STATEKEEPER_NO_SHELL", variable)
-            .current_dir(env!("CARGO_MANIFEST_DIR"));
-        let ended = run(command, "");
-        let case = format!("{arguments}, {variable}, {input}: {ended:?}");
-        assert_eq!(ended.stdout, format!("started {arguments}\n"), "{case}");
-        assert_eq!(starter.builds(), usize::from(!is_service), "{case}");
-        assert_eq!(ended.stderr.contains("is stale"), is_service, "{case}");
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_change_to_a_source_of_either_crate_makes_the_program_stale() {
-    let starter = Starter::new(&Arc::new(Sandbox::new()), "");
-    starter.replace_program("started");
-    let files = [
-        ("src/lib.rs", true),
-        ("crates/protocol/src/lib.rs", true),
-        ("crates/protocol/Cargo.toml", true),
-        ("Cargo.toml", true),
-        ("Cargo.lock", true),
-        ("crates/macros/src/lib.rs", true),
-        ("crates/harness/src/lib.rs", false),
-    ];
-    let project = starter.sandbox.path("project");
-    let date = |file: &str, time| {
-        let path = project.join(file);
-        fs::create_dir_all(path.parent().expect("a directory")).expect("a directory");
-        let file = File::create(path).expect("a file");
-        file.set_modified(time).expect("its date");
-    };
-    let (now, hour) = (SystemTime::now(), Duration::from_secs(3_600));
-    for (file, _) in files {
-        assert!(
-            start_sh().with_file_name(file).is_file(),
-            "{file} has moved"
-        );
-        date(file, now);
-    }
-    install(start_sh(), &project.join("start.sh"));
-    date_build(&starter.target, now + hour);
-    for (file, is_source) in files {
-        date(file, now + 2 * hour);
-        let mut command = starter.command(project.join("start.sh"));
-        command.args(["a", "--no-shell"]);
-        let ended = run(command, "");
-        ended.assert_stdout(0, "started a --no-shell\n");
-        assert_eq!(ended.stderr.contains("is stale"), is_source, "{file}");
-        date(file, now);
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn who_waits_for_an_answer_gets_it_from_a_stale_program_without_a_word() {
-    let starter = Starter::new(&Arc::new(Sandbox::new()), "");
-    starter.replace_program("started");
-    starter.make_stale();
-    for arguments in [
-        &["status"][..],
-        &["status", "a"],
-        &["completions", "bash"],
-        &["job", "list"],
-        &["--node", "a", "cluster", "status"],
-    ] {
-        let mut command = starter.command(start_sh());
-        command.args(arguments);
-        let ended = run(command, "");
-        let said = format!("started {}\n", arguments.join(" "));
-        assert_eq!((&*ended.stdout, &*ended.stderr), (&*said, ""));
-        assert_eq!(starter.builds(), 0, "{arguments:?}");
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_service_without_a_program_builds_one() {
-    let starter = Starter::new(
-        &Arc::new(Sandbox::new()),
-        "mv \"$CARGO_TARGET_DIR/new\" \"$CARGO_TARGET_DIR/release/statekeeper\"",
-    );
-    starter.script("target/new", "echo built");
-    fs::remove_file(starter.target.join("release/statekeeper")).expect("a link");
-    let mut service = starter.command(start_sh());
-    service.args(["a", "--no-shell"]);
-    let ended = run(service, "");
-    ended.assert_stdout(0, "built\n");
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_command_that_a_stale_service_names_builds_what_its_next_start_takes_and_starts_nothing() {
-    let starter = Starter::new(&Arc::new(Sandbox::new()), "");
-    starter.replace_program("started");
-    starter.make_stale();
-    let service = || {
-        let mut service = starter.command(start_sh());
-        service.args(["a", "--no-shell"]);
-        run(service, "")
-    };
-    let said = service().stderr;
-    let (_, command) = said
-        .trim_end()
-        .split_once("To build the new one: ")
-        .expect("a command");
-    // An operator types this command in another directory, and without the variables of the
-    // service.
-    let mut typed = starter.command("sh");
-    typed
-        .args(["-c", command])
-        .current_dir("/")
-        .env_remove("CARGO_TARGET_DIR");
-    let ended = run(typed, "");
-    ended.assert_stdout(0, "");
-    let calls = fs::read_to_string(starter.calls()).expect("a call");
-    let target = format!("--target-dir {}", starter.target.display());
-    assert!(calls.contains(&target), "{calls}");
-    let next = service();
-    assert_eq!(
-        (&*next.stdout, &*next.stderr),
-        ("started a --no-shell\n", "")
-    );
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_build_that_fails_or_is_interrupted_leaves_the_old_program() {
-    let starter = Starter::new(&Arc::new(Sandbox::new()), "exit 1");
-    starter.replace_program("started");
-    for cargo in [
-        "exit 1",
-        "kill -TERM $PPID",
-        "kill -INT $PPID",
-        "kill -KILL $PPID",
-    ] {
-        starter.make_stale();
-        starter.script("bin/cargo", cargo);
-        // A script cannot catch a signal that was ignored when it started, as in a background job.
-        let mut build = starter.command("env");
-        build.args(["--default-signal=INT".as_ref(), start_sh().as_os_str()]);
-        build.arg("--build");
-        assert_ne!(run(build, "").code, Some(0), "{cargo}");
-        let mut service = starter.command(start_sh());
-        service.args(["a", "--no-shell"]);
-        let ended = run(service, "");
-        assert_eq!(ended.stdout, "started a --no-shell\n", "{cargo}");
-        assert!(ended.stderr.contains("is stale"), "{cargo}: {ended:?}");
-    }
+fn start_sh_without_cargo_says_how_to_get_it() {
+    let sandbox = Sandbox::new();
+    let mut command = sandbox.command(start_sh());
+    command.arg("a").env("PATH", sandbox.path("home"));
+    run(command, "").assert_stderr(1, "cargo is missing; install Rust");
 }
 
 #[test]

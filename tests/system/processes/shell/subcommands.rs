@@ -7,8 +7,6 @@ use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::programs::binary;
 use statekeeper_harness::sandbox::{Ended, Sandbox, run};
 
-use crate::system::processes::operation::starting::{built, start_sh};
-
 fn status(sandbox: &Sandbox, arguments: &[&str]) -> Ended {
     sandbox.run(&[&["status"], arguments].concat(), "")
 }
@@ -138,13 +136,13 @@ fn the_texts_name_the_program_as_it_was_called() {
     let own = sandbox.run(&["--help"], "").stdout;
     assert!(own.contains("Usage: statekeeper NODE_NAME") && own.contains(binary()));
     assert!(!own.contains("start.sh"), "{own}");
-    let mut script = sandbox.command(start_sh());
+    let mut script = sandbox.command(binary());
     script
-        .env("CARGO_TARGET_DIR", built(&sandbox))
+        .env("STATEKEEPER_PROGRAM", "./start.sh")
         .arg("--help");
     let script = run(script, "").stdout;
     assert!(script.contains("Usage: start.sh NODE_NAME"), "{script}");
-    assert!(script.contains("start.sh --build"), "{script}");
+    assert!(script.contains("./start.sh --build"), "{script}");
 }
 
 #[test]
@@ -175,11 +173,13 @@ fn variables_that_are_set_but_empty_count_as_unset() {
         "CALL_TIMEOUT",
         "IDLE",
         "SHARE_ACTORS",
-        "NO_PLAYERS",
+        "NO_ACTORS",
         "THREADS",
-        "PLAYERS_MAX",
-        "AWAKE_MAX",
+        "ACTORS_MAX",
+        "ACTIVE_MAX",
         "WAITING_BYTES",
+        // A node refuses this one if it is set.
+        "SURE",
     ] {
         node.env(format!("STATEKEEPER_{name}"), "");
     }
@@ -213,17 +213,4 @@ fn a_node_whose_list_is_misspelt_tells_which_nodes_run() {
     for text in ["c@", "(aa)", " a@", ", b@"] {
         assert!(reported.contains(text), "{text}: {reported}");
     }
-}
-
-/// A health check runs often, and must not wait for a build.
-#[test]
-#[ignore = "slow"]
-fn status_builds_nothing() {
-    let sandbox = Sandbox::new();
-    let mut script = sandbox.command(start_sh());
-    script
-        .env("CARGO_TARGET_DIR", sandbox.path("nothing"))
-        .arg("status");
-    let ended = run(script, "");
-    ended.assert_stderr(1, "not built yet");
 }
