@@ -63,7 +63,7 @@ services:
     # bootstraps when all are there. With a smaller number, two clusters could form (split brain).
     # A container that you connect to the network by hand needs the service's name:
     # 'docker network connect --alias game'.
-    command: ["app", "--connect", "app@game", "--begin-with", "${NODES:-3}", "--cookie-file", "/run/secrets/cookie"]
+    command: ["app", "--connect", "app@game", "--bootstrap-expect", "${NODES:-3}", "--cookie-file", "/run/secrets/cookie"]
     environment:
       # Plain HTTP: anyone who can eavesdrop on the network of these containers sees the token. So
       # publish none of their ports, only that of a proxy that terminates TLS. Between the machines

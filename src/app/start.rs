@@ -43,7 +43,7 @@ pub(crate) async fn start(
     let listener = HttpListener::listen(&options.http, options.cluster.is_some()).await?;
 
     let mut builder = options.builder(&name, line.release());
-    for (actors, is_shared) in app.registered.into_iter().filter(|_| !options.no_players) {
+    for (actors, is_shared) in app.registered.into_iter().filter(|_| !options.no_actors) {
         builder = actors.host(builder, is_shared || options.share_actors);
     }
     let interpreter = Arc::new(app.interpreter);

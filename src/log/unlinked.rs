@@ -162,7 +162,7 @@ impl Why {
             Self::SameName => "start each node under a name of its own".to_owned(),
             Self::Clock => "set both clocks, and start the two nodes again".to_owned(),
             Self::TooFew { .. } => {
-                "start the others, or start all with --begin-with and the number of all".to_owned()
+                "start the others, or start all with --bootstrap-expect and the number of all".to_owned()
             }
             Self::StoreNeeded => format!("start {it}"),
             Self::OtherStore => format!("start {it} with the right data directory (an earlier copy works only if all nodes get theirs), or see in the log there whether records were set aside"),

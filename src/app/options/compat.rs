@@ -1,5 +1,6 @@
-//! Keeps existing command lines working. A renamed variable keeps its old name, a new flag or
-//! variable of ours yields to one that the application has, and a single word still names a node.
+//! Guards command lines against a silent change of meaning. A new flag or variable of ours yields
+//! to one that the application has, a retired variable is refused, and a node whose name looks like
+//! a command gets a warning.
 
 use std::ffi::OsStr;
 
@@ -8,45 +9,57 @@ use clap::{Arg, Command};
 use crate::app::language::verb::Verb;
 use crate::app::language::vocabulary::Vocabulary;
 
-/// The id of each flag that release 0.2.18 did not have is its name with this prefix. If the
-/// application has a flag of that name, ours is called by its id.
+/// An argument of ours yields to the application if its id is its flag with this prefix. Each new
+/// one needs such an id. If the application has a flag of that name, ours is called by its id.
 pub(super) const NEW_FLAG_PREFIX: &str = "statekeeper-";
 
-/// The standard name and the old name of each renamed variable.
-const RENAMED: [(&str, &str); 5] = [
-    ("STATEKEEPER_ACTIVE_MAX", "STATEKEEPER_AWAKE_MAX"),
-    ("STATEKEEPER_ACTORS_MAX", "STATEKEEPER_PLAYERS_MAX"),
-    ("STATEKEEPER_BOOTSTRAP_EXPECT", "STATEKEEPER_BEGIN_WITH"),
-    ("STATEKEEPER_DURABLE", "STATEKEEPER_SURE"),
-    ("STATEKEEPER_NO_ACTORS", "STATEKEEPER_NO_PLAYERS"),
+/// Each retired variable, with the id of the argument that replaces it.
+const RETIRED: [(&str, &str); 5] = [
+    ("STATEKEEPER_AWAKE_MAX", "statekeeper-active-max"),
+    ("STATEKEEPER_BEGIN_WITH", "statekeeper-bootstrap-expect"),
+    ("STATEKEEPER_NO_PLAYERS", "statekeeper-no-actors"),
+    ("STATEKEEPER_PLAYERS_MAX", "statekeeper-actors-max"),
+    ("STATEKEEPER_SURE", "statekeeper-durable"),
 ];
 
-/// The name by which to read a renamed variable: the old one if only that is set.
-pub(super) fn variable(standard: &'static str) -> &'static str {
-    let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    match old_name(standard.as_ref()) {
-        Some(old) if is_set(old) && !is_set(standard) => old,
-        _ => standard,
-    }
+/// Why no node may start, if a retired variable is set. A node that ignored it would behave
+/// differently in silence: for example, it would no longer wait for fsync. A variable that the
+/// application declares is its own.
+pub(super) fn retired_variable_error(
+    definition: &Command,
+    is_set: impl Fn(&str) -> bool,
+) -> Option<String> {
+    let is_declared = |name: &str| {
+        let mut args = definition.get_arguments();
+        args.any(|arg| arg.get_env() == Some(OsStr::new(name)))
+    };
+    let (retired, id) = RETIRED
+        .into_iter()
+        .find(|(name, _)| is_set(name) && !is_declared(name))?;
+    let arg = definition.get_arguments().find(|arg| arg.get_id() == id)?;
+    let replacement = match arg.get_env() {
+        Some(variable) => format!("rename it to {}", variable.display()),
+        // The application has taken that name.
+        None => format!("unset it, and use --{}", arg.get_long()?),
+    };
+    Some(format!(
+        "the variable {retired} is no longer read, so no node was started; {replacement}"
+    ))
 }
 
 /// Takes from our argument `arg` each new name that one of the application's `own` arguments has.
 pub(super) fn yield_to(mut arg: Arg, own: &[Arg]) -> Arg {
     let id = arg.get_id().clone();
-    let new_flag = id.as_str().strip_prefix(NEW_FLAG_PREFIX);
-    if let Some(variable) = arg.get_env()
-        && own.iter().any(|own| own.get_env() == Some(variable))
-    {
-        arg = match (old_name(variable), new_flag) {
-            (Some(old), _) => arg.env(old),
-            (None, Some(_)) => arg.env(None::<&'static str>),
-            (None, None) => arg,
-        };
+    let Some(flag) = id.as_str().strip_prefix(NEW_FLAG_PREFIX) else {
+        return arg;
+    };
+    if own.iter().any(|own| own.get_env() == arg.get_env()) {
+        arg = arg.env(None::<&'static str>);
     }
-    match new_flag {
-        Some(flag) if own.iter().any(|own| has_flag(own, flag)) => arg.long(id.clone()),
-        _ => arg,
+    if own.iter().any(|own| has_flag(own, flag)) {
+        arg = arg.long(id.clone());
     }
+    arg
 }
 
 /// The warning for a node whose name looks like a command.
@@ -83,9 +96,4 @@ pub(super) fn globals(command: &Command) -> Vec<Arg> {
 /// Whether `arg` has this long name or alias.
 pub(super) fn has_flag(arg: &Arg, flag: &str) -> bool {
     arg.get_long() == Some(flag) || arg.get_all_aliases().unwrap_or_default().contains(&flag)
-}
-
-fn old_name(variable: &OsStr) -> Option<&'static str> {
-    let renamed = RENAMED.iter().find(|(standard, _)| variable == *standard);
-    renamed.map(|(_, old)| *old)
 }

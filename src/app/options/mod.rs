@@ -6,7 +6,7 @@
 //! | `node.rs`, `http.rs` | the options of the node, and of its HTTP server |
 //! | `values.rs` | the parsers of their values |
 //! | `parser.rs` | parses the command line, together with the application's own flags |
-//! | `compat.rs` | the old names of variables, and names that the application has taken |
+//! | `compat.rs` | retired variables, and names that the application has taken |
 //! | `admin.rs` | the shell's two-word commands, as subcommands |
 //! | `usage.rs` | the usage lines, and the texts of `-h` and `--help` |
 
@@ -28,7 +28,6 @@ use clap::{Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
 use self::admin::AdminCommand;
-use self::compat::variable;
 use self::http::HttpOptions;
 use self::node::NodeOptions;
 use self::usage::{DISKS, LOAD, LOCAL_CLUSTER, PROCESS, TOOLS};
@@ -112,8 +111,8 @@ pub struct Options {
 
     /// Make the changes that come through the shell, the HTTP APIs and Erlang durable: reply only
     /// after an fsync on the owner and its keepers, so that no power loss undoes them
-    #[arg(help_heading = DISKS, long = "durable", alias = "sure", env = variable("STATEKEEPER_DURABLE"), hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
-    pub(crate) sure: bool,
+    #[arg(help_heading = DISKS, id = "statekeeper-durable", long = "durable", env = "STATEKEEPER_DURABLE", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) is_durable: bool,
 
     /// Actors share a few ractor actors instead of having one each. They need a fraction of the
     /// memory, and ractor does not show them. Nodes may differ in this flag
@@ -122,8 +121,8 @@ pub struct Options {
 
     /// Host no actors: forward all requests to the nodes that do. This node keeps backups and
     /// votes like any other
-    #[arg(help_heading = LOAD, long = "no-actors", alias = "no-players", env = variable("STATEKEEPER_NO_ACTORS"), hide_env_values = true, conflicts_with = "cluster", value_parser = clap::builder::FalseyValueParser::new())]
-    pub(crate) no_players: bool,
+    #[arg(help_heading = LOAD, id = "statekeeper-no-actors", long = "no-actors", env = "STATEKEEPER_NO_ACTORS", hide_env_values = true, conflicts_with = "cluster", value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) no_actors: bool,
 
     /// The number of worker threads [default: the number of processors of the machine or its
     /// container]. If several equally loaded nodes share a machine, give each its share; but with
@@ -261,7 +260,7 @@ impl Options {
     /// Whether `--durable` was given. It applies to the shell, the HTTP APIs and Erlang. Your own
     /// routes decide for themselves, with [`Server::durable`](crate::Server::durable).
     pub const fn is_durable(&self) -> bool {
-        self.sure
+        self.is_durable
     }
 
     /// How the node of this process is restarted.

@@ -10,7 +10,6 @@ use crate::config::{Config, Millis, OnPossibleLoss, Timings, WAITING_BYTES_MIN};
 use crate::{Node, NodeBuilder};
 use clap::ValueEnum;
 
-use super::compat::variable;
 use super::usage::{DISKS, FAILURES, LOAD};
 use super::values::{Delay, address, bytes, milliseconds, number};
 use crate::app::language::pasted::is_blank;
@@ -51,7 +50,7 @@ pub(crate) struct NodeOptions {
     /// Bootstrap a cluster once N nodes are present, this one included, whatever their names: for
     /// replicas behind one name, which come and go. Give each replica the total number of replicas
     /// [default: all nodes of --connect bootstrap it]
-    #[arg(long = "bootstrap-expect", visible_alias = "begin-with", value_name = "N", env = variable("STATEKEEPER_BOOTSTRAP_EXPECT"), hide_env_values = true,
+    #[arg(id = "statekeeper-bootstrap-expect", long = "bootstrap-expect", value_name = "N", env = "STATEKEEPER_BOOTSTRAP_EXPECT", hide_env_values = true,
           conflicts_with = "cluster", requires = "connect", value_parser = |text: &str| number::<usize>(text, 2..=1000))]
     pub(crate) begin_with: Option<usize>,
 
@@ -216,14 +215,14 @@ pub(crate) struct NodeOptions {
     /// At this many actors and replicas, the node refuses new actors whose keys hash to it;
     /// existing ones keep working. A node that gets all calls can hold several times as many, so
     /// limit memory with --memory-max. In a container, the default is sized for half of its memory
-    #[arg(help_heading = LOAD, long = "actors-max", alias = "players-max", value_name = "N", env = variable("STATEKEEPER_ACTORS_MAX"), hide_env_values = true,
+    #[arg(help_heading = LOAD, id = "statekeeper-actors-max", long = "actors-max", value_name = "N", env = "STATEKEEPER_ACTORS_MAX", hide_env_values = true,
           default_value_t = Config::new("").actors_max,
           value_parser = |text: &str| number::<usize>(text, 4..=u64::MAX))]
-    pub(crate) players_max: usize,
+    pub(crate) actors_max: usize,
 
     /// The limit on this node's active actors. Beyond it some are passivated early. In a
     /// container, the default uses at most a quarter of its memory
-    #[arg(help_heading = LOAD, long = "active-max", alias = "awake-max", value_name = "N", env = variable("STATEKEEPER_ACTIVE_MAX"), hide_env_values = true,
+    #[arg(help_heading = LOAD, id = "statekeeper-active-max", long = "active-max", value_name = "N", env = "STATEKEEPER_ACTIVE_MAX", hide_env_values = true,
           default_value_t = Config::new("").awake_max,
           value_parser = |text: &str| number::<usize>(text, 4..=u64::MAX))]
     pub(crate) awake_max: usize,
@@ -301,7 +300,7 @@ impl NodeOptions {
         config.guardian = self.guardian();
         config.call_timeout = Duration::from_millis(self.call_timeout);
         config.idle = Duration::from_millis(self.idle);
-        config.actors_max = self.players_max;
+        config.actors_max = self.actors_max;
         config.awake_max = self.awake_max;
         config.waiting_bytes_max = self.waiting_bytes;
         config

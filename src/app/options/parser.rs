@@ -6,7 +6,7 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches};
 
 use super::admin::{AdminCommand, misspelt_command, take_option};
-use super::compat::{globals, yield_to};
+use super::compat::{globals, retired_variable_error, yield_to};
 use super::usage::{TASK_USAGES, short_program, usage, with_after_help};
 use super::{Options, Task};
 use crate::app::language::pasted;
@@ -22,6 +22,8 @@ pub(crate) struct CommandLine {
     words: Vec<OsString>,
     /// The words with their typographic dashes and quotes, which a key may have.
     raw_words: Vec<OsString>,
+    /// Why the environment allows no node to start.
+    environment_error: Option<String>,
 }
 
 impl CommandLine {
@@ -38,10 +40,13 @@ impl CommandLine {
             true => word,
             false => pasted::argument(word),
         });
+        let definition = definition(command);
+        let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         Self {
             words: words.collect(),
             raw_words,
-            definition: definition(command),
+            environment_error: retired_variable_error(&definition, is_set),
+            definition: definition.mut_args(without_empty_variable),
         }
     }
 
@@ -63,9 +68,17 @@ impl CommandLine {
     /// clap's error. A request for help is an error, too.
     pub(crate) fn parse(&self) -> Result<(Options, ArgMatches), clap::Error> {
         // clap comes first, so that the application's own positional arguments win.
-        self.parse_words(&self.words)
+        let (options, matches) = self
+            .parse_words(&self.words)
             .or_else(|error| self.parse_admin_command().unwrap_or(Err(error)))
-            .map_err(|error| self.with_suggestion(error))
+            .map_err(|error| self.with_suggestion(error))?;
+        if let Some(why) = &self.environment_error
+            && options.starts_node()
+        {
+            let kind = ErrorKind::UnknownArgument;
+            return Err(self.definition.clone().error(kind, why));
+        }
+        Ok((options, matches))
     }
 
     /// Adds the two-word command that was probably meant to the first line of `error`.
@@ -137,7 +150,7 @@ fn contradiction(options: &Options) -> Option<(ErrorKind, &'static str)> {
         || options.eval.is_some()
         || options.print_openapi
         || !options.export_stores.is_empty();
-    let needs_disk = options.keep || options.sure;
+    let needs_disk = options.keep || options.is_durable;
     if options.task.is_some() && has_other_job {
         let why = "a command such as 'status' comes first, and starts no node";
         Some((ErrorKind::ArgumentConflict, why))
@@ -182,12 +195,14 @@ fn definition(mut command: Command) -> Command {
             true => yield_to(arg, &own).hide_short_help(true),
             false => arg,
         })
-        .mut_args(|arg| {
-            let is_empty = |name: &OsStr| std::env::var_os(name).is_some_and(|v| v.is_empty());
-            // Compose files and the like forward unset variables as empty ones.
-            match arg.get_env().is_some_and(is_empty) {
-                true => arg.env(None::<&'static str>),
-                false => arg,
-            }
-        })
+}
+
+/// Compose files and the like forward unset variables as empty ones.
+fn without_empty_variable(arg: Arg) -> Arg {
+    let is_empty = |name: &OsStr| std::env::var_os(name).is_some_and(|value| value.is_empty());
+    if arg.get_env().is_some_and(is_empty) {
+        arg.env(None::<&'static str>)
+    } else {
+        arg
+    }
 }

@@ -6,7 +6,7 @@ use crate::config::{Config, Millis};
 use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches, Parser};
 
 use super::admin::{AdminCommand, with_completions};
-use super::compat::NEW_FLAG_PREFIX;
+use super::compat::{NEW_FLAG_PREFIX, retired_variable_error};
 use super::parser::CommandLine;
 use super::usage::error_text;
 use super::{Options, Task};
@@ -68,24 +68,6 @@ fn the_defaults_are_the_librarys() {
     assert_eq!(config.actors_max, default.actors_max);
     assert_eq!(config.awake_max, default.awake_max);
     assert_eq!(config.waiting_bytes_max, default.waiting_bytes_max);
-}
-
-#[test]
-fn an_alias_parses_like_its_flag() {
-    let parsed = |option: &str| {
-        let args = parse(&format!("a --connect b {option}")).unwrap();
-        format!("{args:?}")
-    };
-    for (alias, flag) in [
-        ("--durable", "--sure"),
-        ("--active-max 40", "--awake-max 40"),
-        ("--actors-max 40", "--players-max 40"),
-        ("--no-actors", "--no-players"),
-        ("--bootstrap-expect 3", "--begin-with 3"),
-    ] {
-        assert_eq!(parsed(alias), parsed(flag));
-        assert_ne!(parsed(alias), parsed(""), "{alias} has no effect");
-    }
 }
 
 #[test]
@@ -158,7 +140,7 @@ fn a_bad_number_is_answered_with_the_good_ones() {
         ("a --memory-max 63M", "give at least 64MiB"),
         ("a --memory-max 1.5G", "a whole number of bytes, MiB, GiB"),
         ("a --rebalance-after soon", "2m or 1h, or 'never'"),
-        ("a --awake-max 3", "give a number, at least 4"),
+        ("a --active-max 3", "give a number, at least 4"),
         ("a --idle 5x", "give a duration, such as 500ms"),
         ("a --http-drain 1h", "give at most 600s"),
         ("a --lease 0", "give at least 1ms"),
@@ -265,7 +247,7 @@ fn the_names_of_the_application_win_over_new_ones() {
         args.find(|arg| arg.get_id() == id).unwrap().get_env()
     };
     assert_eq!(variable("statekeeper-http-streams"), None);
-    assert_eq!(variable("sure").unwrap(), "STATEKEEPER_SURE");
+    assert_eq!(variable("statekeeper-durable"), None);
 
     let parse = |words| line(words).parse().unwrap();
     let (options, own) = parse("app a --http-requests x --statekeeper-http-requests 7");
@@ -277,13 +259,25 @@ fn the_names_of_the_application_win_over_new_ones() {
 }
 
 #[test]
-fn each_flag_since_0_2_18_yields_to_the_application() {
+fn a_retired_variable_and_its_replacement_may_belong_to_the_application() {
+    let error_if_declared = |variable: &'static str| {
+        let command = Options::command().arg(Arg::new("own").long("own").env(variable));
+        let definition = CommandLine::new(command, []).definition;
+        retired_variable_error(&definition, |name| name == "STATEKEEPER_SURE")
+    };
+    assert_eq!(error_if_declared("STATEKEEPER_SURE"), None);
+    let error = error_if_declared("STATEKEEPER_DURABLE").unwrap();
+    assert!(error.ends_with("unset it, and use --durable"), "{error}");
+}
+
+#[test]
+fn each_new_flag_yields_to_the_application() {
     let command = Options::command();
     let ids = command.get_arguments().map(|arg| arg.get_id().as_str());
     let released = ids.filter(|id| !id.starts_with(NEW_FLAG_PREFIX));
     assert_eq!(
         released.count(),
-        56,
+        51,
         "begin a new id with '{NEW_FLAG_PREFIX}'"
     );
 }

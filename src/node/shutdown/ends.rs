@@ -111,7 +111,10 @@ fn platform_options(platform: &Platform) -> impl Iterator<Item = (&'static str, 
         Rebalancing::OnRequest => "never".to_owned(),
     });
     let options = [
-        ("--begin-with", begin_with.map(|nodes| nodes.to_string())),
+        (
+            "--bootstrap-expect",
+            begin_with.map(|nodes| nodes.to_string()),
+        ),
         ("--advertise", platform.advertise.clone()),
         ("--zone", zone.cloned()),
         ("--disk-max", limit.map(|limit| limit.0.to_string())),
@@ -163,7 +166,7 @@ mod tests {
         (platform.begin_with, platform.zone) = (3, "east".to_owned());
         assert_eq!(
             in_force(&config, &platform),
-            format!("{shared} --connect a,b --idle 5 --begin-with 3 --zone east")
+            format!("{shared} --connect a,b --idle 5 --bootstrap-expect 3 --zone east")
         );
         platform.budget.bytes = Some(1 << 30);
         platform.budget.reserves_for_failover = true;

@@ -220,7 +220,7 @@ async fn absence(shared: &Arc<Shared>, members: &[NodeId]) -> Result<Option<Stri
         ))
     } else if count < expected {
         Some(format!(
-            "nodes are missing, and their disks may have data: there are {count} of {expected}; start them, or wipe their disks and lower --begin-with"
+            "nodes are missing, and their disks may have data: there are {count} of {expected}; start them, or wipe their disks and lower --bootstrap-expect"
         ))
     } else {
         None

@@ -75,7 +75,7 @@ fn each_flag_in_the_help_of_the_binary_has_a_row() {
 }
 
 #[test]
-fn each_flag_has_the_value_name_aliases_variable_and_default_that_clap_has() {
+fn each_flag_has_the_value_name_variable_and_default_that_clap_has() {
     let (mut table, mut code) = (Facts::new(), Facts::new());
     let command = Options::command();
     for arg in command.get_arguments().filter(|arg| !arg.is_hide_set()) {
@@ -83,9 +83,6 @@ fn each_flag_has_the_value_name_aliases_variable_and_default_that_clap_has() {
         let mut usage = format!("--{long}");
         if arg.get_action().takes_values() {
             usage += &format!(" {}", arg.get_value_names().expect("a value name")[0]);
-        }
-        for alias in arg.get_visible_aliases().unwrap_or_default() {
-            usage += &format!(", --{alias}");
         }
         // Without a default in clap, the help text may name a number or a path.
         let about = arg.get_help().expect("a help text").to_string();

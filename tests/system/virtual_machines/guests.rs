@@ -19,7 +19,7 @@ use statekeeper_harness::sandbox::{Sandbox, run};
 
 pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// This node makes durable calls (`--sure`). The others make ordinary ones.
+/// This node makes durable calls (`--durable`). The others make ordinary ones.
 pub(super) const DURABLE: &str = "c";
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/virtual_machines");
@@ -105,7 +105,7 @@ impl Guests {
             // A call times out before a failover ends, so the clients have to retry.
             .option("--call-timeout", "4000");
         if name == DURABLE {
-            spec.flag("--sure")
+            spec.flag("--durable")
         } else {
             spec
         }

@@ -7,7 +7,7 @@ use statekeeper_harness::sandbox::Sandbox;
 #[ignore = "slow"]
 fn a_node_without_players_passes_requests_on_and_keeps_backups() {
     let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| match spec.name.as_str() {
-        "a" => spec.flag("--no-players"),
+        "a" => spec.flag("--no-actors"),
         _ => spec,
     });
     let [a, b] = ["a", "b"].map(|name| cluster.node(name));
@@ -31,7 +31,7 @@ fn a_node_without_players_passes_requests_on_and_keeps_backups() {
         refused.starts_with("error: this node is alone"),
         "{refused}"
     );
-    cluster.add_as(cluster.spec("d").flag("--no-players"));
+    cluster.add_as(cluster.spec("d").flag("--no-actors"));
     cluster.connect("a", "d");
     let refused = a.ask("reward_player player0 1");
     assert!(

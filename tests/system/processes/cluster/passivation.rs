@@ -77,8 +77,8 @@ fn a_passivated_player_survives_the_loss_of_either_of_its_nodes() {
 #[ignore = "slow"]
 fn the_active_limit_passivates_players_and_the_total_limit_refuses_new_ones() {
     let cluster = Cluster::start_with(Sandbox::new(), 2, |spec| {
-        let spec = spec.option("--awake-max", "40");
-        spec.option("--players-max", "400")
+        let spec = spec.option("--active-max", "40");
+        spec.option("--actors-max", "400")
     });
     let a = cluster.node("a");
     let create = |n: usize| a.reward(&format!("player{n}"), 1);
@@ -104,9 +104,7 @@ fn the_active_limit_passivates_players_and_the_total_limit_refuses_new_ones() {
 #[test]
 #[ignore = "slow"]
 fn players_that_only_ever_crashed_are_too_many_at_some_time_as_well() {
-    let cluster = Cluster::start_with(Sandbox::new(), 2, |spec| {
-        spec.option("--players-max", "100")
-    });
+    let cluster = Cluster::start_with(Sandbox::new(), 2, |spec| spec.option("--actors-max", "100"));
     let a = cluster.node("a");
     let crash = |n: usize| a.ask(&format!("reward_player bad{n} x"));
     let refused = wait_for("there is no room for one more", || {

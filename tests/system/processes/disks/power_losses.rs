@@ -114,7 +114,7 @@ fn players_that_have_moved_to_a_new_node_stay_on_the_old_disks_until_its_disk_ha
 #[test]
 #[ignore = "slow"]
 fn durable_replies_survive_a_power_loss_and_the_loss_of_a_store() {
-    let stage = Stage::with(&ABC, |spec| spec.flag("--sure"));
+    let stage = Stage::with(&ABC, |spec| spec.flag("--durable"));
     stage.wait_safe("a");
     stage.work();
     stage.kill(&ABC);

@@ -274,7 +274,7 @@ fn two_nodes_that_have_everything_need_no_operator_for_one_that_died_before() {
 #[ignore = "slow"]
 fn nodes_that_begin_by_number_do_not_abandon_the_disks_of_replaced_ones() {
     let options = |spec: statekeeper_harness::node::Spec| {
-        spec.option("--begin-with", "3").env(POWER_CUTS, "1")
+        spec.option("--bootstrap-expect", "3").env(POWER_CUTS, "1")
     };
     with_players(Stage::with(&ABC, options), |stage| {
         stage.kill(&ABC);

@@ -114,7 +114,7 @@ fn replicas_begin_by_number_however_slowly_their_names_appear_and_wait_for_none_
     let Some(cookie) = cookie(&replicas[0]) else {
         return;
     };
-    let by_number = ["--begin-with", "3", "--give-up-after", "1000"];
+    let by_number = ["--bootstrap-expect", "3", "--give-up-after", "1000"];
     let tell_all = |replicas: &[Replica]| {
         let addresses = Vec::from_iter(replicas.iter().map(Replica::address));
         replicas

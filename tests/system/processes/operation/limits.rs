@@ -27,7 +27,7 @@ fn the_defaults_fit_into_a_container_and_options_still_win() {
         return;
     }
     let mut node = sandbox.with_mounts(&mount);
-    node.args([binary(), "a", "--players-max", "5000000"]);
+    node.args([binary(), "a", "--actors-max", "5000000"]);
     let ended = run(node, "");
     let first = ended.stderr.lines().next().unwrap_or_default();
     for option in [

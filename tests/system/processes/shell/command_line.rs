@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::Value;
 use statekeeper_harness::cluster::Cluster;
-use statekeeper_harness::programs::{bank, previous_release};
+use statekeeper_harness::programs::bank;
 use statekeeper_harness::sandbox::{Ended, Sandbox, run};
 
 fn command(sandbox: &Sandbox, line: &str) -> Command {
@@ -51,7 +51,7 @@ fn a_command_chooses_a_node_unless_the_choice_matters() {
     let mut in_container = command(sandbox, "job list --json --data");
     in_container.arg(sandbox.path("run")).envs([
         ("STATEKEEPER_CONNECT", "app"),
-        ("STATEKEEPER_BEGIN_WITH", "3"),
+        ("STATEKEEPER_BOOTSTRAP_EXPECT", "3"),
         ("STATEKEEPER_NO_SHELL", "1"),
     ]);
     in_container.env("STATEKEEPER_DATA", sandbox.path("elsewhere"));
@@ -67,14 +67,6 @@ fn a_command_chooses_a_node_unless_the_choice_matters() {
     let jobs = json(&typed("job list --json"));
     let silent = jobs["unanswered"][0]["node"].as_str();
     assert!(silent.is_some_and(|node| node.starts_with("a@")), "{jobs}");
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_node_that_lacks_a_command_is_named_as_an_earlier_release() {
-    let cluster = Cluster::empty(Sandbox::new());
-    cluster.add_as(cluster.spec("a").program(previous_release()));
-    typed(&cluster.sandbox, "actor top").assert_stderr(1, "earlier release");
 }
 
 #[test]
@@ -150,21 +142,28 @@ fn a_single_word_starts_a_node_and_first_names_the_command_that_it_resembles() {
 }
 
 #[test]
-fn a_variable_has_its_standard_name_and_its_old_one() {
+fn a_retired_variable_lets_no_node_start_and_names_the_new_one() {
     let sandbox = Sandbox::new();
-    for (names, error) in [
-        (["DURABLE", "SURE"], "--durable need a disk"),
-        (["NO_ACTORS", "NO_PLAYERS"], "'--no-actors'"),
-        (["ACTORS_MAX", "PLAYERS_MAX"], "'--actors-max"),
-        (["ACTIVE_MAX", "AWAKE_MAX"], "'--active-max"),
-        (["BOOTSTRAP_EXPECT", "BEGIN_WITH"], "'--bootstrap-expect"),
+    for (names, error_of_new) in [
+        (["SURE", "DURABLE"], "--durable need a disk"),
+        (["NO_PLAYERS", "NO_ACTORS"], "'--no-actors'"),
+        (["PLAYERS_MAX", "ACTORS_MAX"], "'--actors-max"),
+        (["AWAKE_MAX", "ACTIVE_MAX"], "'--active-max"),
+        (["BEGIN_WITH", "BOOTSTRAP_EXPECT"], "'--bootstrap-expect"),
     ] {
-        for values in [["1", "0"], ["", "1"]] {
-            let variables = names.map(|name| format!("STATEKEEPER_{name}"));
-            let mut refused = command(&sandbox, "--cluster 2");
-            refused.envs(variables.into_iter().zip(values));
-            run(refused, "").assert_stderr(65, error);
-        }
+        let [retired, new] = names.map(|name| format!("STATEKEEPER_{name}"));
+        let typed = |line, retired_value, new_value| {
+            let mut command = command(&sandbox, line);
+            command.env(&retired, retired_value).env(&new, new_value);
+            run(command, "")
+        };
+        let refusal =
+            format!("{retired} is no longer read, so no node was started; rename it to {new}");
+        typed("a", "1", "").assert_stderr(65, &refusal);
+        typed("--cluster 2", "1", "").assert_stderr(65, &refusal);
+        // The new variable is read: its value is not valid here.
+        typed("--cluster 2", "", "1").assert_stderr(65, error_of_new);
+        typed("job list", "1", "").assert_stderr(1, "no node runs here");
     }
 }
 
