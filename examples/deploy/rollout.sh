@@ -73,9 +73,8 @@ confirm() {
     done
     # A broken pod serves nothing, so the service does not depend on it.
     if [ -n "$next" ] && [ -z "$broken" ]; then
-        # An earlier release lacks this command, and exits with 65. The checks above then decide.
         if ! answer=$(kubectl "$@" exec "$next" --container node -- \
-            statekeeper node ok-to-stop --wait 60s 2>&1 || [ $? = 65 ]); then
+            statekeeper node ok-to-stop --wait 60s 2>&1); then
             obstacle="$next may not stop: $answer"
             return 1
         fi

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::{BoxError, Failure, Node, Stopped};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::app::export::noun::ActorNoun;
+use crate::app::export::counted_actors;
 use crate::app::export::{import, online};
 use crate::app::process::signals::Signals;
 use crate::app::target::ShellTarget;
@@ -62,12 +62,7 @@ impl Node {
         &self,
         mut to: impl AsyncWrite + Send + Unpin,
     ) -> Result<u64, TransferError> {
-        let end = Box::pin(online::write_all(
-            &self.as_target(),
-            ActorNoun::Server,
-            &mut to,
-        ))
-        .await;
+        let end = Box::pin(online::write_all(&self.as_target(), &mut to)).await;
         let end = end.map_err(|why| {
             TransferError(format!(
                 "the export is not whole: {why}; fix that, and export again"
@@ -77,7 +72,7 @@ impl Node {
             None => Ok(end.count),
             Some(gap) => Err(TransferError(format!(
                 "exported {}, but the export is incomplete: {gap}",
-                ActorNoun::Server.counted(end.count)
+                counted_actors(end.count)
             ))),
         }
     }
@@ -198,7 +193,7 @@ impl Node {
             replaces,
             ..Default::default()
         };
-        let tally = import::read_all(&self.as_target(), ActorNoun::Server, from, options).await;
+        let tally = import::read_all(&self.as_target(), from, options).await;
         let tally = tally.map_err(TransferError)?;
         let gap = tally.check.gap().map(|gap| {
             format!("the input is incomplete: {gap}; import a complete export to get the rest")

@@ -1,5 +1,4 @@
-//! The options that a call from outside the cluster brings to its handler. They need protocol level
-//! 2.
+//! The options that a call from outside the cluster brings to its handler.
 //!
 //! With a read-only call, the typed API keeps a grant for reads from changing any actor. The
 //! handler of such a call passes the restriction on to its own calls. Its handles refuse casts,

@@ -44,7 +44,7 @@ const _: () = assert!(COMMITTED_READ[0] == STATE);
 const JOB: u8 = 16;
 /// Like [`CALL`], after the length and the name of its caller.
 const CALL_OF_CALLER: u8 = 19;
-/// A [`CallMode`] follows, and then a call. It needs protocol level 2.
+/// A [`CallMode`] follows, and then a call.
 const MODE: u8 = 20;
 
 /// See [`arrival`]. The second byte distinguishes it from a request for the timers.
@@ -188,16 +188,16 @@ pub(crate) enum Maintenance {
     /// Refuse the unreadable sends with this name of their call that were made until this time.
     DiscardSends(String, u64),
     /// Delete the actor if its home has replaced its lost record. The random id is for the rereads
-    /// before that: see `protocol/src/engine/slots/rereads.rs`. It needs protocol level 2.
+    /// before that: see `protocol/src/engine/slots/rereads.rs`.
     DiscardLost(u64),
-    /// Evict the stored replies to these requests, and keep their ids. This needs level 2.
+    /// Evict the stored replies to these requests, and keep their ids.
     EvictReplies(Vec<RequestId>),
-    /// End the backoff of the job with this name, or answer why not. This needs level 2.
+    /// End the backoff of the job with this name, or answer why not.
     RunJob(String),
     /// Take one step of the rewrite of this table's journal, up to the entry with this number.
-    /// Answer whether none was left. This needs level 2.
+    /// Answer whether none was left.
     RewriteTable(String, u64),
-    /// Answer whether a table has the page with this key. Release 0.2.18 fails this request.
+    /// Answer whether a table has the page with this key.
     HasTablePage(Key),
 }
 

@@ -52,12 +52,6 @@ pub(crate) trait Calls {
         None
     }
 
-    /// Whether the node still looks for its cluster, and so does not know the members' releases.
-    #[cfg(any(feature = "erlang", feature = "http"))]
-    fn is_joining(&self) -> bool {
-        false
-    }
-
     /// Offers an actor for passivation, if it is active on this node.
     fn passivate(&self, actor: &Key);
 

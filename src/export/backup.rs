@@ -1,5 +1,4 @@
-//! The requests with which the `backup` commands read and restore a cluster. They need protocol
-//! level 2 on all members.
+//! The requests with which the `backup` commands read and restore a cluster.
 //!
 //! Actors are addressed by the hashes of their keys. Keys can share a hash, so a reply about a hash
 //! has all its actors.

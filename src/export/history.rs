@@ -113,8 +113,7 @@ impl SavedHistory {
             history.end = page.end();
             history.recent.push(page);
         }
-        // An export has no field for the tag, so that release 0.2.17 can read it. Only the events
-        // of a tagged history share their tags.
+        // An export has no field for the tag. Only the events of a tagged history share their tags.
         let (end, tag) = (history.end, history.end.tag());
         let ends = history.segments.iter().map(|it| it.last);
         let mut others = ends
@@ -146,7 +145,7 @@ impl SavedHistory {
 }
 
 impl SavedSegment {
-    /// Joins the parts of a split segment, since release 0.2.17 expects each id only once.
+    /// Joins the parts of a split segment, since an export has each id only once.
     fn of(parts: &[Segment], actor: &Key) -> Self {
         let first = &parts[0];
         Self {

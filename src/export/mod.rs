@@ -61,29 +61,13 @@ pub const LOST_ACTORS: &str = "the actors that no disk can read";
 /// A request from a shell to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum TransferRequest {
-    /// Fetches the next page of actors. A node refuses a shell that lacks one of the flags, since
-    /// its file would be incomplete.
+    /// Fetches the next page of actors: see [`export`](Self::export).
     Export {
         /// Where the last page ended. None for the first page.
         from: Option<ExportCursor>,
-        /// Whether the shell understands `missing` in the reply.
-        #[serde(default, skip_serializing_if = "codec::is_default")]
-        allows_incomplete: bool,
-        /// Whether the shell understands sends.
-        #[serde(default, skip_serializing_if = "codec::is_default")]
-        knows_sends: bool,
-        /// Whether the shell understands jobs.
-        #[serde(default, skip_serializing_if = "codec::is_default")]
-        knows_jobs: bool,
-        /// Whether the shell understands events.
-        #[serde(default, skip_serializing_if = "codec::is_default")]
-        knows_events: bool,
-        /// Whether the shell understands results of sends and retried jobs.
-        #[serde(default, skip_serializing_if = "codec::is_default")]
-        knows_results: bool,
-        /// Whether the shell understands tables.
-        #[serde(default, skip_serializing_if = "codec::is_default")]
-        knows_tables: bool,
+        /// All true. A node of 0.2.19 requires that. An earlier shell sends fewer flags, so it is
+        /// not understood, and writes no file that lacks tables.
+        flags: [bool; 6],
     },
     /// Imports these actors.
     Import {
@@ -92,34 +76,18 @@ pub enum TransferRequest {
         /// Whether they replace existing actors.
         replaces: bool,
     },
-    /// Imports actors of which some have sends or high-water marks. A node treats it like
-    /// [`Import`](Self::Import).
-    ImportWithSends {
-        /// At most [`BATCH_ACTORS_MAX`].
-        actors: Vec<Saved>,
-        /// Whether they replace existing actors.
-        replaces: bool,
-    },
+    /// Keeps the positions of the later variants.
+    Retired2(RetiredRequest),
     /// Resumes the actors that an import has paused, and deletes the imported pages that no history
     /// has. The reply is [`TransferReply::Imported`].
     Resume {
         /// The type and the key of at most [`BATCH_ACTORS_MAX`] actors.
         actors: Vec<(String, String)>,
     },
-    /// Like [`ImportWithSends`](Self::ImportWithSends), for actors of which some have jobs.
-    ImportWithJobs {
-        /// At most [`BATCH_ACTORS_MAX`].
-        actors: Vec<Saved>,
-        /// Whether they replace existing actors.
-        replaces: bool,
-    },
-    /// Like [`ImportWithSends`](Self::ImportWithSends), for actors of which some have events.
-    ImportWithEvents {
-        /// At most [`BATCH_ACTORS_MAX`].
-        actors: Vec<Saved>,
-        /// Whether they replace existing actors.
-        replaces: bool,
-    },
+    /// Keeps the positions of the later variants.
+    Retired4(RetiredRequest),
+    /// Keeps the positions of the later variants.
+    Retired5(RetiredRequest),
     /// Asks for the current epoch, before an import. The reply is [`TransferReply::Synced`].
     Begin,
     /// Waits until all changes are durable, if the members have disks. It fails if a change may
@@ -129,14 +97,21 @@ pub enum TransferRequest {
     Backup(backup::BackupRequest),
     /// Asks which of these states are unreadable. It touches no actor, and needs no quorum.
     CheckStates(Vec<SavedState>),
-    /// Like [`ImportWithSends`](Self::ImportWithSends), for actors of which some have tables.
-    ImportWithTables {
-        /// At most [`BATCH_ACTORS_MAX`].
-        actors: Vec<Saved>,
-        /// Whether they replace existing actors.
-        replaces: bool,
-    },
+    /// Keeps a later variant out of this position.
+    Retired10(RetiredRequest),
 }
+
+impl TransferRequest {
+    /// The request for the page of an export that begins at this cursor.
+    pub fn export(from: Option<ExportCursor>) -> Self {
+        let flags = [true; 6];
+        Self::Export { from, flags }
+    }
+}
+
+/// The content of a request that this release never makes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum RetiredRequest {}
 
 /// A node's reply to a [`TransferRequest`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -220,4 +195,15 @@ pub fn decode<T: DeserializeOwned>(word: &str) -> Result<T, String> {
     let bytes = BASE64_STANDARD.decode(word).ok();
     let message = bytes.and_then(|bytes| codec::read(&bytes).ok());
     message.ok_or_else(|| NOT_UNDERSTOOD.to_owned())
+}
+
+/// Decodes a request from any supported shell. One of 0.2.19 also sends an import in the retired
+/// positions. Once that release is no peer, [`decode`] replaces this function.
+pub(crate) fn decode_request(word: &str) -> Result<TransferRequest, String> {
+    const IMPORT: u8 = 1;
+    let mut bytes = BASE64_STANDARD.decode(word).unwrap_or_default();
+    if let Some(position @ (2 | 4 | 5 | 10)) = bytes.first_mut() {
+        *position = IMPORT;
+    }
+    codec::read(&bytes).map_err(|_| NOT_UNDERSTOOD.to_owned())
 }

@@ -183,12 +183,6 @@ impl SavedContent {
         })
     }
 
-    /// Whether it has results of sends or retried jobs, which a shell of 0.2.17 would lose.
-    pub(crate) fn has_results_or_retries(&self) -> bool {
-        let has_results = self.send_state.as_ref().is_some_and(|it| it.has_results());
-        has_results || self.jobs.iter().any(|it| it.retry_of.is_some())
-    }
-
     /// Fails if this belongs to a restore that no longer has restore mode.
     pub(crate) fn check_fence(&self, conditions: &ClusterConditions) -> Result<(), String> {
         match self.restore_epoch {

@@ -158,12 +158,6 @@ impl SavedSendState {
         Ok(send_state)
     }
 
-    /// Whether a send wants a result, or a mark has one.
-    pub(super) fn has_results(&self) -> bool {
-        let mut marks = self.marks.iter();
-        self.sends.iter().any(|it| it.wants_result) || marks.any(|it| !it.result.is_empty())
-    }
-
     /// The approximate size in bytes.
     pub(super) fn approx_bytes(&self) -> usize {
         let of_sends = self.sends.iter().map(|it| {

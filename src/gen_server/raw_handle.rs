@@ -156,21 +156,6 @@ impl RawHandle {
         self.mode | CallMode::current().inherited()
     }
 
-    /// The mode that a request carries.
-    #[inline]
-    fn sent_mode(&self) -> CallMode {
-        let mode = self.full_mode();
-        match mode.is_empty() || self.can_send_modes() {
-            true => mode,
-            false => CallMode::empty(),
-        }
-    }
-
-    /// Release 0.2.18 knows no modes.
-    pub(crate) fn can_send_modes(&self) -> bool {
-        self.transport.conditions().has_level(2)
-    }
-
     #[inline]
     pub(crate) fn check_may_write(&self) -> Result<(), CallError> {
         match self.full_mode().contains(CallMode::READ_ONLY) {
@@ -189,7 +174,7 @@ impl RawHandle {
         let Some(attempt) = self.attempt.as_deref() else {
             let caller = self.caller.as_deref();
             let append = |to: &mut Vec<u8>| encoding::append(call, to);
-            let request = call::request(id, waiting, caller, self.sent_mode(), &append)?;
+            let request = call::request(id, waiting, caller, self.full_mode(), &append)?;
             round_trip::check_call(call, request.call())?;
             return Ok(request);
         };
@@ -209,7 +194,7 @@ impl RawHandle {
             id,
             waiting,
             self.caller.as_deref(),
-            self.sent_mode(),
+            self.full_mode(),
             &|to| {
                 to.extend(call);
                 Ok(())
@@ -234,7 +219,7 @@ impl RawHandle {
             .or_else(|| self.retries.map(|_| RequestId(self.transport.random())));
         // A write that a read has tried must not use up the id of an authorized one.
         let is_nested = self.handler.is_some() || running.is_some();
-        let id = id.filter(|_| !is_nested || !self.sent_mode().contains(CallMode::READ_ONLY));
+        let id = id.filter(|_| !is_nested || !self.full_mode().contains(CallMode::READ_ONLY));
         let request = request(id, waiting).map_err(CallError::Codec)?;
         Ok((key, request))
     }
@@ -491,20 +476,6 @@ impl RawHandle {
     /// Like [`cast`](crate::Server::cast), for a serialized call.
     pub(crate) fn cast_encoded(&self, call: &[u8]) -> Result<(), CallError> {
         self.cast_request(self.request_of(self.id(), &[], call))
-    }
-
-    pub(crate) fn is_joining(&self) -> bool {
-        self.transport.is_joining()
-    }
-
-    /// Waits until the node has joined its cluster. This makes a read, which waits and fails as any
-    /// request does.
-    pub(crate) async fn joined(&self) -> Result<(), CallError> {
-        let read = self.read_without_handler::<serde::de::IgnoredAny>(call::timers());
-        match read.await {
-            Err(error) if self.is_joining() => Err(error),
-            _ => Ok(()),
-        }
     }
 
     /// Whether the members have different releases of this actor type.

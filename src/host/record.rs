@@ -10,7 +10,6 @@
 //! A GROUP is `IS_HOST HAS_DISK FULL_SIZE NAME@HOST SINCE ...`.
 //!
 //! Release 0.1.0 writes no boot, and ignores what follows the first 'end'.
-//! Release 0.2.18 skips the line of the lost members, since it is no valid contact.
 //!
 //! A disk, an editor or a copy can leave anything in such a file. Only complete, valid lines count,
 //! and none counts unless the first line is valid.

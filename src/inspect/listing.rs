@@ -22,7 +22,7 @@ pub struct Listing<T> {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct UnansweredNode {
     pub node: NodeName,
-    /// A text for people, such as "it runs an earlier release".
+    /// A text for people.
     pub reason: String,
 }
 

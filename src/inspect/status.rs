@@ -41,8 +41,8 @@ pub struct ClusterStatus {
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct NodeSummary {
     pub node: NodeName,
-    /// Its [`Status`] in lower case, `missing`, or `unreachable`. A node of release
-    /// 0.2.18 is `serving` or `not ready`.
+    /// Its [`Status`] in lower case, `missing`, or `unreachable`. A node that has reported only
+    /// its vitals is `serving` or `not ready`.
     pub state: String,
     /// None if it has not answered.
     #[serde(flatten)]
@@ -52,7 +52,7 @@ pub struct NodeSummary {
 /// The releases and the load of one node.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct NodeFigures {
-    /// The release of this library. Empty for 0.2.18.
+    /// The release of this library. Empty if the node has reported only its vitals.
     pub release: String,
     /// The release of the application, if it names one.
     pub application_release: String,

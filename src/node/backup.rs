@@ -142,11 +142,13 @@ impl Node {
             return Err(invalid("a range without keys"));
         }
         capture.check().map_err(invalid)?;
-        self.check_backup_level()?;
         let selection = Selection::of_capture(capture);
         let page = self.shared.keys(shard, ActorKind(0), from, selection).await;
         let page = page.map_err(|error| Temporary(error.to_string()))?;
-        let (backups, captured) = page.backups.zip(page.capture).ok_or_else(old_member)?;
+        let Some((backups, captured)) = page.backups.zip(page.capture) else {
+            let reason = "a member has answered a scan without its records";
+            return Err(Permanent(reason.to_owned()));
+        };
         Ok(CapturedRange {
             backups,
             page: *captured,
@@ -156,7 +158,6 @@ impl Node {
     }
 
     async fn pause_for_backup(&self, id: u64) -> BackupResult {
-        self.check_backup_level()?;
         let serving = self.shared.shard_that_serves(0);
         serving.map_err(|error| Temporary(error.to_string()))?;
         // An echo takes two heartbeats, and a retry begins anew. So long heartbeats get more time.
@@ -186,16 +187,6 @@ impl Node {
             false => BackupReply::Lapsed,
         }
     }
-
-    fn check_backup_level(&self) -> BackupResult<()> {
-        let has_level = self.shared.members.conditions().has_level(2);
-        has_level.then_some(()).ok_or_else(old_member)
-    }
-}
-
-fn old_member() -> BackupFailure {
-    let reason = "a member runs release 0.2.18, which lacks the 'backup' commands; finish the upgrade first, or use 'cluster export' and 'cluster import'";
-    Permanent(reason.to_owned())
 }
 
 fn invalid(content: &str) -> BackupFailure {

@@ -245,7 +245,7 @@ impl Node {
             ["migrate", actor_type] => Box::pin(self.migrate(actor_type)).await.map_err(failed),
             ["export" | "import", ..] => Err(export::FOR_THE_SHELL.to_owned()),
             [export::REQUEST_PREFIX, order] => {
-                let order = export::decode(order).map_err(failed)?;
+                let order = export::decode_request(order).map_err(failed)?;
                 let reply = Box::pin(self.transfer(order)).await.map_err(failed)?;
                 Ok(vec![export::encode(&reply)])
             }

@@ -8,14 +8,12 @@ use tokio::time::timeout;
 
 use crate::call;
 use crate::error::names;
-use crate::export::{
-    ExportCursor, LOST_ACTORS, Saved, SavedContent, TransferReply, TransferRequest,
-};
+use crate::export::{ExportCursor, LOST_ACTORS, Saved, TransferReply, TransferRequest};
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{ListedBackup, Selection};
 use crate::protocol::sends::pause::PAUSE_TIMEOUT;
 use crate::protocol::stub::DAMAGED;
-use crate::protocol::types::{ActorKind, Epoch, Millis, NodeName, OLDEST_RELEASE};
+use crate::protocol::types::{ActorKind, Epoch, Millis, NodeName};
 
 use super::Node;
 use super::import::check_batch;
@@ -39,29 +37,8 @@ impl Node {
             self.shared.stats.imports.record_request(now);
         }
         match request {
-            TransferRequest::Export {
-                from,
-                allows_incomplete: true,
-                knows_sends: true,
-                knows_jobs: true,
-                knows_events: true,
-                knows_results,
-                knows_tables,
-            } => {
-                let is_unknown = |content: &SavedContent| {
-                    !knows_results && content.has_results_or_retries()
-                        || !knows_tables && !content.tables.is_empty()
-                };
-                self.export_paused(from, is_unknown).await
-            }
-            TransferRequest::Export { .. } => Err(format!(
-                "this shell is too old to export all that actors have; export with the shell of {OLDEST_RELEASE} or a later release"
-            )),
-            TransferRequest::Import { actors, replaces }
-            | TransferRequest::ImportWithSends { actors, replaces }
-            | TransferRequest::ImportWithJobs { actors, replaces }
-            | TransferRequest::ImportWithEvents { actors, replaces }
-            | TransferRequest::ImportWithTables { actors, replaces } => {
+            TransferRequest::Export { from, .. } => self.export_paused(from).await,
+            TransferRequest::Import { actors, replaces } => {
                 check_batch(actors.len())?;
                 let imports = actors.into_iter().map(|it| self.import_actor(it, replaces));
                 Ok(TransferReply::Imported(join_all(imports).await))
@@ -87,12 +64,7 @@ impl Node {
     }
 
     /// Exports a page while the sends of all members are paused: see `protocol/src/sends/pause.rs`.
-    /// The export fails if an actor has content that the shell does not know, and would drop.
-    async fn export_paused(
-        &self,
-        cursor: Option<ExportCursor>,
-        is_unknown: impl Fn(&SavedContent) -> bool,
-    ) -> Result<TransferReply, String> {
+    async fn export_paused(&self, cursor: Option<ExportCursor>) -> Result<TransferReply, String> {
         let (sends, lease) = (&self.shared.sends, &self.shared.lease);
         let id = cursor.map_or_else(|| rand::random::<u64>().max(1), |it| it.pause);
         let renew = |time| sends.change_pause(|it| it.renew(id, lease.now() + time));
@@ -109,11 +81,6 @@ impl Node {
                     "these nodes have not paused their sends: {}",
                     names(&awaited)
                 )))
-            }
-            Ok(TransferReply::Exported { actors, .. })
-                if actors.iter().any(|actor| is_unknown(&actor.content)) =>
-            {
-                Err("this shell is too old to export all that actors have; export with the shell of this node's release".to_owned())
             }
             reply => reply,
         };

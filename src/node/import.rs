@@ -41,11 +41,6 @@ impl Node {
         if let Err(reason) = check_content(&content).and(content.check_fence(&conditions)) {
             return Imported::Refused(reason);
         }
-        if !content.tables.is_empty() && !conditions.has_level(2) {
-            let reason =
-                "it has tables, and a member runs release 0.2.18; finish the upgrade first";
-            return Imported::Refused(reason.to_owned());
-        }
         let of_sends = self.convert_sends(&mut content);
         let request = call::import(replaces, &export::serialize(&content));
         let (actor_type, key) = (&saved.actor_type, &saved.key);
@@ -89,9 +84,6 @@ impl Node {
         &self,
         states: Vec<SavedState>,
     ) -> Result<Vec<Option<String>>, String> {
-        if !self.shared.members.conditions().has_level(2) {
-            return Ok(vec![None; states.len()]);
-        }
         let mut reasons = self.check_hosted_states(&states).await;
         let mut types = self.view().hosts;
         types.retain(|name, hosts| {
@@ -218,7 +210,6 @@ impl Node {
         {
             return Ok(false);
         }
-        // An owner of release 0.2.18 fails this request, so the page stays.
         let request = Maintenance::HasTablePage(page.clone()).request();
         Ok(!self.ask::<bool>(actor.borrowed(), request).await?)
     }

@@ -32,9 +32,6 @@ pub struct Rebalanced {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RebalanceError {
-    /// No longer returned: every release that can be a member moves actors.
-    #[error("no actor has moved: a member runs an older release; upgrade it, and ask again")]
-    OlderRelease,
     /// A member is not serving, is leaving, or lacks copies.
     #[error(
         "actors move only while all members serve and all copies are in place; see 'view', and ask again after 'wait_safe'"

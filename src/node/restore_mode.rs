@@ -114,8 +114,6 @@ impl Node {
             || self.shared.lifecycle.refuses() && !view.waiting_for.is_empty();
         let reason = if self.shared.net().is_none() {
             "a solo node has no restore mode; import the file of 'backup export' instead".to_owned()
-        } else if !self.shared.members.conditions().has_level(2) {
-            "a member runs a release without restore mode; upgrade all nodes, or import the file of 'backup export'".to_owned()
         } else if awaits_nodes && !abandons {
             let waits = waits_for(&view.waiting_for);
             format!(

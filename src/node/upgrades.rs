@@ -72,9 +72,7 @@ impl Node {
                     // No actor can start from a lost record, but its home replaces it if the
                     // rereads fail too.
                     Err(CallError::PossibleLoss(nodes))
-                        if kind == UnreadableKind::State
-                            && nodes.is_empty()
-                            && self.shared.members.conditions().has_level(2) =>
+                        if kind == UnreadableKind::State && nodes.is_empty() =>
                     {
                         let request = Maintenance::DiscardLost(rand::random()).request();
                         self.ask(key, request).await?
@@ -173,9 +171,6 @@ pub(super) fn why_not_discarded(kind: UnreadableKind, error: Option<CallError>) 
     match (kind, error) {
         (UnreadableKind::State, None) => {
             "nothing was discarded: the state is readable, or the actor does not exist".to_owned()
-        }
-        (UnreadableKind::State, Some(CallError::PossibleLoss(nodes))) if nodes.is_empty() => {
-            "nothing was discarded: all nodes must read the state once more, which a node of 0.2.18 cannot do; finish the upgrade, or use 'delete', which does not check".to_owned()
         }
         (UnreadableKind::State, Some(CallError::Unknown { timeout_ms })) => format!(
             "no answer within {timeout_ms} ms, so the outcome is unknown; a state is not discarded while its read hangs or has a transient error on any node; check the nodes' alarms, and repeat this command"

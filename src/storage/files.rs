@@ -24,8 +24,6 @@ pub(super) struct Files {
     pub(super) on_disk: u64,
     /// How many bytes of the last file were durable according to its own frames, when it was read.
     pub(super) proven: u64,
-    /// The number of the last file whose format allows patches.
-    pub(super) last_with_patches: Option<u64>,
     /// Leftovers of a power loss: files from before the last compaction, and a last file without a
     /// header.
     pub(super) left_over: Vec<PathBuf>,
@@ -40,7 +38,6 @@ impl Files {
             lens: BTreeMap::new(),
             on_disk: 0,
             proven: 0,
-            last_with_patches: None,
             left_over: Vec::new(),
         }
     }

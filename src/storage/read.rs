@@ -12,7 +12,7 @@ use rustix::io::Errno;
 
 use super::batch::{self, StoreEntry};
 use super::error::{Error, at};
-use super::file::{self, Extent, FileFormat, FileHeader, HEADER_LEN, HeaderError, Window};
+use super::file::{self, Extent, FileHeader, HEADER_LEN, HeaderError, Window};
 use super::files::{Files, numbers, path};
 use super::newest::Newest;
 use super::refusal::RefusedMarker;
@@ -132,12 +132,6 @@ pub(super) fn all(
             &mut take,
         )?;
         files.lens.insert(file.number, len);
-        if file
-            .head
-            .is_some_and(|head| head.format >= FileFormat::Patches)
-        {
-            files.last_with_patches = Some(file.number);
-        }
         (files.next, files.on_disk, files.proven) = (file.number + 1, read.end, read.on_disk);
         contents.written_ms = read.time_ms.or(contents.written_ms);
         contents.was_closed = read.is_closed && torn.is_none();

@@ -15,7 +15,6 @@ mod method;
 mod names;
 mod query;
 
-use futures_util::future::Either;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use rmpv::Value;
@@ -149,11 +148,7 @@ fn encode<G: GenServer>(
     if let Some(fingerprint) = fingerprint {
         actor.raw.set_fingerprint(fingerprint);
     }
-    // An actor of release 0.2.18 would not check the arguments that this node does not know.
-    let bytes = match actor.raw.can_send_modes() {
-        true => decoder.exact_bytes(call),
-        false => call.serialized,
-    };
+    let bytes = decoder.exact_bytes(call);
     bytes.map_err(|reason| Unanswered::Call(CallError::Codec(reason)))
 }
 
@@ -303,28 +298,15 @@ pub fn call_detecting_reuse<G: GenServer>(
     encode_and_send(actor, call, by, true)
 }
 
-/// Drops `call` at once, since it may be many times as large as the typed call. Only a node that is
-/// joining keeps it for longer, because the encoding depends on the members' releases.
+/// Drops `call` at once, since it may be many times as large as the typed call.
 fn encode_and_send<G: GenServer>(
     mut actor: Server<G>,
     call: UntypedCall,
     by: Privilege,
     detects_reuse: bool,
 ) -> impl Future<Output = (Result<EncodedReply, Unanswered>, bool)> {
-    let call = match actor.raw.is_joining() {
-        true => Either::Left(call),
-        false => Either::Right(encode(&mut actor, call, by, detects_reuse)),
-    };
-    async move {
-        let call = match call {
-            Either::Left(untyped) => match Box::pin(actor.raw.joined()).await {
-                Ok(()) => encode(&mut actor, untyped, by, detects_reuse),
-                Err(error) => Err(Unanswered::Call(error)),
-            },
-            Either::Right(encoded) => encoded,
-        };
-        (send(&actor.raw, call).await, actor.raw.is_id_reused())
-    }
+    let call = encode(&mut actor, call, by, detects_reuse);
+    async move { (send(&actor.raw, call).await, actor.raw.is_id_reused()) }
 }
 
 async fn send(

@@ -35,7 +35,7 @@
 //!
 //! **A new behaviour** that all nodes must support, such as a new rule for keepers, starts when all
 //! members support it. A release with such changes raises `PROTOCOL_LEVEL` once, and each of them
-//! waits for `View::has_level` with that number, as in `has_level(2)`. Never compare with
+//! waits for `View::has_level` with that number, as in `has_level(3)`. Never compare with
 //! `PROTOCOL_LEVEL`: the next release raises it, and would turn the rule off beside nodes that
 //! still rely on it.
 //!

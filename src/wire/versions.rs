@@ -94,8 +94,7 @@ impl Release {
 
     /// Checks that `node`, which runs this release, is not older than [`OLDEST_RELEASE`].
     ///
-    /// The wire version does not tell, since all 0.2 releases have the same. Nor does the level of
-    /// the member in a handshake: release 0.2.18 omits it in every incarnation but its first.
+    /// The wire version does not tell, since all releases from 0.2.0 on have the same.
     ///
     /// # Errors
     /// The release is too old.
@@ -168,10 +167,10 @@ mod tests {
     #[test]
     fn releases_before_the_oldest_are_told_by_their_names() {
         let is_supported = |name| release(name, 12, 12).check_supported("b@h").is_ok();
-        for name in ["0.2.0", "0.2.9", "0.2.17", "0.2.18-dev"] {
+        for name in ["0.2.0", "0.2.9", "0.2.18", "0.2.19-dev"] {
             assert!(!is_supported(name), "{name}");
         }
-        for name in ["0.2.18", "0.2.19-dev", "0.2.100", "0.3.0", "1.0.0", "other"] {
+        for name in ["0.2.19", "0.3.0-dev", "0.2.100", "0.3.0", "1.0.0", "other"] {
             assert!(is_supported(name), "{name}");
         }
     }

@@ -24,34 +24,20 @@ pub(crate) async fn ask(node: &Node, request: &TransferRequest) -> Result<Transf
     export::decode(&command(node, &line).await?.concat())
 }
 
-/// Asks for one page, as a shell does. That shell knows no results of sends.
+/// Asks for one page, as a shell does.
 pub(crate) async fn page(
     node: &Node,
     from: Option<ExportCursor>,
-    knows_events: bool,
 ) -> Result<Option<ExportCursor>, String> {
-    let request = TransferRequest::Export {
-        from,
-        allows_incomplete: true,
-        knows_sends: true,
-        knows_jobs: true,
-        knows_events,
-        knows_results: false,
-        knows_tables: false,
-    };
-    match ask(node, &request).await? {
+    match ask(node, &TransferRequest::export(from)).await? {
         TransferReply::Exported { next, .. } => Ok(next),
         other => Err(format!("{other:?}")),
     }
 }
 
 /// Asks for all pages from this one on.
-pub(crate) async fn pages(
-    node: &Node,
-    mut from: Option<ExportCursor>,
-    knows_events: bool,
-) -> Result<(), String> {
-    while let Some(next) = page(node, from, knows_events).await? {
+pub(crate) async fn pages(node: &Node, mut from: Option<ExportCursor>) -> Result<(), String> {
+    while let Some(next) = page(node, from).await? {
         from = Some(next);
     }
     Ok(())

@@ -191,17 +191,15 @@ async fn an_export_without_a_pause_fails_only_if_actors_use_sends() -> Res {
     let node = solo(Account).await?;
     add(&node, 3, 0).await?;
     // The cursor of a finished export has no pause any more.
-    let lapsed = page(&node, None, true).await?;
-    pages(&node, lapsed, true).await?;
-    pages(&node, lapsed, true).await?;
+    let lapsed = page(&node, None).await?;
+    pages(&node, lapsed).await?;
+    pages(&node, lapsed).await?;
 
     for key in 0..ACCOUNTS {
         let account = node.actor::<Account>(&key.to_string());
         account.call(|to| Call::Pay("1".into(), to)).await?;
     }
-    let error = pages(&node, lapsed, true).await.expect_err("it has lapsed");
+    let error = pages(&node, lapsed).await.expect_err("it has lapsed");
     assert!(error.contains("sends resumed"), "{error}");
-    let error = pages(&node, None, false).await.expect_err("it is old");
-    assert!(error.contains("this shell is too old"), "{error}");
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! A restore gives exactly the backup: nothing that an import brings runs before it has succeeded.
 
 use serde_json::{Value, json};
-use statekeeper::export::{Imported, TransferReply, TransferRequest};
+use statekeeper::export::{TransferReply, TransferRequest};
 use statekeeper::testing::Cluster;
 use statekeeper::{AlarmKind, Node};
 use statekeeper_harness::{WAIT_TIMEOUT, until};
@@ -188,43 +188,6 @@ async fn a_replaced_actor_takes_no_send_until_its_import_has_succeeded() -> Res 
     assert_eq!(balance(&node, "ann").await, 100);
     node.import(ann.as_bytes()).await?;
     has_balance(&node, "ann", 101).await;
-    Ok(())
-}
-
-/// Such a shell resumes each actor that has jobs, but does not ask for the pause.
-#[tokio::test]
-#[ignore = "slow"]
-async fn an_actor_with_jobs_is_paused_also_by_a_shell_of_the_previous_release() -> Res {
-    let (old, node) = (solo(Account).await?, solo(Account).await?);
-    actor::<Account>(&old, "ann").call(Call::Start).await?;
-    let (mut actors, mut from) = (Vec::new(), None);
-    while actors.is_empty() {
-        let export = TransferRequest::Export {
-            from,
-            allows_incomplete: true,
-            knows_sends: true,
-            knows_jobs: true,
-            knows_events: true,
-            knows_results: true,
-            knows_tables: true,
-        };
-        let TransferReply::Exported {
-            actors: page, next, ..
-        } = ask(&old, &export).await?
-        else {
-            return Err("a solo node exports at once".into());
-        };
-        (actors, from) = (page, next);
-    }
-    let replaces = false;
-    let imported = ask(&node, &TransferRequest::ImportWithJobs { actors, replaces }).await?;
-    assert_eq!(imported, TransferReply::Imported(vec![Imported::New]));
-    send_waits_for_ann(&node).await?;
-    assert_eq!(balance(&node, "ann").await, 0);
-
-    let actors = vec![("account".to_owned(), "ann".to_owned())];
-    ask(&node, &TransferRequest::Resume { actors }).await?;
-    has_balance(&node, "ann", 1).await;
     Ok(())
 }
 

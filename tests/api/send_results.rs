@@ -8,7 +8,7 @@ use statekeeper::{Answer, Context, GenServer, Node, ReplyTo, SendResult, Server}
 use statekeeper_harness::depth::seeds_at_depth;
 use statekeeper_harness::until;
 
-use crate::actors::exports::{export, pages};
+use crate::actors::exports::export;
 use crate::actors::{Res, actor, cluster, retried, solo, steady};
 
 /// An actor that logs the requests that it has accepted, and the results that it has got.
@@ -200,8 +200,6 @@ async fn an_export_has_the_result_and_an_import_without_it_reports_an_unknown_ou
             .is_err()
     );
     let lines = export(&paused).await?;
-    let by_old_shell = pages(&paused, None, true).await.unwrap_err();
-    assert!(by_old_shell.contains("too old"), "{by_old_shell}");
 
     let edited = UNSETTLED.replace(r#","result":{"Ok":{"Ok":"sold"}}"#, "");
     for (lines, expected) in [(lines, r#"Ok("sold")"#), (edited, "unknown")] {

@@ -6,11 +6,9 @@
 use std::path::Path;
 
 use statekeeper_harness::cluster::Cluster;
-use statekeeper_harness::http::{Request, http_addr, with_http};
 use statekeeper_harness::load::{self, Load, Reward, failures};
 use statekeeper_harness::programs::{binary, previous_release, releases};
 use statekeeper_harness::sandbox::Sandbox;
-use statekeeper_harness::wait_until;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 
@@ -65,39 +63,20 @@ fn nodes_of_two_releases_keep_backups_for_each_other() {
             cluster.node(other).lines("players")
         );
     }
-    // The views name the old node, and a new shell gives it the old name of a command.
     let sandbox = &cluster.sandbox;
-    // The command line prefers the upgraded node.
-    let jobs = sandbox.run(&["job", "list"], "");
-    let notice = "did not answer: it runs an earlier release";
-    assert!(jobs.stdout.contains(notice), "{jobs:?}");
-    sandbox
-        .eval("a", "job list")
-        .assert_stderr(1, "lacks the command 'job list'");
+    for name in ["a", "b"] {
+        let jobs = sandbox.eval(name, "job list");
+        assert!(
+            jobs.code == Some(0) && !jobs.stdout.contains("did not answer"),
+            "{jobs:?}"
+        );
+    }
     let export = sandbox.eval("a", "cluster export -");
     assert!(
         export.code == Some(0) && export.stdout.contains("player"),
         "{export:?}"
     );
     sandbox.eval("a", "node leave").assert_stdout(0, "left\n");
-}
-
-#[test]
-#[ignore = "builds the previous release"]
-fn a_call_that_waits_for_a_join_is_readable_for_the_previous_release() {
-    let cluster = Cluster::start_with(Sandbox::new(), 2, |spec| spec.program(previous_release()));
-    assert_eq!(cluster.node("a").reward("ann", 5), "5");
-    cluster.stop("a");
-    let spec = with_http(&cluster.sandbox, cluster.spec_among("c", &["a", "b"]));
-    let newcomer = cluster.add_as(spec);
-    let addr = http_addr(&cluster.sandbox, "c");
-    let request = Request::new("POST /servers/player/ann").json(r#"{"Reward": 1}"#);
-    let client = std::thread::spawn(move || request.send(addr)?.json());
-    wait_until("the call waits", || {
-        client.is_finished() || newcomer.counter("waiting_bytes") > Some(0)
-    });
-    cluster.cont("a");
-    assert_eq!(client.join().unwrap().unwrap()["Ok"], 6);
 }
 
 #[test]

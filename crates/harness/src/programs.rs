@@ -56,6 +56,12 @@ pub fn dossiers() -> &'static Path {
     BUILT.get_or_init(|| build(cargo(root()).args(["--test", "dossiers"]), "dossiers"))
 }
 
+/// The same application, as the previous release has it.
+pub fn previous_dossiers() -> &'static Path {
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    BUILT.get_or_init(|| build_previous("dossiers"))
+}
+
 /// The application of the soak test.
 pub fn market() -> &'static Path {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
@@ -95,7 +101,7 @@ pub fn previous_release() -> &'static Path {
 }
 
 /// Builds all of these programs, and returns their paths.
-pub fn build_all() -> [&'static Path; 10] {
+pub fn build_all() -> [&'static Path; 11] {
     [
         bank(),
         notes(),
@@ -105,6 +111,7 @@ pub fn build_all() -> [&'static Path; 10] {
         troubles(),
         wallets(),
         previous_ballast(),
+        previous_dossiers(),
         previous_wallets(),
         previous_release(),
     ]
@@ -143,10 +150,6 @@ fn build_previous(name: &str) -> PathBuf {
         // This fails if another test was faster.
         let _ = fs::rename(unpacked.path(), &sources);
     }
-    let kind = match sources.join("tests/programs").exists() {
-        true => "--test",
-        false => "--example",
-    };
     let mut cargo = cargo(&sources);
     cargo
         .env("CARGO_BUILD_BUILD_DIR", target)
@@ -155,7 +158,8 @@ fn build_previous(name: &str) -> PathBuf {
             "--config",
             "profile.dev.package.statekeeper-protocol.opt-level=0",
         ])
-        .args(["--bin", "statekeeper", kind, "wallets", kind, "ballast"]);
+        .args(["--bin", "statekeeper"])
+        .args(["ballast", "dossiers", "wallets"].map(|test| format!("--test={test}")));
     build(&mut cargo, name)
 }
 

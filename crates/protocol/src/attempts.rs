@@ -86,8 +86,8 @@ pub enum Ruling {
 pub enum MessageId {
     /// A request, by the id of its client, or else by that of its node.
     Request(RequestId),
-    /// A send, by its stream and a hash of its time and its call. Below level 2, the number of the
-    /// send stands in place of the hash.
+    /// A send, by its stream and a hash of its time and its call. In the stores of earlier
+    /// releases, the number of the send may stand in place of the hash.
     Send(u64, u64),
     /// One round of a timer, by its name and its time.
     Timer(SmolStr, u64),

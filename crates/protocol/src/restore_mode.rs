@@ -25,8 +25,6 @@
 //! - *Stored work continues.* The end of the mode releases all actors again. So each actor with
 //!   sends or jobs lacks an owner, and gets a wake-up as after a cold start.
 //!
-//! A cold start that a node of release 0.2.18 leads does not keep the mode.
-//!
 //! This file has the data. `membership/operator/restore.rs` begins and ends the mode, and
 //! `engine/machine/restore_mode.rs` has the part of the shards.
 

@@ -54,7 +54,7 @@ pub struct Stub {
     window: Option<Blob>,
     #[serde(default, skip_serializing_if = "codec::is_default")]
     is_paused: bool,
-    /// Whether the actor has sends, high-water marks or jobs. Release 0.2.18 would not wake it.
+    /// Whether the actor has sends, high-water marks or jobs.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub needs_wake_ups: bool,
 }

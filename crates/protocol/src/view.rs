@@ -93,7 +93,7 @@ pub struct Restored {
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub changes: Vec<(StoreId, u64)>,
     /// Whether a view since the base was small, so that some changes may have only two copies: see
-    /// `durability/recovery_plan.rs`. Needs protocol level 2.
+    /// `durability/recovery_plan.rs`.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub follows_small_view: bool,
 }
@@ -154,11 +154,10 @@ impl View {
         self.members.iter().all(|member| member.level >= level)
     }
 
-    /// The longest call timeout of any member. None while no call may be refused by time: the
-    /// requests of release 0.2.18 do not tell a call from a cast.
+    /// The longest call timeout of any member. None if no member names one.
     pub fn call_timeout_ms(&self) -> Option<u32> {
         let timeouts = self.members.iter().map(|member| member.call_timeout_ms);
-        timeouts.max().filter(|ms| *ms > 0 && self.has_level(2))
+        timeouts.max().filter(|ms| *ms > 0)
     }
 
     /// The cluster config that all active members were started with, if it differs from the one in

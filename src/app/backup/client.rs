@@ -2,7 +2,7 @@
 //! user.
 
 use crate::export::backup::{BackupReply, BackupRequest, ClusterDescription, VersionPage};
-use crate::export::{NOT_UNDERSTOOD, TransferReply, TransferRequest};
+use crate::export::{TransferReply, TransferRequest};
 
 use crate::app::export::client::{TransferClient, unexpected};
 use crate::app::finder::NodeFinder;
@@ -32,16 +32,10 @@ impl BackupClient {
         request: BackupRequest,
     ) -> Result<Result<BackupReply, String>, String> {
         let client = TransferClient::new(&self.target);
-        match client.send(&TransferRequest::Backup(request)).await {
-            Ok(TransferReply::Backup(reply)) => Ok(Ok(reply)),
-            Ok(TransferReply::Later(reason)) => Ok(Err(reason)),
-            Ok(_) => Err(unexpected()),
-            Err(error) if error.contains(NOT_UNDERSTOOD) => Err(format!(
-                "{} runs a release without these backup commands; upgrade all members, and use \
-                 'cluster export' and 'cluster import' until then",
-                self.target.name()
-            )),
-            Err(error) => Err(error),
+        match client.send(&TransferRequest::Backup(request)).await? {
+            TransferReply::Backup(reply) => Ok(Ok(reply)),
+            TransferReply::Later(reason) => Ok(Err(reason)),
+            _ => Err(unexpected()),
         }
     }
 

@@ -12,7 +12,7 @@ use super::repository::{
     Repository, format_time,
 };
 use crate::app::export::client::run_blocking;
-use crate::app::export::noun::ActorNoun;
+use crate::app::export::counted_actors;
 use crate::app::export::output::Output;
 use crate::app::export::pending::PendingFile;
 use crate::app::export::progress::Progress;
@@ -78,7 +78,7 @@ pub(super) fn verify(repository: &Repository, choice: &PointChoice) -> Result<()
     let (point, reader) = open(repository, choice)?;
     let mut progress = Progress::of("verified");
     reader.verify(&mut |actor| progress.add(actor))?;
-    let actors = ActorNoun::Actor.counted(point.manifest.actors);
+    let actors = counted_actors(point.manifest.actors);
     let done = format!("point {} is intact, with {actors}", point.manifest.id);
     match point.skips_damage {
         true => Err(format!("{done}, but a newer one is damaged; see --all")),
@@ -120,7 +120,7 @@ pub(super) async fn export(
         let written = write_lines(&point, &reader, io::stdout());
         return written.map_err(|reason| format!("the export is not whole: {reason}"));
     }
-    let actors = ActorNoun::Actor.counted(point.manifest.actors);
+    let actors = counted_actors(point.manifest.actors);
     let done = format!("exported {actors} of point {} to {file}", point.manifest.id);
     let mut signals = Signals::new().map_err(|error| error.to_string())?;
     // This future owns the temporary file, so that a signal removes the file.
@@ -139,7 +139,7 @@ pub(super) async fn export(
 }
 
 fn write_lines(point: &ChosenPoint, reader: &PointReader, to: impl Write) -> Result<(), String> {
-    let mut output = Output::new(to, ActorNoun::Actor, None);
+    let mut output = Output::new(to, None);
     reader.read(&|_, _| true, &mut |actor| output.push(actor))?;
     let is_incomplete = point.manifest.marks.contains(&PointMark::Incomplete);
     let missing = BTreeSet::from_iter(is_incomplete.then(|| UNAVAILABLE.to_owned()));

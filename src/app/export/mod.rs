@@ -16,7 +16,6 @@
 //! | `output.rs` | writes the lines with the header and the trailer |
 //! | `pending.rs` | the temporary file of an export |
 //! | `progress.rs` | reports the progress of a long command |
-//! | `noun.rs` | the word for actors in the reports |
 //! | `fetch.rs` | fetches chosen actors |
 //! | `client.rs` | sends the requests to the node, with retries |
 
@@ -26,7 +25,6 @@ mod history;
 pub(crate) mod import;
 mod job;
 pub(crate) mod line;
-pub(crate) mod noun;
 pub(crate) mod online;
 pub(crate) mod output;
 pub(crate) mod pending;
@@ -36,3 +34,8 @@ mod sends;
 mod split;
 pub(crate) mod stores;
 pub(crate) mod trailer;
+
+/// A number of actors, for a message.
+pub(crate) fn counted_actors(count: u64) -> String {
+    format!("{count} actor{}", if count == 1 { "" } else { "s" })
+}

@@ -9,7 +9,6 @@ use crate::export::{TransferReply, TransferRequest};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::client::{TransferClient, run_blocking, unexpected};
-use super::noun::ActorNoun;
 use super::output::Output;
 use super::trailer::Trailer;
 use crate::app::target::ShellTarget;
@@ -17,24 +16,15 @@ use crate::app::target::ShellTarget;
 /// Writes all actors, and returns the trailer. It flushes after each page.
 pub(crate) async fn write_all(
     place: &ShellTarget,
-    noun: ActorNoun,
     to: &mut (dyn AsyncWrite + Send + Unpin),
 ) -> Result<Trailer, String> {
     let (mut client, mut output) = (
         TransferClient::new(place),
-        Output::new(Vec::new(), noun, Some(place)),
+        Output::new(Vec::new(), Some(place)),
     );
     let (mut from, mut all_missing) = (None, BTreeSet::new());
     loop {
-        let request = TransferRequest::Export {
-            from,
-            allows_incomplete: true,
-            knows_sends: true,
-            knows_jobs: true,
-            knows_events: true,
-            knows_results: true,
-            knows_tables: true,
-        };
+        let request = TransferRequest::export(from);
         let (actors, next) = match client.send(&request).await? {
             TransferReply::Exported {
                 actors,
@@ -65,7 +55,7 @@ pub(crate) async fn write_all(
     }
 }
 
-/// Why even a complete export of this cluster may be wrong. A node of 0.2.18 does not say.
+/// Why even a complete export of this cluster may be wrong.
 pub(crate) async fn cluster_warning(place: &ShellTarget) -> Option<&'static str> {
     let request = TransferRequest::Backup(BackupRequest::Describe);
     let reply = TransferClient::new(place).send(&request).await;

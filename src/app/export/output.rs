@@ -7,7 +7,6 @@ use std::io::{BufWriter, Write};
 use crate::export::Saved;
 
 use super::line;
-use super::noun::ActorNoun;
 use super::progress::Progress;
 use super::trailer::{Delimiters, Trailer};
 use crate::app::target::ShellTarget;
@@ -22,12 +21,12 @@ pub(crate) struct Output<W: Write> {
 }
 
 impl<W: Write> Output<W> {
-    pub(crate) fn new(to: W, noun: ActorNoun, place: Option<&ShellTarget>) -> Self {
+    pub(crate) fn new(to: W, place: Option<&ShellTarget>) -> Self {
         Self {
             to: BufWriter::with_capacity(1 << 16, to),
             held: None,
             count: 0,
-            progress: Progress::new("exported", noun, place),
+            progress: Progress::new("exported", place),
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::export::Saved;
 
-use super::noun::ActorNoun;
+use super::counted_actors;
 use crate::app::target::ShellTarget;
 
 /// The time before the first report, and between two reports.
@@ -16,7 +16,6 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct Progress {
     /// The verb of a report, such as "exported".
     verb: &'static str,
-    noun: ActorNoun,
     is_logged: bool,
     actors: u64,
     bytes: usize,
@@ -26,10 +25,9 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// `place` is the node that is asked, if there is one.
-    pub(crate) fn new(verb: &'static str, noun: ActorNoun, place: Option<&ShellTarget>) -> Self {
+    pub(crate) fn new(verb: &'static str, place: Option<&ShellTarget>) -> Self {
         Self {
             verb,
-            noun,
             is_logged: matches!(place, Some(ShellTarget::Local(..))) && !io::stderr().is_terminal(),
             actors: 0,
             bytes: 0,
@@ -40,7 +38,7 @@ impl Progress {
 
     /// The progress of a step of a `backup` command.
     pub(crate) fn of(verb: &'static str) -> Self {
-        Self::new(verb, ActorNoun::Actor, None)
+        Self::new(verb, None)
     }
 
     /// Counts an actor, and reports if that is due.
@@ -63,7 +61,7 @@ impl Progress {
         (self.actors, self.bytes) = (self.actors + 1, self.bytes + bytes);
         let due = elapsed.div_duration_f32(INTERVAL) as u32;
         (std::mem::replace(&mut self.reports, due) < due).then(|| {
-            let (actors, mib) = (self.noun.counted(self.actors), self.bytes >> 20);
+            let (actors, mib) = (counted_actors(self.actors), self.bytes >> 20);
             format!(
                 "{} {actors} with {mib} MiB so far, in {} s",
                 self.verb,
@@ -79,14 +77,14 @@ mod tests {
 
     #[test]
     fn a_line_comes_every_five_seconds() {
-        let mut progress = Progress::new("exported", ActorNoun::Server, None);
+        let mut progress = Progress::new("exported", None);
         let lines =
             [1, 4, 5, 9, 21, 22].map(|s| progress.line_after(1 << 20, Duration::from_secs(s)));
         assert_eq!(
             Vec::from_iter(lines.into_iter().flatten()),
             [
-                "exported 3 servers with 3 MiB so far, in 5 s",
-                "exported 5 servers with 5 MiB so far, in 21 s"
+                "exported 3 actors with 3 MiB so far, in 5 s",
+                "exported 5 actors with 5 MiB so far, in 21 s"
             ]
         );
     }

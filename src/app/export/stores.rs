@@ -17,7 +17,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use crate::export::LOST_ACTORS;
 use crate::export::stores::{Merge, StoppedStore};
 
-use super::noun::ActorNoun;
+use super::counted_actors;
 use super::output::Output;
 use crate::app::language::builtin::ALLOW_INCOMPLETE;
 use crate::app::language::render;
@@ -46,8 +46,7 @@ pub(crate) fn export_stores(paths: &[PathBuf]) -> Result<(), String> {
         ));
     }
     let mut missing = BTreeSet::from_iter(absent.into_iter().filter(|_| !merge.is_covered()));
-    let noun = ActorNoun::for_output(&io::stderr());
-    let mut output = Output::new(io::stdout().lock(), noun, None);
+    let mut output = Output::new(io::stdout().lock(), None);
     let written = merge.export(|actor| output.push(actor));
     let end = written
         .and_then(|lost| {
@@ -66,7 +65,7 @@ pub(crate) fn export_stores(paths: &[PathBuf]) -> Result<(), String> {
         true => format!(", but the export is incomplete: it lacks {LOST_ACTORS}"),
         false => String::new(),
     };
-    report(&format!("exported {}{gap}", noun.counted(end.count)));
+    report(&format!("exported {}{gap}", counted_actors(end.count)));
     Ok(())
 }
 

@@ -12,8 +12,8 @@ use crate::admin::Answer;
 use tokio::io::AsyncSeekExt;
 use tokio::task::spawn_blocking;
 
+use crate::app::export::counted_actors;
 use crate::app::export::import::{ImportOptions, check_states, find_gap, read_all};
-use crate::app::export::noun::ActorNoun;
 use crate::app::export::online::{cluster_warning, write_all};
 use crate::app::export::pending::PendingFile;
 use crate::app::export::trailer::Trailer;
@@ -33,18 +33,17 @@ const INPUT: &str = "/dev/stdin";
 /// Runs the command `export`.
 pub(super) async fn export(place: &ShellTarget, command: &ShellCommand) -> Answer {
     let file = &*command.words[0].text;
-    let noun = noun_of(command);
     let (end, to) = if file == STANDARD {
-        let end = write_all(place, noun, &mut tokio::io::stdout()).await;
+        let end = write_all(place, &mut tokio::io::stdout()).await;
         let end = end.map_err(|reason| format!("the export is not whole: {reason}"));
         (end, "standard output".to_owned())
     } else {
-        let end = write_file(place, noun, path(file)).await;
+        let end = write_file(place, path(file)).await;
         let end = end.map_err(|reason| format!("{file} was not written: {reason}"));
         (end, quoted(file))
     };
     let end = end.map_err(|reason| render::error(&reason))?;
-    let done = format!("exported {} to {to}", noun.counted(end.count));
+    let done = format!("exported {} to {to}", counted_actors(end.count));
     let for_nodes = format!(
         "start them and export to a new file, or export their stores with '{} --export-stores DIR...'",
         usage::program()
@@ -63,16 +62,12 @@ pub(super) async fn export(place: &ShellTarget, command: &ShellCommand) -> Answe
     Ok(Vec::from_iter((file != STANDARD).then_some(done)))
 }
 
-async fn write_file(
-    place: &ShellTarget,
-    noun: ActorNoun,
-    target: PathBuf,
-) -> Result<Trailer, String> {
+async fn write_file(place: &ShellTarget, target: PathBuf) -> Result<Trailer, String> {
     // This task creates and owns the temporary file, so that a signal removes it at once, even in
     // the middle of a write.
     let pending = PendingFile::new(target)?;
     let file = pending.writer()?;
-    let end = write_all(place, noun, &mut tokio::fs::File::from_std(file)).await?;
+    let end = write_all(place, &mut tokio::fs::File::from_std(file)).await?;
     let finished = spawn_blocking(|| pending.finish()).await;
     finished
         .unwrap_or_else(|ended| Err(ended.into()))
@@ -87,7 +82,6 @@ pub(super) async fn import(
     is_input_free: bool,
 ) -> Answer {
     let file = &*command.words[0].text;
-    let noun = noun_of(command);
     let replaces = command.option(REPLACE).is_some();
     let allows_incomplete = command.option(ALLOW_INCOMPLETE).is_some();
     let path = match file {
@@ -129,9 +123,9 @@ pub(super) async fn import(
         checked.map_err(|reason| render::error(&format!("nothing was imported: {reason}")))?;
         input.seek(start).await.map_err(unread)?;
     }
-    let tally = read_all(place, noun, &mut input, options).await;
+    let tally = read_all(place, &mut input, options).await;
     let tally = tally.map_err(|reason| render::error(&reason))?;
-    let (done, check) = (tally.done(noun, replaces), &tally.check);
+    let (done, check) = (tally.done(replaces), &tally.check);
     tally.warning().inspect(|warning| warn(warning));
     let mut errors = Vec::from_iter(tally.refusals());
     match check.gap() {
@@ -167,13 +161,6 @@ async fn open(path: Option<PathBuf>) -> io::Result<(tokio::fs::File, Option<io::
         false => None,
     };
     Ok((file, start))
-}
-
-fn noun_of(command: &ShellCommand) -> ActorNoun {
-    match command.name {
-        "export" | "import" => ActorNoun::for_output(&io::stdout()),
-        _ => ActorNoun::Actor,
-    }
 }
 
 /// Expands a leading `~`. No system shell has seen the name, so nothing has done that yet.

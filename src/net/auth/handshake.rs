@@ -745,14 +745,14 @@ mod tests {
     async fn a_release_before_the_oldest_is_refused_in_both_directions() {
         let (cookie, us) = (cookie(), alice());
         let bound = cookie.on(HERE);
-        for (name, is_refused) in [("0.2.0", true), ("0.2.17", true), ("0.2.18", false)] {
+        for (name, is_refused) in [("0.2.0", true), ("0.2.18", true), ("0.2.19", false)] {
             let release = [&[12, 12, name.len() as u8], name.as_bytes()].concat();
             let check = |ended: Option<HandshakeError>, node: &str| {
                 let advice = ended.map(|ended| match ended {
                     HandshakeError::OtherRelease(apart) => apart.advice,
                     other => panic!("{other}"),
                 });
-                let expected = format!("first upgrade {node} to 0.2.18, one release at a time");
+                let expected = format!("first upgrade {node} to 0.2.19, one release at a time");
                 assert_eq!(advice, is_refused.then_some(expected), "{name}");
             };
 

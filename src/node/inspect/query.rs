@@ -17,7 +17,7 @@ use crate::runtime::remote_command;
 
 use super::{actor, status};
 
-/// The command of [`NodeQuery::Vitals`], which release 0.2.18 answers too.
+/// The command of [`NodeQuery::Vitals`].
 pub(crate) const VITALS: &str = "statekeeper:vitals";
 
 /// The beginning of any other query's command.
@@ -70,13 +70,7 @@ impl NodeQuery {
             true => self.answer(from).await,
             false => remote_command::run(&from.shared, to, self.line()).await?,
         };
-        let reply = answer.and_then(|lines| decode(&lines.concat()));
-        reply.map_err(
-            |error| match from.shared.members.conditions().has_level(2) {
-                true => error,
-                false => status::EARLIER_RELEASE.to_owned(),
-            },
-        )
+        answer.and_then(|lines| decode(&lines.concat()))
     }
 
     pub(crate) async fn answer(&self, node: &Node) -> Answer {

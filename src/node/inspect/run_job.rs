@@ -14,18 +14,13 @@ impl Node {
     #[doc(hidden)]
     pub async fn run_job(&self, actor_type: &str, key: &str, name: &str) -> Result<(), String> {
         let actor = self.inspect().key_of(actor_type, key)?;
-        let unchanged = |reason: &str| format!("nothing has changed, since {reason}");
-        if !self.shared.members.conditions().has_level(2) {
-            let reason = "a member runs an earlier release; finish the upgrade first";
-            return Err(unchanged(reason));
-        }
         let request = Maintenance::RunJob(name.to_owned()).request();
         let refusal = self.ask::<Option<String>>(actor.borrowed(), request);
         let refusal = refusal.await.map_err(|error| {
             format!("{error}; 'actor show' says whether the job waits, and what its actor does")
         })?;
         if let Some(reason) = refusal {
-            return Err(unchanged(&one_line(&reason)));
+            return Err(format!("nothing has changed, since {}", one_line(&reason)));
         }
         // A task on a former owner ends when it asks the actor.
         let query = NodeQuery::WakeJobs(actor_type.to_owned(), key.to_owned());

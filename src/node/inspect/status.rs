@@ -13,9 +13,6 @@ use crate::node::Node;
 use crate::protocol::types::NodeName;
 use crate::vitals::{Alarm, AlarmKind, Vitals};
 
-/// The reason why a node of release 0.2.18 does not answer.
-pub(super) const EARLIER_RELEASE: &str = "it runs an earlier release";
-
 /// The facts that a node adds to its vitals for the status.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -53,10 +50,7 @@ pub(super) fn merge(
     unanswered.extend(activity.into_unanswered());
     unanswered.sort_by(|one, other| one.node.cmp(&other.node));
     unanswered.dedup_by(|one, other| one.node == other.node);
-    let silent = unanswered
-        .iter()
-        .filter(|row| row.reason != EARLIER_RELEASE);
-    let mut unhealthy = BTreeSet::from_iter(silent.map(|row| row.node.clone()));
+    let mut unhealthy = BTreeSet::from_iter(unanswered.iter().map(|row| row.node.clone()));
 
     let serving = vitals.items.iter().filter(|row| row.item.is_ready).count();
     let ages = vitals.items.iter().map(|row| row.item.restore_point_age_ms);
@@ -99,7 +93,7 @@ pub(super) fn merge(
     }
 }
 
-/// A node of release 0.2.18 has only its vitals.
+/// `identity` is None if the node has answered only the query for its vitals.
 fn summary(node: NodeName, vitals: &Vitals, identity: Option<InspectedNode>) -> NodeSummary {
     let identity = identity.unwrap_or_else(|| InspectedNode {
         state: if vitals.is_ready {

@@ -22,7 +22,6 @@ use super::failures::report_error;
 use super::hosting::{HandlerInput, Hosting};
 use super::live::{Live, made_ms};
 use super::poison::attempt_context::{Announce, AttemptContext};
-use super::poison::crash_report;
 use super::{history, sends};
 use crate::runtime::jobs::list;
 use crate::runtime::this_node::ThisNode;
@@ -314,23 +313,7 @@ impl ActiveActor {
                     live.commit(at, request, done)
                 }));
             }
-            None => Err(match request.quarantined() {
-                Some((nodes, asked)) => {
-                    let crash =
-                        crash_report::report(&this_node.name, hosting.name, name, (nodes, asked));
-                    if let Some(timer) = live.backup.skip_timer(request) {
-                        attempt.drop_call(&timer.call, timer.time(), &crash);
-                    }
-                    if let Some(send) = sends::delivery_in(request)
-                        && let Some(ran) =
-                            live.quarantine_send(at, (request, attempt), &send, &crash)
-                    {
-                        return Dispatched::Ready((ran, Vec::new()));
-                    }
-                    CallFailure::Crashed(crash)
-                }
-                None => call::of_another_release(),
-            }),
+            None => Err(call::of_another_release()),
         };
         Dispatched::Ready(live.commit(at, request, done))
     }

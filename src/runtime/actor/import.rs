@@ -72,9 +72,7 @@ impl Live {
         let fenced = content.check_fence(&this_node.transport.conditions());
         fenced.map_err(CallFailure::Codec)?;
         let is_restore = content.restore_epoch.is_some();
-        let is_guarded = !content.allows_unreadable
-            && content.state_version <= hosting.version
-            && this_node.transport.conditions().has_level(2);
+        let is_guarded = !content.allows_unreadable && content.state_version <= hosting.version;
         let answer = |unreadable: Option<String>| match are_kept {
             true => Done::answering(&(exists, unreadable)),
             false => Done::answering(&exists),
@@ -201,8 +199,7 @@ fn changes(
     }
     let imported = saved.into_stored(epoch, send_result::placeholder_in);
     let mut imported = imported.map_err(CallFailure::Codec)?;
-    // A shell of release 0.2.17 does not ask for the pause, but resumes each actor with jobs.
-    imported.is_paused = content.is_paused || !content.jobs.is_empty();
+    imported.is_paused = content.is_paused;
     // An actor that is not paused, and has never used sends, gets no send state.
     let send_change = match backup.send_state().is_none() && imported == SendState::default() {
         true => SendChange::None,

@@ -127,7 +127,7 @@ impl Live {
     }
 
     /// Like [`refuse_send`](Self::refuse_send), for a poison message.
-    pub(super) fn quarantine_send(
+    fn quarantine_send(
         &mut self,
         at: (&Instance, &ThisNode),
         (request, attempt): (&Request, &mut AttemptContext<'_>),
@@ -171,7 +171,7 @@ impl Live {
                 };
                 let conditions = this_node.transport.conditions();
                 let log = self.backup.attempts();
-                let id = log.id_of_send(delivery, &conditions, Planted::NONE);
+                let id = log.id_of_send(delivery, Planted::NONE);
                 let message = Candidate::send(id, delivery, request, (instance.gen_, &conditions));
                 let handled = match is_page(instance.key.kind()) {
                     true => Ok(self.handle_boxed(hosting, instance, this_node, input).await),
@@ -304,10 +304,9 @@ pub(super) fn is_collection(request: &Request) -> bool {
     )
 }
 
-/// The send in a request, which may be quarantined.
+/// The send in a request.
 pub(super) fn delivery_in(request: &Request) -> Option<Delivery> {
-    let call = request.quarantined().map_or(request.call(), |it| it.1);
-    match requests::send_request_of(call)? {
+    match requests::send_request_of(request.call())? {
         SendRequest::Deliver(delivery) => Some(delivery),
         _ => None,
     }

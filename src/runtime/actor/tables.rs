@@ -45,10 +45,6 @@ impl HistoryEditor<'_> {
         let Some(prepared) = session.prepare(cx, is_memory_short) else {
             return Ok(());
         };
-        // An owner of release 0.2.18 would delete the actor without its pages.
-        if !self.this_node.transport.conditions().has_level(2) {
-            return Err(CallFailure::Transient(Transient::NotHosted));
-        }
         let send_change = self.send_change(done, prepared.sends, prepared.is_append)?;
         let mut change =
             TablesChange::of_tables(self.backup, prepared.next, send_change, prepared.is_append);

@@ -300,13 +300,6 @@ impl Calls for NodeTransport {
         }
     }
 
-    #[cfg(any(feature = "erlang", feature = "http"))]
-    fn is_joining(&self) -> bool {
-        use crate::protocol::membership::Status;
-        self.node()
-            .is_ok_and(|node| node.members.info().status == Status::Joining)
-    }
-
     fn passivate(&self, actor: &Key) {
         if let Ok(node) = self.node() {
             node.passivate(actor.clone());

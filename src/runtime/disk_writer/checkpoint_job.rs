@@ -20,8 +20,6 @@ pub(crate) struct CheckpointJob {
     pub(crate) file_uses: Option<FileUses>,
     /// The memory of its records at the end.
     pub(crate) stored_bytes: u64,
-    /// Whether a member of its view could not read patches.
-    pub(crate) has_old_member: bool,
     checkpoint: Arc<Checkpoint>,
     walk: Option<CompactionShare>,
     has_begun: bool,
@@ -51,7 +49,6 @@ impl CheckpointJob {
             outcome: JobOutcome::Unfinished,
             file_uses: None,
             stored_bytes: 0,
-            has_old_member: false,
             checkpoint,
             walk,
             has_begun: false,
@@ -71,7 +68,6 @@ impl CheckpointJob {
             self.outcome = JobOutcome::Ended(end);
             self.file_uses = shard.file_uses();
             self.stored_bytes = shard.engine().stored_bytes() as u64;
-            self.has_old_member = !shard.engine().view().has_level(2);
         } else if !self.batch.is_full() {
             return Some(self);
         }

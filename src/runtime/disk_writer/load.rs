@@ -183,10 +183,8 @@ fn give_cache(shards: &[Arc<ShardHandle>], cached: RecordsByShard) {
 const FILLED_MAX: u64 = 97;
 const FILLED_WRITABLE: u64 = 92;
 
-/// The percentage from which a cold start offloads records. Those with sends or jobs need a format
-/// that 0.2.18 cannot read, so they follow only when the node might not start otherwise.
+/// The percentage from which a cold start offloads records.
 const OFFLOAD_FROM: u64 = 60;
-const OFFLOAD_WORK_FROM: u64 = 85;
 
 /// A record cannot be offloaded before its last patch is read. So a log with patches is loaded
 /// without offloading if its records fit into this percentage, and otherwise in several passes.
@@ -345,11 +343,8 @@ impl<'a> StoreLoader<'a> {
                 }
             }
         } else if let Some(write) = write.filter(|_| used > budget / 100 * OFFLOAD_FROM) {
-            let with_work = used > budget / 100 * OFFLOAD_WORK_FROM;
             if let Some(fullest) = self.replays.iter_mut().max_by_key(|replay| replay.bytes()) {
-                fullest
-                    .apply_patches()
-                    .offload(SHARDS * added, with_work, write);
+                fullest.apply_patches().offload(SHARDS * added, write);
             }
         } else if used + of_patches > budget / 100 * FILLED_MAX {
             // This copies each patched record, so it waits until the patches exceed what is free.

@@ -197,7 +197,6 @@ impl DiskWriter {
             has_records: false,
             compaction: None,
             live_bytes: u64::MAX,
-            has_old_member: false,
             rewrites: Rewrites::default(),
             lacks_records: false,
         };
@@ -334,8 +333,6 @@ struct WriterThread {
     compaction: Option<Compaction>,
     /// About how many bytes the records of the last checkpoint would take in a compacted log.
     live_bytes: u64,
-    /// Whether a member runs release 0.2.18. A rollback then needs a log without patches.
-    has_old_member: bool,
     rewrites: Rewrites,
     /// Whether the next checkpoint must write all records.
     lacks_records: bool,
@@ -478,7 +475,6 @@ impl WriterThread {
 
     fn wants_compaction(&mut self) -> bool {
         self.store.wants_compaction(self.live_bytes)
-            || self.has_old_member && self.store.has_patches()
             || self.has_garbage()
             || self.rewrites.want_compaction()
             || self.has_cleaned_for_rewrites()
@@ -550,7 +546,6 @@ impl WriterThread {
                 JobOutcome::Ended(end) => {
                     self.lacks_records |= end.has_lost_track;
                     stored_bytes += job.stored_bytes;
-                    self.has_old_member = job.has_old_member;
                     (ends[job.shard], uses[job.shard]) = (Some(end), job.file_uses);
                 }
                 JobOutcome::Unfinished if result.is_ok() => {

@@ -80,10 +80,6 @@ pub(crate) async fn begin(shared: &Arc<Shared>, deletes_old: bool) -> Result<(),
         let reason = "this node does not serve; 'view' says why";
         return Err(refusal(reason.to_owned()));
     }
-    if !conditions.has_level(2) {
-        let reason = "a member runs release 0.2.18; finish the upgrade first";
-        return Err(refusal(reason.to_owned()));
-    }
     // The membership forgets an absent node after some minutes, so this is asked now.
     let absence = absence(shared, &conditions.members)
         .await

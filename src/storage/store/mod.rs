@@ -275,11 +275,6 @@ impl Store {
         )
     }
 
-    /// Whether a file has the format for patches.
-    pub(crate) fn has_patches(&self) -> bool {
-        self.files.last_with_patches >= Some(self.files.first)
-    }
-
     /// Whether the files may lack batches, and no compaction has begun since.
     pub(crate) fn has_lost(&self) -> bool {
         self.has_lost
@@ -412,9 +407,6 @@ impl Store {
         self.open = Some(create_file(&self.dir, self.files.next, head)?);
         self.format = format;
         self.files.push(HEADER_LEN as u64);
-        if format >= FileFormat::Patches {
-            self.files.last_with_patches = self.files.last();
-        }
         Ok(())
     }
 

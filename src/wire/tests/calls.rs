@@ -58,7 +58,6 @@ fn what_a_call_asks_is_read_and_written_as_recorded() {
     for (name, request) in &samples[..5] {
         assert!(call::Operation::read(request.call()).is_some(), "{name}");
     }
-    assert_eq!(samples[6].1.quarantined(), Some(("a@h", &b"\x00\x01"[..])));
     assert_eq!(DeadlockProbe::read(&samples[5].1), Some(question));
     check_codec("calls", &samples);
 }
@@ -133,39 +132,13 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
         ..ExportCursor::default()
     });
     let why = || "why".to_owned();
-    let orders = [
-        (
-            "Export",
-            TransferRequest::Export {
-                from: next,
-                allows_incomplete: false,
-                knows_sends: false,
-                knows_jobs: false,
-                knows_events: false,
-                knows_results: false,
-                knows_tables: false,
-            },
-        ),
-        (
-            "Export, incomplete allowed",
-            TransferRequest::Export {
-                from: next,
-                allows_incomplete: true,
-                knows_sends: false,
-                knows_jobs: false,
-                knows_events: false,
-                knows_results: false,
-                knows_tables: false,
-            },
-        ),
-        (
-            "Import",
-            TransferRequest::Import {
-                actors: actors.clone(),
-                replaces: true,
-            },
-        ),
-    ];
+    let orders = [(
+        "Import",
+        TransferRequest::Import {
+            actors: actors.clone(),
+            replaces: true,
+        },
+    )];
     let replies = [
         (
             "Exported",
@@ -238,27 +211,19 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
             ..export::SavedContent::default()
         },
     };
-    let export = TransferRequest::Export {
-        from: Some(ExportCursor {
-            pause: 1 << 59,
-            has_met_sends: true,
-            ..ExportCursor::default()
-        }),
-        allows_incomplete: true,
-        knows_sends: true,
-        knows_jobs: false,
-        knows_events: false,
-        knows_results: false,
-        knows_tables: false,
-    };
-    let import = TransferRequest::ImportWithSends {
+    let export = TransferRequest::export(Some(ExportCursor {
+        pause: 1 << 59,
+        has_met_sends: true,
+        ..ExportCursor::default()
+    }));
+    let import = TransferRequest::Import {
         actors: vec![saved],
         replaces: true,
     };
     let actors = vec![(actor_type, key)];
     let orders = [
-        ("Export", export),
-        ("ImportWithSends", import),
+        ("Export, a later page", export),
+        ("Import", import),
         ("Resume", TransferRequest::Resume { actors }),
     ];
     check_codec("transfer_sends", &orders);

@@ -77,16 +77,7 @@ fn what_stores_events_is_read_and_written_as_recorded() {
     assert_eq!(slices[0].1.pages, [page()]);
     check_codec("history_slices", &slices);
 
-    let export = TransferRequest::Export {
-        from: None,
-        allows_incomplete: true,
-        knows_sends: true,
-        knows_jobs: true,
-        knows_events: true,
-        knows_results: false,
-        knows_tables: false,
-    };
-    let import = TransferRequest::ImportWithEvents {
+    let import = TransferRequest::Import {
         actors: vec![Saved {
             actor_type: "room".to_owned(),
             key: "7".to_owned(),
@@ -95,8 +86,7 @@ fn what_stores_events_is_read_and_written_as_recorded() {
         }],
         replaces: true,
     };
-    let requests = [("Export", export), ("ImportWithEvents", import)];
-    check_codec("transfer_events", &requests);
+    check_codec("transfer_events", &[("Import", import)]);
 }
 
 #[test]

@@ -74,23 +74,11 @@ fn what_stores_jobs_is_read_and_written_as_recorded() {
         version: call::Version::default(),
         content,
     };
-    let export = TransferRequest::Export {
-        from: None,
-        allows_incomplete: true,
-        knows_sends: true,
-        knows_jobs: true,
-        knows_events: false,
-        knows_results: false,
-        knows_tables: false,
-    };
-    let import = TransferRequest::ImportWithJobs {
+    let import = TransferRequest::Import {
         actors: vec![saved],
         replaces: true,
     };
-    check_codec(
-        "transfer_jobs",
-        &[("Export", export), ("ImportWithJobs", import)],
-    );
+    check_codec("transfer_jobs", &[("Import", import)]);
 }
 
 #[test]

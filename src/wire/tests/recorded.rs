@@ -64,6 +64,11 @@ fn lines_of(text: &str) -> Result<Vec<(&str, Vec<u8>)>, &'static str> {
     lines.ok_or(changed)
 }
 
+/// Whether this is a transfer request of 0.2.19 that has no sample. A test below reads those.
+fn is_retired(name: &str) -> bool {
+    name.starts_with("ImportWith") || ["Export", "Export, incomplete allowed"].contains(&name)
+}
+
 /// What is wrong with a file of that release, if anything is.
 fn verdict<T: PartialEq + Debug>(
     release: &str,
@@ -82,7 +87,7 @@ fn verdict<T: PartialEq + Debug>(
             "Nodes of release {release} do not change any more: change the code, and not the file"
         ),
     };
-    for (name, bytes) in &lines {
+    for (name, bytes) in lines.iter().filter(|(name, _)| !is_retired(name)) {
         let sample = samples.iter().find(|(sample, _)| sample == name);
         let (_, sample) = sample.ok_or_else(|| format!("'{name}' has no sample. {what_to_do}"))?;
         match read(bytes) {
@@ -172,7 +177,11 @@ mod tests {
     use std::ffi::OsString;
     use std::fs::DirEntry;
 
+    use base64::Engine;
+    use base64::prelude::BASE64_STANDARD;
+
     use super::*;
+    use crate::export::{self, TransferRequest};
 
     #[test]
     fn a_compatibility_break_is_explained() {
@@ -186,27 +195,27 @@ mod tests {
         let good: fn(&u8) -> Vec<u8> = written;
         let bad: fn(&u8) -> Vec<u8> = |_| vec![9];
         assert_eq!(
-            judge("0.2.18", &text, &[("seven", 7), ("eight", 8)], good),
+            judge("0.2.19", &text, &[("seven", 7), ("eight", 8)], good),
             ""
         );
         for (release, text, samples, write, words) in [
             (
-                "0.2.18",
+                "0.2.19",
                 &*text,
                 &[("seven", 8)][..],
                 good,
                 "change the code, and not the file",
             ),
             (
-                "0.2.18",
+                "0.2.19",
                 &text,
                 &[("seven", 7)],
                 bad,
-                "written in another way. Nodes of release 0.2.18",
+                "written in another way. Nodes of release 0.2.19",
             ),
-            ("0.2.18", &text, &[], good, "has no sample"),
+            ("0.2.19", &text, &[], good, "has no sample"),
             (
-                "0.2.18",
+                "0.2.19",
                 &text.replace("07", "08"),
                 &[("seven", 8)],
                 good,
@@ -233,6 +242,39 @@ mod tests {
             !is_release || files_of(version) == files_of(NEXT),
             "copy tests/wire/{NEXT} to tests/wire/{version}; after the release, this copy never changes"
         );
+    }
+
+    fn recorded(release: &str, file: &str, name: &str) -> Vec<u8> {
+        let text = fs::read_to_string(recordings_dir().join(release).join(file)).expect("a file");
+        let lines = lines_of(&text).expect("it is unchanged");
+        let line = lines.into_iter().find(|(line, _)| *line == name);
+        line.expect("a line").1
+    }
+
+    fn request_of_0_2_19(file: &str, name: &str) -> Result<TransferRequest, String> {
+        export::decode_request(&BASE64_STANDARD.encode(recorded("0.2.19", file, name)))
+    }
+
+    #[test]
+    fn each_import_of_0_2_19_is_read_as_an_import() {
+        for (file, name) in [
+            ("transfer_sends.txt", "ImportWithSends"),
+            ("transfer_jobs.txt", "ImportWithJobs"),
+            ("transfer_events.txt", "ImportWithEvents"),
+            ("transfer_tables.txt", "ImportWithTables"),
+        ] {
+            let request = request_of_0_2_19(file, name).expect("it is understood");
+            assert_eq!(written(&request), recorded(NEXT, file, "Import"), "{name}");
+        }
+    }
+
+    #[test]
+    fn an_export_is_asked_as_in_0_2_19_and_is_refused_with_fewer_flags() {
+        let (file, request) = ("transfer_tables.txt", TransferRequest::export(None));
+        assert_eq!(written(&request), recorded("0.2.19", file, "Export"));
+        assert_eq!(request_of_0_2_19(file, "Export"), Ok(request));
+        let refusal = request_of_0_2_19("transfer_events.txt", "Export");
+        assert_eq!(refusal, Err(export::NOT_UNDERSTOOD.to_owned()));
     }
 
     /// Reads the recordings of a release: none, if it has no directory.

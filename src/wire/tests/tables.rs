@@ -38,21 +38,11 @@ fn what_stores_tables_is_read_and_written_as_recorded() {
     );
     check_codec("table_backups", &[("a table", backup)]);
 
-    let export = TransferRequest::Export {
-        from: None,
-        allows_incomplete: true,
-        knows_sends: true,
-        knows_jobs: true,
-        knows_events: true,
-        knows_results: true,
-        knows_tables: true,
-    };
-    let import = TransferRequest::ImportWithTables {
+    let import = TransferRequest::Import {
         actors: vec![saved.expect("it is whole").0],
         replaces: true,
     };
-    let requests = [("Export", export), ("ImportWithTables", import)];
-    check_codec("transfer_tables", &requests);
+    check_codec("transfer_tables", &[("Import", import)]);
 
     let name = || "tickets".to_owned();
     let requests = [

@@ -79,12 +79,6 @@ fn a_pod_that_is_not_ok_to_stop_stays() {
 
 #[test]
 #[ignore = "slow"]
-fn a_release_without_ok_to_stop_is_replaced() {
-    Rollout::run("on_ok_to_stop() { return 65; }").completes(&["app-2", "app-1", "app-0"]);
-}
-
-#[test]
-#[ignore = "slow"]
 fn an_interrupted_update_continues_when_the_pod_that_is_down_is_back() {
     for state in ["terminating", "missing", "starting"] {
         Rollout::run(&format!("pod app-0 new {state}")).completes(&["app-2", "app-1"]);

@@ -194,7 +194,7 @@ fn the_binary_is_its_own_guardian_and_has_all_tools() {
     assert_eq!(eval(&format!("export {export}")).code, Some(0));
     let script = format!("import {export}\nread account ann\n");
     let restored = run_bank(&Sandbox::new(), &["--cluster", "2", "--no-http"], &script);
-    assert_eq!(restored.stdout, "imported 1 server\n5\n", "{restored:?}");
+    assert_eq!(restored.stdout, "imported 1 actor\n5\n", "{restored:?}");
 }
 
 #[test]

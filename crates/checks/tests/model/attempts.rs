@@ -133,7 +133,7 @@ impl Attempts {
         };
         let mut conditions = s.conditions.clone();
         conditions.me = Some(s.owner().id);
-        let id = s.actor.log.id_of_send(&delivery, &conditions, self.planted);
+        let id = s.actor.log.id_of_send(&delivery, self.planted);
         let message = Candidate::send(
             id,
             &delivery,

@@ -37,8 +37,8 @@ struct ShardBackup {
 /// One run.
 pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut cluster = Cluster::new(seed, planted, traced);
-    // A backup needs level 2, and the other exports expect whole pages.
     cluster.upgrade = None;
+    // The other exports expect whole pages.
     cluster.plan.has_exports = false;
     let end = catch_panic(|| simulate(&mut cluster));
     judged(cluster, end)

@@ -166,8 +166,6 @@ struct RunningCheckpoint {
     began: u64,
     /// The shards that have begun the checkpoint, and the outcome of each that has finished.
     shards: BTreeMap<usize, Option<CheckpointEnd>>,
-    /// Whether the current shard had level 2 in its view when it began the checkpoint.
-    allows_patches: bool,
     /// Whether the manifest is written, and only the fsync is left.
     has_manifest: bool,
 }
@@ -443,7 +441,6 @@ impl Cluster {
             checkpoint: *checkpoint,
             began: self.now,
             shards: BTreeMap::new(),
-            allows_patches: false,
             has_manifest: false,
         });
         None
@@ -459,15 +456,11 @@ impl Cluster {
             return Some(Input::NotWritten);
         }
         let RunningCheckpoint {
-            checkpoint,
-            shards,
-            allows_patches,
-            ..
+            checkpoint, shards, ..
         } = &mut in_progress;
         if let Some(at) = (0..SHARDS).find(|at| shards.get(at).is_none_or(Option::is_none)) {
             let (shard, mut batch) = (&mut process.shards[at].shard, Batch::default());
             if !shards.contains_key(&at) {
-                *allows_patches = shard.engine().view().has_level(2);
                 shard.begin_checkpoint(
                     checkpoint,
                     writer.compaction.map(|(compaction, _)| compaction.walk()),
@@ -478,11 +471,10 @@ impl Cluster {
             }
             shards.insert(at, shard.copy_next(&mut batch));
             writer.file_uses[at] = shard.file_uses();
-            let allows_patches = in_progress.allows_patches;
             writer.in_progress = Some(in_progress);
             if let Some(entry) = batch.finish(shard) {
                 writer.has_records = true;
-                self.append_entry(place, entry, allows_patches);
+                self.append_entry(place, entry);
             }
             return None;
         }
@@ -525,13 +517,10 @@ impl Cluster {
         Some(Input::Written(Box::new(written)))
     }
 
-    fn append_entry(&mut self, place: Place, entry: Entry, allows_patches: bool) {
+    fn append_entry(&mut self, place: Place, entry: Entry) {
         match &entry {
             Entry::Window(..) => self.count("windows written alone"),
-            Entry::Patch(..) if allows_patches => self.count("patches written"),
-            Entry::Patch(key, ..) => self
-                .checker
-                .violate(format!("D3: {key:?} is patched in a view without level 2")),
+            Entry::Patch(..) => self.count("patches written"),
             Entry::Record(..) | Entry::Removal(_) | Entry::Manifest(_) => {}
         }
         let log = &mut self.disks.get_mut(&place).expect("it has a disk").log;

@@ -1,17 +1,20 @@
 //! Rolling upgrades. Some clusters form at the oldest supported level. While the clients work, an
-//! operator restarts some or all of their nodes with this release, one at a time. Then the scenario
+//! operator restarts some or all of their nodes at the next level, one at a time. Then the scenario
 //! of the run begins, and each further start of a node may upgrade it. So faults hit mixed views,
 //! and also the view that completes the upgrade.
 
 use std::collections::BTreeSet;
 
 use statekeeper_harness::rng::Rng;
-use statekeeper_protocol::types::{Member, OLDEST_LEVEL, PROTOCOL_LEVEL};
+use statekeeper_protocol::types::{Member, OLDEST_LEVEL};
 use statekeeper_protocol::view::View;
 
 use super::cluster::{Cluster, Event, FaultEnd};
 use super::network::Place;
 use super::run::describe;
+
+/// The level of an upgraded node. Until a rule waits for it, an upgrade only restarts the nodes.
+const NEXT_LEVEL: u8 = OLDEST_LEVEL + 1;
 
 /// The percentage of runs with an upgrade.
 const RUNS_PERCENT: u64 = 25;
@@ -30,7 +33,7 @@ pub const CASES: [&str; 2] = ["mixed views", "completed upgrades"];
 pub struct Upgrade {
     /// An RNG of its own makes the upgrade independent of the plan and the scenario.
     rng: Rng,
-    /// The places that have this release.
+    /// The places that are upgraded.
     installed: BTreeSet<Place>,
     /// The place of the node that the operator has restarted last, and when.
     restart: Option<(Place, u64)>,
@@ -56,7 +59,7 @@ impl Upgrade {
             self.installed.insert(place);
         }
         match self.installed.contains(&place) {
-            true => PROTOCOL_LEVEL,
+            true => NEXT_LEVEL,
             false => OLDEST_LEVEL,
         }
     }
@@ -104,12 +107,11 @@ impl Cluster {
 
     /// Counts what a newly installed view shows of the upgrade.
     pub(super) fn count_levels(&mut self, view: &View) {
-        self.checker.poison.has_seen_level_1 |= !view.has_level(2);
         if is_mixed(view) {
             self.count("mixed views");
         } else if let Some(upgrade) = &mut self.upgrade
             && !upgrade.is_complete
-            && view.has_level(PROTOCOL_LEVEL)
+            && view.has_level(NEXT_LEVEL)
             && view.members.len() >= self.plan.nodes
         {
             upgrade.is_complete = true;
@@ -120,9 +122,9 @@ impl Cluster {
 
 /// Whether a view has members of both levels.
 pub fn is_mixed(view: &View) -> bool {
-    view.members.iter().any(is_new) && !view.has_level(PROTOCOL_LEVEL)
+    view.members.iter().any(is_new) && !view.has_level(NEXT_LEVEL)
 }
 
 fn is_new(member: &Member) -> bool {
-    member.level == PROTOCOL_LEVEL
+    member.level == NEXT_LEVEL
 }

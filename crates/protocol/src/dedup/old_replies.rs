@@ -11,8 +11,7 @@
 //! The invariant: the id of each old reply is among the old ids, in the same order. The reply is
 //! dropped when its id expires, so it never answers a later use of that id.
 //!
-//! Old replies are serialized as ordinary entries, and the invariant identifies them. Release
-//! 0.2.18 answers retries from them too, and evicts them at its next call with a client id.
+//! Old replies are serialized as ordinary entries, and the invariant identifies them.
 
 use std::ops::Range;
 

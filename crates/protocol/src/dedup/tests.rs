@@ -552,7 +552,7 @@ fn an_old_reply_outlasts_larger_replies_until_its_id_is_pushed_out() {
     assert_eq!(lookup_again(&dedup, typed(0)), DedupResult::Forgotten);
 }
 
-/// Release 0.2.18 lets the ids expire, and keeps their old replies.
+/// Release 0.2.18 may have stored such a window.
 #[test]
 fn old_replies_without_their_ids_are_ordinary_entries() {
     let mut stored = shared(100);

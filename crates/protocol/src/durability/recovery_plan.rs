@@ -169,7 +169,7 @@ impl<'a> RecoveryPlan<'a> {
             is_lossy,
             previous: self.incarnations(has_previous),
             changes: ours.map(|(_, it)| (it.id, it.manifest().changes)).collect(),
-            follows_small_view: waiting.has_level(2) && self.has_small_view(),
+            follows_small_view: self.has_small_view(),
         });
         if let Some(manifest) = self.latest_manifest() {
             view.record_restore(manifest.restore);

@@ -248,17 +248,17 @@ pub enum Msg {
     Fetch(KeyVersion),
     /// The answer to `Fetch`, with the snapshot if the sender can read that version.
     Fetched(KeyVersion, Option<Blob>),
-    /// From the home, from level 2 on: there is no memory to activate this actor for a handler.
+    /// From the home: there is no memory to activate this actor for a handler.
     Overloaded {
         /// The key.
         key: Key,
     },
-    /// From the home, from level 2 on: a `Fetch` for the discard with this id. Only a read that
-    /// begins from now on may deny it.
+    /// From the home: a `Fetch` for the discard with this id. Only a read that begins from now
+    /// on may deny it.
     Reread(KeyVersion, u64),
     /// The denial of a `Reread`. A success is a `Fetched`.
     RereadFailed(KeyVersion, u64),
-    /// From level 2 on: only offloaded records of the sender lack copies, and its disk has them.
+    /// Only offloaded records of the sender lack copies, and its disk has them.
     ResidentDone,
 }
 

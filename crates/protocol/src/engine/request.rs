@@ -9,10 +9,6 @@ use super::super::codec::is_default;
 use super::super::dedup::{Fingerprint, Ids};
 use super::super::types::{Key, NodeId, RequestId};
 
-/// The first byte of a quarantined call: see [`Request::quarantined`]. The layer above never
-/// starts a call with this byte.
-const QUARANTINED: u8 = u8::MAX;
-
 /// A request from a client to an actor.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Request {
@@ -168,20 +164,6 @@ impl Request {
         self.payload.get(before..).unwrap_or_default()
     }
 
-    /// If the request is quarantined: the names of the nodes that died while they had it, and the
-    /// call. Its handler must not get it.
-    ///
-    /// Only release 0.2.18 marks a request in this way, in a view with an older member. It may
-    /// retransmit that request in a later view with this node.
-    pub fn quarantined(&self) -> Option<(&str, &[u8])> {
-        let tail = self.call().strip_prefix(&[QUARANTINED])?;
-        let Some((len, tail)) = tail.split_first() else {
-            return Some(("", &[]));
-        };
-        let (names, call) = tail.split_at_checked(usize::from(*len))?;
-        Some((str::from_utf8(names).ok()?, call))
-    }
-
     /// Whether the actor can recognise a retry of this request.
     pub fn has_id(&self) -> bool {
         self.id.is_some() || self.once
@@ -224,7 +206,7 @@ pub enum CallAnswer {
     /// failed.
     DiskFailed,
     /// Not executed, and no retransmission will be: the mailbox has refused the first transmission.
-    /// A client gets [`Self::Overloaded`]. Needs protocol level 2.
+    /// A client gets [`Self::Overloaded`].
     Refused,
 }
 

@@ -21,7 +21,7 @@ pub struct Selection {
     /// Whether the client wants the backups of all actors, of any type, instead of keys.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backups: bool,
-    /// Narrows a scan for backups. It needs protocol level 2.
+    /// Narrows a scan for backups.
     #[serde(default, skip_serializing_if = "is_default")]
     pub capture: Option<Capture>,
 }

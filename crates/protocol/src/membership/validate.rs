@@ -398,7 +398,7 @@ mod tests {
         refuses(node, Msg::Join { member, met }, reason);
     }
 
-    /// The node c as a member of the releases 0.2.0 and 0.2.16, from recorded bytes, and of 0.2.17.
+    /// The node c as a member of the releases 0.2.0 and 0.2.16, from recorded bytes, and of 0.2.18.
     fn older_members() -> [Member; 3] {
         let recorded: [&[u8]; 2] = [
             b"\x0a\x03a@h\x80\xd0\x95\xff\xbc\x31\x0d10.0.0.1:4000\x01\x02\x06player\x04room\x06\xf4\x03\xbc\x05\x02\x01",
@@ -408,7 +408,7 @@ mod tests {
             id: member(2, 1).id,
             ..crate::codec::read(bytes).expect("it is still readable")
         });
-        [first, flagged, at_level(2, 0)]
+        [first, flagged, at_level(2, 1)]
     }
 
     fn at_level(place: usize, level: u8) -> Member {
@@ -418,7 +418,7 @@ mod tests {
         }
     }
 
-    const TOO_OLD: &str = "c@h runs a release before 0.2.18, so this node enters no view with it: first upgrade c@h to 0.2.18";
+    const TOO_OLD: &str = "c@h runs a release before 0.2.19, so this node enters no view with it: first upgrade c@h to 0.2.19";
 
     #[test]
     fn a_member_neither_admits_an_older_node_nor_accepts_a_view_with_it() {
@@ -486,15 +486,6 @@ mod tests {
         let view = net.sims[0].node.view();
         assert_eq!(view.cluster, cluster);
         assert!(view.members.iter().all(Member::is_supported));
-    }
-
-    /// Release 0.2.18 presents itself in this way after an eviction.
-    #[test]
-    fn a_node_whose_handshake_omits_its_level_may_join() {
-        let mut node = Net::cluster(2).sims[0].node.clone();
-        let joiner = at_level(2, OLDEST_LEVEL);
-        let out = asks_to_join(&mut node, &at_level(2, 0), &joiner);
-        assert!(!out.contains(&interface::refused(&joiner.id, TOO_OLD.to_owned())));
     }
 
     #[test]

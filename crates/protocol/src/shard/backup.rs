@@ -394,11 +394,8 @@ impl Backup {
         if self.is_paused() && !self.planted.has(Defect::PausedTimerFires) {
             return None;
         }
-        let call = request
-            .quarantined()
-            .map_or(request.call(), |(_, call)| call);
-        let timer =
-            requests::time_of(call).and_then(|due| self.timers.fired_by(due, request.made_ms));
+        let timer = requests::time_of(request.call())
+            .and_then(|due| self.timers.fired_by(due, request.made_ms));
         self.fired = timer.map(|_| TimerOutcome::Unread);
         timer
     }
@@ -429,21 +426,6 @@ impl Backup {
     /// Ends the due timer, even a repeating one, since its call is a poison message.
     pub fn quarantine_timer(&mut self) {
         self.fired = self.fired.map(|_| TimerOutcome::Quarantined);
-    }
-
-    /// Ends and returns the timer that a quarantined request would fire. Its call never reaches a
-    /// handler again.
-    pub fn skip_timer(&mut self, request: &Request) -> Option<&StoredTimer> {
-        let blamed = request
-            .quarantined()
-            .and_then(|(_, call)| requests::time_of(call));
-        // A late duplicate must not end the next timer.
-        let is_blamed = |timer: &&StoredTimer| Some(timer.due) == blamed;
-        self.fired = self
-            .due_timer(request)
-            .filter(is_blamed)
-            .map(|_| TimerOutcome::Quarantined);
-        self.fired.and(self.timers().first())
     }
 
     /// The cast with which the actor fires its next named timer, after `request` has fired one and

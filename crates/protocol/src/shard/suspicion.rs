@@ -74,23 +74,15 @@ impl AttemptLog {
     /// The number of a send changes when the receiver's floor passes it, so the id is a hash. Equal
     /// sends share it, but the outcome of each drops the evidence before the next one begins.
     ///
-    /// Members below level 2 know only the number, and let evidence under a hash expire. Evidence
-    /// keeps the id that it has begun with. So beside such a member, a send that is renumbered
-    /// loses its evidence, and can crash more nodes than P1 says.
-    pub fn id_of_send(
-        &self,
-        delivery: &Delivery,
-        conditions: &ClusterConditions,
-        planted: Planted,
-    ) -> MessageId {
+    /// A store may have evidence under the number of a send. Evidence keeps the id that it has
+    /// begun with.
+    pub fn id_of_send(&self, delivery: &Delivery, planted: Planted) -> MessageId {
         let hash = xxh3_64_with_seed(&delivery.call, delivery.made_ms);
-        let by_hash = MessageId::Send(delivery.stream, hash);
         let by_number = MessageId::Send(delivery.stream, delivery.number);
-        let may_hash = conditions.has_level(2) && !planted.has(Defect::RenumberingDropsEvidence);
-        match self.contains(&by_hash) || may_hash && !self.contains(&by_number) {
-            true => by_hash,
-            false => by_number,
+        if self.contains(&by_number) || planted.has(Defect::RenumberingDropsEvidence) {
+            return by_number;
         }
+        MessageId::Send(delivery.stream, hash)
     }
 }
 
@@ -127,7 +119,7 @@ mod tests {
     }
 
     fn candidate(delivery: &Delivery, gen_: u64, conditions: &ClusterConditions) -> Candidate {
-        let id = AttemptLog::default().id_of_send(delivery, conditions, Planted::NONE);
+        let id = AttemptLog::default().id_of_send(delivery, Planted::NONE);
         Candidate::send(id, delivery, &Request::default(), (Epoch(gen_), conditions))
     }
 
@@ -210,22 +202,16 @@ mod tests {
     }
 
     #[test]
-    fn evidence_against_a_send_survives_the_upgrade_to_level_2() {
-        let [old, new] = [1, 2].map(|level| {
-            let me = NodeId::new("a@h", 1);
-            let member = Member {
-                level,
-                ..Member::new(me.clone(), "")
-            };
-            ClusterConditions::default().next(&me, &View::alone(ClusterId(1), member), &[], 0)
-        });
+    fn stored_evidence_under_the_number_of_a_send_still_counts() {
+        let me = NodeId::new("a@h", 1);
+        let view = View::alone(ClusterId(1), Member::new(me.clone(), ""));
+        let conditions = ClusterConditions::default().next(&me, &view, &[], 0);
         let delivery = made_at(9_000);
+        let id = MessageId::Send(delivery.stream, delivery.number);
         let mut log = AttemptLog::default();
-        let id = log.id_of_send(&delivery, &old, Planted::NONE);
-        assert_eq!(id, MessageId::Send(delivery.stream, delivery.number));
-        assert_ne!(log.id_of_send(&delivery, &new, Planted::NONE), id);
-        log.set(&id, Evidence::default().with_attempt(&old), 0);
-        assert_eq!(log.id_of_send(&delivery, &new, Planted::NONE), id);
+        assert_ne!(log.id_of_send(&delivery, Planted::NONE), id);
+        log.set(&id, Evidence::default().with_attempt(&conditions), 0);
+        assert_eq!(log.id_of_send(&delivery, Planted::NONE), id);
     }
 
     #[test]

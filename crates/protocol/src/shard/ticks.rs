@@ -16,7 +16,6 @@
 //!   the handled ticks of one name ascend, until `every` restarts the timer.
 //!
 //! Only the owner applies the rule, and the stored fields keep their meaning for every release.
-//! So an owner of release 0.2.18 can still drop a due tick.
 //!
 //! This file touches no other state. All times are Unix time in milliseconds.
 

@@ -18,10 +18,10 @@ use super::time::Millis;
 pub const PROTOCOL_LEVEL: u8 = 2;
 
 /// The protocol level of [`OLDEST_RELEASE`]. Every member has its rules, so they have no gate.
-pub const OLDEST_LEVEL: u8 = 1;
+pub const OLDEST_LEVEL: u8 = 2;
 
 /// The oldest release whose nodes may be in one cluster with this one.
-pub const OLDEST_RELEASE: &str = "0.2.18";
+pub const OLDEST_RELEASE: &str = "0.2.19";
 
 /// The most bytes of all actor type names of one node. Every view carries these names.
 const HOSTS_BYTES_MAX: usize = 4_096;
@@ -70,7 +70,7 @@ impl Default for ClusterConfig {
 /// its capabilities.
 ///
 /// Five *release flags* are true in every supported release. They stay on the wire, because release
-/// 0.2.18 refuses a member that lacks one. Only [`Self::is_supported`] reads them.
+/// 0.2.19 refuses a member that lacks one. This release reads none of them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Member {
     /// Its identity.
@@ -159,15 +159,10 @@ impl Member {
     }
 
     /// Whether it runs [`OLDEST_RELEASE`] or a later release. This holds only for a member in a
-    /// view or in a request to join: release 0.2.18 may omit the level in handshakes and in the
-    /// known nodes of a hello. Neither a membership record nor a manifest stores it.
+    /// view or in a request to join. Neither a membership record nor a manifest stores the level,
+    /// so the known nodes of a hello may lack it.
     pub fn is_supported(&self) -> bool {
         self.level >= OLDEST_LEVEL
-            && self.reports_load
-            && self.knows_sends
-            && self.knows_jobs
-            && self.knows_delegation
-            && self.joins_in_groups
     }
 
     /// Whether it hosts this actor type, and can read a state of this schema version.

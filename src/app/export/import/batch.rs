@@ -69,18 +69,7 @@ async fn send_batch(
     tally: &mut ImportTally,
 ) -> Result<Option<String>, String> {
     let actors = open.iter().map(|(_, saved)| saved.clone()).collect();
-    let mut contents = open.iter().map(|(_, it)| &it.content);
-    let request = if contents.clone().any(|it| !it.tables.is_empty()) {
-        TransferRequest::ImportWithTables { actors, replaces }
-    } else if contents.clone().any(|it| it.history.is_some()) {
-        TransferRequest::ImportWithEvents { actors, replaces }
-    } else if contents.clone().any(|it| !it.jobs.is_empty()) {
-        TransferRequest::ImportWithJobs { actors, replaces }
-    } else if contents.any(|it| it.send_state.is_some()) {
-        TransferRequest::ImportWithSends { actors, replaces }
-    } else {
-        TransferRequest::Import { actors, replaces }
-    };
+    let request = TransferRequest::Import { actors, replaces };
     let outcomes = match client.send(&request).await? {
         TransferReply::Imported(outcomes) if outcomes.len() == open.len() => outcomes,
         TransferReply::Later(reason) => return Ok(Some(reason)),

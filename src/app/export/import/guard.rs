@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::Version;
 use crate::export::backup::key_of;
-use crate::export::{NOT_UNDERSTOOD, Saved, SavedState, TransferReply, TransferRequest};
+use crate::export::{Saved, SavedState, TransferReply, TransferRequest};
 
 use super::batch::ImportBatch;
 use super::tally::NamedLines;
@@ -87,13 +87,10 @@ impl<'a> StateGuard<'a> {
         let mut client = TransferClient::new(self.place);
         let request = TransferRequest::CheckStates(states);
         loop {
-            match client.send(&request).await {
-                Ok(TransferReply::CheckedStates(reasons)) => return Ok(reasons),
-                Ok(TransferReply::Later(reason)) => client.pause(reason).await?,
-                Ok(_) => return Err(unexpected()),
-                // A node of release 0.2.18 has no guard.
-                Err(reason) if reason == NOT_UNDERSTOOD => return Ok(Vec::new()),
-                Err(reason) => return Err(reason),
+            match client.send(&request).await? {
+                TransferReply::CheckedStates(reasons) => return Ok(reasons),
+                TransferReply::Later(reason) => client.pause(reason).await?,
+                _ => return Err(unexpected()),
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use crate::Version;
-use crate::export::{NOT_UNDERSTOOD, Saved, TransferRequest};
+use crate::export::{Saved, TransferRequest};
 use tokio::task::{JoinError, JoinSet};
 
 use super::batch::{ImportBatch, import_batch, resume_all, sync};
@@ -90,11 +90,7 @@ impl<'a> Importer<'a> {
             self.in_flight.has_begun = true;
             return Ok(());
         }
-        self.since = match sync(&mut self.client, TransferRequest::Begin).await {
-            // A node of release 0.2.17 cannot wait for the disks.
-            Err(reason) if reason == NOT_UNDERSTOOD => None,
-            begun => Some(begun?),
-        };
+        self.since = Some(sync(&mut self.client, TransferRequest::Begin).await?);
         Ok(())
     }
 

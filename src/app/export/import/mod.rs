@@ -21,7 +21,6 @@ mod tally;
 
 use super::client::run_blocking;
 use super::line;
-use super::noun::ActorNoun;
 use super::progress::Progress;
 use super::reader::{ExportReader, LineReader};
 use super::split::ActorText;
@@ -35,12 +34,11 @@ use tally::{ImportTally, LineName, NamedLines};
 /// Imports all lines. An error means that the import was interrupted, and says how far it came.
 pub(crate) async fn read_all(
     place: &ShellTarget,
-    noun: ActorNoun,
     from: ExportReader<'_>,
     options: ImportOptions,
 ) -> Result<ImportTally, String> {
     let mut lines = LineReader::new(from);
-    let progress = Progress::new("read", noun, Some(place));
+    let progress = Progress::new("read", Some(place));
     let mut importer = Importer::new(place, options, progress).await;
     let import = async {
         importer.begin().await?;
@@ -59,7 +57,7 @@ pub(crate) async fn read_all(
         Ok::<_, String>(is_whole)
     };
     let is_whole = import.await.map_err(|reason| {
-        let done = importer.tally.done(noun, options.replaces);
+        let done = importer.tally.done(options.replaces);
         let paused = importer.tally.paused().map(|it| format!("; {it}"));
         let paused = paused.unwrap_or_default();
         format!(
@@ -69,7 +67,7 @@ pub(crate) async fn read_all(
     if is_whole {
         let resumed = importer.resume().await;
         resumed.map_err(|reason| {
-            let done = importer.tally.done(noun, options.replaces);
+            let done = importer.tally.done(options.replaces);
             format!(
                 "{done}, but some may stay paused: {reason}; fix that, and type 'resume_imported' on any node; do not repeat the import, since other actors already run"
             )
@@ -95,7 +93,7 @@ pub(crate) async fn check_states(
 ) -> Result<(), String> {
     let mut lines = LineReader::new(from);
     let mut guard = StateGuard::new(place, ExistingStates::Fetched);
-    let mut progress = Progress::new("checked", ActorNoun::Actor, Some(place));
+    let mut progress = Progress::new("checked", Some(place));
     // The import reports invalid lines and errors of the input.
     while let Ok(Some(batch)) = next_batch(&mut lines, &mut NamedLines::default()).await {
         batch

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::app::export::noun::ActorNoun;
+use crate::app::export::counted_actors;
 use crate::app::export::trailer::CompletenessCheck;
 
 /// How many bad lines are reported individually.
@@ -79,8 +79,8 @@ impl NamedLines {
 
 impl ImportTally {
     /// How many actors were imported, for a message.
-    pub(crate) fn done(&self, noun: ActorNoun, replaces: bool) -> String {
-        let (new, existed) = (noun.counted(self.new), self.existed);
+    pub(crate) fn done(&self, replaces: bool) -> String {
+        let (new, existed) = (counted_actors(self.new), self.existed);
         match (existed, replaces) {
             (0, _) => format!("imported {new}"),
             (_, true) => format!("imported {new}, and replaced {existed}"),

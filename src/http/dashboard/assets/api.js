@@ -74,14 +74,11 @@ export async function request(path, { body, id, timeoutMs = 30_000 } = {}) {
 }
 
 /**
- * Requests a view of the cluster. Behind a load balancer, a node may lack the route.
+ * Requests a view of the cluster.
  * @type {(path: string) => Promise<Reply>}
  */
-export async function requestView(path) {
-  const reply = await request(`cluster/${path}`, { timeoutMs: 5000 });
-  return reply.code === 'no_route'
-    ? { ...reply, error: 'the node that answered runs an earlier release' }
-    : reply;
+export function requestView(path) {
+  return request(`cluster/${path}`, { timeoutMs: 5000 });
 }
 
 /**

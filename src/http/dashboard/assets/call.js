@@ -26,9 +26,7 @@ export function openCall() {
 }
 
 export function showCall() {
-  // An earlier release does not say which types take calls.
-  $('#call').hidden = !chosen.key ||
-    !(cluster.callable_types ?? cluster.types).includes(chosen.type);
+  $('#call').hidden = !chosen.key || !cluster.callable_types.includes(chosen.type);
   setOptions('#method', ['', ...new Set(publicMethods().map(({ method }) => method))]);
 }
 

@@ -9,7 +9,7 @@ interface Cluster {
   epoch: number;
   time_ms: number;
   types: string[];
-  callable_types?: string[];
+  callable_types: string[];
   is_read_only?: boolean;
   timed_bounds_us: number[];
   nodes: ClusterNode[];

@@ -3,7 +3,6 @@
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use statekeeper_harness::accounts::{Accounts, actor_lines, balance, total};
-use statekeeper_harness::programs::previous_wallets;
 use statekeeper_harness::sandbox::Sandbox;
 use statekeeper_harness::wait_until;
 
@@ -154,24 +153,4 @@ fn a_service_waits_for_its_nodes_and_a_new_cluster_leaves_the_old_points_alone()
     let last_total =
         |points: Vec<_>| total(&bank.export_point("repo", points.last().expect("one")));
     assert_eq!([old, new].map(last_total), [200, 20]);
-}
-
-#[test]
-#[ignore = "slow"]
-fn no_point_is_made_until_the_last_member_of_the_previous_release_has_left() {
-    let bank = Accounts::start_with(Sandbox::new(), 3, |spec| match spec.short() {
-        "c" => spec.program(previous_wallets()),
-        _ => spec,
-    });
-    bank.call("ann", json!({"Deposit": 10}));
-    for node in ["a", "c"] {
-        let ended = bank.run(&format!("{CREATE} --node {node}"));
-        ended.assert_stderr(1, "upgrade");
-    }
-    let _service = bank.spawn("service", "backup create repo --every 1s");
-    bank.cluster.sandbox.wait_logged("service", "upgrade");
-    bank.cluster.leave("c");
-    bank.cluster
-        .sandbox
-        .wait_logged("service", "level full, actors 1,");
 }

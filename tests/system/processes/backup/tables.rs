@@ -3,10 +3,9 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use statekeeper_harness::accounts::Accounts;
-use statekeeper_harness::programs::previous_wallets;
-use statekeeper_harness::sandbox::Sandbox;
-use statekeeper_harness::wait_until;
+use statekeeper_harness::accounts::{Accounts, actor_lines};
+use statekeeper_harness::programs::{dossiers, previous_dossiers};
+use statekeeper_harness::sandbox::{Sandbox, run};
 
 use super::restore::{contents, create_point, delivered, listed};
 
@@ -92,16 +91,38 @@ fn a_merge_lists_the_tables_that_lost_later_pages_and_their_restore_makes_them_w
 }
 
 #[test]
-#[ignore = "slow"]
-fn no_table_is_written_until_the_previous_release_has_left() {
+#[ignore = "builds the previous release"]
+fn a_shell_of_either_release_exports_imports_and_restores_through_a_node_of_the_other() {
     let bank = Accounts::start_with(Sandbox::new(), 3, |spec| match spec.short() {
-        "c" => spec.program(previous_wallets()),
+        "c" => spec.program(previous_dossiers()),
         _ => spec,
     });
-    let add_rows = |count: u32| bank.try_call("a", "ann", &json!({"AddRows": count}));
-    assert_eq!(add_rows(0), Ok(0));
-    let error = add_rows(1).expect_err("a member is too old");
-    assert!(error.contains("upgrade"), "{error}");
-    bank.cluster.leave("c");
-    wait_until("a row is written", || add_rows(1) == Ok(1));
+    let sandbox = &bank.cluster.sandbox;
+    let add_rows = || {
+        bank.call_each("k", 0..6, json!({"AddRows": 100}));
+        delivered(&bank)
+    };
+    for (shell, node) in [(previous_dossiers(), "a"), (dossiers(), "c")] {
+        let output = |line: &str, input: &str| {
+            let mut command = sandbox.command(shell);
+            command.args(line.split(' ')).args(["--node", node]);
+            command.current_dir(sandbox.path(""));
+            let ended = run(command, input);
+            assert_eq!(ended.code, Some(0), "{line} through {node}: {ended:?}");
+            ended.stdout
+        };
+        let before = add_rows();
+        let export = output("cluster export -", "");
+        assert_eq!(contents(actor_lines(&export)), before);
+        output(&format!("backup create through-{node}"), "");
+
+        add_rows();
+        output(&format!("backup restore through-{node} --replace"), "");
+        assert_eq!(delivered(&bank), before);
+
+        let rows = bank.call("k0", json!({"AddRows": 0}));
+        add_rows();
+        output("cluster import - --replace", &export);
+        assert_eq!(bank.call("k0", json!({"AddRows": 0})), rows);
+    }
 }

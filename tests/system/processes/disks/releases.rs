@@ -20,10 +20,8 @@ fn no_durable_call_is_lost_in_a_power_loss_halfway_through_an_upgrade() {
         stage.cluster.wait_serving();
         // From here on, a durable call waits only for the disks of its copies.
         stage.wait_safe(name);
-        if program == current {
-            let node = stage.cluster.node(name);
-            assert_eq!(node.ask("node ok-to-stop --wait 1m"), "ok");
-        }
+        let node = stage.cluster.node(name);
+        assert_eq!(node.ask("node ok-to-stop --wait 1m"), "ok");
         stage.wait_acknowledged(60);
 
         let nodes = stage.cluster.nodes();

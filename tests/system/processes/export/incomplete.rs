@@ -43,7 +43,7 @@ fn a_truncated_export_is_an_error_unless_the_option_accepts_it() -> Res {
 
     let pipe = |line, input| sandbox.run(&["--remsh", "a", "--eval", line], input);
     let piped = pipe("import -", lines[0]);
-    let reported = "error: imported 1 server; standard input is incomplete: ";
+    let reported = "error: imported 1 actor; standard input is incomplete: ";
     assert!(
         piped.code == Some(1) && piped.stderr.starts_with(reported),
         "{piped:?}"
@@ -60,15 +60,15 @@ fn a_truncated_export_is_an_error_unless_the_option_accepts_it() -> Res {
         &lines[..2].concat(),
         "--allow-incomplete --replace",
     )?;
-    assert_eq!(done, "imported 1 server, and replaced 1");
+    assert_eq!(done, "imported 1 actor, and replaced 1");
     let from_windows = format!("\u{feff}{}", whole.replace('\n', "\r\n"));
     let done = import(sandbox, "a", &from_windows, "--replace")?;
-    assert_eq!(done, "imported 1 server, and replaced 2");
+    assert_eq!(done, "imported 1 actor, and replaced 2");
     let misspelt = import(sandbox, "a", &whole, "--allow").expect_err("no such option");
     assert!(misspelt.contains("usage: import"), "{misspelt}");
 
     let empty = pipe("import -", "\n");
-    empty.assert_stdout(0, "imported 0 servers\n");
+    empty.assert_stdout(0, "imported 0 actors\n");
     assert!(
         empty.stderr.starts_with("warning: standard input is empty"),
         "{empty:?}"
@@ -84,12 +84,7 @@ async fn with_missing_nodes(node: Node, question: Question) -> statekeeper::admi
     };
     let order = order.map(|word| export::decode(word.trim()));
     let answer = node.reply(question).await?;
-    let Some(Ok(TransferRequest::Export {
-        from: None,
-        allows_incomplete: true,
-        ..
-    })) = order
-    else {
+    let Some(Ok(TransferRequest::Export { from: None, .. })) = order else {
         return Ok(answer);
     };
     let mut reply: TransferReply = export::decode(&answer[0])?;
@@ -111,7 +106,7 @@ async fn an_export_without_some_nodes_is_written_and_fails_and_so_does_its_impor
     for (file, to) in [("-", "standard output"), ("all.jsonl", "all.jsonl")] {
         let error = eval(&sandbox, "a", &format!("export {file}")).expect_err("it is incomplete");
         let reported = format!(
-            "error: exported 1 server to {to}, but the export is incomplete: these nodes are missing: app@h2, app@h3; start them"
+            "error: exported 1 actor to {to}, but the export is incomplete: these nodes are missing: app@h2, app@h3; start them"
         );
         assert!(
             error.starts_with(&reported) && error.contains("--export-stores"),

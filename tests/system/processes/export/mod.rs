@@ -84,7 +84,7 @@ fn players_move_into_another_cluster_and_those_that_exist_there_stay() {
     assert!(
         old.node("b")
             .ask(&export)
-            .starts_with("exported 2 servers to ")
+            .starts_with("exported 2 actors to ")
     );
     assert!(old.node("b").ask(&export).contains("it exists already"));
     assert_eq!(
@@ -96,12 +96,12 @@ fn players_move_into_another_cluster_and_those_that_exist_there_stay() {
     node.reward("bob", 100);
     let done = import(&new.sandbox, "a", &lines, "").expect("it is imported");
     assert!(
-        done.starts_with("imported 1 server, and left alone 1 "),
+        done.starts_with("imported 1 actor, and left alone 1 "),
         "{done}"
     );
     assert_eq!((node.points("ann"), node.points("bob")), (5, 100));
     let done = import(&new.sandbox, "a", &lines, "--replace");
-    assert_eq!(done.as_deref(), Ok("imported 0 servers, and replaced 2"));
+    assert_eq!(done.as_deref(), Ok("imported 0 actors, and replaced 2"));
     assert_eq!(node.reward("bob", 1), "8");
 }
 
@@ -117,7 +117,7 @@ fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> R
         .collect();
     assert_eq!(
         import(&cluster.sandbox, "c", &lines, "")?,
-        "imported 5000 servers"
+        "imported 5000 actors"
     );
 
     let (mut lines, mut begun) = (String::new(), None);
@@ -172,7 +172,7 @@ fn bad_lines_are_named_and_keep_no_others_out_and_new_players_are_passivated() {
     let lines = player("ann", 5) + &bad.concat() + &player("cy", 6);
     let error = import(&cluster.sandbox, "a", &lines, "").expect_err("some are bad");
     for words in [
-        "imported 2 servers; refused line 2: ",
+        "imported 2 actors; refused line 2: ",
         "does not fit 'player'",
         "line 3: no node hosts the type 'robot', only: player",
         "line 4: expected one object of JSON",
@@ -244,7 +244,7 @@ fn an_import_reads_standard_input_unless_that_has_the_commands() {
     let piped = cluster
         .sandbox
         .run(&["--remsh", "a", "--eval", "import -"], &player("ann", 5));
-    assert_eq!(piped.stdout, "imported 1 server\n", "{piped:?}");
+    assert_eq!(piped.stdout, "imported 1 actor\n", "{piped:?}");
 }
 
 /// An actor type of another application, with values that JSON cannot represent.
@@ -346,7 +346,7 @@ async fn what_json_has_no_form_for_comes_back_as_it_was_and_so_do_timers() -> Re
         most: u64::MAX,
     };
     let safe = nodes[1].actor::<Safe>("ann's \"safe\" ü");
-    assert_eq!(import(&sandbox, "a", RECORDED, "")?, "imported 1 server");
+    assert_eq!(import(&sandbox, "a", RECORDED, "")?, "imported 1 actor");
     assert_eq!(safe.call(Call::Show).await?, contents);
     assert_eq!(actors(&eval(&sandbox, "b", "export -")?), actors(RECORDED));
 
@@ -409,13 +409,13 @@ async fn the_largest_states_come_along_also_when_nobody_hosts_their_type() -> Re
     nodes[1].wait_for(|view| view.members.len() == 2).await;
     assert_eq!(
         eval(&old, "b", "export all.jsonl")?,
-        "exported 5 servers to all.jsonl"
+        "exported 5 actors to all.jsonl"
     );
     let lines = fs::read_to_string(old.path("all.jsonl"))?;
     assert!(lines.starts_with("{\"type\":\"#"));
 
     let nodes = program(&new, ["a", "b"], on_a).await?;
-    assert_eq!(import(&new, "b", &lines, "")?, "imported 5 servers");
+    assert_eq!(import(&new, "b", &lines, "")?, "imported 5 actors");
     for n in 0..5 {
         let safe = nodes[0].actor::<Safe>(&n.to_string());
         assert!(safe.call(Call::Show).await? == large(n), "{n}");

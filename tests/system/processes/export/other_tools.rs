@@ -38,7 +38,7 @@ fn an_export_that_another_tool_has_saved_gives_the_same_actors() {
         import(sandbox, "a", &zeros, "--replace").expect("it is imported");
         fs::write(sandbox.path("other.json"), &file).expect("a file");
         let done = eval(sandbox, "b", "import other.json --replace");
-        assert_eq!(done.as_deref(), Ok("imported 0 servers, and replaced 2"));
+        assert_eq!(done.as_deref(), Ok("imported 0 actors, and replaced 2"));
         assert_eq!(actors(&export()), actors(&lines));
     }
     let truncated = import(sandbox, "a", &format!("[{},", player("new", 1)), "");

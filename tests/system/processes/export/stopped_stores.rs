@@ -74,7 +74,7 @@ fn the_stores_of_a_stopped_cluster_give_what_its_live_export_gave() -> Res {
         "{all:?}"
     );
     assert!(
-        !all.stderr.contains("warning") && all.stderr.ends_with("exported 199 servers\n"),
+        !all.stderr.contains("warning") && all.stderr.ends_with("exported 199 actors\n"),
         "{all:?}"
     );
 
@@ -95,7 +95,7 @@ fn the_stores_of_a_stopped_cluster_give_what_its_live_export_gave() -> Res {
     assert!(error.contains("exported without b@"), "{error}");
     assert_eq!(
         import(&new.sandbox, "a", &two.stdout, "")?,
-        "imported 199 servers"
+        "imported 199 actors"
     );
     assert_eq!(actors(&eval(&new.sandbox, "b", "export -")?), live);
     Ok(())

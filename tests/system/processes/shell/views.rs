@@ -206,7 +206,7 @@ fn the_commands_on_the_side_of_the_shell_have_two_names_and_yield_to_the_applica
     let imported = sandbox.eval("b", &format!("cluster import {file} --replace"));
     imported.assert_stdout(0, "imported 0 actors, and replaced 1\n");
     let imported = sandbox.eval("b", &format!("import {file} --replace"));
-    imported.assert_stdout(0, "imported 0 servers, and replaced 1\n");
+    imported.assert_stdout(0, "imported 0 actors, and replaced 1\n");
     assert_eq!(
         document(&a, "type versions")["items"],
         json!([{"actor_type": "account", "version": 0, "count": 1}])

@@ -265,22 +265,10 @@ mod releases {
         };
         it.under_load(("/euros", 1), || {
             deploy(&["a", "b"], 1);
-            wait_until("an erasure is refused beside the old release", || {
-                let answer = it.cluster.node("a").ask("erase");
-                assert!(answer.contains("no erasure has begun"), "{answer}");
-                answer.contains("finish the upgrade")
-            });
-            assert!(!writes_patches(&it), "the old release cannot read patches");
+            wait_until("patches are written", || writes_patches(&it));
             deploy(&["c"], 1);
-            wait_until("patches begin", || writes_patches(&it));
-
-            // An old node that joins without a store ends the new formats again.
-            assert!(it.cluster.take("a").terminate().success());
-            std::fs::remove_dir_all(it.cluster.data("a").join("a.disk")).expect("a store");
-            it.cluster.add_as(spec(&it.cluster, "a", OLD_LIBRARY));
-            assert_eq!(it.cluster.node("a").ask("wait_safe"), "ok");
-            wait_until("the patches are compacted", || !writes_patches(&it));
-            deploy(&["b", "c"], OLD_LIBRARY);
+            // The previous release reads the stores of this one.
+            deploy(&NODES, OLD_LIBRARY);
             deploy(&NODES, 1);
         });
         for (number, rounds) in lock(&it.rounds).iter().enumerate() {

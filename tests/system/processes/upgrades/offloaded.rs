@@ -19,7 +19,7 @@ const BUDGET: u64 = 96 << 20;
 const ACTORS: usize = 1_500;
 const STATE_BYTES: u64 = 120_000;
 const CLIENTS: usize = 4;
-/// How this release and the previous one log a handover that has reached its time limit.
+/// How a node logs a handover that has reached its time limit.
 const HANDOVER_TIMEOUTS: [&str; 2] = [
     "without handing over all its records in time",
     "without handing over: no answer in time",

@@ -22,8 +22,6 @@ pub struct Poison {
     /// How many nodes each poison message has killed.
     kills: BTreeMap<Message, usize>,
     quarantined: BTreeSet<Message>,
-    /// Whether a view has had a member below level 2.
-    pub has_seen_level_1: bool,
 }
 
 impl Poison {
@@ -42,14 +40,6 @@ impl Poison {
         match *kills <= NODES_MAX + usize::from(after_cold_start) {
             true => Ok(()),
             false => Err(format!("P1: {message:?} has killed {kills} nodes")),
-        }
-    }
-
-    /// A send gets a new number, and its evidence names the old one. If that evidence is from
-    /// before the upgrade, only its first run still counts.
-    pub fn renumbered_with_old_evidence(&mut self, message: Message) {
-        if self.has_seen_level_1 {
-            self.kills.entry(message).and_modify(|kills| *kills = 1);
         }
     }
 

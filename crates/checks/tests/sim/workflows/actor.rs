@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::LazyLock;
 
-use statekeeper_protocol::attempts::{Candidate, Evidence, MessageId};
+use statekeeper_protocol::attempts::{Candidate, Evidence};
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::dedup::DEDUP_WINDOW_LEN;
@@ -235,11 +235,6 @@ impl Actor {
         let accepted = self.send_state().acceptance().outcome();
         Turn::Done(match self.screen(&delivery, cx) {
             Screening::Reply(SendReply::Decided(ReceiptOutcome::BelowFloor(floor))) => {
-                let by_number = MessageId::Send(delivery.stream, delivery.number);
-                if self.backup.attempts().contains(&by_number) {
-                    let call: Call = decode(&delivery.call);
-                    cx.checker.poison.renumbered_with_old_evidence(call.message);
-                }
                 let outcome = ReceiptOutcome::BelowFloor(floor.max(number_at(cx.now_ms)));
                 self.reply(request, SendReply::Decided(outcome).outcome(), cx)
             }
@@ -251,7 +246,7 @@ impl Actor {
             }
             Screening::Handle => {
                 let log = self.backup.attempts();
-                let id = log.id_of_send(&delivery, cx.conditions, cx.plan.planted);
+                let id = log.id_of_send(&delivery, cx.plan.planted);
                 let candidate = Candidate::send(id, &delivery, request, (self.gen_, cx.conditions));
                 let mut handler = Handler::of(decode(&delivery.call), Some(candidate));
                 (handler.delivery, handler.reply) = (Some(delivery), accepted);

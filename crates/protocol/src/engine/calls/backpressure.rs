@@ -86,7 +86,6 @@ impl RequestIntake<'_> {
         out: &mut dyn Effects,
     ) -> Option<PendingRequest> {
         let planted = self.cx.planted;
-        let view = self.cx.layout.view();
         let cache = &mut self.pending_requests.reply_cache;
         if let (Origin::Peer(peer, token), Some(id)) = (&origin, request.id)
             && let Some(reply) = cache.lookup(peer, id, request.span)
@@ -123,11 +122,6 @@ impl RequestIntake<'_> {
             origin.answer(CallAnswer::Overloaded, out);
             return None;
         }
-        // An older owner would not give stored work its own sequence of ids.
-        if request.queue() == MailboxQueue::Stored && !request.is_forwarded() && !view.has_level(2)
-        {
-            request.kind = RequestKind::Cast;
-        }
         let deferred = self.unrouted.count(&key);
         let mut outside = deferred;
         if request.is_durable {
@@ -159,7 +153,7 @@ impl RequestIntake<'_> {
             MailboxDecision::Refuse => {
                 self.mailboxes.record_refusal(&key, self.cx.tick);
                 let is_first = matches!(origin, Origin::Peer(..)) && !request.again;
-                let answer = match is_first && view.call_timeout_ms().is_some() {
+                let answer = match is_first {
                     true => CallAnswer::Refused,
                     false => CallAnswer::Overloaded,
                 };
@@ -270,16 +264,15 @@ mod tests {
     use crate::dedup::DEDUP_WINDOW_LEN;
     use crate::defect::breaks;
     use crate::engine::tests::*;
-    use crate::engine::{Effect, Engine, MailboxReport, Ran};
+    use crate::engine::{Engine, MailboxReport, Ran};
     use crate::snapshot::Snapshot;
     use crate::types::Epoch;
 
     /// The owner of an actor that is busy with request 1, and has no time for a second call. Each
-    /// queue takes 100 requests. One other member has this protocol level.
-    fn busy_owner(level: u8) -> Fixture {
+    /// queue takes 100 requests.
+    fn busy_owner() -> Fixture {
         let mut view = view(1, &["a@h", "b@h", "c@h"]);
         view.members[0].call_timeout_ms = 1_000;
-        view.members[1].level = level;
         let mut shard = Fixture::of("a@h");
         shard.engine = Engine::new(id("a@h"), view, 1, 1_600, 0);
         shard.ask(1, request(1));
@@ -301,7 +294,7 @@ mod tests {
     #[test]
     fn a_leaving_owner_counts_the_calls_that_wait_for_the_next_one() {
         breaks(Defect::LateCallAdmitted, |planted| {
-            let mut shard = busy_owner(2);
+            let mut shard = busy_owner();
             shard.engine.plant(planted);
             shard.step(crate::engine::Input::Quiesce);
             let mut is_refused = |token: u64| {
@@ -318,26 +311,12 @@ mod tests {
     }
 
     #[test]
-    fn beside_a_member_of_level_1_only_the_count_refuses_and_not_finally() {
-        for (level, admitted, answer) in
-            [(1, 99, CallAnswer::Overloaded), (2, 0, CallAnswer::Refused)]
-        {
-            let mut shard = busy_owner(level);
-            let asked = (2..200).map(|token| runs(&shard.ask(token, Request::default())));
-            assert_eq!(asked.sum::<usize>(), admitted);
-            let effects = shard.hear("c@h", shard.forward(5, request(5)));
-            assert_eq!(sent_to("c@h", &effects), [&Msg::Reply { token: 5, answer }]);
-        }
-    }
-
-    #[test]
-    fn beside_a_member_of_level_1_stored_work_waits_with_the_calls() {
-        for (level, queue) in [(1, MailboxQueue::Calls), (2, MailboxQueue::Stored)] {
-            let effects = busy_owner(level).ask(2, of_kind(RequestKind::Stored));
-            assert!(
-                matches!(&effects[..], [Effect::Run { request, .. }] if request.queue() == queue)
-            );
-        }
+    fn a_call_that_would_be_late_is_refused_finally() {
+        let mut shard = busy_owner();
+        assert_eq!(runs(&shard.ask(2, Request::default())), 0);
+        let effects = shard.hear("c@h", shard.forward(5, request(5)));
+        let answer = CallAnswer::Refused;
+        assert_eq!(sent_to("c@h", &effects), [&Msg::Reply { token: 5, answer }]);
     }
 
     #[test]
@@ -345,7 +324,7 @@ mod tests {
         let casts = (RequestKind::Cast, 99);
         let stored = (RequestKind::Stored, 100);
         for order in [[casts, stored], [stored, casts]] {
-            let mut shard = busy_owner(2);
+            let mut shard = busy_owner();
             let mut tokens = 2..;
             for (kind, admitted) in order {
                 let tokens = tokens.by_ref().take(150);
@@ -357,7 +336,7 @@ mod tests {
 
     #[test]
     fn a_late_first_transmission_of_an_executed_request_is_not_refused() {
-        let mut shard = busy_owner(2);
+        let mut shard = busy_owner();
         let mut snapshot = Snapshot::default();
         snapshot
             .dedup

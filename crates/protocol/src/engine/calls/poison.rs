@@ -572,21 +572,6 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_a_peer_has_quarantined_keeps_the_id_of_its_client() {
-        let once = RequestId(5);
-        let with_call = |call: &[u8]| Request {
-            payload: [&<[u8; 16]>::from(once)[..], call].concat().into(),
-            once: true,
-            ..request(1)
-        };
-        assert_eq!(with_call(b"call").quarantined(), None);
-        assert_eq!(with_call(b"\xff").quarantined(), Some(("", &b""[..])));
-        let quarantined = with_call(b"\xff\x08a@h, b@hcall");
-        assert_eq!(quarantined.quarantined(), Some(("a@h, b@h", &b"call"[..])));
-        assert_eq!(quarantined.ids().once, Some(once));
-    }
-
-    #[test]
     fn the_requests_of_a_node_that_has_left_gracefully_are_not_on_probation() {
         let mut shard = with_requests_at_b(&[7]);
         shard.engine.record_leavers(vec![id("b@h")]);

@@ -354,8 +354,6 @@ impl Router<'_> {
                 return true;
             }
         }
-        // A member may have been rolled back since the command.
-        let latest = latest.filter(|_| self.cx.layout.view().has_level(2));
         latest.is_some_and(|id| self.slots.reread(self.cx, key, id, out) == Err(NotLoaded::Lost))
     }
 

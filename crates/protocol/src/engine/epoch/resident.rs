@@ -22,8 +22,7 @@
 //!   may be on one disk although no member is missing. So from a recovery, a loss or a new cluster
 //!   config on, a shard sends only `Done`, until a barrier is complete. A second poison message
 //!   therefore waits for the whole repair.
-//! - *No shard reports if a member has no disk,* since such a view waits for no store. A
-//!   member below level 2 would not know the message.
+//! - *No shard reports if a member has no disk,* since such a view waits for no store.
 //! - *A node that abandons missing stores does not report,* since it may not wait for that disk.
 //!
 //! The price is availability: keys wait until the crashed node is back. Two attempts that crash two
@@ -75,9 +74,8 @@ impl ResidentBarrier {
             && view.lost_at() == before.lost_at()
             && view.cluster_config == before.cluster_config
             && view.outages().is_empty();
-        let may_report = view.has_stores()
-            && view.has_level(2)
-            && (is_unbroken || planted.has(Defect::ResidentDoneAfterRecovery));
+        let may_report =
+            view.has_stores() && (is_unbroken || planted.has(Defect::ResidentDoneAfterRecovery));
         Self {
             stage: match may_report {
                 true => ResidentStage::Copying,
@@ -259,9 +257,8 @@ mod tests {
     }
 
     #[test]
-    fn nobody_reports_beside_an_old_or_diskless_member_or_after_a_recovery_or_a_loss() {
-        let changes: [fn(&mut View); 4] = [
-            |view| view.members[1].level = 1,
+    fn nobody_reports_beside_a_diskless_member_or_after_a_recovery_or_a_loss() {
+        let changes: [fn(&mut View); 3] = [
             |view| view.members[1].store = None,
             |view| view.recovery.get_or_insert_default().lost_at = Epoch(2),
             |view| view.recovery.get_or_insert_default().restored = Some(Restored::default()),

@@ -402,7 +402,6 @@ impl Directory<'_> {
                 && (stub::is_stub(&rec.data) || !cx.headroom.short.is_empty())
         };
         self.passivated(&key).is_some_and(saves_memory)
-            && cx.layout.view().has_level(2)
             && has_authority(cx, self.key_recoveries, &key, self.slots.get(key))
             && !self.slots.is_unavailable(cx, &key)
     }

@@ -174,9 +174,6 @@ impl Lister<'_> {
         }
         let mut bytes_max = cx.headroom.for_page.unwrap_or(usize::MAX);
         if selection.capture.is_some() {
-            if !cx.layout.view().has_level(2) {
-                return None;
-            }
             // A backup scans all shards at once.
             bytes_max /= SHARDS;
         }

@@ -30,7 +30,7 @@ impl Engine {
         walk: Option<CompactionShare>,
         off_disk: &[ActorKind],
     ) {
-        let patched_from = self.view().has_level(2).then(|| self.patches.logged_from());
+        let patched_from = self.patches.logged_from();
         self.slots.allow_patches(patched_from, self.cx.planted);
         self.slots.begin_checkpoint(numbers, walk, off_disk);
         self.durable.waiters.begin(numbers.0);

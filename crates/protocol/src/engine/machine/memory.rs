@@ -57,7 +57,6 @@ impl Engine {
     pub(crate) fn passivates_watched(&self, key: &Key) -> bool {
         let placement = self.cx.layout.placement();
         !self.cx.headroom.short.is_empty()
-            && self.view().has_level(2)
             && self.own(key).is_some_and(|own| !is_stateless(&own.data))
             && placement.first_host(key) == placement.home(key)
     }
@@ -120,12 +119,11 @@ impl Engine {
         }
     }
 
-    /// Refuses the calls of handlers that have waited too long for credit. On a member below
-    /// level 2, such a call waits until its timeout.
+    /// Refuses the calls of handlers that have waited too long for credit.
     fn refuse_overdue(&mut self, out: &mut dyn Effects) {
         for (key, claims) in self.activations.take_overdue(self.cx.tick) {
             self.router().reject_nested(&key, out);
-            for member in claims.keys().filter(|_| self.view().has_level(2)) {
+            for member in claims.keys() {
                 out.send(member, Msg::Overloaded { key: key.clone() });
             }
         }

@@ -16,7 +16,7 @@ impl Engine {
     }
 
     pub(crate) fn choose_to_offload(&mut self, bytes: usize) -> Vec<(Key, Blob)> {
-        self.slots.choose_to_offload(&self.cx, bytes)
+        self.slots.choose_to_offload(bytes)
     }
 
     pub(crate) fn choose_to_clean(&mut self, files: &[u32], bytes: usize) -> Vec<(Key, Stub)> {

@@ -96,7 +96,6 @@ impl Offers {
         let may_rebuild = is_hold
             && data.len() >= OFFLOAD_BYTES_MIN
             && (cx.barrier.is_done_sent() || gen_ == layout.epoch())
-            && layout.view().has_level(2)
             && layout.keepers(key, layout.me()).any(|keeper| keeper == to);
         let window = may_rebuild.then(|| stub::window(data)).flatten();
         let window = window.filter(|window| window.len() < data.len() / 2);

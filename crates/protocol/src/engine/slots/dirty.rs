@@ -207,9 +207,9 @@ impl DirtyRecords {
         }
     }
 
-    /// Sets the size from which records are patched. With None, no patch is written.
-    pub(super) fn allow_patches(&mut self, record_bytes_min: Option<usize>, planted: Planted) {
-        self.patches.record_bytes_min = record_bytes_min;
+    /// Sets the size from which records are patched.
+    pub(super) fn allow_patches(&mut self, record_bytes_min: usize, planted: Planted) {
+        self.patches.record_bytes_min = Some(record_bytes_min);
         self.planted = planted;
     }
 

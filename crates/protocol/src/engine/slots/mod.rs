@@ -276,7 +276,6 @@ impl Slots {
         }
         let is_admitted = self.offload_counts().records > 0
             && (!copied.is_hold || cx.barrier.is_complete() || copied.gen_ == cx.layout.epoch())
-            && cx.layout.view().has_level(2)
             && !cx.planted.has(Defect::AdmittedCopyRefused);
         match self.inventory.table().find(key.0).map(Slot::data) {
             Some(_) if is_admitted => true,
@@ -356,7 +355,7 @@ impl Slots {
     }
 
     /// See [`DirtyRecords::allow_patches`](dirty::DirtyRecords::allow_patches).
-    pub(super) fn allow_patches(&mut self, record_bytes_min: Option<usize>, planted: Planted) {
+    pub(super) fn allow_patches(&mut self, record_bytes_min: usize, planted: Planted) {
         if let Some((dirty, _)) = self.inventory.for_checkpoint() {
             dirty.allow_patches(record_bytes_min, planted);
         }

@@ -15,8 +15,8 @@
 //!   waits for a disk.
 //! - *A record that has lost its owner here waits until its holders have acknowledged it.* No other
 //!   node may have its version, so one bad block would lose the actor.
-//! - *Work that waits keeps no record in memory.* A stub has the next timer, and from level 2 on
-//!   says whether its actor needs wake-ups.
+//! - *Work that waits keeps no record in memory.* A stub has the next timer, and says whether its
+//!   actor needs wake-ups.
 //! - *Each node decides alone.* No stub names the file of another node, and no version changes.
 //!   The log is still a copy of the memory, so the rules of durability hold as they are.
 //! - *An unchanged value is not written twice.* The inventory remembers the former stub of a record
@@ -71,14 +71,8 @@ pub(super) struct Offloads {
 }
 
 impl Offloads {
-    /// Chooses the next records, until they have `bytes`, for the driver to write. Without
-    /// `with_work`, those with sends, high-water marks or jobs stay in memory until the next view.
-    pub(super) fn choose(
-        &mut self,
-        inventory: &mut Inventory,
-        bytes: usize,
-        with_work: bool,
-    ) -> Vec<(Key, Blob)> {
+    /// Chooses the next records, until they have `bytes`, for the driver to write.
+    pub(super) fn choose(&mut self, inventory: &mut Inventory, bytes: usize) -> Vec<(Key, Blob)> {
         let (mut chosen, mut total) = (Vec::new(), 0);
         // Only a checkpoint says which types must stay off the disk.
         if inventory.dirty().is_some_and(|it| !it.has_begun()) {
@@ -91,10 +85,7 @@ impl Offloads {
         let next = inventory.offloaded().offloadable_after(self.offloaded);
         for (hash, _) in Vec::from_iter(next.take_while(fits)) {
             self.offloaded = hash;
-            let is_it = |(key, slot): &(Key, &Slot)| {
-                is_offloadable(inventory, key, slot)
-                    && (with_work || !stub::needs_wake_ups(slot.data()))
-            };
+            let is_it = |(key, slot): &(Key, &Slot)| is_offloadable(inventory, key, slot);
             let found = inventory.table().with_hash(hash).find(is_it);
             match found {
                 Some((key, slot)) => chosen.push((key, slot.data().into())),

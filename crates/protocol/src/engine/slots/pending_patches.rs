@@ -22,7 +22,6 @@
 //! - *A read with a small dedup window stays a window update,* within the chain. It raises the
 //!   version on only some disks, and a damaged record of that version would displace the others.
 //!   With a large window, a patch saves enough to accept that.
-//! - *Patches begin at protocol level 2,* since release 0.2.18 cannot read them.
 //!
 //! `replay.rs` reads the patches. [`PendingPatches`] owns the deltas, and `dirty.rs` the flags.
 
@@ -94,8 +93,8 @@ pub(super) struct PendingPatches {
     backoffs: BTreeMap<u64, u32>,
     bytes: usize,
     pub(super) bytes_max: Option<usize>,
-    /// The size from which a record is patched: see `replication/patch.rs`. None while the log may
-    /// get no patches.
+    /// The size from which a record is patched: see `replication/patch.rs`. None before the first
+    /// checkpoint.
     pub(super) record_bytes_min: Option<usize>,
 }
 

@@ -66,21 +66,15 @@ impl RecoveredRecords {
     }
 
     /// Offloads records of about `bytes`, so that a store fits into memory while it is read.
-    /// `write` makes their snapshots durable, and returns their stubs. Without `with_work`, records
-    /// with sends, high-water marks or jobs stay.
-    pub fn offload(
-        &mut self,
-        bytes: usize,
-        with_work: bool,
-        write: impl FnOnce(&[&[u8]]) -> Vec<Option<Stub>>,
-    ) {
+    /// `write` makes their snapshots durable, and returns their stubs.
+    pub fn offload(&mut self, bytes: usize, write: impl FnOnce(&[&[u8]]) -> Vec<Option<Stub>>) {
         let (mut keys, mut snapshots, mut total) = (Vec::new(), Vec::new(), 0);
         let hashes = self.inventory.offloaded().offloadable_after(0);
         for (key, slot) in hashes.flat_map(|(hash, _)| self.inventory.table().with_hash(hash)) {
             if total >= bytes {
                 break;
             }
-            if stub::may_replace(slot.data()) && (with_work || !stub::needs_wake_ups(slot.data())) {
+            if stub::may_replace(slot.data()) {
                 total += slot.data().len();
                 keys.push(key);
                 snapshots.push(slot.data());

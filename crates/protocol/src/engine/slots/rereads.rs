@@ -17,7 +17,7 @@
 //!   waits. After a success the actor starts with its state, and refuses the request.
 //! - *A load that expires forgets the id.* The request's next claim begins again.
 //!
-//! `loads.rs` restarts the loads. Nodes make such a request from protocol level 2 on.
+//! `loads.rs` restarts the loads.
 
 use std::collections::BTreeMap;
 

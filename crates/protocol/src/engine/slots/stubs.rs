@@ -145,9 +145,8 @@ impl Slots {
 
 /// Offloading.
 impl Slots {
-    pub(crate) fn choose_to_offload(&mut self, cx: &StepContext, bytes: usize) -> Vec<(Key, Blob)> {
-        self.offloads
-            .choose(&mut self.inventory, bytes, cx.layout.view().has_level(2))
+    pub(crate) fn choose_to_offload(&mut self, bytes: usize) -> Vec<(Key, Blob)> {
+        self.offloads.choose(&mut self.inventory, bytes)
     }
 
     pub(crate) fn choose_to_clean(&mut self, files: &[u32], bytes: usize) -> Vec<(Key, Stub)> {

@@ -122,10 +122,7 @@ impl Admission {
         let is_welcome = |c: &&JoinCandidate| {
             c.member.store.is_some() || !facts.view.waits() && facts.view.outages().is_empty()
         };
-        // Release 0.2.18 would serve its clients in restore mode.
-        let obeys =
-            |joiner: &&JoinCandidate| joiner.member.level >= 2 || !facts.view.is_restoring();
-        let mut welcome = self.queue.iter().filter(is_welcome).filter(obeys);
+        let mut welcome = self.queue.iter().filter(is_welcome);
         let next = welcome.find(|c| c.is_admissible(facts, health));
         next.map(|c| &c.member)
     }

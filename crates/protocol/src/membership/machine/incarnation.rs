@@ -243,7 +243,7 @@ impl Members {
         let mut view = join::bootstrap_view(facts, latest, &mut self.rng);
         self.facts.role = Role::Member;
         if has_stores {
-            // Restore mode keeps older releases out of the waiting view, too.
+            // The waiting view has the restore mode of the stores.
             let restore = self.stores().plan_for(view.cluster).latest_restore();
             let restore = restore.filter(|restore| !restore.fences(view.epoch));
             self.facts.view = view.waiting();

@@ -31,7 +31,7 @@ pub(crate) struct PendingRestore(Option<(RestoreModeCommand, Millis)>);
 
 impl PendingRestore {
     pub(crate) fn set(&mut self, facts: &Facts, command: RestoreModeCommand) {
-        if facts.role == Role::Member && facts.view.has_level(2) {
+        if facts.role == Role::Member {
             self.0 = Some((command, facts.now + facts.heartbeats(TIMEOUT_HEARTBEATS)));
         }
     }
@@ -78,7 +78,7 @@ impl PendingRestore {
             }
             Some(RestoreModeCommand::TakeOver(_) | RestoreModeCommand::End(..)) | None => false,
         };
-        if begins && !next.waits() && next.has_level(2) && !next.is_restoring() {
+        if begins && !next.waits() && !next.is_restoring() {
             next.record_restore(Some(LatestRestore::new(next.epoch)));
         }
     }

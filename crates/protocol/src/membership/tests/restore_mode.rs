@@ -192,24 +192,18 @@ fn a_quorum_vouches_for_no_silent_member() {
 }
 
 #[test]
-fn restore_mode_outlasts_a_cold_start_and_keeps_an_older_release_out() {
+fn restore_mode_outlasts_a_cold_start() {
     let mut cluster = Cluster::planted(3, Planted::NONE);
     cluster.begin_restore(1, RestoreModeCommand::Begin, &[0, 1, 2]);
     let since = cluster.view().epoch;
     cluster.power_cycle();
-    let mut older = member(D, 2);
-    older.level = 1;
-    cluster.net.sims[D] = Net::boot(older);
-    cluster.net.connect(D, 0, 1);
     let end = |epoch| Input::Restore(RestoreModeCommand::End(epoch, RestoreEnd::Finished));
     cluster.net.input(0, end(since));
     cluster.run(2_000);
     assert_eq!(cluster.view().restoring_since(), Some(since));
-    assert_eq!(cluster.net.seen_by(0), [0, 1, 2]);
 
     cluster.net.input(0, end(cluster.view().epoch));
-    cluster.until("d joins", |cluster| cluster.net.serving(&[0, 1, 2, D]));
-    assert!(!cluster.view().is_restoring());
+    cluster.until("the mode ends", |cluster| !cluster.view().is_restoring());
 }
 
 #[test]

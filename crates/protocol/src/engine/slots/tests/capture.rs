@@ -182,7 +182,7 @@ fn only_too_many_removed_keys_of_this_home_drop_the_set() {
 }
 
 #[test]
-fn a_capture_needs_valid_hashes_and_level_2() {
+fn a_capture_needs_valid_hashes() {
     let mut shard = Fixture::of("a@h");
     for hashes in [
         vec![2, 1],
@@ -191,8 +191,4 @@ fn a_capture_needs_valid_hashes_and_level_2() {
     ] {
         assert!(is_refusal(&ask(&mut shard, Capture::Hashes(hashes))));
     }
-    let mut mixed = shard.engine.view().clone();
-    mixed.members[2].level = 1;
-    let mut shard = Fixture::in_view("a@h", mixed, shard.key);
-    assert_eq!(ask(&mut shard, Capture::Changes(None)), []);
 }

@@ -9,7 +9,7 @@ use crate::codec;
 use crate::dedup::{DEDUP_WINDOW_LEN, DedupWindow, Ids};
 use crate::defect::{Defect, breaks};
 use crate::delta::{Delta, DeltaPiece};
-use crate::engine::tests::{Fixture, id, request, view};
+use crate::engine::tests::{Fixture, id, request};
 use crate::engine::{
     Bases, Copied, Headroom, Input, LogReplay, Patch, Ran, RecordSink, WindowUpdate,
 };
@@ -226,13 +226,6 @@ impl LoggedOwner {
     /// The memory that the shard counts beside the snapshot.
     fn overhead_bytes(&self) -> usize {
         self.shard.engine.stored_bytes() - self.actor.snapshot().len()
-    }
-
-    /// Installs a view in which one member has this protocol level.
-    fn set_level(&mut self, level: u8) {
-        let mut next = view(self.shard.engine.epoch().0 + 1, &["a@h", "b@h", "c@h"]);
-        next.members[2].level = level;
-        self.shard.step(Input::Install(next));
     }
 }
 
@@ -549,17 +542,6 @@ fn comparisons_back_off_after_large_changes_until_a_patch_is_written() {
             owner.append(1);
             assert_eq!(owner.checkpoint(), [entry], "after {large_changes}");
         }
-    }
-}
-
-#[test]
-fn no_patch_is_written_beside_a_member_of_level_1() {
-    let mut owner = LoggedOwner::new();
-    // Each change precedes its view, so a patch is pending when the gate closes.
-    for (level, entry) in [(1, Whole), (1, Whole), (2, Whole), (2, Patched), (1, Whole)] {
-        owner.append(1);
-        owner.set_level(level);
-        assert_eq!(owner.checkpoint(), [entry]);
     }
 }
 
