@@ -215,12 +215,12 @@ impl Http {
     }
 
     /// Serves your own metrics at `/metrics`, before those of the node. Each scrape calls `text`,
-    /// and every other function added this way. The functions return the text format of OpenMetrics
-    /// or Prometheus, from any crate you like.
+    /// and every other function added this way. Each returns the text format of OpenMetrics, which
+    /// ends with the line `# EOF`.
     ///
-    /// The functions may block. If one fails or panics, or together they take more than five
-    /// seconds, the response has the gauge `statekeeper_own_metrics_failed` in place of your
-    /// metrics.
+    /// The functions may block. If one fails, panics or returns another format, or together they
+    /// take more than five seconds, the response has the gauge `statekeeper_own_metrics_failed` in
+    /// place of your metrics.
     ///
     /// ```
     /// # use statekeeper::http::Http;

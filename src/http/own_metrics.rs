@@ -1,5 +1,5 @@
-//! The custom metrics of the application that mounts the HTTP API. If its functions fail, panic or
-//! hang, the node's own metrics and alarms stay visible.
+//! The custom metrics of the application that mounts the HTTP API. If its functions fail, panic,
+//! hang or return another format than OpenMetrics, the node's own metrics and alarms stay visible.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,17 +12,8 @@ use tokio::time::timeout;
 /// The timeout for all functions together: half of Prometheus's scrape timeout.
 const TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A function that returns metrics as text.
+/// A function that returns metrics in the text format of OpenMetrics.
 pub(super) type Source = Box<dyn Fn() -> Result<String, BoxError> + Send + Sync>;
-
-/// The application's metrics.
-#[derive(Default)]
-pub(super) struct OwnText {
-    pub(super) text: String,
-    /// Whether they are in the text format of Prometheus. Parsers of OpenMetrics would refuse their
-    /// counters, or misread their timestamps.
-    pub(super) is_prometheus: bool,
-}
 
 /// The application's functions. They run for one request at a time, so hung functions block only
 /// one thread.
@@ -33,10 +24,10 @@ impl OwnMetrics {
         Self((!sources.is_empty()).then(|| Arc::new(Mutex::new(sources))))
     }
 
-    /// The output of all functions, or why there is none.
-    pub(super) async fn text(&self) -> Result<OwnText, String> {
+    /// The output of all functions without the final `# EOF`, or why there is none.
+    pub(super) async fn text(&self) -> Result<String, String> {
         let Some(sources) = self.0.clone() else {
-            return Ok(OwnText::default());
+            return Ok(String::new());
         };
         let written = timeout(TIME_MAX, async {
             let sources = sources.lock_owned().await;
@@ -50,39 +41,30 @@ impl OwnMetrics {
     }
 }
 
-fn write(sources: &[Source]) -> Result<OwnText, BoxError> {
-    let (mut text, mut is_open_metrics) = (String::new(), false);
+fn write(sources: &[Source]) -> Result<String, BoxError> {
+    let mut all = String::new();
     for source in sources {
-        for line in source()?.lines() {
-            is_open_metrics |= is_only_open_metrics(line);
-            if is_kept(line) {
-                text.extend([line, "\n"]);
+        let text = source()?;
+        let mut lines = text.lines();
+        if lines.next_back() != Some("# EOF") {
+            return Err("the text does not end with `# EOF`; return OpenMetrics".into());
+        }
+        for (line, number) in lines.zip(1..) {
+            if breaks_scrape(line) {
+                return Err(format!("line {number} is not OpenMetrics; remove it").into());
             }
+            all.extend([line, "\n"]);
         }
     }
-    let is_prometheus = !is_open_metrics && !text.is_empty();
-    Ok(OwnText {
-        text,
-        is_prometheus,
-    })
+    Ok(all)
 }
 
-/// Whether a line has syntax that the older format lacks.
-fn is_only_open_metrics(line: &str) -> bool {
-    match Vec::from_iter(line.split_whitespace().take(4))[..] {
-        ["#", "EOF" | "UNIT", ..] => true,
-        ["#", "TYPE", _, kind] => ["info", "stateset", "gaugehistogram", "unknown"].contains(&kind),
-        // An exemplar.
-        _ => line.contains(" # {"),
-    }
-}
-
-/// Whether to keep a line. Prometheus rejects the whole response if it has an early `# EOF`, or
-/// syntax that only the older format allows.
-fn is_kept(line: &str) -> bool {
-    match Vec::from_iter(line.split_whitespace().take(4))[..] {
-        [] | ["#", "TYPE", _, "untyped"] => false,
-        ["#", "TYPE" | "HELP" | "UNIT", ..] => true,
-        [first, ..] => !first.starts_with('#'),
+/// Whether Prometheus would reject the whole response for this line: an early `# EOF`, or a line
+/// that only its older text format allows.
+fn breaks_scrape(line: &str) -> bool {
+    match line.split_whitespace().take(4).collect::<Vec<_>>()[..] {
+        [] | ["#", "TYPE", _, "untyped"] => true,
+        ["#", "TYPE" | "HELP" | "UNIT", ..] => false,
+        [first, ..] => first.starts_with('#'),
     }
 }

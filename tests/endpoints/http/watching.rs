@@ -29,7 +29,7 @@ fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_applicat
         encode(&mut text, &registry)?;
         Ok(text)
     };
-    let by_hand = || Ok("\n# by hand\n# TYPE shop_open untyped\nshop_open 1".to_owned());
+    let by_hand = || Ok("# TYPE shop_open gauge\nshop_open 1\n# EOF".to_owned());
     let (runtime, node, api) = solo(|it| it.metrics(of_registry).metrics(by_hand));
     own.inc();
     api.call("a", r#"{"Add": [1]}"#);
@@ -67,9 +67,6 @@ fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_applicat
     });
     let text = api.text("GET /metrics");
     assert_eq!(text.find("# EOF\n"), Some(text.len() - 6), "{text}");
-    for refused in ["\n\n", "by hand", "untyped"] {
-        assert!(!text.contains(refused), "{text}");
-    }
 }
 
 #[test]
@@ -86,16 +83,15 @@ fn metrics_are_served_at_the_rate_limit_and_count_the_refusals() {
 }
 
 #[test]
-fn metrics_have_the_format_of_the_application_or_else_the_accepted_one() {
+fn metrics_have_the_accepted_format_unless_the_application_adds_its_own() {
     let (older, newer) = ("text/plain", "application/openmetrics-text");
     for (own, accept, wanted) in [
-        ("", "*/*", newer),
-        ("", "text/plain;version=0.0.4", older),
-        ("", "application/openmetrics-text,text/plain;q=0.5", newer),
+        ("# EOF", "*/*", newer),
+        ("# EOF", "text/plain;version=0.0.4", older),
         (
-            "# TYPE a_total counter\na_total 1 1700000000000",
+            "# EOF",
+            "application/openmetrics-text,text/plain;q=0.5",
             newer,
-            older,
         ),
         ("# TYPE a counter\na_total 1\n# EOF", older, newer),
     ] {
@@ -105,6 +101,26 @@ fn metrics_have_the_format_of_the_application_or_else_the_accepted_one() {
         let text = response.text().expect("a body");
         assert!(kind.starts_with(wanted), "{own}: {kind}");
         assert_eq!(text.ends_with("# EOF\n"), wanted == newer);
+    }
+}
+
+#[test]
+fn metrics_of_the_application_in_another_format_are_replaced_by_the_reason() {
+    for (own, reason) in [
+        (
+            "# TYPE shop_total counter\nshop_total 1\n",
+            "the text does not end with `# EOF`",
+        ),
+        ("shop_total 1\n\n# EOF\n", "line 2 is not OpenMetrics"),
+        ("# TYPE shop_total untyped\n# EOF\n", "line 1 is not"),
+        ("# EOF\nshop_total 1\n# EOF\n", "line 1 is not"),
+    ] {
+        let (_runtime, _node, api) = solo(|it| it.metrics(|| Ok(own.to_owned())));
+        let text = api.text("GET /metrics");
+        let failure = format!("statekeeper_own_metrics_failed{{reason=\"{reason}");
+        assert!(text.contains(&failure), "{text}");
+        assert!(!text.contains("shop_total"), "{text}");
+        assert_eq!(metric(&api, "statekeeper_ready"), Some(1.0));
     }
 }
 
