@@ -22,8 +22,8 @@ impl Term {
     /// # Errors
     /// The term does not match the type: a [bad call](Exception::bad_call).
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, Exception> {
-        let (value, _) =
-            lenient::read(&mut value_of(self.clone())?).map_err(Exception::bad_call)?;
+        let (value, _) = lenient::read(&mut value_of(self.clone())?, lenient::Origin::Value)
+            .map_err(Exception::bad_call)?;
         Ok(value)
     }
 

@@ -79,6 +79,15 @@ pub(super) fn boolean(value: &Value) -> Option<bool> {
     value.as_str()?.trim().to_ascii_lowercase().parse().ok()
 }
 
+/// The boolean that a form sends for a checkbox.
+pub(super) fn checkbox(value: &Value) -> Option<bool> {
+    match &*value.as_str()?.to_ascii_lowercase() {
+        "on" | "1" => Some(true),
+        "off" | "0" => Some(false),
+        _ => None,
+    }
+}
+
 fn number_text(value: &Value) -> Option<&str> {
     if let Value::Ext(WIDE_INTEGER, digits) = value {
         return str::from_utf8(digits).ok();

@@ -154,6 +154,22 @@ impl<'de> Deserializer<'de> for Loose<'de> {
         }
     }
 
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        let checkbox = || exact::checkbox(self.0).filter(|_| self.1.is_of_query());
+        self.visit_scalar(
+            exact::boolean(self.0).or_else(checkbox),
+            visitor,
+            V::visit_bool,
+        )
+    }
+
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        if self.1.is_of_query() && self.0.as_str().is_some_and(|text| !text.is_empty()) {
+            return SeqReader::read(slice::from_ref(self.0), 1, self.1, visitor);
+        }
+        self.deserialize_any(visitor)
+    }
+
     fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
         let single = exact::single(self.0).transpose().map_err(|double| {
             Mismatch::invalid_value(Unexpected::Float(double), &"a float of 32 bits")
@@ -256,11 +272,11 @@ impl<'de> Deserializer<'de> for Loose<'de> {
         deserialize_u128 visit_u128 |it| wide(it, u128::from_be_bytes),
         deserialize_i128 visit_i128 |it| wide(it, i128::from_be_bytes),
         deserialize_f64 visit_f64 exact::float,
-        deserialize_bool visit_bool exact::boolean, deserialize_char visit_string exact::string,
+        deserialize_char visit_string exact::string,
         deserialize_str visit_string exact::string, deserialize_string visit_string exact::string,
     }
 
-    forward_to_deserialize_any! { unit unit_struct seq map }
+    forward_to_deserialize_any! { unit unit_struct map }
 }
 
 /// The items of a list or a tuple.

@@ -1,10 +1,10 @@
 //! Says where and why a value does not fit its Rust type, in the words of JSON.
 //!
 //! serde hides some mismatches: those of an `untagged` enum's variants, and of a flattened
-//! `Option`. It still builds them through this file, so [`digest`] and [`rejected_strings`] see
+//! `Option`. It still builds them through this file, so [`digest`] and [`rejects_value`] see
 //! them.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::fmt::{self, Display};
 
 use rmpv::Value;
@@ -17,7 +17,8 @@ const QUOTED_MAX: usize = 40;
 thread_local! {
     /// The sum of the hashes of this thread's mismatches.
     static DIGEST: Cell<u64> = const { Cell::new(0) };
-    static REJECTED: RefCell<Option<Vec<RejectedString>>> = const { RefCell::new(None) };
+    /// How many of them were about a value, and not about the name of a field.
+    static REJECTIONS: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Why a value cannot be deserialized.
@@ -26,21 +27,16 @@ pub(crate) struct Mismatch {
     /// The place in the value, such as `.items`, `[2]` and `.count`.
     path: Vec<String>,
     cause: MismatchCause,
+    text: String,
 }
 
 #[derive(Debug)]
 enum MismatchCause {
     MissingField(&'static str),
-    UnknownField { name: String, text: String },
-    Other(String),
-}
-
-/// A string that a type has not accepted.
-pub(crate) struct RejectedString {
-    /// The address of its text, which tells it from an equal string.
-    pub(crate) address: *const u8,
-    /// The description of the type, such as `an array`.
-    pub(crate) wanted: String,
+    UnknownField(String),
+    UnknownVariant,
+    NotInteger,
+    Other,
 }
 
 /// Also returns a hash of all mismatches that `deserialize` meets. Without any it is zero.
@@ -49,43 +45,49 @@ pub(crate) fn digest<T>(deserialize: impl FnOnce() -> T) -> (T, u64) {
     (deserialize(), DIGEST.get().wrapping_sub(before))
 }
 
-/// Also returns the strings that `deserialize` rejects.
-pub(crate) fn rejected_strings<T>(deserialize: impl FnOnce() -> T) -> (T, Vec<RejectedString>) {
-    /// Ends the collection, even if the application's type panics.
-    struct RejectionGuard;
-
-    impl Drop for RejectionGuard {
-        fn drop(&mut self) {
-            REJECTED.take();
-        }
-    }
-
-    let _guard = RejectionGuard;
-    REJECTED.set(Some(Vec::new()));
-    (deserialize(), REJECTED.take().unwrap_or_default())
+/// Also returns whether `deserialize` rejects a value, even if it then goes on.
+pub(super) fn rejects_value<T>(deserialize: impl FnOnce() -> T) -> (T, bool) {
+    let before = REJECTIONS.get();
+    (deserialize(), REJECTIONS.get() != before)
 }
 
 impl Mismatch {
-    fn new(cause: MismatchCause) -> Self {
-        let text = match &cause {
-            MismatchCause::MissingField(field) => *field,
-            MismatchCause::UnknownField { text, .. } | MismatchCause::Other(text) => text,
-        };
+    fn new(cause: MismatchCause, text: String) -> Self {
         DIGEST.set(DIGEST.get().wrapping_add(xxh3_64(text.as_bytes())));
         let path = Vec::new();
-        Self { path, cause }
+        let mismatch = Self { path, cause, text };
+        REJECTIONS.set(REJECTIONS.get() + u64::from(mismatch.is_about_value()));
+        mismatch
     }
 
     /// The name of the missing field, if that is the cause.
     pub(super) fn missing(&self) -> Option<&'static str> {
         match self.cause {
             MismatchCause::MissingField(field) => Some(field),
-            MismatchCause::UnknownField { .. } | MismatchCause::Other(_) => None,
+            _ => None,
         }
     }
 
     pub(super) fn wants_integer(&self) -> bool {
-        matches!(&self.cause, MismatchCause::Other(text) if text.starts_with("expected an integer"))
+        matches!(self.cause, MismatchCause::NotInteger)
+    }
+
+    pub(crate) fn is_unknown_variant(&self) -> bool {
+        matches!(self.cause, MismatchCause::UnknownVariant)
+    }
+
+    /// Whether the cause is a value, and not a missing or an unknown field.
+    pub(crate) fn is_about_value(&self) -> bool {
+        !matches!(
+            self.cause,
+            MismatchCause::MissingField(_) | MismatchCause::UnknownField(_)
+        )
+    }
+
+    /// The same mismatch, with advice after its text.
+    pub(crate) fn with_advice(mut self, advice: &str) -> Self {
+        self.text = format!("{}; {advice}", self.text);
+        self
     }
 
     /// The path of the bad argument of a method, without the name of the method.
@@ -93,8 +95,8 @@ impl Mismatch {
         let path = self.path.get(1..)?.concat();
         let path = match &self.cause {
             MismatchCause::MissingField(name) => format!("{path}.{name}"),
-            MismatchCause::UnknownField { name, .. } => format!("{path}.{name}"),
-            MismatchCause::Other(_) => path,
+            MismatchCause::UnknownField(name) => format!("{path}.{name}"),
+            _ => path,
         };
         path.strip_prefix('.').map(str::to_owned)
     }
@@ -119,12 +121,7 @@ impl Display for Mismatch {
         if !path.is_empty() {
             write!(f, "`{}`: ", path.strip_prefix('.').unwrap_or(&path))?;
         }
-        match &self.cause {
-            MismatchCause::MissingField(field) => write!(f, "missing field `{field}`"),
-            MismatchCause::UnknownField { text, .. } | MismatchCause::Other(text) => {
-                f.write_str(text)
-            }
-        }
+        f.write_str(&self.text)
     }
 }
 
@@ -132,36 +129,39 @@ impl std::error::Error for Mismatch {}
 
 impl de::Error for Mismatch {
     fn custom<T: Display>(text: T) -> Self {
-        Self::new(MismatchCause::Other(text.to_string()))
+        Self::new(MismatchCause::Other, text.to_string())
     }
 
     fn missing_field(field: &'static str) -> Self {
-        Self::new(MismatchCause::MissingField(field))
+        Self::new(
+            MismatchCause::MissingField(field),
+            format!("missing field `{field}`"),
+        )
     }
 
     fn unknown_field(name: &str, known: &'static [&'static str]) -> Self {
         let name = shortened(name);
         let text = de::value::Error::unknown_field(&name, known).to_string();
-        Self::new(MismatchCause::UnknownField { name, text })
+        Self::new(MismatchCause::UnknownField(name), text)
     }
 
     fn unknown_variant(name: &str, known: &'static [&'static str]) -> Self {
-        record_rejection(name, "a variant");
-        Self::custom(de::value::Error::unknown_variant(name, known))
+        let text = de::value::Error::unknown_variant(name, known).to_string();
+        Self::new(MismatchCause::UnknownVariant, text)
     }
 
     fn invalid_type(is: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        let wanted = wanted(&expected.to_string());
-        if let Unexpected::Str(text) = is {
-            record_rejection(text, &wanted);
+        let description = expected.to_string();
+        let text = format!("expected {}, found {}", wanted(&description), found(is));
+        if wanted_integer(&description).is_none() {
+            return Self::new(MismatchCause::Other, text);
         }
-        let advice = match is {
-            Unexpected::Float(it) if it.fract() == 0.0 && wanted.starts_with("an integer") => {
-                "; if it is in range and not rounded, write it as a string of digits"
-            }
-            _ => "",
-        };
-        Self::custom(format!("expected {wanted}, found {}{advice}", found(is)))
+        let mismatch = Self::new(MismatchCause::NotInteger, text);
+        match is {
+            Unexpected::Float(float) if float.fract() == 0.0 => mismatch
+                .with_advice("if it is in range and not rounded, write it as a string of digits"),
+            _ => mismatch,
+        }
     }
 
     fn invalid_value(is: Unexpected<'_>, expected: &dyn Expected) -> Self {
@@ -174,21 +174,10 @@ impl de::Error for Mismatch {
     }
 }
 
-fn record_rejection(text: &str, wanted: &str) {
-    REJECTED.with_borrow_mut(|rejected| {
-        if let Some(rejected) = rejected {
-            rejected.push(RejectedString {
-                address: text.as_ptr(),
-                wanted: wanted.to_owned(),
-            });
-        }
-    });
-}
-
-/// Translates serde's description of a type.
-fn wanted(description: &str) -> String {
+/// Translates serde's description of an integer type. None for another type.
+fn wanted_integer(description: &str) -> Option<String> {
     let range = |min: i64, max: i64| format!("an integer from {min} to {max}");
-    match description {
+    Some(match description {
         "u8" => range(0, u8::MAX.into()),
         "u16" => range(0, u16::MAX.into()),
         "u32" => range(0, u32::MAX.into()),
@@ -199,6 +188,13 @@ fn wanted(description: &str) -> String {
         "i64" | "isize" => "an integer of 64 bits".to_owned(),
         "u128" => "an integer of 128 bits without a sign".to_owned(),
         "i128" => "an integer of 128 bits".to_owned(),
+        _ => return None,
+    })
+}
+
+/// Translates serde's description of a type.
+fn wanted(description: &str) -> String {
+    match description {
         "f32" | "f64" => "a number".to_owned(),
         "a boolean" => "true or false".to_owned(),
         "a sequence" => "an array".to_owned(),
@@ -207,7 +203,7 @@ fn wanted(description: &str) -> String {
             Some("struct" | "internally" | "adjacently") => "an object".to_owned(),
             Some("tuple") => "an array".to_owned(),
             Some("unit") => "null".to_owned(),
-            _ => other.to_owned(),
+            _ => wanted_integer(other).unwrap_or_else(|| other.to_owned()),
         },
     }
 }

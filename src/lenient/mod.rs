@@ -33,15 +33,29 @@ pub use self::exact::wide_integer;
 /// How many maps of a call are tried as the location of a missing field, outermost first.
 const MAPS_MAX: usize = 8;
 
+/// Where a call comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// A format whose values have types, such as JSON.
+    Value,
+    /// A query, which has only strings. One may also stand for a checkbox, or for a list of one
+    /// item.
+    Query,
+}
+
 /// Deserializes a call. Also returns the MessagePack of the values that the type was given, from
 /// which it deserializes alike. `value` is modified temporarily, and restored before this returns.
-pub(crate) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<(T, PassRecord), Mismatch> {
+pub(crate) fn read<T: DeserializeOwned>(
+    value: &mut Value,
+    origin: Origin,
+) -> Result<(T, PassRecord), Mismatch> {
     let mut call = None;
     let mut deserialize = |from: Loose<'_>| {
         call = Some(T::deserialize(from)?);
         Ok(())
     };
-    let given = first_pass(&mut |buffered| with_reply_to(value, buffered, &mut deserialize))?;
+    let given =
+        first_pass(&mut |buffered| with_reply_to(value, origin, buffered, &mut deserialize))?;
     Ok((call.expect("the last pass has succeeded"), given))
 }
 
@@ -70,12 +84,14 @@ fn first_pass<T>(run: &mut dyn FnMut(Buffered) -> Result<T, Mismatch>) -> Result
 
 fn with_reply_to(
     value: &mut Value,
+    origin: Origin,
     buffered: Buffered,
     deserialize: &mut dyn FnMut(Loose<'_>) -> Result<(), Mismatch>,
 ) -> Result<PassRecord, Mismatch> {
     let mut run = |value: &Value| {
-        let pass = Pass::recording(buffered);
-        deserialize(Loose(value, &pass)).map(|()| pass.into_record())
+        let pass = Pass::recording(origin, buffered);
+        let (result, has_rejected) = mismatch::rejects_value(|| deserialize(Loose(value, &pass)));
+        result.map(|()| pass.into_record(has_rejected))
     };
     let mut reason = match run(value) {
         Ok(given) => return Ok(given),
@@ -187,7 +203,7 @@ mod tests {
     fn call(text: &str) -> String {
         let mut value: Value = serde_json::from_str(text).expect("it is JSON");
         let before = value.clone();
-        let call = read::<Call>(&mut value);
+        let call = read::<Call>(&mut value, Origin::Value);
         assert_eq!(value, before);
         let (call, given) = match call {
             Ok(read) => read,

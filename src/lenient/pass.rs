@@ -9,6 +9,8 @@ use rmp::encode;
 use rmpv::Value;
 use serde::Serialize;
 
+use super::Origin;
+
 /// How values are presented to a type that does not say what it wants. Inside `flatten`, `tag` and
 /// `untagged`, serde buffers values before it knows their types, and then converts none.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,9 +28,13 @@ pub(crate) struct PassRecord {
     pub(crate) bytes: Vec<u8>,
     /// Whether the type may have ignored a name. A struct says so, but a buffer of serde does not.
     pub(crate) may_have_unknown_names: bool,
+    /// Whether the type has rejected a value and gone on, as an `untagged` enum and a flattened
+    /// `Option` do.
+    pub(crate) has_hidden_rejection: bool,
 }
 
 pub(super) struct Pass {
+    origin: Origin,
     buffered: Buffered,
     /// The address of the latest key of a map.
     key: Cell<*const Value>,
@@ -42,6 +48,7 @@ impl Pass {
     /// A pass that records nothing.
     pub(super) fn new(buffered: Buffered) -> Self {
         Self {
+            origin: Origin::Value,
             buffered,
             key: Cell::new(ptr::null()),
             fields: Cell::new(ptr::null()),
@@ -50,18 +57,24 @@ impl Pass {
         }
     }
 
-    pub(super) fn recording(buffered: Buffered) -> Self {
+    pub(super) fn recording(origin: Origin, buffered: Buffered) -> Self {
         Self {
+            origin,
             record: RefCell::new(Some(Vec::with_capacity(128))),
             ..Self::new(buffered)
         }
     }
 
-    pub(super) fn into_record(self) -> PassRecord {
+    pub(super) fn into_record(self, has_hidden_rejection: bool) -> PassRecord {
         PassRecord {
             bytes: self.record.into_inner().unwrap_or_default(),
             may_have_unknown_names: self.may_have_unknown_names.get(),
+            has_hidden_rejection,
         }
+    }
+
+    pub(super) fn is_of_query(&self) -> bool {
+        self.origin == Origin::Query
     }
 
     pub(super) fn abandon_record(&self) {

@@ -7,7 +7,7 @@ use erased_serde::Serialize as ErasedValue;
 use rmpv::Value;
 
 use crate::gen_server::GenServer;
-use crate::lenient::{self, mismatch::Mismatch};
+use crate::lenient::{self, Origin, mismatch::Mismatch};
 use crate::{encoding, round_trip};
 
 /// See [`DecodedCall::serialized_value`].
@@ -16,7 +16,7 @@ const DEFAULTS_BYTES_MAX: usize = 64 * 1024;
 /// The call type of an actor type, type-erased.
 #[derive(Clone, Copy)]
 pub(super) struct CallDecoder {
-    pub(super) decode: fn(&mut Value) -> Result<DecodedCall, Mismatch>,
+    pub(super) decode: fn(&mut Value, Origin) -> Result<DecodedCall, Mismatch>,
     is_readable: fn(&[u8]) -> bool,
     reads_as: fn(&[u8], &dyn ErasedValue) -> Option<bool>,
 }
@@ -28,6 +28,8 @@ pub(super) struct DecodedCall {
     pub(super) as_sent: Vec<u8>,
     /// The serialization of the typed call.
     pub(super) serialized: Result<Vec<u8>, String>,
+    /// Whether the type has rejected a value and gone on.
+    pub(super) has_hidden_rejection: bool,
     may_have_unknown_names: bool,
     typed: Box<dyn ErasedValue>,
 }
@@ -75,12 +77,13 @@ impl DecodedCall {
     }
 }
 
-fn decode<G: GenServer>(call: &mut Value) -> Result<DecodedCall, Mismatch> {
-    let (typed, record) = lenient::read::<G::Call>(call)?;
+fn decode<G: GenServer>(call: &mut Value, origin: Origin) -> Result<DecodedCall, Mismatch> {
+    let (typed, record) = lenient::read::<G::Call>(call, origin)?;
     let mut serialized = Vec::with_capacity(record.bytes.capacity());
     Ok(DecodedCall {
         is_public: (G::PUBLIC_CALLS.is_public).is_none_or(|is_public| is_public(&typed)),
         as_sent: record.bytes,
+        has_hidden_rejection: record.has_hidden_rejection,
         may_have_unknown_names: record.may_have_unknown_names,
         serialized: encoding::append(&typed, &mut serialized).map(|()| serialized),
         typed: Box::new(typed),

@@ -28,12 +28,15 @@ use crate::error::{CallError, Outcome};
 use crate::gen_server::GenServer;
 use crate::gen_server::handle::Server;
 use crate::gen_server::raw_handle::{RawHandle, decode_reply};
+use crate::lenient::Origin;
 use crate::lenient::mismatch::Mismatch;
 use crate::protocol::blob::Blob;
 use crate::protocol::dedup::Fingerprint;
 use crate::protocol::engine::RequestKind;
 
 pub use self::method::MethodRequest;
+#[cfg(feature = "openapi")]
+pub(crate) use self::query::is_flattened;
 pub use crate::call::mode::CallMode;
 pub use crate::lenient::{convert, wide_integer};
 
@@ -181,7 +184,7 @@ impl CallCheck<'_> {
         let hash_as_sent = value.as_ref().filter(|_| needs_fingerprint).map(hash::of);
         let decoded = match &request {
             Some(request) => request.decode(self.decoder, value),
-            None => (self.decoder.decode)(&mut value.unwrap_or(Value::Nil)),
+            None => (self.decoder.decode)(&mut value.unwrap_or(Value::Nil), Origin::Value),
         };
         let call = match decoded {
             Ok(call) if call.is_public || self.explained.is_none() => call,
@@ -212,7 +215,8 @@ impl CallCheck<'_> {
             Some(mismatch) => mismatch.to_string(),
             None => "the call is unknown, or its values do not fit".to_owned(),
         };
-        let may_be_new = self.explained.is_some() || encoding::is_unknown_variant(&reason);
+        let may_be_new =
+            self.explained.is_some() || mismatch.as_ref().is_some_and(Mismatch::is_unknown_variant);
         if may_be_new && (self.is_mixed)() {
             return Unanswered::Call(CallError::NotHosted);
         }

@@ -15,6 +15,7 @@ use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
+use percent_encoding::percent_decode_str;
 use rmpv::Value;
 use tokio::time::timeout;
 
@@ -315,6 +316,12 @@ impl TypedResponder {
         request: &Parts,
         body: Option<Value>,
     ) -> Result<UntypedCall, Problem> {
+        // The parser would replace invalid UTF-8.
+        percent_decode_str(request.uri.query().unwrap_or_default())
+            .decode_utf8()
+            .map_err(|_| {
+                Problem::bad("the query must be UTF-8, with %XX for special characters")
+            })?;
         let Query::<Vec<(String, String)>>(mut query) =
             Query::try_from_uri(&request.uri).map_err(Problem::bad)?;
         query.retain(|(name, _)| !endpoint.is_key_in_query || name != "key");

@@ -4,10 +4,10 @@ use serde_json::json;
 
 use super::*;
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
 pub(super) struct Shop;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Paging {
     #[serde(alias = "size")]
     limit: u32,
@@ -17,15 +17,16 @@ struct Paging {
     cursor: Option<String>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
 enum IdOrName {
     Id(u64),
     Name(String),
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct Visitor {
+    #[serde(alias = "browser")]
     agent: String,
     /// This type has errors of its own.
     ip: Option<std::net::IpAddr>,
@@ -34,7 +35,7 @@ struct Visitor {
 }
 
 /// Each method replies with the arguments that it has got, without the absent ones.
-#[statekeeper::actor(name = "shop")]
+#[statekeeper::actor(name = "shop", openapi)]
 impl Shop {
     #[public]
     fn search(
@@ -129,24 +130,46 @@ fn assert_refused(cases: &[(&str, &str)]) {
 }
 
 #[test]
-fn a_flattened_struct_takes_a_long_list_of_numbers_with_leading_zeros() {
-    let query = format!("visits?agent=a{}", "&days=05".repeat(200));
-    let body = json!({ "agent": "a", "days": vec![5; 200] });
-    assert_read_as(&[(&query, &body.to_string())]);
+fn digits_are_a_number_only_for_a_type_that_asks_for_one() {
+    assert_read_as(&[
+        (
+            "search?text=007&max_price=007",
+            r#"{"text":"007","max_price":7}"#,
+        ),
+        (
+            "search?tags=007&sizes=007",
+            r#"{"tags":["007"],"sizes":[7]}"#,
+        ),
+        (
+            "visits?agent=007&zone=1.50",
+            r#"{"agent":"007","zone":"1.50"}"#,
+        ),
+    ]);
+}
+
+#[test]
+fn a_query_that_is_not_utf_8_is_refused() {
+    let answer = start().ask("GET /shop/a/search?text=b%FCcher");
+    let detail = problem(answer, (400, "bad_request", "not_done"));
+    assert!(detail.contains("UTF-8"), "{detail}");
+    assert_read_as(&[("search?text=%EF%BF%BD", r#"{"text":"\ufffd"}"#)]);
 }
 
 #[test]
 fn an_empty_parameter_is_absent_unless_it_is_a_string() {
     assert_read_as(&[
-        ("search?max_price=&used=", "{}"),
-        ("visits?agent=&ip=&zone=", r#"{"agent":"","zone":""}"#),
+        ("search?max_price=&used=&tags=", "{}"),
+        ("visits?agent=&zone=", r#"{"agent":"","zone":""}"#),
         ("search?max_price=&text=", r#"{"text":""}"#),
         (
             "order?text=&count=1&discount=",
             r#"{"text":"","count":1,"discount":0}"#,
         ),
     ]);
-    assert_refused(&[("GET /shop/a/order?text=a&count=", "count")]);
+    assert_refused(&[
+        ("GET /shop/a/order?text=a&count=", "count"),
+        ("GET /shop/a/visits?agent=a&ip=", "IP address"),
+    ]);
 }
 
 #[test]
@@ -189,17 +212,43 @@ fn a_list_is_read_as_common_clients_write_it() {
 }
 
 #[test]
-fn flattened_and_untagged_arguments_are_those_of_a_post() {
+fn flattened_and_untagged_arguments_take_only_strings() {
     assert_read_as(&[
-        ("page?limit=10", r#"{"limit":10}"#),
-        ("page?name=10&limit=10", r#"{"name":"10","limit":10}"#),
-        ("page?limit=1&reverse=true", r#"{"limit":1,"reverse":true}"#),
+        ("visits?agent=a&ip=::1", r#"{"agent":"a","ip":"::1"}"#),
         ("list?", "{}"),
-        ("list?limit=10", r#"{"limit":10}"#),
-        ("list?name=10&limit=10", r#"{"name":"10","limit":10}"#),
-        ("find?item=10", r#"{"item":10}"#),
-        ("find?item=tea", r#"{"item":"tea"}"#),
     ]);
+    let advice = "send other values in a POST";
+    assert_refused(&[
+        ("GET /shop/a/page?limit=10", advice),
+        ("GET /shop/a/visits?agent=a&days=1&days=2", advice),
+        // These would be None, and the name "10".
+        ("GET /shop/a/list?limit=10", advice),
+        ("GET /shop/a/find?item=10", advice),
+    ]);
+}
+
+#[test]
+fn the_document_has_only_the_parameters_that_a_query_can_carry() {
+    let document = TypedApi::new("").expose::<Shop>().openapi();
+    let parameters = |method: &str| {
+        let get = document["paths"][format!("/shop/{{key}}/{method}")].get("get")?;
+        let all = get["parameters"].as_array().expect("parameters").iter();
+        let in_query = all.filter(|parameter| parameter["in"] == "query");
+        let mut names: Vec<_> = in_query
+            .filter_map(|parameter| parameter["name"].as_str())
+            .collect();
+        names.sort_unstable();
+        Some(names.join(" "))
+    };
+    for (method, names) in [
+        ("search", Some("max_price sizes tags text used")),
+        ("order", Some("count discount text")),
+        ("visits", Some("agent ip zone")),
+        ("page", None),
+        ("find", None),
+    ] {
+        assert_eq!(parameters(method).as_deref(), names, "{method}");
+    }
 }
 
 #[test]
@@ -220,7 +269,7 @@ fn an_unknown_parameter_is_ignored() {
     assert_read_as(&[
         ("search?utm_source=a&max_price=1", r#"{"max_price":1}"#),
         ("search?_=1&_=2&other[x]=1&more.x=", "{}"),
-        ("page?limit=1&_=2", r#"{"limit":1}"#),
+        ("visits?agent=a&_=2", r#"{"agent":"a"}"#),
     ]);
 }
 
