@@ -1,5 +1,6 @@
 //! Reads the JSON body of a request, within limits on its size, its time and its memory.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use crate::Node;
@@ -14,7 +15,7 @@ use tokio::time::timeout;
 
 use super::json;
 use super::problem::Problem;
-use super::text::TextDecoder;
+use crate::util::text;
 
 /// The size limit of a request body, in bytes.
 const BODY_MAX: usize = 1 << 20;
@@ -96,19 +97,14 @@ impl BodyReader {
                 format!("the body has not arrived within {BODY_TIME_MAX:?}; send it again");
             Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", detail)
         })??;
-        let bytes = TextDecoder::whole(bytes);
-        let value_bytes = VALUE_BYTES * value_count(&bytes);
+        let text = text_of(headers, if bytes.is_empty() { if_empty } else { &bytes })?;
+        let value_bytes = VALUE_BYTES * value_count(text.as_bytes());
         let of_values = self.reserve(&self.for_values, value_bytes).await?;
         let reservation = BodyReservation {
             _of_text: of_text,
             of_values,
         };
-        let bytes = if bytes.is_empty() {
-            if_empty
-        } else {
-            &bytes[..]
-        };
-        Ok((parse(headers, bytes)?, reservation))
+        Ok((parse(&text)?, reservation))
     }
 
     async fn bytes_of<'a>(
@@ -166,19 +162,24 @@ fn value_count(json: &[u8]) -> usize {
     count
 }
 
-fn parse(headers: &HeaderMap, bytes: &[u8]) -> Result<Value, Problem> {
-    let text = str::from_utf8(bytes).map_err(|error| {
+fn text_of<'a>(headers: &HeaderMap, bytes: &'a [u8]) -> Result<Cow<'a, str>, Problem> {
+    text::decode(bytes).map_err(|invalid| {
         let advice = match headers.contains_key(CONTENT_ENCODING) {
             true => "send it without compression",
             false => "encode it as UTF-8",
         };
-        let at = error.valid_up_to();
-        Problem::bad(format_args!(
-            "the body is not UTF-8 after {at} bytes; {advice}"
-        ))
-    })?;
-    let value = json::parse(text);
-    value.map_err(|why| Problem::bad(format_args!("the body is not JSON: {why}")))
+        Problem::bad(format_args!("the body {invalid}; {advice}"))
+    })
+}
+
+fn parse(text: &str) -> Result<Value, Problem> {
+    json::parse(text).map_err(|why| {
+        if text.contains('\0') {
+            Problem::bad("the body has zero bytes, as UTF-16 has; encode it as UTF-8")
+        } else {
+            Problem::bad(format_args!("the body is not JSON: {why}"))
+        }
+    })
 }
 
 /// Accepts the content types of JSON, which a cross-site form cannot send.

@@ -32,7 +32,7 @@
 // | `actors.rs` | the routes for actors: read, call, cast, delete, list, follow |
 // | `events.rs` | the history of an actor: pages, and server-sent events |
 // | `live.rs` | the server-sent events of a followed state or read |
-// | `body.rs`, `text.rs` | reads a request's body, and decodes its text |
+// | `body.rs` | reads a request's body |
 // | `keep_alive.rs` | whether a connection stays open after a response |
 // | `exposed.rs`, `json.rs` | the exposed actor types, and their values as JSON |
 // | `idempotency.rs` | the header `Idempotency-Key` |
@@ -62,7 +62,6 @@ mod problem;
 mod service;
 mod shares;
 #[doc(hidden)]
-pub mod text;
 mod token;
 mod typed;
 
@@ -147,10 +146,10 @@ impl Http {
     ///
     /// # Calls as JSON
     ///
-    /// The content type is `application/json` or `application/…+json`, and the text is UTF-8 or
-    /// UTF-16. Case and underscores in the name of a method or a variant are ignored. An integer
-    /// may have 128 bits. A value of another type is accepted if it converts exactly, as it is in
-    /// an import and from Erlang:
+    /// The content type is `application/json` or `application/…+json`, and the text is UTF-8, or
+    /// UTF-16 with a byte order mark. Case and underscores in the name of a method or a variant are
+    /// ignored. An integer may have 128 bits. A value of another type is accepted if it converts
+    /// exactly, as it is in an import and from Erlang:
     ///
     /// | wanted | also accepted | refused |
     /// | --- | --- | --- |

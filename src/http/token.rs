@@ -10,12 +10,11 @@ use std::time::{Duration, Instant};
 use super::log::log_reload;
 use crate::host::secret_file::{self, GroupAccess, SecretFileError};
 use crate::util::advice::shell_word;
+use crate::util::text;
 use subtle::ConstantTimeEq;
 use tokio::sync::RwLock;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
-
-use super::text::TextDecoder;
 
 const CHARS_MIN: usize = 16;
 const CHARS_MAX: usize = 512;
@@ -189,7 +188,10 @@ fn read(path: &Path) -> Result<Vec<String>, String> {
     };
     let bytes_max = (2 * TOKENS_MAX * CHARS_MAX) as u64;
     let bytes = secret_file::read(path, GroupAccess::Allow, bytes_max).map_err(unreadable)?;
-    let text = String::from_utf8_lossy(&TextDecoder::whole(bytes)).into_owned();
+    let text = text::decode(&bytes).map_err(|invalid| format!("{invalid}; save it as UTF-8"))?;
+    if text.contains('\0') {
+        return Err("has zero bytes, as UTF-16 has; save it as UTF-8".to_owned());
+    }
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let secrets = Vec::from_iter(lines.map(str::to_owned));
     if !(1..=TOKENS_MAX).contains(&secrets.len()) || !secrets.iter().all(|it| is_valid(it)) {

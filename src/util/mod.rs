@@ -9,6 +9,7 @@
 //! | `file_lock.rs` | a file lock that ends when it is dropped |
 //! | `panics.rs` | isolates the panics of application code |
 //! | `sync.rs` | locks and atomics, which the interleaving tests replace |
+//! | `text.rs` | decodes UTF-8, and UTF-16 with a byte order mark |
 
 pub(crate) mod advice;
 pub(crate) mod clock;
@@ -18,3 +19,4 @@ pub(crate) mod file_lock;
 pub(crate) mod panics;
 pub(crate) mod sync;
 pub(crate) mod temp_dir;
+pub(crate) mod text;

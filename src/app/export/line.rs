@@ -12,11 +12,11 @@
 //! - `deleted` is `true` in place of `state`, for a deleted actor that still has `sends` or
 //!   `received`.
 //!
-//! An import also reads what other tools make of an export: UTF-16, `null` for a missing field, and
-//! values of other types, such as `5.0` for an integer. A state, a call or an input that needs such
-//! a conversion is stored as this release serializes it, so it loses unknown fields. An event is
-//! converted when it is read, and the call of a send if the importing node hosts its receiver. The
-//! node needs the feature `app`, `http`, `erlang` or `cli` for that.
+//! An import also reads what other tools make of an export: UTF-16 with a byte order mark, `null`
+//! for a missing field, and values of other types, such as `5.0` for an integer. A state, a call or
+//! an input that needs such a conversion is stored as this release serializes it, so it loses
+//! unknown fields. An event is converted when it is read, and the call of a send if the importing
+//! node hosts its receiver. The node needs the feature `app`, `http`, `erlang` or `cli` for that.
 
 use std::collections::BTreeSet;
 

@@ -7,7 +7,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
 use super::split::{ActorText, Splitter};
 use super::trailer::CompletenessCheck;
-use crate::http::text::TextDecoder;
+use crate::util::text::TextDecoder;
 
 /// Batch size: a request ends with the line that brings it to this many bytes. In MessagePack
 /// they are less than 1 MiB, even if all are floats.
@@ -34,7 +34,7 @@ impl<'a> LineReader<'a> {
         Self {
             // Each read of a file is a round trip to another thread.
             input: BufReader::with_capacity(BATCH_BYTES, from),
-            decoder: TextDecoder::default(),
+            decoder: TextDecoder::new(),
             splitter: Splitter::default(),
             ready: VecDeque::new(),
             has_ended: false,

@@ -1,12 +1,14 @@
 //! The input of a shell, and the reader for standard input that is not a terminal: a script in
 //! UTF-8, or in UTF-16 with a byte-order mark, as Windows saves it.
 
-use std::io::{self, BufRead, Cursor, Read};
+use std::collections::VecDeque;
+use std::io::{self, BufRead, BufReader, Read};
 use std::thread;
 
 use tokio::sync::mpsc;
 
 use crate::app::language::pasted::is_blank;
+use crate::util::text::TextDecoder;
 
 /// The line length limit, in bytes: longer than any sensible command, and short enough to buffer.
 const LINE_MAX: u64 = 1 << 20;
@@ -33,12 +35,9 @@ pub(crate) enum Input {
 pub(crate) fn lines() -> mpsc::Receiver<Input> {
     let (sender, receiver) = mpsc::channel(AHEAD_MAX);
     thread::spawn(move || {
-        let (unit, mut input) = encoding(io::stdin().lock());
+        let mut input = as_utf8(io::stdin().lock());
         loop {
-            let line = match unit {
-                None => read_line(&mut input),
-                Some(unit) => read_utf16(&mut input, unit),
-            };
+            let line = read_line(&mut input);
             let end = line == Input::End;
             for line in separate(line) {
                 if sender.blocking_send(line).is_err() {
@@ -65,29 +64,35 @@ fn separate(input: Input) -> Vec<Input> {
     }
 }
 
-/// Decodes a UTF-16 code unit in one byte order.
-type Unit = fn([u8; 2]) -> u16;
+fn as_utf8(input: impl BufRead) -> impl BufRead {
+    BufReader::new(DecodingReader {
+        input,
+        decoder: TextDecoder::new(),
+        text: VecDeque::new(),
+    })
+}
 
-/// Detects the encoding, and returns the input without a UTF-16 byte-order mark. None stands for
-/// UTF-8.
-fn encoding(mut input: impl BufRead) -> (Option<Unit>, impl BufRead) {
-    let mut mark = Vec::new();
-    // No UTF-8 text starts with one of these bytes. So this never blocks on a second byte from a
-    // program that sends its lines one at a time.
-    let begins = input.fill_buf().ok().and_then(|begin| begin.first());
-    if matches!(begins, Some(0xff | 0xfe)) {
-        // An error recurs when the first line is read.
-        let _ = input.by_ref().take(2).read_to_end(&mut mark);
+/// Reads through a [`TextDecoder`]. It waits for input only while it has no text.
+struct DecodingReader<R> {
+    input: R,
+    decoder: TextDecoder,
+    /// What is decoded, and not read yet.
+    text: VecDeque<u8>,
+}
+
+impl<R: BufRead> Read for DecodingReader<R> {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        while self.text.is_empty() {
+            let bytes = self.input.fill_buf()?;
+            let len = bytes.len();
+            self.text = self.decoder.decode(bytes).into();
+            self.input.consume(len);
+            if len == 0 {
+                break;
+            }
+        }
+        self.text.read(to)
     }
-    let unit: Option<Unit> = match mark[..] {
-        [0xff, 0xfe] => Some(u16::from_le_bytes),
-        [0xfe, 0xff] => Some(u16::from_be_bytes),
-        _ => None,
-    };
-    if unit.is_some() {
-        mark.clear();
-    }
-    (unit, Cursor::new(mark).chain(input))
 }
 
 /// The next line, of bounded length. An error ends the input.
@@ -101,47 +106,18 @@ fn read_line(input: &mut impl BufRead) -> Input {
     if !whole && line.len() as u64 == LINE_MAX {
         // If this fails, so does the read of the next line.
         let _ = input.skip_until(b'\n');
-        return too_long();
+        return Input::Bad(format!(
+            "the line is longer than {LINE_MAX} bytes; it was skipped"
+        ));
     }
-    checked(String::from_utf8(line).ok())
-}
-
-/// The same for UTF-16.
-fn read_utf16(input: &mut impl BufRead, unit: Unit) -> Input {
-    let (mut line, mut read) = (Vec::new(), 0);
-    let mut bytes = [0; 2];
-    while input.read_exact(&mut bytes).is_ok() {
-        read += 2;
-        let unit = unit(bytes);
-        if read <= LINE_MAX {
-            line.push(unit);
-        }
-        if unit == u16::from(b'\n') {
-            break;
-        }
-    }
-    match read {
-        0 => Input::End,
-        read if read > LINE_MAX => too_long(),
-        _ => checked(String::from_utf16(&line).ok()),
-    }
-}
-
-fn checked(line: Option<String>) -> Input {
-    match line {
+    match String::from_utf8(line) {
         // UTF-16 without a byte-order mark looks like this.
-        Some(line) if line.trim_matches(is_blank).contains('\0') => {
+        Ok(line) if line.trim_matches(is_blank).contains('\0') => {
             Input::Bad("the line has zero bytes; save the script as UTF-8".to_owned())
         }
-        Some(line) => Input::Line(line),
-        None => Input::Bad("the line is not UTF-8; save the script as UTF-8".to_owned()),
+        Ok(line) => Input::Line(line),
+        Err(_) => Input::Bad("the line is not UTF-8; save the script as UTF-8".to_owned()),
     }
-}
-
-fn too_long() -> Input {
-    Input::Bad(format!(
-        "the line is longer than {LINE_MAX} bytes; it was skipped"
-    ))
 }
 
 #[cfg(test)]
@@ -150,12 +126,9 @@ mod tests {
 
     fn inputs(bytes: &[u8]) -> Vec<Input> {
         let mut inputs = Vec::new();
-        let (unit, mut bytes) = encoding(bytes);
+        let mut text = as_utf8(bytes);
         loop {
-            let input = match unit {
-                None => read_line(&mut bytes),
-                Some(unit) => read_utf16(&mut bytes, unit),
-            };
+            let input = read_line(&mut text);
             if input == Input::End {
                 return inputs;
             }
@@ -169,6 +142,20 @@ mod tests {
             inputs(b"a\n\nb"),
             ["a\n", "\n", "b"].map(|l| Input::Line(l.into()))
         );
+    }
+
+    #[test]
+    fn a_short_first_line_does_not_wait_for_more_input() {
+        struct OpenPipe;
+        impl Read for OpenPipe {
+            fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+                panic!("this read would block");
+            }
+        }
+        for line in ["\n", "q\n"] {
+            let mut text = as_utf8(BufReader::new(line.as_bytes().chain(OpenPipe)));
+            assert_eq!(read_line(&mut text), Input::Line(line.into()));
+        }
     }
 
     #[test]

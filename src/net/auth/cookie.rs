@@ -22,6 +22,7 @@ use super::noise::Binding;
 use crate::error::StartError;
 use crate::host::secret_file::{self, GroupAccess, SecretFileError};
 use crate::util::advice::{move_aside, shell_word};
+use crate::util::text;
 
 /// The default file, in the home directory.
 const FILE: &str = ".statekeeper.cookie";
@@ -212,28 +213,17 @@ fn unreadable(path: &Path, error: SecretFileError) -> String {
 
 /// Parses the secrets in a file.
 fn secrets(file: &[u8]) -> Result<Vec<Vec<u8>>, Flaw> {
-    let text = utf16(file).map_or_else(|| file.to_vec(), String::into_bytes);
+    // Only UTF-16 is converted. Any other file counts as its bytes, since a secret may be binary.
+    let utf16 = text::decode(file)
+        .ok()
+        .filter(|_| str::from_utf8(file).is_err());
+    let text = utf16.as_deref().map_or(file, str::as_bytes);
     let lines = text.split(|byte| matches!(byte, b'\n' | b'\r'));
     checked(lines.map(without_marks)).or_else(|flaw| {
         // A random secret can look as if it had an editor's marks. Then use the lines verbatim.
         let lines = file.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
         checked(lines).map_err(|_| flaw)
     })
-}
-
-/// Decodes the file, if its byte-order mark says UTF-16.
-fn utf16(file: &[u8]) -> Option<String> {
-    let (mark, text) = file.split_first_chunk()?;
-    let unit = match mark {
-        [0xff, 0xfe] => u16::from_le_bytes,
-        [0xfe, 0xff] => u16::from_be_bytes,
-        _ => return None,
-    };
-    let (pairs, remainder) = text.as_chunks();
-    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    String::from_utf16(&units)
-        .ok()
-        .filter(|_| remainder.is_empty())
 }
 
 /// Strips an editor's byte-order mark and Ctrl-Z from a line.
@@ -477,6 +467,41 @@ mod tests {
         assert_eq!(secrets(short.as_bytes()), Ok(vec![short.into_bytes()]));
         let random: Vec<u8> = (0x80..0xa0).chain([0xff, 0xfe, 0x1b]).collect();
         assert_eq!(secrets(&random), Ok(vec![random.clone()]));
+    }
+
+    /// A node that derived another secret from its file would be locked out of its cluster.
+    #[test]
+    fn an_odd_file_keeps_the_secret_that_release_0_2_19_derived() {
+        let (plain, wide) = (b"s".repeat(SECRET_MIN), b"s\0".repeat(SECRET_MIN));
+        let around = |before: &[u8], text: &[u8], after: &[u8]| [before, text, after].concat();
+        for verbatim in [
+            // UTF-16 without a mark, with an odd length, and with a lone surrogate.
+            wide.clone(),
+            around(b"\xff\xfe", &wide, b"s"),
+            around(b"\xff\xfe", &wide, b"\0\xd8"),
+            // Valid UTF-16 that is too short as text.
+            around(b"\xff\xfe", &wide[..SECRET_MIN], b""),
+            around(b"", &plain, b"\xfc"),
+        ] {
+            assert_eq!(secrets(&verbatim), Ok(vec![verbatim.clone()]));
+        }
+        let mark = "\u{feff}".as_bytes();
+        for (file, secret) in [
+            (around(mark, &plain, b"\xfc"), around(b"", &plain, b"\xfc")),
+            (around(mark, mark, &plain), around(mark, &plain, b"")),
+            (around(b"\xff\xfe\xff\xfe", &wide, b""), plain.clone()),
+            (
+                around(b"\xff\xfe", &wide, b"\0\0"),
+                around(b"", &plain, b"\0"),
+            ),
+            // Random bytes that happen to be valid UTF-16.
+            (
+                around(b"\xfe\xff", &plain, b""),
+                "\u{7373}".repeat(SECRET_MIN / 2).into_bytes(),
+            ),
+        ] {
+            assert_eq!(secrets(&file), Ok(vec![secret]), "{file:?}");
+        }
     }
 
     #[test]

@@ -127,6 +127,8 @@ fn bodies_as_other_tools_send_them_equal_the_clean_one() {
         (br#"{"Add":9007199254740993.0}"#, 422, "a string of digits"),
         (b"{\n\"Add\": 5,\n}", 400, "at line 3"),
         (b"{\"Add\": \"\xfc\"}", 400, "encode it as UTF-8"),
+        (&utf16[2..], 400, "encode it as UTF-8"),
+        (&utf16[..utf16.len() - 1], 400, "not valid UTF-16"),
     ] {
         let (got, details) = api.answer(&add().bytes(body));
         let detail = details["detail"].as_str().expect("a detail");

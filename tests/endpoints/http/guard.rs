@@ -196,3 +196,17 @@ fn a_token_is_rotated_through_its_file_and_stays_while_that_is_invalid() {
         begun.elapsed().as_millis() > 1_500
     });
 }
+
+#[test]
+fn a_token_file_in_utf_16_needs_a_byte_order_mark() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("token");
+    write_token(&file);
+    let text = format!("\u{feff}{TOKEN}\r\n");
+    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    fs::write(&file, &utf16).expect("a file");
+    Token::read(&file).expect("a token");
+    fs::write(&file, &utf16[2..]).expect("a file");
+    let refusal = Token::read(&file).expect_err("a refusal").to_string();
+    assert!(refusal.contains("save it as UTF-8"), "{refusal}");
+}

@@ -41,6 +41,10 @@ fn an_export_that_another_tool_has_saved_gives_the_same_actors() {
         assert_eq!(done.as_deref(), Ok("imported 0 actors, and replaced 2"));
         assert_eq!(actors(&export()), actors(&lines));
     }
+    let unmarked: Vec<u8> = lines.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    fs::write(sandbox.path("other.json"), unmarked).expect("a file");
+    let refusal = eval(sandbox, "b", "import other.json --replace").expect_err("it is refused");
+    assert!(refusal.contains("save it as UTF-8"), "{refusal}");
     let truncated = import(sandbox, "a", &format!("[{},", player("new", 1)), "");
     assert!(truncated.is_err_and(|it| it.contains("nothing was imported")));
 }
