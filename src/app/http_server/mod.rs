@@ -118,7 +118,8 @@ impl HttpServer {
     /// for your own connections. Then call a provider's `install_default` first in `main`.
     ///
     /// # Errors
-    /// A file cannot be read, or the key is not that of the certificate.
+    /// A file cannot be read, or the key is not that of the certificate. Or it is of another kind
+    /// than RSA of 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519.
     pub fn tls(mut self, cert: impl AsRef<Path>, key: impl AsRef<Path>) -> io::Result<Self> {
         let tls = Tls::read(cert.as_ref(), key.as_ref()).map_err(io::Error::other)?;
         tls.warn_of_expiry();

@@ -126,7 +126,7 @@ fn identity(cert: &Path, key: &Path) -> Result<TlsIdentity, String> {
         .with_single_cert(chain, secret)
         .map_err(|error| {
             format!(
-                "certificate file {}: {error}; name a certificate and its own key",
+                "certificate file {}: {error}; name a certificate and its own key: RSA of 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519",
                 cert.display()
             )
         })?;
