@@ -22,7 +22,7 @@ impl Term {
     /// # Errors
     /// The term does not match the type: a [bad call](Exception::bad_call).
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, Exception> {
-        let (value, _) = lenient::read(&mut value_of(self.clone())?, lenient::Origin::Value)
+        let (value, _) = lenient::read(&mut value_of(self.clone())?, lenient::CallOrigin::Value)
             .map_err(Exception::bad_call)?;
         Ok(value)
     }

@@ -79,13 +79,24 @@ pub(super) fn boolean(value: &Value) -> Option<bool> {
     value.as_str()?.trim().to_ascii_lowercase().parse().ok()
 }
 
-/// The boolean that a form sends for a checkbox.
-pub(super) fn checkbox(value: &Value) -> Option<bool> {
+/// The boolean that a string of a form stands for, also that of a checkbox.
+pub(crate) fn form_boolean(value: &Value) -> Option<bool> {
     match &*value.as_str()?.to_ascii_lowercase() {
         "on" | "1" => Some(true),
         "off" | "0" => Some(false),
-        _ => None,
+        _ => boolean(value),
     }
+}
+
+/// The number that a string stands for: an integer if it is one, and otherwise a float.
+pub(crate) fn number(value: &Value) -> Option<Value> {
+    let integer = integer(value).and_then(|digits| {
+        let unsigned = digits.parse::<u64>().map(Value::from);
+        unsigned
+            .or_else(|_| digits.parse::<i64>().map(Value::from))
+            .ok()
+    });
+    integer.or_else(|| float(value).map(Value::from))
 }
 
 fn number_text(value: &Value) -> Option<&str> {

@@ -155,12 +155,12 @@ impl<'de> Deserializer<'de> for Loose<'de> {
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
-        let checkbox = || exact::checkbox(self.0).filter(|_| self.1.is_of_query());
-        self.visit_scalar(
-            exact::boolean(self.0).or_else(checkbox),
-            visitor,
-            V::visit_bool,
-        )
+        let boolean = if self.1.is_of_query() {
+            exact::form_boolean
+        } else {
+            exact::boolean
+        };
+        self.visit_scalar(boolean(self.0), visitor, V::visit_bool)
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {

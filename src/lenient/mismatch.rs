@@ -35,6 +35,7 @@ enum MismatchCause {
     MissingField(&'static str),
     UnknownField(String),
     UnknownVariant,
+    ListForString,
     NotInteger,
     Other,
 }
@@ -72,6 +73,10 @@ impl Mismatch {
         matches!(self.cause, MismatchCause::NotInteger)
     }
 
+    pub(crate) fn is_list_for_string(&self) -> bool {
+        matches!(self.cause, MismatchCause::ListForString)
+    }
+
     pub(crate) fn is_unknown_variant(&self) -> bool {
         matches!(self.cause, MismatchCause::UnknownVariant)
     }
@@ -82,12 +87,6 @@ impl Mismatch {
             self.cause,
             MismatchCause::MissingField(_) | MismatchCause::UnknownField(_)
         )
-    }
-
-    /// The same mismatch, with advice after its text.
-    pub(crate) fn with_advice(mut self, advice: &str) -> Self {
-        self.text = format!("{}; {advice}", self.text);
-        self
     }
 
     /// The path of the bad argument of a method, without the name of the method.
@@ -153,14 +152,17 @@ impl de::Error for Mismatch {
     fn invalid_type(is: Unexpected<'_>, expected: &dyn Expected) -> Self {
         let description = expected.to_string();
         let text = format!("expected {}, found {}", wanted(&description), found(is));
-        if wanted_integer(&description).is_none() {
-            return Self::new(MismatchCause::Other, text);
-        }
-        let mismatch = Self::new(MismatchCause::NotInteger, text);
+        let wants_integer = wanted_integer(&description).is_some();
         match is {
-            Unexpected::Float(float) if float.fract() == 0.0 => mismatch
-                .with_advice("if it is in range and not rounded, write it as a string of digits"),
-            _ => mismatch,
+            Unexpected::Float(float) if wants_integer && float.fract() == 0.0 => {
+                let advice = "if it is in range and not rounded, write it as a string of digits";
+                Self::new(MismatchCause::NotInteger, format!("{text}; {advice}"))
+            }
+            _ if wants_integer => Self::new(MismatchCause::NotInteger, text),
+            Unexpected::Seq if description == "a string" => {
+                Self::new(MismatchCause::ListForString, text)
+            }
+            _ => Self::new(MismatchCause::Other, text),
         }
     }
 

@@ -16,7 +16,7 @@
 //! method consumes no item. A missing struct field is detected by the type and not by the
 //! deserializer, so [`read`] retries with a null under that name.
 
-mod exact;
+pub(crate) mod exact;
 mod loose;
 pub(crate) mod mismatch;
 mod pass;
@@ -29,25 +29,16 @@ use self::mismatch::Mismatch;
 use self::pass::{Buffered, Pass, PassRecord};
 
 pub use self::exact::wide_integer;
+pub(crate) use self::pass::CallOrigin;
 
 /// How many maps of a call are tried as the location of a missing field, outermost first.
 const MAPS_MAX: usize = 8;
-
-/// Where a call comes from.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Origin {
-    /// A format whose values have types, such as JSON.
-    Value,
-    /// A query, which has only strings. One may also stand for a checkbox, or for a list of one
-    /// item.
-    Query,
-}
 
 /// Deserializes a call. Also returns the MessagePack of the values that the type was given, from
 /// which it deserializes alike. `value` is modified temporarily, and restored before this returns.
 pub(crate) fn read<T: DeserializeOwned>(
     value: &mut Value,
-    origin: Origin,
+    origin: CallOrigin,
 ) -> Result<(T, PassRecord), Mismatch> {
     let mut call = None;
     let mut deserialize = |from: Loose<'_>| {
@@ -84,7 +75,7 @@ fn first_pass<T>(run: &mut dyn FnMut(Buffered) -> Result<T, Mismatch>) -> Result
 
 fn with_reply_to(
     value: &mut Value,
-    origin: Origin,
+    origin: CallOrigin,
     buffered: Buffered,
     deserialize: &mut dyn FnMut(Loose<'_>) -> Result<(), Mismatch>,
 ) -> Result<PassRecord, Mismatch> {
@@ -203,7 +194,7 @@ mod tests {
     fn call(text: &str) -> String {
         let mut value: Value = serde_json::from_str(text).expect("it is JSON");
         let before = value.clone();
-        let call = read::<Call>(&mut value, Origin::Value);
+        let call = read::<Call>(&mut value, CallOrigin::Value);
         assert_eq!(value, before);
         let (call, given) = match call {
             Ok(read) => read,

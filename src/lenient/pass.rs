@@ -9,7 +9,15 @@ use rmp::encode;
 use rmpv::Value;
 use serde::Serialize;
 
-use super::Origin;
+/// Where a call comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CallOrigin {
+    /// A format whose values have types, such as JSON.
+    Value,
+    /// A query, which has only strings. One may also stand for a checkbox, or for a list of one
+    /// item.
+    Query,
+}
 
 /// How values are presented to a type that does not say what it wants. Inside `flatten`, `tag` and
 /// `untagged`, serde buffers values before it knows their types, and then converts none.
@@ -34,7 +42,7 @@ pub(crate) struct PassRecord {
 }
 
 pub(super) struct Pass {
-    origin: Origin,
+    origin: CallOrigin,
     buffered: Buffered,
     /// The address of the latest key of a map.
     key: Cell<*const Value>,
@@ -48,7 +56,7 @@ impl Pass {
     /// A pass that records nothing.
     pub(super) fn new(buffered: Buffered) -> Self {
         Self {
-            origin: Origin::Value,
+            origin: CallOrigin::Value,
             buffered,
             key: Cell::new(ptr::null()),
             fields: Cell::new(ptr::null()),
@@ -57,7 +65,7 @@ impl Pass {
         }
     }
 
-    pub(super) fn recording(origin: Origin, buffered: Buffered) -> Self {
+    pub(super) fn recording(origin: CallOrigin, buffered: Buffered) -> Self {
         Self {
             origin,
             record: RefCell::new(Some(Vec::with_capacity(128))),
@@ -74,7 +82,7 @@ impl Pass {
     }
 
     pub(super) fn is_of_query(&self) -> bool {
-        self.origin == Origin::Query
+        self.origin == CallOrigin::Query
     }
 
     pub(super) fn abandon_record(&self) {

@@ -10,7 +10,7 @@ use super::decode::{CallDecoder, DecodedCall};
 use super::names::{self, NameProbe, UnmatchedName};
 use super::query::{self, ARGUMENTS};
 use crate::encoding;
-use crate::lenient::Origin;
+use crate::lenient::CallOrigin;
 use crate::lenient::mismatch::Mismatch;
 use crate::log::throttle::Throttle;
 use crate::log::{one_line, warn};
@@ -42,7 +42,7 @@ impl MethodRequest {
     ) -> Result<DecodedCall, Mismatch> {
         let has_body = body.is_some();
         let call = match body {
-            Some(mut body) => (decoder.decode)(&mut body, Origin::Value)?,
+            Some(mut body) => (decoder.decode)(&mut body, CallOrigin::Value)?,
             None => query::decode(decoder, self.method, &self.query)?,
         };
         let has_unread_query = has_body && !self.query.is_empty();

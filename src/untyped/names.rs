@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::decode::CallDecoder;
 use crate::lenient::mismatch::{self, Mismatch};
-use crate::lenient::{Origin, invalid_value};
+use crate::lenient::{CallOrigin, invalid_value};
 
 /// Each probe deserializes the whole call, so those of one call may read this many bytes.
 const PROBED_BYTES_MAX: usize = 8 << 20;
@@ -67,7 +67,7 @@ impl NameProbe {
     }
 
     fn digest(&mut self) -> u64 {
-        mismatch::digest(|| (self.decoder.decode)(&mut self.call, Origin::Value)).1
+        mismatch::digest(|| (self.decoder.decode)(&mut self.call, CallOrigin::Value)).1
     }
 }
 

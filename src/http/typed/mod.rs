@@ -141,12 +141,12 @@ impl TypedApi {
     /// | number, string, variant without fields | `limit=10`, `text=tea`, `order=newest` |
     /// | boolean | `true`, `on` or `1`; `false`, `off` or `0` |
     /// | list | `tags=a&tags=b`, `tags[]=a` or `tags[0]=a`. A comma separates nothing. |
-    /// | absent | no parameter, or `limit=`, unless the type accepts an empty string or is in a flattened struct |
-    /// | struct with `#[serde(flatten)]` | each field by its own name, if it is a string or a variant without fields |
+    /// | absent | no parameter, or `limit=`, unless the type accepts an empty string |
+    /// | struct with `#[serde(flatten)]` | each field by its own name |
     ///
     /// Use `POST` for any other argument, and for one called `key` if the actor's key is in the
-    /// query. A query gets the status 422 if a type rejects one of its values and then goes on, as
-    /// an `untagged` enum does: `10` could be a number or a string.
+    /// query. An `untagged` enum gets the status 422 there, unless its first variant takes the
+    /// string.
     ///
     /// Even without [`strict`](Self::strict), another spelling in a query gets the status 422, such
     /// as `maxPrice` for `max_price`. So does an argument that a `POST` has only in its query.

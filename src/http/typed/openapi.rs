@@ -20,10 +20,8 @@ use super::types::{BUILT_IN, TypeRoutes};
 /// The characters that a path segment has as `%XX`.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
-/// How many references and unions [`has_types`] follows. A schema may be recursive.
+/// How many references and unions [`is_scalar`] follows. A schema may be recursive.
 const NESTING_MAX: usize = 8;
-
-const SCALARS: &[&str] = &["boolean", "integer", "null", "number", "string"];
 
 const PROBLEM: SchemaFn = SchemaGenerator::subschema_for::<Details<'static>>;
 
@@ -41,9 +39,7 @@ pub(super) fn document(mount: &str, types: &TypeTable) -> Value {
             kind,
             base: format!("{mount}/{}", utf8_percent_encode(kind, ESCAPED)),
         };
-        routes
-            .methods()
-            .for_each(|method| writer.method(routes, method));
+        routes.methods().for_each(|method| writer.method(method));
         writer.built_in(routes);
     }
     number_repeated_ids(&mut paths);
@@ -99,7 +95,7 @@ struct PathWriter<'a> {
 }
 
 impl PathWriter<'_> {
-    fn method(&mut self, routes: &TypeRoutes, method: &ErasedMethod) {
+    fn method(&mut self, method: &ErasedMethod) {
         let (schemas, id) = (&method.schemas, format!("{}_{}", self.kind, method.name));
         let path = format!("/{{key}}/{}", utf8_percent_encode(method.name, ESCAPED));
         let mut responses = json!({ "200": self.json("The reply.", schemas.reply) });
@@ -108,7 +104,7 @@ impl PathWriter<'_> {
             responses["4XX"] = self.problem(about, schemas.refusal);
         }
         if method.is_read
-            && let Some(parameters) = self.query(routes, method)
+            && let Some(parameters) = self.query(schemas.arguments)
         {
             let (id, mut responses) = (format!("query_{id}"), responses.clone());
             // A second content type would change the clients that are generated from this.
@@ -261,19 +257,19 @@ impl PathWriter<'_> {
     }
 
     /// The arguments as the parameters of a query. None if a required one cannot be written there.
-    fn query(&mut self, routes: &TypeRoutes, method: &ErasedMethod) -> Option<Vec<Value>> {
-        let arguments = self.schemas.request(method.schemas.arguments);
+    fn query(&mut self, arguments: SchemaFn) -> Option<Vec<Value>> {
+        let arguments = self.schemas.request(arguments);
         let mut parameters = Vec::new();
         for (name, schema) in arguments["properties"].as_object().into_iter().flatten() {
             let mut required = arguments["required"].as_array().into_iter().flatten();
             let is_required = required.any(|it| it == name);
             // A query cannot tell an empty list from an absent one, so a list must be optional.
             let element = schema.get("items").filter(|_| !is_required);
-            let named = self.schemas.of_requests();
-            let fits_query = has_types(schema, &["string", "null"], named, NESTING_MAX)
-                || has_types(element.unwrap_or(schema), SCALARS, named, NESTING_MAX)
-                    && !(routes.is_flattened)(method.name, name);
-            if fits_query {
+            if is_scalar(
+                element.unwrap_or(schema),
+                self.schemas.of_requests(),
+                NESTING_MAX,
+            ) {
                 let about = schema["description"].as_str().unwrap_or_default();
                 let mut parameter = parameter("query", name, about, schema.clone());
                 parameter["required"] = is_required.into();
@@ -308,10 +304,10 @@ fn idempotency_key() -> Value {
     parameter("header", "Idempotency-Key", about, schema)
 }
 
-/// Whether each value of this schema has one of these types, and it is no `untagged` enum.
-fn has_types(schema: &Value, types: &[&str], named: &Map<String, Value>, depth: usize) -> bool {
-    let inner_fits = |inner: &Value| depth > 0 && has_types(inner, types, named, depth - 1);
-    let is_listed = |kind: &Value| kind.as_str().is_some_and(|kind| types.contains(&kind));
+/// Whether no value of this schema is an array or an object, and it is no `untagged` enum.
+fn is_scalar(schema: &Value, named: &Map<String, Value>, depth: usize) -> bool {
+    let inner_fits = |inner: &Value| depth > 0 && is_scalar(inner, named, depth - 1);
+    let is_plain = |kind: &Value| kind.is_string() && kind != "array" && kind != "object";
     if let Some(name) = referenced_name(schema) {
         return named.get(&name).is_some_and(inner_fits);
     }
@@ -322,8 +318,8 @@ fn has_types(schema: &Value, types: &[&str], named: &Map<String, Value>, depth: 
             let values = choices.iter().filter(|choice| choice["type"] != "null");
             values.count() == 1 && choices.iter().all(inner_fits)
         }
-        (.., Value::Array(kinds)) => kinds.iter().all(is_listed),
-        (.., kind) => is_listed(kind),
+        (.., Value::Array(kinds)) => kinds.iter().all(is_plain),
+        (.., kind) => is_plain(kind),
     }
 }
 

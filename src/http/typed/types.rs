@@ -21,9 +21,6 @@ pub(super) const BUILT_IN: &str = "-";
 pub(super) struct TypeRoutes {
     pub(super) interface: Interface,
     pub(super) add_to: fn(&mut ExposedTypes, Exposure),
-    /// Whether an argument is in a flattened struct, by the names of its method and of itself.
-    #[cfg(feature = "openapi")]
-    pub(super) is_flattened: fn(&str, &str) -> bool,
     pub(super) is_durable: bool,
     pub(super) has_secret_keys: bool,
     pub(super) has_methods: bool,
@@ -39,8 +36,6 @@ impl TypeRoutes {
         Self {
             interface: G::interface(),
             add_to: ExposedTypes::add::<G>,
-            #[cfg(feature = "openapi")]
-            is_flattened: crate::untyped::is_flattened::<G>,
             is_durable: false,
             has_secret_keys: G::SECRET_KEYS,
             has_methods: false,

@@ -26,7 +26,6 @@ enum IdOrName {
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Visitor {
-    #[serde(alias = "browser")]
     agent: String,
     /// This type has errors of its own.
     ip: Option<std::net::IpAddr>,
@@ -73,6 +72,19 @@ impl Shop {
     #[public]
     fn visits(&self, #[serde(flatten)] visitor: Visitor) -> Value {
         without_nulls(json!(visitor))
+    }
+
+    #[public]
+    fn page_of_visits(
+        &self,
+        #[serde(flatten)] paging: Paging,
+        #[serde(flatten)] visitor: Visitor,
+    ) -> Value {
+        let (mut arguments, visits) = (self.page(paging), self.visits(visitor));
+        for (name, value) in visits.as_object().expect("an object") {
+            arguments[name] = value.clone();
+        }
+        arguments
     }
 
     #[public]
@@ -130,6 +142,13 @@ fn assert_refused(cases: &[(&str, &str)]) {
 }
 
 #[test]
+fn a_flattened_struct_takes_a_long_list_of_numbers_with_leading_zeros() {
+    let query = format!("visits?agent=a{}", "&days=05".repeat(200));
+    let body = json!({ "agent": "a", "days": vec![5; 200] });
+    assert_read_as(&[(&query, &body.to_string())]);
+}
+
+#[test]
 fn digits_are_a_number_only_for_a_type_that_asks_for_one() {
     assert_read_as(&[
         (
@@ -159,17 +178,14 @@ fn a_query_that_is_not_utf_8_is_refused() {
 fn an_empty_parameter_is_absent_unless_it_is_a_string() {
     assert_read_as(&[
         ("search?max_price=&used=&tags=", "{}"),
-        ("visits?agent=&zone=", r#"{"agent":"","zone":""}"#),
+        ("visits?agent=&ip=&zone=", r#"{"agent":"","zone":""}"#),
         ("search?max_price=&text=", r#"{"text":""}"#),
         (
             "order?text=&count=1&discount=",
             r#"{"text":"","count":1,"discount":0}"#,
         ),
     ]);
-    assert_refused(&[
-        ("GET /shop/a/order?text=a&count=", "count"),
-        ("GET /shop/a/visits?agent=a&ip=", "IP address"),
-    ]);
+    assert_refused(&[("GET /shop/a/order?text=a&count=", "count")]);
 }
 
 #[test]
@@ -212,18 +228,25 @@ fn a_list_is_read_as_common_clients_write_it() {
 }
 
 #[test]
-fn flattened_and_untagged_arguments_take_only_strings() {
+fn flattened_arguments_are_those_of_a_post_and_untagged_ones_are_refused() {
     assert_read_as(&[
-        ("visits?agent=a&ip=::1", r#"{"agent":"a","ip":"::1"}"#),
+        ("page?limit=10", r#"{"limit":10}"#),
+        ("page?name=10&limit=10", r#"{"name":"10","limit":10}"#),
+        ("page?limit=1&reverse=on", r#"{"limit":1,"reverse":true}"#),
         ("list?", "{}"),
+        ("list?limit=10", r#"{"limit":10}"#),
+        ("list?name=10&limit=10", r#"{"name":"10","limit":10}"#),
+        ("visits?agent=7&days=7", r#"{"agent":"7","days":[7]}"#),
+        (
+            "page_of_visits?agent=1&limit=1&days=1&cursor=1",
+            r#"{"agent":"1","limit":1,"days":[1],"cursor":"1"}"#,
+        ),
     ]);
-    let advice = "send other values in a POST";
     assert_refused(&[
-        ("GET /shop/a/page?limit=10", advice),
-        ("GET /shop/a/visits?agent=a&days=1&days=2", advice),
+        ("GET /shop/a/page?limit=ten", "an integer"),
         // These would be None, and the name "10".
-        ("GET /shop/a/list?limit=10", advice),
-        ("GET /shop/a/find?item=10", advice),
+        ("GET /shop/a/list?limit=ten", "does not fit"),
+        ("GET /shop/a/find?item=10", "needs a POST"),
     ]);
 }
 
@@ -243,8 +266,7 @@ fn the_document_has_only_the_parameters_that_a_query_can_carry() {
     for (method, names) in [
         ("search", Some("max_price sizes tags text used")),
         ("order", Some("count discount text")),
-        ("visits", Some("agent ip zone")),
-        ("page", None),
+        ("visits", Some("agent days ip zone")),
         ("find", None),
     ] {
         assert_eq!(parameters(method).as_deref(), names, "{method}");
@@ -269,7 +291,7 @@ fn an_unknown_parameter_is_ignored() {
     assert_read_as(&[
         ("search?utm_source=a&max_price=1", r#"{"max_price":1}"#),
         ("search?_=1&_=2&other[x]=1&more.x=", "{}"),
-        ("visits?agent=a&_=2", r#"{"agent":"a"}"#),
+        ("page?limit=1&_=2", r#"{"limit":1}"#),
     ]);
 }
 

@@ -105,7 +105,7 @@ fn only_strict_mode_refuses_an_unknown_argument_wherever_it_stands() {
         r#"POST /deck/a/size {"typo":1}"#,
         "GET /deck/a/size?typo=1",
         "GET /deck/a/size?typo=",
-        "GET /shop/a/visits?agent=a&typo=1",
+        "GET /shop/a/page?limit=1&typo=1",
         r#"POST /shop/a/page {"limit":1,"typo":1}"#,
         r#"POST /shop/a/list {"limit":1,"typo":1}"#,
         r#"POST /mirror/a/put {"row":{"internal":{"type":"Edit","typo":1}}}"#,
@@ -157,7 +157,7 @@ fn aliases_fields_that_are_not_serialized_and_the_keys_of_maps_are_known() {
         r#"POST /shop/a/list {"size":1,"cursor":"a"}"#,
         "POST /shop/-/search?key=a {}",
         "GET /shop/-/search?key=a&max_price=&tags[]=a",
-        "GET /shop/a/visits?browser=a",
+        "GET /shop/a/page?size=1&cursor=a",
     ] {
         assert_eq!(strict.ask(line), (200, lenient.ask(line).1), "{line}");
     }
