@@ -41,20 +41,20 @@ async fn show(
     let own_failure = own.as_ref().err().cloned();
     let mut ours = Registry::with_prefix("statekeeper");
     ours.register_collector(Box::new(NodeCollector { node, own_failure }));
-    let mut body = own.unwrap_or_default();
+    let mut own = own.unwrap_or_default();
     let accept = headers.get(ACCEPT).and_then(|it| it.to_str().ok());
     let accepts = |kind| accept.is_some_and(|it| it.contains(kind));
     let wants_prometheus = accepts("text/plain") && !accepts("openmetrics");
-    // The application's text is not converted, so with it the format is OpenMetrics.
-    let (kind, written) = match body.is_empty() && wants_prometheus {
+    // The application's text is not converted, so it decides the format.
+    let (kind, written) = match own.is_prometheus || own.text.is_empty() && wants_prometheus {
         true => (
             prometheus_text::CONTENT_TYPE,
-            prometheus_text::encode(&mut body, &ours),
+            prometheus_text::encode(&mut own.text, &ours),
         ),
-        false => (OPEN_METRICS, text::encode(&mut body, &ours)),
+        false => (OPEN_METRICS, text::encode(&mut own.text, &ours)),
     };
     written.expect("a string takes all");
-    ([(CONTENT_TYPE, kind)], body)
+    ([(CONTENT_TYPE, kind)], own.text)
 }
 
 #[derive(Debug)]

@@ -61,7 +61,6 @@ mod own_metrics;
 mod problem;
 mod service;
 mod shares;
-#[doc(hidden)]
 mod token;
 mod typed;
 
@@ -214,12 +213,13 @@ impl Http {
     }
 
     /// Serves your own metrics at `/metrics`, before those of the node. Each scrape calls `text`,
-    /// and every other function added this way. Each returns the text format of OpenMetrics, which
-    /// ends with the line `# EOF`.
+    /// and every other function added this way. All of them return the same text format, which the
+    /// response then has: OpenMetrics, which ends with the line `# EOF`, or else that of
+    /// Prometheus.
     ///
-    /// The functions may block. If one fails, panics or returns another format, or together they
-    /// take more than five seconds, the response has the gauge `statekeeper_own_metrics_failed` in
-    /// place of your metrics.
+    /// The functions may block. If one fails or panics, their formats differ, or together they take
+    /// more than five seconds, the response has the gauge `statekeeper_own_metrics_failed` in place
+    /// of your metrics.
     ///
     /// ```
     /// # use statekeeper::http::Http;

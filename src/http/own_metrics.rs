@@ -1,5 +1,5 @@
-//! The custom metrics of the application that mounts the HTTP API. If its functions fail, panic,
-//! hang or return another format than OpenMetrics, the node's own metrics and alarms stay visible.
+//! The custom metrics of the application that mounts the HTTP API. If its functions fail, panic or
+//! hang, the node's own metrics and alarms stay visible.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,17 @@ use tokio::time::timeout;
 /// The timeout for all functions together: half of Prometheus's scrape timeout.
 const TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A function that returns metrics in the text format of OpenMetrics.
+/// A function that returns metrics as text.
 pub(super) type Source = Box<dyn Fn() -> Result<String, BoxError> + Send + Sync>;
+
+/// The application's metrics.
+#[derive(Default)]
+pub(super) struct OwnText {
+    pub(super) text: String,
+    /// Whether they are in the text format of Prometheus. Parsers of OpenMetrics would refuse their
+    /// counters, or misread their timestamps.
+    pub(super) is_prometheus: bool,
+}
 
 /// The application's functions. They run for one request at a time, so hung functions block only
 /// one thread.
@@ -24,10 +33,10 @@ impl OwnMetrics {
         Self((!sources.is_empty()).then(|| Arc::new(Mutex::new(sources))))
     }
 
-    /// The output of all functions without the final `# EOF`, or why there is none.
-    pub(super) async fn text(&self) -> Result<String, String> {
+    /// The output of all functions, or why there is none.
+    pub(super) async fn text(&self) -> Result<OwnText, String> {
         let Some(sources) = self.0.clone() else {
-            return Ok(String::new());
+            return Ok(OwnText::default());
         };
         let written = timeout(TIME_MAX, async {
             let sources = sources.lock_owned().await;
@@ -41,30 +50,21 @@ impl OwnMetrics {
     }
 }
 
-fn write(sources: &[Source]) -> Result<String, BoxError> {
-    let mut all = String::new();
+/// Joins the texts, and changes no line. The standard of OpenMetrics ends each text with `# EOF`.
+fn write(sources: &[Source]) -> Result<OwnText, BoxError> {
+    let mut all = OwnText::default();
     for source in sources {
         let text = source()?;
-        let mut lines = text.lines();
-        if lines.next_back() != Some("# EOF") {
-            return Err("the text does not end with `# EOF`; return OpenMetrics".into());
+        let open_metrics = text.trim_end().strip_suffix("# EOF");
+        let lines = open_metrics.unwrap_or(&text).trim_end();
+        if lines.is_empty() {
+            continue;
         }
-        for (line, number) in lines.zip(1..) {
-            if breaks_scrape(line) {
-                return Err(format!("line {number} is not OpenMetrics; remove it").into());
-            }
-            all.extend([line, "\n"]);
+        if !all.text.is_empty() && all.is_prometheus != open_metrics.is_none() {
+            return Err("some texts end with `# EOF`, and others do not; use one format".into());
         }
+        all.is_prometheus = open_metrics.is_none();
+        all.text.extend([lines, "\n"]);
     }
     Ok(all)
-}
-
-/// Whether Prometheus would reject the whole response for this line: an early `# EOF`, or a line
-/// that only its older text format allows.
-fn breaks_scrape(line: &str) -> bool {
-    match line.split_whitespace().take(4).collect::<Vec<_>>()[..] {
-        [] | ["#", "TYPE", _, "untyped"] => true,
-        ["#", "TYPE" | "HELP" | "UNIT", ..] => false,
-        [first, ..] => first.starts_with('#'),
-    }
 }

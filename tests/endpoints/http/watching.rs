@@ -83,7 +83,7 @@ fn metrics_are_served_at_the_rate_limit_and_count_the_refusals() {
 }
 
 #[test]
-fn metrics_have_the_accepted_format_unless_the_application_adds_its_own() {
+fn metrics_have_the_format_of_the_application_or_else_the_accepted_one() {
     let (older, newer) = ("text/plain", "application/openmetrics-text");
     for (own, accept, wanted) in [
         ("# EOF", "*/*", newer),
@@ -92,6 +92,11 @@ fn metrics_have_the_accepted_format_unless_the_application_adds_its_own() {
             "# EOF",
             "application/openmetrics-text,text/plain;q=0.5",
             newer,
+        ),
+        (
+            "# TYPE a_total counter\na_total 1 1700000000000",
+            newer,
+            older,
         ),
         ("# TYPE a counter\na_total 1\n# EOF", older, newer),
     ] {
@@ -105,23 +110,13 @@ fn metrics_have_the_accepted_format_unless_the_application_adds_its_own() {
 }
 
 #[test]
-fn metrics_of_the_application_in_another_format_are_replaced_by_the_reason() {
-    for (own, reason) in [
-        (
-            "# TYPE shop_total counter\nshop_total 1\n",
-            "the text does not end with `# EOF`",
-        ),
-        ("shop_total 1\n\n# EOF\n", "line 2 is not OpenMetrics"),
-        ("# TYPE shop_total untyped\n# EOF\n", "line 1 is not"),
-        ("# EOF\nshop_total 1\n# EOF\n", "line 1 is not"),
-    ] {
-        let (_runtime, _node, api) = solo(|it| it.metrics(|| Ok(own.to_owned())));
-        let text = api.text("GET /metrics");
-        let failure = format!("statekeeper_own_metrics_failed{{reason=\"{reason}");
-        assert!(text.contains(&failure), "{text}");
-        assert!(!text.contains("shop_total"), "{text}");
-        assert_eq!(metric(&api, "statekeeper_ready"), Some(1.0));
-    }
+fn metrics_of_the_application_in_two_formats_are_replaced_by_the_reason() {
+    let (older, newer) = (|| Ok("shop_a 1".into()), || Ok("shop_b 1\n# EOF".into()));
+    let (_runtime, _node, api) = solo(|it| it.metrics(older).metrics(newer));
+    let text = api.text("GET /metrics");
+    let failure = "statekeeper_own_metrics_failed{reason=\"some texts end with `# EOF`";
+    assert!(text.contains(failure) && !text.contains("shop_"), "{text}");
+    assert_eq!(metric(&api, "statekeeper_ready"), Some(1.0));
 }
 
 #[test]
