@@ -13,8 +13,11 @@ use super::recorded::{bring, copy, fixtures_dir, format_of};
 use super::three_with_data;
 use crate::actors::{Res, actor, steady, stop_all};
 
-const AUTHORS: usize = 12;
-const RECORDED_DRAFT_BYTES: usize = 2_000;
+/// The drafts of all recorded authors.
+const RECORDED_BYTES: usize = 12 * 2_000;
+
+/// Some authors stay active, and the others are placed by hash. Each node must still get several.
+const AUTHORS: usize = 30;
 
 /// A new draft is too small for patches, which would raise the format to 4.
 const DRAFT_BYTES: usize = 1_500;
@@ -101,7 +104,7 @@ impl GenServer for Ballast {
 }
 
 /// Opens a copy of the stores, and waits for the effects of all jobs.
-async fn open(set: PathBuf, draft_bytes: usize) -> Res {
+async fn open(set: PathBuf, published_bytes: usize) -> Res {
     assert_eq!(format_of(&set)?, "3");
     let cluster = Cluster::start(3, move |config| {
         bring(&set, &config);
@@ -113,7 +116,7 @@ async fn open(set: PathBuf, draft_bytes: usize) -> Res {
     let cluster = cluster.await?;
     let press = actor::<Author>(&cluster.node(0), "press");
     until("each text is published once", async || {
-        press.state().await == Ok(Some("x".repeat(AUTHORS * draft_bytes)))
+        press.state().await == Ok(Some("x".repeat(published_bytes)))
     })
     .await;
     Ok(())
@@ -121,7 +124,7 @@ async fn open(set: PathBuf, draft_bytes: usize) -> Res {
 
 #[tokio::test]
 async fn the_jobs_in_recorded_stubs_run() -> Res {
-    open(fixtures_dir().join("3/work"), RECORDED_DRAFT_BYTES).await
+    open(fixtures_dir().join("3/work"), RECORDED_BYTES).await
 }
 
 #[tokio::test]
@@ -153,7 +156,7 @@ async fn newly_recorded_stores_with_work_open() -> Res {
     })
     .await;
     stop_all(&cluster).await?;
-    open(data.clone(), DRAFT_BYTES).await?;
+    open(data.clone(), AUTHORS * DRAFT_BYTES).await?;
     if std::env::var_os("RECORD_STORES").is_some() {
         let set = fixtures_dir().join("3/work");
         assert!(!set.exists(), "a recorded format never changes");
