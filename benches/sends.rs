@@ -24,7 +24,6 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use statekeeper::config::Config;
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Server};
 use statekeeper_harness::bench::fleet::{Fleet, NODES, Role};
 use statekeeper_harness::bench::load::{self, BACKOFF, PLAYERS as ACCOUNTS, Workload, call_each};
@@ -202,10 +201,9 @@ fn report(rounds: &[Vec<Measured>]) {
 ///   credits, refusals                        ->  how many there were so far
 /// ```
 pub(crate) async fn run_node(name: &str) -> Res<()> {
-    let builder = Node::builder(Config {
-        call_timeout: Duration::from_secs(60),
-        ..config(name)?
-    });
+    let mut config = config(name)?;
+    config.call_timeout = Duration::from_secs(60);
+    let builder = Node::builder(config);
     let node = &builder.disk().register(Account).start().await?;
     serve(node, async |words| match *words {
         ["sum", first] => {

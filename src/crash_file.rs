@@ -61,7 +61,7 @@ impl CrashFile {
         for old in &before[..surplus] {
             fs::remove_file(old)?;
         }
-        let bytes = encoding::collect(|to| encoding::append(self, to)).map_err(io::Error::other)?;
+        let bytes = encoding::write(self).map_err(io::Error::other)?;
         let mut options = OpenOptions::new();
         options.write(true).create_new(true).mode(0o600);
         // Another file may have been written in the same millisecond.

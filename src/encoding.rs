@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use crate::error::CallError;
 use crate::protocol::blob::{self, Blob};
 use crate::protocol::snapshot::VERSIONED;
 
@@ -23,13 +24,18 @@ pub(crate) const NULL: u8 = 0xc0;
 
 /// Collects the bytes that `write` appends, within [`VALUE_BYTES_MAX`].
 pub(crate) fn collect(
-    write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>,
-) -> Result<Blob, String> {
+    write: impl FnOnce(&mut Vec<u8>) -> Result<(), CallError>,
+) -> Result<Blob, CallError> {
     blob::collect_within(VALUE_BYTES_MAX, write)
 }
 
+/// Serializes a value, within [`VALUE_BYTES_MAX`].
+pub(crate) fn write<T: Serialize>(value: &T) -> Result<Blob, CallError> {
+    collect(|to| append(value, to))
+}
+
 /// Appends a serialized value. After an error, the buffer may hold a piece of it.
-pub(crate) fn append<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), String> {
+pub(crate) fn append<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), CallError> {
     let from = to.len();
     // Inside `flatten` and some enums, serde reports to every type that the format is
     // human-readable. The same must hold outside, or an `IpAddr` could be serialized one way and
@@ -39,10 +45,11 @@ pub(crate) fn append<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), St
         .with_human_readable();
     value
         .serialize(&mut serializer)
-        .map_err(|error| format!("it cannot be serialized: {error}"))?;
+        .map_err(|error| CallError::Codec(format!("it cannot be serialized: {error}")))?;
     // Each level takes at least one byte.
     if to.len() - from > DEPTH_MAX && !is_valid(&to[from..]) {
-        return Err(format!("it has more than {DEPTH_MAX} levels of nesting"));
+        let reason = format!("it has more than {DEPTH_MAX} levels of nesting");
+        return Err(CallError::Codec(reason));
     }
     Ok(())
 }
@@ -76,7 +83,7 @@ pub(crate) fn read_or_convert<T: Serialize + DeserializeOwned>(
 ) -> Result<Blob, String> {
     match read::<T>(bytes) {
         Ok(_) => Ok(bytes.clone()),
-        Err(_) => convert::<T>(bytes).and_then(|value| collect(|to| append(&value, to))),
+        Err(_) => write(&convert::<T>(bytes)?).map_err(|error| error.reason()),
     }
 }
 
@@ -164,7 +171,7 @@ fn show_next<'a>(bytes: &'a [u8], depth: usize, text: &mut String) -> Option<&'a
 }
 
 /// Serializes a state of an actor type that has this [`VERSION`](crate::GenServer::VERSION).
-pub(crate) fn write_state<T: Serialize>(version: u32, state: &T) -> Result<Blob, String> {
+pub(crate) fn write_state<T: Serialize>(version: u32, state: &T) -> Result<Blob, CallError> {
     rewrite_state(version, state, None)
 }
 
@@ -173,7 +180,7 @@ pub(crate) fn rewrite_state<T: Serialize>(
     version: u32,
     state: &T,
     before: Option<&Blob>,
-) -> Result<Blob, String> {
+) -> Result<Blob, CallError> {
     blob::collect_about(before.map_or(0, |it| it.len()), VALUE_BYTES_MAX, |to| {
         begin_state(version, to);
         append(state, to)
@@ -181,7 +188,7 @@ pub(crate) fn rewrite_state<T: Serialize>(
 }
 
 /// Like [`write_state`], for a state that is in MessagePack already.
-pub(crate) fn join_state(version: u32, state: &[u8]) -> Result<Blob, String> {
+pub(crate) fn join_state(version: u32, state: &[u8]) -> Result<Blob, CallError> {
     collect(|to| {
         begin_state(version, to);
         to.extend(state);
@@ -298,10 +305,6 @@ mod tests {
 
     use super::*;
     use proptest::prelude::*;
-
-    fn write<T: Serialize>(value: &T) -> Result<Blob, String> {
-        collect(|to| append(value, to))
-    }
 
     /// A state in one release, and (below) in the next.
     #[derive(Serialize, Deserialize, PartialEq, Debug)]

@@ -14,6 +14,7 @@ use crate::util::clock::{self, Utc};
 /// others, as of the moment of formatting.
 #[doc(alias = "membership")]
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct ViewInfo {
     /// The cluster's id, which all its views share.
     pub cluster: ClusterId,
@@ -133,7 +134,8 @@ impl fmt::Display for DiskInfo {
 }
 
 /// Where an actor and its copies are.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Whereis {
     /// The actor's node; none if the actor is passivated, and only its keepers hold it.
     pub node: Option<NodeName>,
@@ -145,7 +147,8 @@ pub struct Whereis {
 
 /// An actor on this node.
 #[doc(alias = "actor")]
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct LocalServer<S> {
     /// Its key.
     pub key: String,
@@ -160,6 +163,15 @@ pub struct LocalServer<S> {
 /// One `name: value` per line, as shells show it.
 impl fmt::Display for ViewInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "cluster: {}", self.cluster)?;
+        writeln!(f, "epoch: {}", self.epoch.0)?;
+        self.write_state(f)
+    }
+}
+
+impl ViewInfo {
+    /// Writes the lines about the members, and about the state of this node.
+    pub(crate) fn write_state(&self, f: &mut impl fmt::Write) -> fmt::Result {
         let member = |name: &NodeName| {
             let leaving = if self.leaving.contains(name) {
                 " (leaving)"
@@ -169,8 +181,6 @@ impl fmt::Display for ViewInfo {
             format!("{name}{leaving}")
         };
         let members: Vec<String> = self.members.iter().map(member).collect();
-        writeln!(f, "cluster: {}", self.cluster)?;
-        writeln!(f, "epoch: {}", self.epoch.0)?;
         writeln!(f, "members: {}", members.join(" "))?;
         let few = |hosts: &&Vec<NodeName>| hosts.len() < self.members.len();
         for (actor_type, hosts) in self.hosts.iter().filter(|(_, hosts)| few(hosts)) {

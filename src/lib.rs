@@ -63,8 +63,8 @@
 //! | feature | default | adds |
 //! | --- | --- | --- |
 //! | `macros` | yes | the attribute [`actor`] |
-//! | `app` | no | [`app::main`], which makes your program a complete node; it enables `http` and `erlang` |
-//! | `http` | no | [`Http`] and [`TypedApi`], as services for your web server |
+//! | `app` | through `cli` | [`app::main`], which makes your program a complete node; it enables `http` and `erlang` |
+//! | `http` | through `cli` | [`Http`] and [`TypedApi`], as services for your web server |
 //! | `openapi` | no | the OpenAPI document of a typed API, and the schema of [`JobFailure`] |
 //! | `erlang` | through `cli` | [`Erlang`], a listener for calls from Erlang and Elixir |
 //! | `mimalloc` | no | mimalloc as the global allocator |
@@ -149,7 +149,8 @@ pub use call::unreadable::UnreadableKind;
 pub use call::{CallId, Version};
 pub use encoding::VALUE_BYTES_MAX;
 pub use error::{
-    AttachError, CallError, ConnectError, Crash, DiskError, Failure, Outcome, StartError, Stopped,
+    AnswerError, AttachError, CallError, ConnectError, Crash, DiskError, Failure, Outcome,
+    StartError, Stopped,
 };
 pub use gen_server::actor_type::{ActorRegistry, ActorType, HasClient};
 pub use gen_server::handle::Server;
@@ -199,8 +200,6 @@ pub use statekeeper_macros::actor;
 pub use statekeeper_protocol as protocol;
 pub use supervisor::{Restart, RestartKind};
 pub use trace::CallLayer;
-#[doc(hidden)]
-pub use util::duration::parse_duration;
 pub use vitals::{Alarm, AlarmKind, CallCounts, LargestState, LoadCounts, MissingMember, Vitals};
 
 /// Keeps the items for the module `http` that the attribute `actor` has generated, if that module

@@ -10,7 +10,8 @@ use erased_serde::Serialize as ErasedValue;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::encoding::{append, collect, read};
+use crate::encoding::{read, write};
+use crate::error::CallError;
 use crate::log::warn;
 use crate::protocol::blob::Blob;
 use crate::util::panics::caught;
@@ -43,8 +44,8 @@ pub(crate) fn check_state<T: Serialize>(
 pub(crate) fn check_call<T: Serialize + DeserializeOwned>(
     call: &T,
     written: &[u8],
-) -> Result<(), String> {
-    check_wide(call, written)?;
+) -> Result<(), CallError> {
+    check_wide(call, written).map_err(CallError::Codec)?;
     if cfg!(debug_assertions) {
         warn_of_change::<T>(call);
     }
@@ -66,18 +67,19 @@ pub(crate) fn reads_as<T: Serialize + DeserializeOwned>(
 
 /// Serializes a value that is stored for later, and reads it back. Otherwise it might wait for ever
 /// for a release that can read it.
-pub(crate) fn write_checked<T: Serialize + DeserializeOwned>(value: &T) -> Result<Blob, String> {
-    let bytes = collect(|to| append(value, to))?;
+pub(crate) fn write_checked<T: Serialize + DeserializeOwned>(value: &T) -> Result<Blob, CallError> {
+    let bytes = write(value)?;
     check_call(value, &bytes)?;
-    read::<T>(&bytes)
-        .map_err(|reason| format!("{reason}; change its type or its serde attributes"))?;
+    read::<T>(&bytes).map_err(|reason| {
+        CallError::Codec(format!("{reason}; change its type or its serde attributes"))
+    })?;
     Ok(bytes)
 }
 
 /// Returns a function that makes deserialized copies of a value, which need not be `Clone`.
 pub(crate) fn copier<T: Serialize + DeserializeOwned>(
     value: &T,
-) -> Result<impl Fn() -> T + use<T>, String> {
+) -> Result<impl Fn() -> T + use<T>, CallError> {
     let bytes = write_checked(value)?;
     Ok(move || read(&bytes).expect("it was read back"))
 }
@@ -90,10 +92,10 @@ fn check_wide<T: Serialize + DeserializeOwned>(value: &T, written: &[u8]) -> Res
     if !written.contains(&WIDE[0]) || !written.windows(2).any(|start| start == WIDE) {
         return Ok(());
     }
-    let again = collect(|to| append(value, to)).and_then(|alone| read::<T>(&alone));
+    let again = write(value).ok().and_then(|alone| read::<T>(&alone).ok());
     match again {
-        Ok(again) if !differs(value, &again) => Ok(()),
-        Ok(_) | Err(_) => Err(
+        Some(again) if !differs(value, &again) => Ok(()),
+        Some(_) | None => Err(
             "a number of 128 bits is not read back inside of `flatten`, `tag` or `untagged`; serialize it as text there"
                 .to_owned(),
         ),
@@ -107,7 +109,7 @@ fn warn_unless_equal(
     reads_as: fn(&[u8], &dyn ErasedValue) -> Option<bool>,
 ) {
     static REPORTED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
-    let is_equal = caught(|| reads_as(&collect(|to| append(&value, to)).ok()?, value));
+    let is_equal = caught(|| reads_as(&write(&value).ok()?, value));
     if is_equal.flatten() == Some(false) && lock(&REPORTED).insert(name) {
         warn!(
             "a value of `{name}` is read back as another value, as `Some(None)` is; \
@@ -176,10 +178,7 @@ mod tests {
     use serde::Deserialize;
 
     use super::*;
-
-    fn write<T: Serialize>(value: &T) -> Result<Blob, String> {
-        collect(|to| append(value, to))
-    }
+    use crate::encoding::write;
 
     #[test]
     fn what_is_not_read_back_as_it_was_is_found() {

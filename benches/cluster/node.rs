@@ -101,11 +101,9 @@ trait PlayerType: GenServer<Call = Call> {}
 impl<G: GenServer<Call = Call>> PlayerType for G {}
 
 pub(crate) async fn run(name: &str, backups: usize) -> Res<()> {
-    let config = Config {
-        call_timeout: Duration::from_secs(60),
-        backups,
-        ..Config::new(name)
-    };
+    let mut config = Config::new(name);
+    config.call_timeout = Duration::from_secs(60);
+    config.backups = backups;
     let builder = Node::builder(config).register(Player {}).register(Profiles);
     let node = builder.register_shared(Guest {}).start().await?;
     let mut bench = None;

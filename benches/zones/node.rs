@@ -15,7 +15,6 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use statekeeper::config::Config;
 use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo, Server};
 use statekeeper_harness::bench::load::{Clients, call_each};
 use statekeeper_harness::bench::node::{config, serve, unknown};
@@ -93,12 +92,11 @@ pub(crate) async fn run(own_name: &str, idle_ms: u64, ports: &str) -> Res<()> {
     let ports: Vec<(u16, u16)> = serde_json::from_str(ports)?;
     let (port, proxy) = ports[own_name[1..].parse::<usize>()?];
     let seed = |(at, (_, proxy)): (usize, &(u16, u16))| format!("n{at}@127.0.0.1:{proxy}");
-    let builder = Node::builder(Config {
-        listen: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, port))),
-        connect: ports.iter().enumerate().map(seed).collect(),
-        idle: Duration::from_millis(idle_ms),
-        ..config(&format!("{own_name}@127.0.0.1"))?
-    });
+    let mut config = config(&format!("{own_name}@127.0.0.1"))?;
+    config.listen = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+    config.connect = ports.iter().enumerate().map(seed).collect();
+    config.idle = Duration::from_millis(idle_ms);
+    let builder = Node::builder(config);
     let builder = builder.advertise(format!("127.0.0.1:{proxy}"));
     let builder = builder.disk().never_rebalance().register_shared(Text);
     let (node, mut clients) = (&builder.start().await?, Clients::default());

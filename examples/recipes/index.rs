@@ -40,7 +40,7 @@ impl Listing {
         Ok(())
     }
 
-    fn not_indexed(&mut self, cx: &Context<Self>) -> Result<(), BoxError> {
+    fn not_indexed(&mut self, cx: &Context<Self>) -> Result<(), CallError> {
         let minute = Duration::from_secs(60);
         cx.timer("reindex").after(minute, cx.me().reindex())
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
-use statekeeper::{BoxError, Context};
+use statekeeper::{BoxError, CallError, Context};
 
 /// A minute, in a real application.
 const EVERY: Duration = Duration::from_millis(50);
@@ -28,7 +28,7 @@ async fn fetch() -> Result<u64, BoxError> {
 #[statekeeper::actor(name = "price")]
 impl Price {
     /// Starts the polling.
-    pub fn start(&mut self, cx: &Context<Self>) -> Result<(), BoxError> {
+    pub fn start(&mut self, cx: &Context<Self>) -> Result<(), CallError> {
         let timer = cx.timer("rounds");
         timer.every_from(UNIX_EPOCH, EVERY, cx.me().round())
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use statekeeper::{BoxError, Context, Reply};
+use statekeeper::{CallError, Context, Reply};
 
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Session {
@@ -27,7 +27,7 @@ impl Session {
     const SECRET_KEYS: bool = true;
 
     #[public(backend)]
-    fn set(&mut self, cx: &Context<Self>, data: Value, ttl_ms: u32) -> Result<(), BoxError> {
+    fn set(&mut self, cx: &Context<Self>, data: Value, ttl_ms: u32) -> Result<(), CallError> {
         (self.data, self.ttl_ms) = (data, Some(ttl_ms));
         let ttl = Duration::from_millis(ttl_ms.into());
         cx.timer("end").after(ttl, cx.me().end())

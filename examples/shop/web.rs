@@ -90,7 +90,9 @@ impl IntoResponse for Problem {
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
         let reason = match error {
-            CallError::NotHosted | CallError::Alone => "waiting for a backend".to_owned(),
+            CallError::NotHosted | CallError::OtherRelease | CallError::Alone => {
+                "waiting for a backend".to_owned()
+            }
             _ => error.to_string(),
         };
         let status = StatusCode::from_u16(error.http_status()).expect("it is a status");

@@ -41,7 +41,8 @@ impl TypeOperations {
             call: |at, call| {
                 Box::pin(async move {
                     let reply = untyped::call(&at.actor::<G>(), call, Privilege::Operator).await?;
-                    json::of_value(&reply).map_err(|why| Unanswered::Call(CallError::Answer(why)))
+                    json::of_value(&reply)
+                        .map_err(|why| Unanswered::Call(CallError::unreadable_answer(why)))
                 })
             },
             state: |at| {

@@ -47,9 +47,13 @@ pub(crate) fn name(number: u8) -> String {
     format!("app_node{number}")
 }
 
-/// The line that a node without a shell writes to stderr once it listens.
+/// Separates the name from the address in [`listening`].
+const LISTENING_ON: &str = " listening on ";
+
+/// The line that a node without a shell writes to stderr once it listens. For a child, it is the
+/// handshake with its parent.
 pub(crate) fn listening(node: &Node) -> String {
-    format!("{} listening on {}", node.name(), node.addr())
+    format!("{}{LISTENING_ON}{}", node.name(), node.addr())
 }
 
 /// The child processes. Dropping this kills them.
@@ -445,7 +449,7 @@ impl LogForwarder {
         let mut started = Some(started);
         let (mut own_name, mut last) = (String::new(), String::from("it said nothing"));
         for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-            if let Some((full_name, _)) = line.split_once(" listening on ")
+            if let Some((full_name, _)) = line.split_once(LISTENING_ON)
                 && let Some(started) = started.take()
             {
                 full_name.clone_into(&mut own_name);

@@ -125,7 +125,7 @@ pub(crate) async fn run(app: App, line: &CommandLine, log: &Log, has_shell: bool
     };
     tokio::select! {
         left = shut_down => match node.departed().now_or_never() {
-            Some(failed @ Stopped::Failed(_)) => Err(failed.into()),
+            Some(failed @ (Stopped::Failed(_) | Stopped::TooLittleMemory(_))) => Err(failed.into()),
             // None if the leave timed out, which `shut_down` has reported.
             Some(Stopped::Left(_)) | None => Ok(left && !ended.failed),
         },
@@ -230,7 +230,7 @@ async fn shut_down(
             result = leaving => result,
             why = node.departed() => match why {
                 Stopped::Left(result) => result,
-                Stopped::Failed(_) => Err(Failure::NotHandedOver),
+                Stopped::Failed(_) | Stopped::TooLittleMemory(_) => Err(Failure::NotHandedOver),
             },
         }
     };
@@ -242,7 +242,10 @@ async fn shut_down(
         ))),
     };
     // After a failure, its reason is printed later and is more specific.
-    let has_failed = matches!(node.departed().now_or_never(), Some(Stopped::Failed(_)));
+    let has_failed = matches!(
+        node.departed().now_or_never(),
+        Some(Stopped::Failed(_) | Stopped::TooLittleMemory(_))
+    );
     if ended.asked || left.is_err() && !has_failed {
         // This fails if the reader is gone.
         let _ = shell::print_answer(&left.clone().map(|line| vec![line]));

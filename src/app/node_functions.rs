@@ -179,7 +179,7 @@ impl Node {
                 // A sole node has no peer to hand over to.
                 Stopped::Left(Ok(()) | Err(Failure::NotMember)) => Ok(()),
                 Stopped::Left(Err(failure)) => Err(format!("not handed over: {failure}").into()),
-                failed @ Stopped::Failed(_) => Err(failed.into()),
+                failed => Err(failed.into()),
             }
         }
     }

@@ -26,8 +26,9 @@ pub(crate) struct Handler {
     waiting: CallChain,
     /// The casts to send once the state is replicated. None after the handler has ended.
     casts: Mutex<Option<Vec<Cast>>>,
-    /// The error of the handler's last failed call.
-    failure: Mutex<Option<CallError>>,
+    /// The latest temporary error that the handler has got from a call or its context, and the
+    /// latest other one.
+    failures: Mutex<Vec<CallError>>,
 }
 
 impl Handler {
@@ -39,7 +40,7 @@ impl Handler {
             is_durable,
             waiting,
             casts,
-            failure: Mutex::default(),
+            failures: Mutex::default(),
         })
     }
 
@@ -90,14 +91,16 @@ impl Handler {
         lock(&self.casts).as_ref().map_or(0, Vec::len)
     }
 
-    /// Records that one of the handler's calls failed.
+    /// Records an error that the handler has got.
     pub(crate) fn record_failure(&self, error: &CallError) {
-        *lock(&self.failure) = Some(error.clone());
+        let mut failures = lock(&self.failures);
+        failures.retain(|earlier| earlier.is_temporary() != error.is_temporary());
+        failures.push(error.clone());
     }
 
-    /// The error of the last failed call.
-    pub(crate) fn last_failure(&self) -> Option<CallError> {
-        lock(&self.failure).clone()
+    /// The errors that were recorded.
+    pub(crate) fn failures(&self) -> Vec<CallError> {
+        lock(&self.failures).clone()
     }
 
     /// Ends the handler, and returns its casts.

@@ -4,7 +4,8 @@
 //! | file | job |
 //! | --- | --- |
 //! | `payload.rs` | the format of a request |
-//! | `outcome.rs` | the format of an answer or a failure |
+//! | `outcome.rs` | the format of an answer |
+//! | `failure.rs` | the format of a failure, and how a handler's error becomes one |
 //! | `timers.rs` | the answer to a request for an actor's timers |
 //! | `id.rs` | call ids (idempotency keys) |
 //! | `version.rs` | the version of a state |
@@ -21,6 +22,7 @@
 //! | `method_meter.rs` | the counts, times and errors of each method |
 //! | `secret_keys.rs` | which keys stay out of logs, alarms and errors |
 
+pub(crate) mod failure;
 pub(crate) mod feeds;
 mod handler;
 mod id;
@@ -39,22 +41,22 @@ mod transport;
 pub(crate) mod unreadable;
 mod version;
 
+pub(crate) use failure::{REASON_MAX, of_handler_error};
 pub(crate) use handler::Handler;
 pub use id::CallId;
-pub(crate) use outcome::{
-    CallFailure, REASON_MAX, Transient, answered, causes, error_of, failed, failure, is_refusal,
-    is_unit, of_first_use, read_history_slice, read_outcome, read_send_reply, refused, reused,
-    with_json,
-};
 #[cfg(any(feature = "erlang", feature = "http"))]
-pub(crate) use outcome::{NO_ANSWER, json_in};
+pub(crate) use outcome::json_in;
+pub(crate) use outcome::{
+    answered, failed, failure, is_refusal, is_unit, of_first_use, read_history_slice, read_outcome,
+    read_send_reply, refused, reused, with_json,
+};
 #[cfg(test)]
 pub(crate) use payload::sample_request;
 pub(crate) use payload::{
     CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Maintenance, Operation,
     arrival, asked_by, class_of, committed_state, delete, import, is_arrival, is_plain,
-    job_request, of_another_release, of_encoded, of_handler, of_job, request, request_kind, resume,
-    running, set_running, state, timers, without_id,
+    job_request, of_encoded, of_handler, of_job, request, request_kind, resume, running,
+    set_running, state, timers, without_id,
 };
 pub(crate) use stub::StubTransport;
 pub(crate) use timers::ListedTimer;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::mode::CallMode;
-use super::outcome::{CallFailure, Transient, answered, failed};
+use super::outcome::{answered, failed};
 use super::unreadable::UnreadableKind;
 use crate::encoding;
 use crate::error::CallError;
@@ -183,7 +183,7 @@ pub(crate) enum Maintenance {
     Discard(UnreadableKind, String),
     /// Store the state in this schema version, or a later one.
     Migrate(u32),
-    /// Fail with `NotHosted`, unless the dedup window answers the request's id first.
+    /// Fail with `OtherRelease`, unless the dedup window answers the request's id first.
     Lookup,
     /// Refuse the unreadable sends with this name of their call that were made until this time.
     DiscardSends(String, u64),
@@ -234,13 +234,12 @@ impl ExistenceProbe {
 
     /// The outcome if the actor does not exist.
     pub(crate) fn outcome_if_absent(self) -> Result<Blob, CallError> {
-        let outcome = match self {
+        match self {
             Self::Delete => answered(&false),
             Self::State => answered(&None::<()>),
             Self::Timers => answered(&Vec::<()>::new()),
-            Self::History => return Ok(history_reply(&Default::default()).unwrap_or_default()),
-        };
-        outcome.map_err(CallError::Codec)
+            Self::History => Ok(history_reply(&Default::default()).unwrap_or_default()),
+        }
     }
 }
 
@@ -291,8 +290,8 @@ pub(crate) fn request(
     waiting: &[u64],
     caller: Option<&str>,
     mode: CallMode,
-    append_call: &dyn Fn(&mut Vec<u8>) -> Result<(), String>,
-) -> Result<Request, String> {
+    append_call: &dyn Fn(&mut Vec<u8>) -> Result<(), CallError>,
+) -> Result<Request, CallError> {
     let payload = encoding::collect(|to| {
         begin(once, waiting, to);
         if !mode.is_empty() {
@@ -410,11 +409,6 @@ pub(crate) fn job_request(asked: &[u8]) -> Option<JobRequest> {
     codec::read(asked).ok()
 }
 
-/// The failure for a request that this release cannot parse.
-pub(crate) fn of_another_release() -> CallFailure {
-    CallFailure::Codec("another release sent it".to_owned())
-}
-
 /// The same request, with this client id and this call chain.
 pub(crate) fn asked_by(request: &Request, once: Option<RequestId>, waiting: &[u64]) -> Request {
     let mut payload = Vec::new();
@@ -462,7 +456,7 @@ impl DeadlockProbe {
 
     /// The outcome of a call that a probe has aborted.
     pub(crate) fn refusal() -> Blob {
-        failed(&CallFailure::Transient(Transient::Loop))
+        failed(CallError::Loop)
     }
 
     /// Parses the probe in a request, if it is one.

@@ -30,6 +30,8 @@ pub(crate) struct StubTransport {
     /// The latest version whose replication was awaited.
     pub(crate) awaited: Mutex<Option<Version>>,
     pub(crate) conditions: Arc<ClusterConditions>,
+    /// The result of each wait for the disks.
+    pub(crate) on_disk: Result<(), CallError>,
 }
 
 impl StubTransport {
@@ -42,6 +44,7 @@ impl StubTransport {
             skipped_sleep: None,
             awaited: Mutex::default(),
             conditions: Arc::default(),
+            on_disk: Ok(()),
         }
     }
 }
@@ -77,7 +80,7 @@ impl Commits for StubTransport {
     }
 
     fn begin_durable(&self) -> Result<DurableSince, CallError> {
-        Ok(DurableSince::default())
+        self.on_disk.clone().map(|()| DurableSince::default())
     }
 
     fn on_disk(&self, _: DurableSince, _: Option<Duration>) -> Confirmation {

@@ -93,6 +93,8 @@ pub(crate) struct ReadFailure {
     pub(crate) until_ms: u64,
     /// The state's schema version, if the entry ends when a member that reads it joins.
     pub(crate) version: Option<u32>,
+    /// Whether all disks have damaged it, so that no release can help.
+    pub(crate) is_damaged: bool,
 }
 
 impl ReadFailure {
@@ -103,6 +105,7 @@ impl ReadFailure {
             error: error.chars().take(ERROR_CHARS_MAX).collect(),
             until_ms: now_ms + RETRIED_TTL_MS,
             version: None,
+            is_damaged: false,
         }
     }
 

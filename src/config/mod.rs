@@ -18,8 +18,9 @@ pub use crate::protocol::types::Millis;
 /// other machines are expected to listen.
 pub const PORTS: std::ops::RangeInclusive<u16> = 21_500..=21_999;
 
-/// The configuration of a node.
+/// The configuration of a node. Begin with [`Config::new`], and assign fields.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Config {
     /// `NAME` or `NAME@HOST`; the host defaults to the machine's short host name.
     pub name: String,

@@ -50,13 +50,13 @@ impl Exception {
 
     pub(super) fn of(unanswered: Unanswered) -> Self {
         match unanswered {
-            Unanswered::BadCall { reason: text, .. }
-                if text.contains("expected a string, found an array") =>
-            {
-                Self::bad_call(format_args!(
-                    "{text}; send a string as a binary, such as <<\"abc\">>"
-                ))
-            }
+            Unanswered::BadCall {
+                reason: text,
+                has_list_for_string: true,
+                ..
+            } => Self::bad_call(format_args!(
+                "{text}; send a string as a binary, such as <<\"abc\">>"
+            )),
             Unanswered::BadCall { reason: text, .. } => Self::bad_call(text),
             Unanswered::Call(error) => error.into(),
         }
@@ -64,7 +64,7 @@ impl Exception {
 
     /// The call was executed, but its reply cannot be sent.
     pub(super) fn answer_lost(reason: impl Display) -> Self {
-        CallError::Answer(reason.to_string()).into()
+        CallError::unreadable_answer(reason).into()
     }
 
     /// Builds the exit reason `{Outcome, Code, Text}`.

@@ -192,7 +192,8 @@ impl SavedSegment {
 
 impl SavedEvent {
     fn stored(&self) -> Result<StoredEvent, String> {
-        let data = encoding::join_state(self.version, &self.value)?;
+        let data =
+            encoding::join_state(self.version, &self.value).map_err(|error| error.reason())?;
         // A conversion to JSON and back makes a 32-bit float longer.
         if data.len() > 2 * EVENT_BYTES_MAX - 2 * PAGE_BYTES {
             return Err(format!(

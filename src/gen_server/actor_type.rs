@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use crate::call::Handler;
-
 use super::handle::Server;
 use super::{Context, GenServer};
 
@@ -56,15 +54,8 @@ impl<G: GenServer> Context<G> {
     /// fails with [`Loop`](crate::CallError::Loop). A [`cast`](Server::cast) is sent once the state
     /// after this call is replicated, and is not sent if the handler fails.
     pub fn actor<A: ActorType>(&self, key: &str) -> A::Client {
-        let handler = self.handler.get_or_init(|| {
-            let mut waiting = self.waiting.clone();
-            waiting.push(self.key.hash());
-            let mut before = self.version;
-            before.number = before.number.saturating_sub(1);
-            Handler::new((self.key.clone(), before), G::DURABLE, waiting)
-        });
         let mut actor = Server::new(self.transport(), key);
-        actor.raw.handler = Some(Arc::clone(handler));
+        actor.raw.handler = Some(Arc::clone(self.handler()));
         actor.raw.mode = self.mode;
         actor.into()
     }

@@ -26,7 +26,7 @@ use super::{GenServer, ReplyTo, retry};
 const LOOPS_MAX: u32 = 10;
 
 /// Builds the request of a follower for a call chain.
-type RequestBuilder = Box<dyn FnMut(&RawHandle, &[u64]) -> Result<Request, String> + Send>;
+type RequestBuilder = Box<dyn FnMut(&RawHandle, &[u64]) -> Result<Request, CallError> + Send>;
 
 impl<G: GenServer> Server<G> {
     /// A stream of answers to a call: one now, and a new one after each change of the actor,

@@ -249,8 +249,8 @@ impl<G: GenServer> Server<G> {
     /// survives a power loss. Concurrent calls share their fsyncs (group commit).
     ///
     /// Each member needs a [disk](crate::NodeBuilder::disk) for this. Otherwise the call fails with
-    /// [`CallError::Failed`]. While the disk of the owner or a keeper is marked failed, the call
-    /// fails with [`CallError::Suspended`]. Both errors name the member, and the call is not
+    /// [`CallError::Invalid`]. While the disk of the owner or a keeper is marked failed, the call
+    /// fails with [`CallError::DiskFailed`]. Both errors name the member, and the call is not
     /// carried out. If a disk fails while the answer is waiting, the outcome is unknown. Right
     /// after a change of the membership, the call waits for all disks, with a separate
     /// [`timeout`](Self::timeout).

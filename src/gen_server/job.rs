@@ -205,7 +205,7 @@ impl<G: GenServer> NamedJob<'_, G> {
     /// # Errors
     /// The job's type is not in [`GenServer::JOBS`], or the job cannot be serialized. Or the name
     /// is empty, longer than 255 bytes, or has control characters.
-    pub fn start<J: Job<Actor = G>>(self, job: J) -> Result<String, BoxError> {
+    pub fn start<J: Job<Actor = G>>(self, job: J) -> Result<String, CallError> {
         self.put(job, None)
     }
 
@@ -216,22 +216,27 @@ impl<G: GenServer> NamedJob<'_, G> {
     /// # Errors
     /// As for `start`, or `id` does not have 32 hexadecimal digits.
     #[doc(alias = "restart")]
-    pub fn retry<J: Job<Actor = G>>(self, id: &str, job: J) -> Result<(), BoxError> {
-        self.put(job, Some(id.parse()?)).map(drop)
+    pub fn retry<J: Job<Actor = G>>(self, id: &str, job: J) -> Result<(), CallError> {
+        let id = id
+            .parse::<JobId>()
+            .map_err(|error| CallError::Invalid(error.to_string()))?;
+        self.put(job, Some(id)).map(drop)
     }
 
-    fn put<J: Job<Actor = G>>(self, job: J, retry_of: Option<JobId>) -> Result<String, BoxError> {
+    fn put<J: Job<Actor = G>>(self, job: J, retry_of: Option<JobId>) -> Result<String, CallError> {
         let Self { cx, name } = self;
-        Key::check(&name).map_err(|reason| format!("bad name of a job: {reason}"))?;
+        Key::check(&name)
+            .map_err(|reason| CallError::Invalid(format!("bad name of a job: {reason}")))?;
         if G::JOBS.iter().filter(|it| it.spec.name == J::NAME).count() != 1 {
             let (kind, actor) = (J::NAME, G::NAME);
             let reason = format!(
                 "'{actor}' must list the job type '{kind}' once in its JOBS, or in the option `jobs(..)`"
             );
-            return Err(reason.into());
+            return Err(CallError::Invalid(reason));
         }
         let input = round_trip::write_checked(&job);
-        let input = input.map_err(|reason| format!("the job '{name}': {reason}"))?;
+        let input =
+            input.map_err(|error| cx.given(error.about(format_args!("the job '{name}'"))))?;
         let job = StoredJob {
             name,
             kind: SmolStr::new_static(J::NAME),
@@ -301,7 +306,7 @@ impl<G: GenServer> JobContext<G> {
     ///
     /// # Errors
     /// As for [`Server::call`]. If the job was cancelled or replaced, or a later attempt has begun,
-    /// no handler runs, and the error is [`CallError::Failed`].
+    /// no handler runs, and the error is [`CallError::Superseded`].
     pub async fn call<T: DeserializeOwned>(
         &self,
         ask: impl FnOnce(ReplyTo<T>) -> G::Call,
@@ -388,20 +393,21 @@ fn run<J: Job>(actor: &J::Actor, start: AttemptStart) -> AttemptFuture<'_> {
                 true => "too many nodes were lost while they ran the job".to_owned(),
                 false => stored.error,
             };
-            return round_trip::write_checked(&job.failed(JobFailure {
+            let report = job.failed(JobFailure {
                 name: stored.name.into(),
                 id: id.to_string(),
                 reason,
                 has_lost_nodes,
                 is_discarded: stored.failures == FAILURES_OF_DISCARDED_JOB,
-            }));
+            });
+            return round_trip::write_checked(&report).map_err(|error| error.reason());
         }
         let cx = JobContext::new(&transport, key, &stored);
         let call = job
             .run(actor, &cx)
             .await
             .map_err(|error| described(&*error))?;
-        round_trip::write_checked(&call)
+        round_trip::write_checked(&call).map_err(|error| error.reason())
     })
 }
 

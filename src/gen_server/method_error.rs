@@ -3,16 +3,20 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::call;
 use crate::error::CallError;
 
 use super::BoxError;
 use super::history::event::HistoryError;
+use super::job::JobFailure;
+use super::send_result::SendFailure;
 use super::timeout::TimedOut;
 
 /// The return type of a method that may both refuse and fail. Its caller gets a `Result<T, E>`.
 ///
-/// `?` makes a refusal of an `E`, and a failure of the error of a call, a send, an event, a timer,
-/// a job or a timeout. Both roll the method's changes back. See [errors](crate::guide::errors).
+/// `?` makes a refusal of an `E`, and a failure of the error of a call, a send, a table, an event,
+/// a timer, a job or a timeout. Both roll the method's changes back. See
+/// [errors](crate::guide::errors).
 ///
 /// Return a refusal with `Err(refusal.into())`. If it implements `Error`, callers can write
 /// `.await??`. In a plain `Result`, an error of your own that is named `CallError` refuses if it
@@ -39,6 +43,7 @@ impl Refusal for String {}
 
 /// The error of a [`Reply`].
 #[derive(Debug)]
+#[non_exhaustive]
 pub enum MethodError<E> {
     /// The caller gets `Ok(Err(refusal))`.
     Refused(E),
@@ -90,7 +95,27 @@ macro_rules! failures {
     )* };
 }
 
-failures!(BoxError, CallError, HistoryError, TimedOut);
+failures!(
+    BoxError,
+    CallError,
+    HistoryError,
+    JobFailure,
+    SendFailure,
+    TimedOut
+);
+
+macro_rules! handler_errors {
+    ($($error:ty),*) => { $(
+        /// For `?` in a method that returns a [`CallError`].
+        impl From<$error> for CallError {
+            fn from(error: $error) -> Self {
+                call::of_handler_error(&error, None)
+            }
+        }
+    )* };
+}
+
+handler_errors!(HistoryError, JobFailure, SendFailure, TimedOut);
 
 /// Lets the compiler decide whether an error that is named `CallError` refuses or fails. The
 /// attribute `actor` sees only that name, which may be this crate's type or the application's.

@@ -130,9 +130,9 @@ pub use reply::{Answer, BoxError, ReplyTo};
 /// To reject a call, a handler [refuses](ReplyTo::refuse) it with an error type of its own.
 ///
 /// If the handler returns an error, the caller gets [`CallError::Failed`], and the state is rolled
-/// back. If the error comes from a call to another actor, and a retry may succeed, the caller gets
-/// that error instead. A panic also ends the actor: the caller gets [`CallError::Crashed`], and the
-/// supervisor restarts the actor at once from its last backup.
+/// back. If the error comes from this crate, and is temporary or [`CallError::TooLarge`], the
+/// caller gets that error instead. A panic also ends the actor: the caller gets
+/// [`CallError::Crashed`], and the supervisor restarts the actor at once from its last backup.
 ///
 /// A call that ends the whole process is a [poison message](crate::guide::errors#poison-messages),
 /// and is quarantined after it has crashed three nodes. A client that repeats the call under a new
@@ -163,10 +163,10 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// The schema version of the state. States of earlier versions go through
     /// [`migrate`](Self::migrate). An actor runs only on a node whose `VERSION` is at least that of
     /// its stored state. While there is none, as after a rollback, its calls fail with
-    /// [`CallError::NotHosted`], and its other work waits.
+    /// [`CallError::OtherRelease`], and its other work waits.
     ///
     /// Nodes announce their versions, so calls through an old node reach a migrated actor. Only a
-    /// read of the state itself gets `NotHosted` there. Nodes also announce their calls, but not
+    /// read of the state itself gets `OtherRelease` there. Nodes also announce their calls, but not
     /// the variants of a nested or an internally tagged enum. So raise the version when you add
     /// such a variant. If an old node gets the retry of a new call that has run, it reports an
     /// unknown outcome.
@@ -342,8 +342,8 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// You need this after you rewrite a `GenServer` with methods. Pending timers and sends keep
     /// their old form, such as `Add(5)`, while a method's call is stored as `add { amount: 5 }`. A
     /// periodic timer keeps its old form until it is set again. During that upgrade, an old node
-    /// answers a new call with [`CallError::NotHosted`]. If its `Call` is not an enum, the error is
-    /// [`CallError::Codec`], which is not retried.
+    /// answers a new call with [`CallError::OtherRelease`]. If its `Call` is not an enum, the error
+    /// is [`CallError::Codec`], which is not retried.
     ///
     /// For such a rewrite, keep the type's name, and serialize the struct as the state was. A
     /// newtype such as `struct Counter(i64)` does that. Jobs continue if `#[job]` has their name
@@ -440,7 +440,7 @@ pub(crate) fn convert_call<G: GenServer>(call: &Blob) -> Result<Blob, String> {
 /// Deserializes a state for a client. Another node may be able to read a later version.
 pub(crate) fn state_for_client<G: GenServer>(state: &[u8]) -> Result<G::State, CallError> {
     let error = |reason| match encoding::is_later(state, G::VERSION) {
-        true => CallError::NotHosted,
+        true => CallError::OtherRelease,
         false => CallError::Codec(reason),
     };
     states::<G>().read(state).map_err(error)
@@ -602,11 +602,30 @@ impl<G: GenServer> Context<G> {
         self.deletes.load(Relaxed)
     }
 
-    /// The error of the last table that the handler could not open, or of its last failed call.
-    pub(crate) fn last_failure(&self) -> Option<CallError> {
+    /// The latest errors that the handler has got from its tables, its calls and its context.
+    pub(crate) fn given_errors(&self) -> impl Iterator<Item = CallError> {
         let of_table = self.tables.get().and_then(|session| session.failure());
-        let of_table = of_table.map(|failure| failure.error);
-        of_table.or_else(|| self.handler.get()?.last_failure())
+        let others = self.handler.get().map(|handler| handler.failures());
+        let of_table = of_table.into_iter().map(|failure| failure.error);
+        of_table.chain(others.unwrap_or_default())
+    }
+
+    /// What the handler shares with its handles to other actors.
+    fn handler(&self) -> &Arc<Handler> {
+        self.handler.get_or_init(|| {
+            let mut waiting = self.waiting.clone();
+            waiting.push(self.key.hash());
+            let mut before = self.version;
+            before.number = before.number.saturating_sub(1);
+            Handler::new((self.key.clone(), before), G::DURABLE, waiting)
+        })
+    }
+
+    /// Records an error on its way to the handler: see [`given_errors`](Self::given_errors).
+    #[cold]
+    fn given(&self, error: CallError) -> CallError {
+        self.handler().record_failure(&error);
+        error
     }
 
     /// Gives the transport back once the handler has ended, for the next handler to reuse. If each

@@ -80,16 +80,19 @@ impl RawHandle {
             // A deletion is not fenced, so a cancelled job could delete a later actor.
             let advice =
                 "a job cannot delete its actor; let it call a method that uses `cx.delete()`";
-            return Err(CallError::Failed(advice.to_owned()));
+            return Err(CallError::Invalid(advice.to_owned()));
         }
         self.check_may_write()?;
         self.ask(call::delete()).await
     }
 
-    pub(super) fn cast_request(&self, request: Result<Request, String>) -> Result<(), CallError> {
+    pub(super) fn cast_request(
+        &self,
+        request: Result<Request, CallError>,
+    ) -> Result<(), CallError> {
         self.check_may_write()?;
         let key = self.key()?;
-        let request = request.map_err(CallError::Codec)?;
+        let request = request.inspect_err(|error| self.record_failure(error))?;
         let cast = Cast {
             key: key.to_key(),
             request: Request {
@@ -160,7 +163,7 @@ impl RawHandle {
     pub(crate) fn check_may_write(&self) -> Result<(), CallError> {
         match self.full_mode().contains(CallMode::READ_ONLY) {
             false => Ok(()),
-            true => Err(CallError::Failed(READ_ONLY_REFUSAL.to_owned())),
+            true => Err(CallError::Invalid(READ_ONLY_REFUSAL.to_owned())),
         }
     }
 
@@ -170,7 +173,7 @@ impl RawHandle {
         id: Option<RequestId>,
         waiting: &[u64],
         call: &C,
-    ) -> Result<Request, String> {
+    ) -> Result<Request, CallError> {
         let Some(attempt) = self.attempt.as_deref() else {
             let caller = self.caller.as_deref();
             let append = |to: &mut Vec<u8>| encoding::append(call, to);
@@ -189,7 +192,7 @@ impl RawHandle {
         id: Option<RequestId>,
         waiting: &[u64],
         call: &[u8],
-    ) -> Result<Request, String> {
+    ) -> Result<Request, CallError> {
         call::request(
             id,
             waiting,
@@ -205,7 +208,7 @@ impl RawHandle {
     /// Builds a request. `request` gets the id and the call chain.
     pub(super) fn prepare(
         &self,
-        request: impl FnOnce(Option<RequestId>, &[u64]) -> Result<Request, String>,
+        request: impl FnOnce(Option<RequestId>, &[u64]) -> Result<Request, CallError>,
     ) -> Result<(KeyRef<'_>, Request), CallError> {
         let key = self.key()?;
         let running = call::running();
@@ -220,7 +223,7 @@ impl RawHandle {
         // A write that a read has tried must not use up the id of an authorized one.
         let is_nested = self.handler.is_some() || running.is_some();
         let id = id.filter(|_| !is_nested || !self.full_mode().contains(CallMode::READ_ONLY));
-        let request = request(id, waiting).map_err(CallError::Codec)?;
+        let request = request(id, waiting)?;
         Ok((key, request))
     }
 
@@ -287,10 +290,14 @@ impl RawHandle {
                 None => error,
             }),
         };
-        if let (Err(error), Some(handler)) = (&answer, &self.handler) {
+        answer.inspect_err(|error| self.record_failure(error))
+    }
+
+    /// Tells the handler that has this handle of an error, which it may pass on as a text.
+    fn record_failure(&self, error: &CallError) {
+        if let Some(handler) = &self.handler {
             handler.record_failure(error);
         }
-        answer
     }
 
     /// Whether a retry can help. A deadlocked handler must end, so that the others in the cycle can
@@ -433,7 +440,7 @@ impl RawHandle {
 
     async fn send_durable(&self, key: KeyRef<'_>, request: Request) -> Result<Blob, CallError> {
         if !self.is_on_disk {
-            return Err(CallError::Failed(format!(
+            return Err(CallError::Invalid(format!(
                 "its answer must be on disk, and the type '{}' stays off the disk (ON_DISK); ask for one of the two",
                 self.spec.name
             )));
@@ -450,7 +457,7 @@ pub(crate) fn decode_reply<T: DeserializeOwned>(outcome: &[u8]) -> Result<T, Cal
         true => CallError::Codec(format!(
             "the actor has refused, and the refusal is not understood: {reason}"
         )),
-        false => CallError::Answer(reason),
+        false => CallError::unreadable_answer(reason),
     })
 }
 

@@ -146,7 +146,7 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
     {
         match round_trip::copier(&self.call) {
             Ok(copy) => self.actor.follow(move |_| copy()),
-            Err(reason) => stream::iter([Err(CallError::Codec(reason))]).boxed(),
+            Err(error) => stream::iter([Err(error)]).boxed(),
         }
     }
 

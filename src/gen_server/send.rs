@@ -133,7 +133,7 @@ impl<G: GenServer> Context<G> {
     ) -> Result<(), CallError> {
         let mut send = self.queued::<H>(key, &ask(ReplyTo::NOBODY))?;
         let taken = send.call.len() + RESULT_BYTES_MAX;
-        let call = serialized(&on_result(SendResult::PLACEHOLDER), taken)?;
+        let call = self.serialized(&on_result(SendResult::PLACEHOLDER), taken)?;
         send.result_at = Some(placeholder_in(&call).map_err(CallError::Codec)?);
         send.or_else = Some(call);
         lock(&self.sends).push(send);
@@ -148,10 +148,26 @@ impl<G: GenServer> Context<G> {
             number: 0,
             made_ms: self.time.now_ms,
             epoch: Epoch(self.version.generation),
-            call: serialized(call, 0)?,
+            call: self.serialized(call, 0)?,
             or_else: None,
             result_at: None,
         })
+    }
+
+    /// Serializes a call of a send that has `taken` bytes already.
+    fn serialized<C: Serialize + DeserializeOwned>(
+        &self,
+        call: &C,
+        taken: usize,
+    ) -> Result<Blob, CallError> {
+        let bytes = round_trip::write_checked(call).map_err(|error| self.given(error))?;
+        let len = taken + bytes.len();
+        if len > RECEIVER_BYTES_MAX {
+            return Err(self.given(CallError::TooLarge(format!(
+                "a send has {len} bytes, and the limit is {RECEIVER_BYTES_MAX}; send a key in place of the data"
+            ))));
+        }
+        Ok(bytes)
     }
 
     /// Takes the sends that the handler has made.
@@ -174,7 +190,7 @@ impl<G: GenServer> Sent<'_, G> {
     {
         let call = G::own_call(call, self.cx.key())?;
         let taken = lock(&self.cx.sends)[self.index].call.len();
-        let call = serialized(&call, taken)?;
+        let call = self.cx.serialized(&call, taken)?;
         lock(&self.cx.sends)[self.index].or_else = Some(call);
         Ok(())
     }
@@ -196,16 +212,5 @@ fn record_receiver_type(name: &'static str) {
         if *slot.get_or_init(|| name) == name {
             return;
         }
-    }
-}
-
-/// Serializes a call of a send that has `taken` bytes already.
-fn serialized<C: Serialize + DeserializeOwned>(call: &C, taken: usize) -> Result<Blob, CallError> {
-    let bytes = round_trip::write_checked(call).map_err(CallError::Codec)?;
-    match taken + bytes.len() {
-        len if len > RECEIVER_BYTES_MAX => Err(CallError::Codec(format!(
-            "a send has {len} bytes, and the limit is {RECEIVER_BYTES_MAX}; send a key in place of the data"
-        ))),
-        _ => Ok(bytes),
     }
 }

@@ -97,7 +97,7 @@ pub(crate) fn of_outcome(outcome: &[u8]) -> Result<Blob, String> {
 pub(crate) fn of_failure(reason: &str) -> Blob {
     // A character takes up to four bytes.
     let failure = StoredResult::<()>::Err(reason.chars().take(REASON_MAX / 2).collect());
-    encoding::collect(|to| encoding::append(&failure, to)).expect("a short text can be serialized")
+    encoding::write(&failure).expect("a short text can be serialized")
 }
 
 #[cfg(test)]

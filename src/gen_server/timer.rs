@@ -6,6 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use smol_str::SmolStr;
 
+use crate::error::CallError;
+use crate::protocol::blob::Blob;
 use crate::protocol::shard::TimerChange;
 use crate::protocol::snapshot;
 use crate::protocol::types::Key;
@@ -13,7 +15,7 @@ use crate::round_trip;
 use crate::util::clock;
 use crate::util::sync::lock;
 
-use super::{Accepts, BoxError, Context, GenServer};
+use super::{Accepts, Context, GenServer};
 
 /// A named timer, whether set or not: see [`Context::timer`].
 ///
@@ -77,13 +79,13 @@ impl<G: GenServer> Context<G> {
     ///
     /// # Errors
     /// The call cannot be serialized, or is too large.
-    pub fn send_after<C>(&self, after: Duration, call: C) -> Result<(), BoxError>
+    pub fn send_after<C>(&self, after: Duration, call: C) -> Result<(), CallError>
     where
         G: Accepts<C>,
     {
         let after = clock::ms_of(after);
         let due = self.transport().now_ms().saturating_add(after);
-        let call = round_trip::write_checked(&G::own_call(call, self.key())?)?;
+        let call = self.timer_call(call)?;
         lock(&self.timers).push(TimerChange::Set(snapshot::StoredTimer::new(
             due, after, call,
         )));
@@ -95,11 +97,20 @@ impl<G: GenServer> Context<G> {
     pub fn cancel_timer(&self) {
         lock(&self.timers).push(TimerChange::Cancel(SmolStr::default()));
     }
+
+    /// Serializes the call of a timer.
+    fn timer_call<C>(&self, call: C) -> Result<Blob, CallError>
+    where
+        G: Accepts<C>,
+    {
+        let call = G::own_call(call, self.key())?;
+        round_trip::write_checked(&call).map_err(|error| self.given(error))
+    }
 }
 
 impl<G: GenServer> Timer<'_, G> {
     /// The actor gets `call` once, `delay` after [`Context::now`].
-    pub fn after<C>(self, delay: Duration, call: C) -> Result<(), BoxError>
+    pub fn after<C>(self, delay: Duration, call: C) -> Result<(), CallError>
     where
         G: Accepts<C>,
     {
@@ -107,7 +118,7 @@ impl<G: GenServer> Timer<'_, G> {
     }
 
     /// The actor gets `call` once, at that time. If the time has passed, the timer is due at once.
-    pub fn at<C>(self, time: SystemTime, call: C) -> Result<(), BoxError>
+    pub fn at<C>(self, time: SystemTime, call: C) -> Result<(), CallError>
     where
         G: Accepts<C>,
     {
@@ -119,7 +130,7 @@ impl<G: GenServer> Timer<'_, G> {
     ///
     /// The timer keeps firing if a handler fails or panics. It does not drift: after a late firing,
     /// the next one is on schedule, and those missed in between are skipped.
-    pub fn every<C>(self, period: Duration, call: C) -> Result<(), BoxError>
+    pub fn every<C>(self, period: Duration, call: C) -> Result<(), CallError>
     where
         G: Accepts<C>,
     {
@@ -140,7 +151,12 @@ impl<G: GenServer> Timer<'_, G> {
     ///
     /// Set the timer again whenever your program starts. That restores it if it was dropped as a
     /// [poison message](crate::guide::errors#poison-messages).
-    pub fn every_from<C>(self, first: SystemTime, period: Duration, call: C) -> Result<(), BoxError>
+    pub fn every_from<C>(
+        self,
+        first: SystemTime,
+        period: Duration,
+        call: C,
+    ) -> Result<(), CallError>
     where
         G: Accepts<C>,
     {
@@ -164,18 +180,18 @@ impl<G: GenServer> Timer<'_, G> {
         }
     }
 
-    fn set<C>(self, first: FirstFiring, period: Option<Duration>, call: C) -> Result<(), BoxError>
+    fn set<C>(self, first: FirstFiring, period: Option<Duration>, call: C) -> Result<(), CallError>
     where
         G: Accepts<C>,
     {
         let Self { cx, name } = self;
-        Key::check(&name).map_err(|reason| format!("bad name of a timer: {reason}"))?;
+        Key::check(&name)
+            .map_err(|reason| CallError::Invalid(format!("bad name of a timer: {reason}")))?;
         if period == Some(Duration::ZERO) {
-            return Err(
-                format!("the period of the timer '{name}' is zero; give a longer one").into(),
-            );
+            let reason = format!("the period of the timer '{name}' is zero; give a longer one");
+            return Err(CallError::Invalid(reason));
         }
-        let call = round_trip::write_checked(&G::own_call(call, cx.key())?)?;
+        let call = cx.timer_call(call)?;
         let (due, after) = match first {
             FirstFiring::After(delay) => {
                 let after = clock::ms_of(delay);

@@ -217,7 +217,7 @@ impl ActorsApi {
         let (reply, is_reused) = reply.await;
         let response = reply.and_then(|reply| {
             let reply = json::of_value(&reply.read::<Value>()?);
-            Ok(answer(&reply.map_err(CallError::Answer)?))
+            Ok(answer(&reply.map_err(CallError::unreadable_answer)?))
         });
         Ok(self.noting_reuse(response, is_reused))
     }

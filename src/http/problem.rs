@@ -5,7 +5,7 @@
 use std::fmt::Display;
 
 use crate::untyped::{self, Unanswered};
-use crate::{CallError, CallId, Outcome, Position, Refusal};
+use crate::{AnswerError, CallError, CallId, Outcome, Position, Refusal};
 use axum::body::to_bytes;
 use axum::http::header::{
     ACCEPT, ALLOW, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE,
@@ -128,13 +128,10 @@ impl Problem {
 
     /// Whether the actor knows the id of the call, but has evicted the first reply.
     pub(super) fn is_reply_evicted(&self) -> bool {
-        match self.cause.as_deref() {
-            Some(CallError::Answer(reason)) => reason == "the actor keeps only its latest answers",
-            Some(CallError::Failed(reason)) => {
-                reason == "the reason is forgotten, many calls came since"
-            }
-            _ => false,
-        }
+        matches!(
+            self.cause.as_deref(),
+            Some(CallError::Answer(AnswerError::Forgotten) | CallError::FailureForgotten)
+        )
     }
 
     /// Says that an earlier try of this request may have been applied.
@@ -146,7 +143,7 @@ impl Problem {
     /// A request for a type or a method that only another release may have. With an id, it may be
     /// the retry of a call that has run through a node of that release.
     pub(super) fn of_other_release(id: Option<CallId>) -> Self {
-        let problem = Self::from(CallError::NotHosted);
+        let problem = Self::from(CallError::OtherRelease);
         match id {
             Some(_) => problem.with_unknown_outcome(),
             None => problem,
@@ -204,24 +201,20 @@ impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
         let advice = match error {
             CallError::Unknown { .. } | CallError::Lost => " (the header Idempotency-Key)",
-            // An actor that no longer remembers the value of a refusal replies only with this word.
-            CallError::Failed(ref reason) if reason == "refused" => {
-                "; its actor has forgotten why; ask with a new Idempotency-Key"
-            }
             CallError::Crashed(_) | CallError::Failed(_) => {
                 "; the actor continues with its state from before the call; change the call, or its handler"
             }
             _ => "",
         };
         let status = StatusCode::from_u16(error.http_status()).expect("it is a status");
-        let code = match status {
-            StatusCode::PAYLOAD_TOO_LARGE => "too_large",
-            _ => untyped::code(&error),
-        };
         Self {
             outcome: error.outcome(),
             cause: Some(Box::new(error.clone())),
-            ..Self::new(status, code, format_args!("{error}{advice}"))
+            ..Self::new(
+                status,
+                untyped::code(&error),
+                format_args!("{error}{advice}"),
+            )
         }
     }
 }
@@ -229,7 +222,7 @@ impl From<CallError> for Problem {
 impl From<Unanswered> for Problem {
     fn from(unanswered: Unanswered) -> Self {
         match unanswered {
-            Unanswered::BadCall { reason, field } => Self {
+            Unanswered::BadCall { reason, field, .. } => Self {
                 field: field.map(Into::into),
                 ..Self::new(StatusCode::UNPROCESSABLE_ENTITY, "bad_call", reason)
             },

@@ -79,12 +79,6 @@ pub(crate) enum Why {
     ReadingStore,
     /// The node is a member, and has a clone of our store.
     ClonedStore,
-    /// The node is a member, and its disk accepts no writes.
-    DiskFailed,
-    /// The node is a member, and lists no keys until the repair has ended.
-    Repairing,
-    /// The node is a member of a cluster in restore mode.
-    Restoring,
 }
 
 impl Why {
@@ -126,18 +120,10 @@ impl Why {
             Self::OtherCluster => {
                 "the data directory there is of another cluster than the one here".to_owned()
             }
-            Self::Repairing => {
-                "no listing is complete until the offloaded actors have all their replicas again"
-                    .to_owned()
-            }
-            Self::Restoring => "the cluster is in restore mode".to_owned(),
             Self::ReadingStore => "the store is still being read".to_owned(),
             Self::ClonedStore => {
                 "that node has a copy of this node's data directory, as on a cloned machine"
                     .to_owned()
-            }
-            Self::DiskFailed => {
-                "the answer must be durable, and a disk accepts no writes".to_owned()
             }
         }
     }
@@ -168,12 +154,9 @@ impl Why {
             Self::OtherStore => format!("start {it} with the right data directory (an earlier copy works only if all nodes get theirs), or see in the log there whether records were set aside"),
             Self::OldStore => format!("restart {it} with the right data directory (an earlier copy works only if all nodes get theirs), or see in the log there whether records were set aside; if no newer store exists, as with copies from different moments, type 'accept_loss' in a node's shell (--remsh) once all nodes run, to go on with the newest copy of each actor"),
             Self::OtherCluster => "give each node its own directory, or type 'leave' on the one that is to change its cluster, and start it again".to_owned(),
-            Self::Repairing => "calls work meanwhile; list again when 'wait_safe' has succeeded".to_owned(),
-            Self::Restoring => "try again when the restore from a backup has ended; see 'alarm list'".to_owned(),
             Self::ReadingStore => "wait a moment".to_owned(),
             Self::ClonedStore => "let one node keep it, and start each other one with a new, empty data directory (--data); delete nothing, since the nodes may share one directory, as on NFS with nolock".to_owned(),
             Self::OutdatedStore | Self::DamagedStore => "run 'backup recover' if you have a backup, or else type 'accept_loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back, and to go back in time, copies must replace the data directories of all nodes".to_owned(),
-            Self::DiskFailed => format!("see the log there, and make room or stop {it}"),
         }
     }
 
@@ -200,10 +183,7 @@ impl Why {
             | Self::OutdatedStore
             | Self::DamagedStore
             | Self::ReadingStore
-            | Self::ClonedStore
-            | Self::Repairing
-            | Self::Restoring
-            | Self::DiskFailed => false,
+            | Self::ClonedStore => false,
         }
     }
 
@@ -223,9 +203,6 @@ impl Why {
                 | Self::OtherCluster
                 | Self::ReadingStore
                 | Self::ClonedStore
-                | Self::DiskFailed
-                | Self::Repairing
-                | Self::Restoring
         )
     }
 

@@ -13,7 +13,7 @@ impl Node {
         }
         self.shared
             .lifecycle
-            .fail("a test has killed it".to_owned());
+            .fail(crate::Stopped::Failed("a test has killed it".to_owned()));
         self.shutdown.stopped().await;
     }
 

@@ -235,9 +235,7 @@ impl Node {
                 Imported::Refused(FULL_IN_RESTORE_MODE.to_owned())
             }
             CallError::Full => Imported::Refused(error.to_string()),
-            CallError::PossibleLoss(nodes) if nodes.is_empty() && self.view().status.answers() => {
-                Imported::Refused(LOST.to_owned())
-            }
+            CallError::Damaged => Imported::Refused(LOST.to_owned()),
             _ if error.is_temporary() => Imported::Later(error.to_string()),
             _ => Imported::Refused(error.to_string()),
         })

@@ -354,7 +354,7 @@ impl Node {
     ) -> Result<T, CallError> {
         let asked = self.transport.ask(key, request, None)?;
         let outcome = asked.outcome().await?;
-        encoding::read(call::read_outcome(&outcome)?).map_err(CallError::Answer)
+        encoding::read(call::read_outcome(&outcome)?).map_err(CallError::unreadable_answer)
     }
 
     /// Kills the actor `key` of type `G` as a crash would, if it runs on this node. Returns false
@@ -457,7 +457,7 @@ impl Node {
     async fn left(&self) -> Result<(), Failure> {
         match self.shutdown.stopped().await {
             Stopped::Left(result) => result,
-            Stopped::Failed(_) => Err(Failure::NotHandedOver),
+            Stopped::Failed(_) | Stopped::TooLittleMemory(_) => Err(Failure::NotHandedOver),
         }
     }
 

@@ -31,7 +31,7 @@ use super::Node;
 /// [missing](crate::ViewInfo::missing_nodes), the names are incomplete: a stream ends with
 /// [`CallError::PossibleLoss`] after those that are available, and a count or a page fails with it.
 /// While [offloaded](crate::guide::memory#offloading) actors are repaired, a scan fails with
-/// [`CallError::Suspended`] until the repair ends. It first waits for the first second of the
+/// [`CallError::Repairing`] until the repair ends. It first waits for the first second of the
 /// repair, or for one call timeout after a join or a leave.
 #[doc(alias = "key scan")]
 #[derive(Clone)]
@@ -175,7 +175,9 @@ pub(super) fn scan(
         async move {
             if shard == SHARDS {
                 return match is_incomplete {
-                    true => Err(shared.unavailable()),
+                    true => Err(CallError::PossibleLoss(
+                        shared.members.info().missing_nodes(),
+                    )),
                     false => Ok(None),
                 };
             }

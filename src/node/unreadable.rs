@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
-use crate::call::unreadable::{LOST, UnreadableKind};
+use crate::call::unreadable::UnreadableKind;
 use crate::export::{kind_of, name_of};
 use crate::log::{one_line, warn};
 use crate::protocol::types::Key;
@@ -36,6 +36,9 @@ pub struct Unreadable {
     pub since: SystemTime,
     /// Why it cannot be read. The text is for people, and may change.
     pub error: String,
+    /// Whether all disks have damaged it. Only the node that has listed it knows that.
+    #[serde(skip)]
+    pub(super) is_damaged: bool,
 }
 
 /// Serializes a kind by its name in the shell. The public type has another form, which must stay.
@@ -78,6 +81,7 @@ pub(super) fn list(shared: &Shared) -> Vec<Unreadable> {
             name: item.name.into(),
             since: clock::from_ms(seen.since_ms),
             error: seen.error,
+            is_damaged: seen.is_damaged,
         });
     }
     list
@@ -97,7 +101,7 @@ fn list_for_log(shared: &Shared) -> Vec<Unreadable> {
 pub(super) fn cause(shared: &Shared) -> Option<String> {
     let list = list_for_log(shared);
     let (oldest, count) = (list.first()?, list.len());
-    if oldest.error == LOST {
+    if oldest.is_damaged {
         return Some(format!(
             "stored actors are damaged on all disks; {oldest}; 'unreadable list' shows {count} items"
         ));
@@ -119,11 +123,7 @@ impl UnreadableLog {
         }
         for item in list_for_log(shared) {
             if self.0.insert((item.actor_type.clone(), item.kind)) && self.0.len() > 1 {
-                let reader = if item.error == LOST {
-                    "node"
-                } else {
-                    "release"
-                };
+                let reader = if item.is_damaged { "node" } else { "release" };
                 warn!(target: TARGET, node = %shared.name, "this {reader} cannot read {item}; 'unreadable list' shows all such items");
             }
         }

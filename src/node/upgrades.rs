@@ -71,9 +71,7 @@ impl Node {
                 let is_done = match self.ask(key, request).await {
                     // No actor can start from a lost record, but its home replaces it if the
                     // rereads fail too.
-                    Err(CallError::PossibleLoss(nodes))
-                        if kind == UnreadableKind::State && nodes.is_empty() =>
-                    {
+                    Err(CallError::Damaged) if kind == UnreadableKind::State => {
                         let request = Maintenance::DiscardLost(rand::random()).request();
                         self.ask(key, request).await?
                     }

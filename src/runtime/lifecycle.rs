@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::watch;
 
+use crate::error::Stopped;
 use crate::protocol::durability::ShutdownMode;
 
 /// The lifecycle of one node. Every request reads two of its flags, so they are plain atomics.
@@ -20,7 +21,7 @@ pub(crate) struct Lifecycle {
     is_leaving: AtomicBool,
     pub(super) leave: LeaveSignal,
     shutdown_mode: watch::Sender<Option<ShutdownMode>>,
-    failure: watch::Sender<Option<String>>,
+    failure: watch::Sender<Option<Stopped>>,
 }
 
 /// Wakes tasks when their node begins to leave. A clone does not keep the node alive.
@@ -67,17 +68,20 @@ impl Lifecycle {
         self.shutdown_mode.send_replace(Some(mode));
     }
 
-    /// Stops the node after an internal failure. Only the first reason is kept.
-    pub(crate) fn fail(&self, reason: String) {
+    /// Stops the node, which cannot go on. Only the first reason is kept.
+    pub(crate) fn fail(&self, reason: Stopped) {
         self.failure
             .send_modify(|first| _ = first.get_or_insert(reason));
     }
 
-    /// Waits for an internal failure, and returns its reason.
-    pub(crate) async fn failed(&self) -> String {
+    /// Waits until the node cannot go on, and returns the reason.
+    pub(crate) async fn failed(&self) -> Stopped {
         let mut failure = self.failure.subscribe();
         let reason = failure.wait_for(Option::is_some).await;
-        reason.ok().and_then(|it| it.clone()).unwrap_or_default()
+        reason
+            .ok()
+            .and_then(|reason| reason.clone())
+            .expect("this holds the sender")
     }
 }
 

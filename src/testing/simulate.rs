@@ -9,8 +9,9 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::call::{self, CallFailure, CallTransport, StubTransport};
+use crate::call::{self, CallTransport, StubTransport};
 use crate::encoding;
+use crate::error::CallError;
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
@@ -101,7 +102,7 @@ fn run<G: GenServer>(
         history: RefCell::default(),
         outcomes: RefCell::default(),
     };
-    let serialize = |_| encoding::collect(|to| encoding::append(&call(clients.port.random()), to));
+    let serialize = |_| encoding::write(&call(clients.port.random()));
     let calls: Result<Vec<Blob>, _> = (0..CALLS).map(serialize).collect();
     let calls = calls.expect("the call can be serialized");
     let test = join_all((0..CLIENTS).map(|_| clients.make(&calls))).map(|_| Ok(()));
@@ -164,7 +165,7 @@ impl Workload {
                 // A transient failure does not enter the dedup window, so the actor may still
                 // execute an earlier try.
                 let is_transient =
-                    matches!(call::failure(&outcome), Some(CallFailure::Transient(_)));
+                    call::failure(&outcome).is_some_and(|error| error.is_temporary());
                 return (tried == 0 || !is_transient).then_some(outcome);
             }
         }
@@ -230,7 +231,7 @@ fn finish<G: GenServer>(
 /// names the node.
 fn comparable(outcome: &Blob) -> Blob {
     match call::failure(outcome) {
-        Some(CallFailure::Crashed(crash)) => Blob::from(crash.reason.as_bytes()),
+        Some(CallError::Crashed(crash)) => Blob::from(crash.reason.as_bytes()),
         _ => outcome.clone(),
     }
 }

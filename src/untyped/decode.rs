@@ -7,7 +7,7 @@ use erased_serde::Serialize as ErasedValue;
 use rmpv::Value;
 
 use crate::gen_server::GenServer;
-use crate::lenient::{self, Origin, mismatch::Mismatch};
+use crate::lenient::{self, CallOrigin, mismatch::Mismatch};
 use crate::{encoding, round_trip};
 
 /// See [`DecodedCall::serialized_value`].
@@ -16,7 +16,7 @@ const DEFAULTS_BYTES_MAX: usize = 64 * 1024;
 /// The call type of an actor type, type-erased.
 #[derive(Clone, Copy)]
 pub(super) struct CallDecoder {
-    pub(super) decode: fn(&mut Value, Origin) -> Result<DecodedCall, Mismatch>,
+    pub(super) decode: fn(&mut Value, CallOrigin) -> Result<DecodedCall, Mismatch>,
     is_readable: fn(&[u8]) -> bool,
     reads_as: fn(&[u8], &dyn ErasedValue) -> Option<bool>,
 }
@@ -77,7 +77,7 @@ impl DecodedCall {
     }
 }
 
-fn decode<G: GenServer>(call: &mut Value, origin: Origin) -> Result<DecodedCall, Mismatch> {
+fn decode<G: GenServer>(call: &mut Value, origin: CallOrigin) -> Result<DecodedCall, Mismatch> {
     let (typed, record) = lenient::read::<G::Call>(call, origin)?;
     let mut serialized = Vec::with_capacity(record.bytes.capacity());
     Ok(DecodedCall {
@@ -85,7 +85,9 @@ fn decode<G: GenServer>(call: &mut Value, origin: Origin) -> Result<DecodedCall,
         as_sent: record.bytes,
         has_hidden_rejection: record.has_hidden_rejection,
         may_have_unknown_names: record.may_have_unknown_names,
-        serialized: encoding::append(&typed, &mut serialized).map(|()| serialized),
+        serialized: encoding::append(&typed, &mut serialized)
+            .map(|()| serialized)
+            .map_err(|error| error.reason()),
         typed: Box::new(typed),
     })
 }

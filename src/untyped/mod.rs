@@ -22,21 +22,19 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use self::decode::{CallDecoder, DecodedCall};
-use crate::call::{self, Maintenance, NO_ANSWER};
+use crate::call::{self, Maintenance};
 use crate::encoding;
 use crate::error::{CallError, Outcome};
 use crate::gen_server::GenServer;
 use crate::gen_server::handle::Server;
 use crate::gen_server::raw_handle::{RawHandle, decode_reply};
-use crate::lenient::Origin;
+use crate::lenient::CallOrigin;
 use crate::lenient::mismatch::Mismatch;
 use crate::protocol::blob::Blob;
 use crate::protocol::dedup::Fingerprint;
 use crate::protocol::engine::RequestKind;
 
 pub use self::method::MethodRequest;
-#[cfg(feature = "openapi")]
-pub(crate) use self::query::is_flattened;
 pub use crate::call::mode::CallMode;
 pub use crate::lenient::{convert, wide_integer};
 
@@ -52,6 +50,8 @@ pub enum Unanswered {
         reason: String,
         /// The path of the bad argument of a method, if that is known.
         field: Option<String>,
+        /// Whether it has a list in place of a string.
+        has_list_for_string: bool,
     },
     /// The call was sent, and failed.
     Call(CallError),
@@ -65,7 +65,7 @@ impl EncodedReply {
     /// Deserializes it.
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, CallError> {
         match self.json_and_packed() {
-            Some((_, packed)) => encoding::read(packed).map_err(CallError::Answer),
+            Some((_, packed)) => encoding::read(packed).map_err(CallError::unreadable_answer),
             None => decode_reply(&self.0),
         }
     }
@@ -120,11 +120,6 @@ pub fn with_mode<G: GenServer>(mut actor: Server<G>, mode: CallMode) -> Server<G
         actor.raw.kind = RequestKind::Read;
     }
     actor
-}
-
-/// Whether a call was carried out, and its handler has no answer for it.
-pub fn has_no_answer(error: &CallError) -> bool {
-    matches!(error, CallError::Answer(reason) if reason == NO_ANSWER)
 }
 
 /// Checks and serializes a call for this handle. If `detects_reuse` and the handle has an id, the
@@ -184,7 +179,7 @@ impl CallCheck<'_> {
         let hash_as_sent = value.as_ref().filter(|_| needs_fingerprint).map(hash::of);
         let decoded = match &request {
             Some(request) => request.decode(self.decoder, value),
-            None => (self.decoder.decode)(&mut value.unwrap_or(Value::Nil), Origin::Value),
+            None => (self.decoder.decode)(&mut value.unwrap_or(Value::Nil), CallOrigin::Value),
         };
         let call = match decoded {
             Ok(call) if call.is_public || self.explained.is_none() => call,
@@ -218,13 +213,14 @@ impl CallCheck<'_> {
         let may_be_new =
             self.explained.is_some() || mismatch.as_ref().is_some_and(Mismatch::is_unknown_variant);
         if may_be_new && (self.is_mixed)() {
-            return Unanswered::Call(CallError::NotHosted);
+            return Unanswered::Call(CallError::OtherRelease);
         }
         Unanswered::BadCall {
             reason: format!(
                 "this is not a valid call of '{}': {reason}",
                 self.actor_type
             ),
+            has_list_for_string: mismatch.as_ref().is_some_and(Mismatch::is_list_for_string),
             field: mismatch
                 .filter(|_| is_of_method)
                 .and_then(|mismatch| mismatch.argument()),
@@ -285,7 +281,7 @@ pub async fn shared_state<G: GenServer>(
 /// A call that this node does not know may be the retry of one that has run through an upgraded
 /// node. Its outcome is then unknown here.
 async fn unless_executed(actor: &RawHandle, refusal: Unanswered) -> Unanswered {
-    if !actor.has_id() || !matches!(refusal, Unanswered::Call(CallError::NotHosted)) {
+    if !actor.has_id() || !matches!(refusal, Unanswered::Call(CallError::OtherRelease)) {
         return refusal;
     }
     let lookup = actor.ask::<IgnoredAny>(Maintenance::Lookup.request());
@@ -329,7 +325,8 @@ async fn send(
 /// Serializes a value to MessagePack, as nodes do with states and replies.
 pub fn packed(value: &impl Serialize) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    encoding::append(value, &mut bytes).map(|()| bytes)
+    encoding::append(value, &mut bytes).map_err(|error| error.reason())?;
+    Ok(bytes)
 }
 
 /// Deserializes what [`packed`] has serialized.
@@ -342,17 +339,25 @@ pub fn code(error: &CallError) -> &'static str {
     match error {
         CallError::Alone
         | CallError::Suspended(_)
+        | CallError::DiskFailed(_)
+        | CallError::Repairing
+        | CallError::Restoring
+        | CallError::Damaged
         | CallError::OtherCookie(_)
         | CallError::PossibleLoss(_)
         | CallError::Leaving => "not_serving",
         CallError::Crashed(_) => "crashed",
-        CallError::Failed(_) => "failed",
+        CallError::Failed(_)
+        | CallError::FailureForgotten
+        | CallError::Invalid(_)
+        | CallError::Superseded => "failed",
         CallError::Loop => "loop",
         CallError::Unknown { .. } | CallError::Lost => "unknown_outcome",
         CallError::Overloaded => "overloaded",
         CallError::Full => "full",
         CallError::Key(_) => "bad_request",
-        CallError::NotHosted => "not_hosted",
+        CallError::NotHosted | CallError::OtherRelease => "not_hosted",
+        CallError::TooLarge(_) => "too_large",
         CallError::Codec(_) => "unreadable",
         CallError::Answer(_) => "answer_lost",
     }

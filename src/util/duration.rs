@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Parses a duration of whole milliseconds, such as `500ms`, `1.5s` or `1m30s`. A bare number
 /// counts in `bare_unit`.
-pub fn parse_duration(text: &str, bare_unit: Duration) -> Result<Duration, String> {
+pub(crate) fn parse_duration(text: &str, bare_unit: Duration) -> Result<Duration, String> {
     let duration = match text.parse::<u64>() {
         Ok(count) => count
             .checked_mul(bare_unit.as_millis() as u64)

@@ -34,12 +34,10 @@ pub(crate) const STEADY: Timings = Timings {
 
 /// The default node of a test cluster. A plain call on it neither fails nor times out only because
 /// the machine is busy.
-pub(crate) fn steady(config: Config) -> NodeBuilder {
-    Node::builder(Config {
-        timings: STEADY,
-        call_timeout: WAIT_TIMEOUT,
-        ..config
-    })
+pub(crate) fn steady(mut config: Config) -> NodeBuilder {
+    config.timings = STEADY;
+    config.call_timeout = WAIT_TIMEOUT;
+    Node::builder(config)
 }
 
 /// A node for a test of failure detection, with the timings of [`Cluster`]. A busy machine may
@@ -113,4 +111,10 @@ pub(crate) async fn stop_all(cluster: &Cluster) -> Res {
         cluster.node(node).stopped().await;
     }
     Ok(())
+}
+
+/// The same config, with this idle timeout.
+pub(crate) fn with_idle(mut config: Config, idle: Duration) -> Config {
+    config.idle = idle;
+    config
 }

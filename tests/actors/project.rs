@@ -105,7 +105,7 @@ impl Project {
         &mut self,
         cx: &Context<Self>,
         steps: Vec<Step>,
-    ) -> Result<(), BoxError> {
+    ) -> Result<(), CallError> {
         cx.timer("later").after(Duration::ZERO, cx.me().edit(steps))
     }
 

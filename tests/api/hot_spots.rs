@@ -320,13 +320,10 @@ async fn top_lists_the_size_of_a_passivated_actor_once() -> Res {
 #[ignore = "slow"]
 fn the_overload_alarms_name_the_actor_and_its_slow_method() {
     with_log(async |log| {
-        let builder = |config| {
-            let config = Config {
-                timings: STEADY,
-                call_timeout: 10 * SECOND,
-                waiting_max: 160,
-                ..config
-            };
+        let builder = |mut config: Config| {
+            config.timings = STEADY;
+            config.call_timeout = 10 * SECOND;
+            config.waiting_max = 160;
             Node::builder(config).register(Till::actor(SharedGate::default()))
         };
         let cluster = Cluster::start(2, builder).await?;

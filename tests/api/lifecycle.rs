@@ -35,10 +35,9 @@ use crate::actors::own_process::alone;
 const DATA_DIR: &str = "STATEKEEPER_DATA";
 
 fn config(name: &str) -> Config {
-    Config {
-        listen: Some(([127, 0, 0, 1], 0).into()),
-        ..Config::new(format!("{name}@localhost"))
-    }
+    let mut config = Config::new(format!("{name}@localhost"));
+    config.listen = Some(([127, 0, 0, 1], 0).into());
+    config
 }
 
 fn builder(name: &str) -> NodeBuilder {

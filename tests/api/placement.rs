@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use crate::actors::with_idle;
 use futures_util::StreamExt;
 use futures_util::future::try_join_all;
-use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
 use statekeeper::{RebalanceError, Server};
 use statekeeper_harness::{WAIT_TIMEOUT, until};
@@ -103,7 +103,7 @@ async fn a_request_evens_the_load_and_no_call_or_cast_is_lost_or_handled_twice()
 #[ignore = "slow"]
 async fn a_request_ends_while_actors_are_passivated_and_activated_again() -> Res {
     let idle = Duration::from_millis(300);
-    let builder = move |config| steady(Config { idle, ..config });
+    let builder = move |config| steady(with_idle(config, idle));
     let cluster = cluster(3, &Counter::default(), builder).await?;
     // Each counter is activated on node 0, gets mixed callers, and then idles.
     let load = async {

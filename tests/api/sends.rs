@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, UNIX_EPOCH};
 
+use crate::actors::with_idle;
 use futures_util::future::{join_all, try_join_all};
 use serde::{Deserialize, Serialize};
 use statekeeper::config::{Config, Millis};
@@ -259,7 +260,7 @@ async fn a_send_whose_node_is_lost_while_its_keeper_hangs_has_no_effect_without_
 #[tokio::test]
 async fn sends_arrive_once_and_in_order_although_both_actors_are_passivated() -> Res {
     let idle = Duration::from_millis(100);
-    let builder = move |config| steady(Config { idle, ..config });
+    let builder = move |config| steady(with_idle(config, idle));
     let cluster = actors::cluster(3, &Plain::default(), builder).await?;
     for node in 0..3 {
         let (ann, bob) = (actor(&cluster, node, "ann"), actor(&cluster, node, "bob"));
@@ -402,7 +403,9 @@ async fn a_send_that_can_never_succeed_fails_instead_of_blocking_its_actors() ->
     let [ann, bob] = ["ann", "bob"].map(|key| solo.actor::<Plain>(key));
     let too_many = Vec::from_iter((0..=RECEIVER_MAX).map(|it| send("bob", it)));
     let refused = ann.call(|to| Script(too_many, to)).await;
-    assert!(matches!(refused, Err(CallError::Failed(why)) if why.contains("more than an outbox")));
+    assert!(
+        matches!(refused, Err(CallError::TooLarge(why)) if why.contains("more than an outbox"))
+    );
 
     // The receiver's backup refuses that many timers.
     run(

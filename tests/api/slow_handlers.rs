@@ -142,10 +142,8 @@ async fn slow_timer() -> Res {
     let (log, counter) = (Log::default(), Counter::default());
     let subscriber = tracing_subscriber::fmt().with_writer(Mutex::new(log.clone()));
     subscriber.with_ansi(false).init();
-    let config = Config {
-        call_timeout: SECOND,
-        ..Config::new("solo")
-    };
+    let mut config = Config::new("solo");
+    config.call_timeout = SECOND;
     let builder = Node::builder(config).register(counter.clone());
     let node = builder.solo().start().await?;
     let (ann, before) = (node.actor::<Counter>("ann"), SystemTime::now() - SECOND);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::actors::with_idle;
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
 use statekeeper::{AlarmKind, Failure, Node, StopCheckError};
@@ -71,11 +72,9 @@ async fn after_the_loss_of_one_node_of_three_no_other_may_stop() -> Res {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_of_three_nodes_with_two_backups_may_stop() -> Res {
-    let two_backups = |config| {
-        steady(Config {
-            backups: 2,
-            ..config
-        })
+    let two_backups = |mut config: Config| {
+        config.backups = 2;
+        steady(config)
     };
     let cluster = cluster(3, &Account, two_backups).await?;
     let [a, b, c] = [0, 1, 2].map(|number| cluster.node(number));
@@ -107,7 +106,7 @@ async fn the_last_host_of_a_type_may_not_stop_nor_any_node_while_another_leaves(
 #[tokio::test(flavor = "multi_thread")]
 async fn the_copies_of_passivating_actors_are_not_missing() -> Res {
     let idle = Duration::from_millis(100);
-    let cluster = cluster(3, &Account, move |config| steady(Config { idle, ..config })).await?;
+    let cluster = cluster(3, &Account, move |config| steady(with_idle(config, idle))).await?;
     let node = cluster.node(0);
     for key in 0..200 {
         add(&actor(&node, &key.to_string()), 1).await?;

@@ -29,16 +29,14 @@ pub(crate) async fn run(role: &[&str]) -> Res<()> {
     let ["budget", own_name] = *role else {
         return Err(unknown(role));
     };
-    let config = Config {
-        call_timeout: Duration::from_secs(60),
-        // However busy the machine is, no node may be evicted.
-        timings: Timings {
-            lease: Millis(30_000),
-            promise: Millis(36_000),
-            suspicion: Millis(40_000),
-            ..Timings::default()
-        },
-        ..Config::new(own_name)
+    let mut config = Config::new(own_name);
+    config.call_timeout = Duration::from_secs(60);
+    // However busy the machine is, no node may be evicted.
+    config.timings = Timings {
+        lease: Millis(30_000),
+        promise: Millis(36_000),
+        suspicion: Millis(40_000),
+        ..Timings::default()
     };
     let node = Node::builder(config).register(Player {}).start().await?;
     let keys: Arc<[String]> = (0..PLAYERS).map(|it| name("player", it)).collect();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::app::{self, App};
-use statekeeper::{BoxError, Context, JobContext, JobFailure};
+use statekeeper::{BoxError, CallError, Context, JobContext, JobFailure};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -53,7 +53,7 @@ impl Account {
     }
 
     #[public]
-    pub fn remind(&mut self, cx: &Context<Self>) -> Result<(), BoxError> {
+    pub fn remind(&mut self, cx: &Context<Self>) -> Result<(), CallError> {
         cx.timer("reminder").every(HOUR, cx.me().reset())
     }
 

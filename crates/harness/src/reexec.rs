@@ -60,12 +60,11 @@ pub fn name() -> Option<String> {
 
 /// The configuration of a node that bootstraps a cluster with the others.
 pub fn config(name: &str, all: &[&str]) -> Config {
-    Config {
-        listen: Some(([127, 0, 0, 1], 0).into()),
-        connect: all.iter().map(ToString::to_string).collect(),
-        guardian: Some(vec![binary().into(), "--guardian".into()]),
-        ..Config::new(name)
-    }
+    let mut config = Config::new(name);
+    config.listen = Some(([127, 0, 0, 1], 0).into());
+    config.connect = all.iter().map(ToString::to_string).collect();
+    config.guardian = Some(vec![binary().into(), "--guardian".into()]);
+    config
 }
 
 /// Runs a node, and then exits without a graceful leave, for which the others need not wait.

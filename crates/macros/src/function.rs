@@ -27,7 +27,6 @@ pub(crate) struct Function {
     /// The type of the value, without the `Result` around it.
     pub(crate) value: Type,
     pub(crate) output: Type,
-    pub(crate) body: TokenStream,
     attributes: Vec<Attribute>,
     is_async: bool,
     parameters: Vec<Parameter>,
@@ -47,8 +46,7 @@ pub(crate) enum FnRole {
 }
 
 enum Parameter {
-    /// The context, with its name unless that is a pattern.
-    Context(Option<Ident>),
+    Context,
     Services,
     Argument(Box<StoredArgument>),
 }
@@ -111,7 +109,6 @@ impl Function {
             returns,
             value,
             output,
-            body: item.block.to_token_stream(),
             attributes: item.attrs.clone(),
             is_async: signature.asyncness.is_some(),
             parameters: parameters.collect::<Result<_>>()?,
@@ -132,16 +129,7 @@ impl Function {
     pub(crate) fn takes_context(&self) -> bool {
         self.parameters
             .iter()
-            .any(|it| matches!(it, Parameter::Context(_)))
-    }
-
-    pub(crate) fn context_name(&self) -> Option<&Ident> {
-        self.parameters
-            .iter()
-            .find_map(|parameter| match parameter {
-                Parameter::Context(name) => name.as_ref(),
-                _ => None,
-            })
+            .any(|it| matches!(it, Parameter::Context))
     }
 
     /// The name in the style of a type or a variant.
@@ -205,7 +193,7 @@ impl Function {
     pub(crate) fn invocation(&self, state: &Type, receiver: TokenStream) -> TokenStream {
         let (name, span) = (&self.name, self.name.span());
         let values = self.parameters.iter().map(|parameter| match parameter {
-            Parameter::Context(_) => local("cx"),
+            Parameter::Context => local("cx"),
             Parameter::Services => local("services"),
             Parameter::Argument(argument) => argument.name.clone(),
         });
@@ -260,8 +248,8 @@ impl Parameter {
             (Type::Reference(to), _) if services.map(text) == Some(text(&to.elem)) => {
                 Ok(Self::Services)
             }
-            (Type::Reference(to), pattern) if to.mutability.is_none() && is_context(&to.elem) => {
-                Ok(Self::Context(syn::parse2(pattern.to_token_stream()).ok()))
+            (Type::Reference(to), _) if to.mutability.is_none() && is_context(&to.elem) => {
+                Ok(Self::Context)
             }
             (Type::Reference(to), _) if is_context(&to.elem) => fail(&typed.ty, BY_REFERENCE),
             (kind, _) if is_context(kind) && names_actor(kind) => fail(&typed.ty, BY_REFERENCE),

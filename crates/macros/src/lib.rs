@@ -6,7 +6,6 @@
 //! | `function.rs` | parses one function: its role, its parameters and its return type |
 //! | `source.rs` | reads the tokens, despite conditional attributes or a syntax error in a body |
 //! | `block.rs` | parses the `impl` block and the options, and checks how its functions fit |
-//! | `advice.rs` | explains mistakes for which the compiler's errors would mislead |
 //! | `handlers.rs` | generates the `GenServer` and its call enum |
 //! | `client.rs` | generates the client |
 //! | `interface.rs` | generates the description of the public methods, for the typed HTTP API |
@@ -16,7 +15,6 @@
 //! module `error_role`. Where it can fail to compile, it has the span of the user's faulty code.
 //! A costly function that a program may not use is `#[inline]`, so only a caller compiles it.
 
-mod advice;
 mod block;
 mod client;
 mod function;
@@ -27,7 +25,7 @@ mod source;
 mod types;
 
 use proc_macro::TokenStream;
-use quote::quote;
+use quote::{format_ident, quote};
 
 use self::block::Block;
 
@@ -41,7 +39,7 @@ pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
     let generated = match Block::parse(options.into(), &item) {
         Ok(block) => {
             let parts = [
-                advice::generate,
+                forbid_second_block,
                 handlers::generate,
                 client::generate,
                 interface::generate,
@@ -54,4 +52,11 @@ pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
     // The block stays even after an error, so that an editor still knows its methods.
     block::strip(&mut item);
     quote!(#item #generated).into()
+}
+
+/// The macro cannot see a second block. The compiler says that this name is defined twice.
+fn forbid_second_block(block: &Block) -> proc_macro2::TokenStream {
+    let state = types::last_name(&block.state);
+    let unique = format_ident!("_only_one_impl_block_of_{state}_can_have_the_attribute_actor");
+    quote!(fn #unique() {})
 }

@@ -12,6 +12,8 @@ use bytes::Bytes;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::limit::LimitError;
+
 /// The greatest length that is stored inline. It keeps a [`Blob`] no larger than a [`Bytes`].
 pub(crate) const SHORT_MAX: usize = 3 * size_of::<usize>() - 1;
 
@@ -56,14 +58,14 @@ impl Blob {
 }
 
 /// Collects the bytes that `write` appends. Fails if there are more than `bytes_max`.
-pub fn collect_within(
+pub fn collect_within<E: From<LimitError>>(
     bytes_max: usize,
-    write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>,
-) -> Result<Blob, String> {
+    write: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
+) -> Result<Blob, E> {
     // `write` may run application code that serializes something itself. That code gets an empty
     // buffer of its own.
     let mut buffer = BUFFER.take();
-    let written = write(&mut buffer).and_then(|()| check_length(buffer.len(), bytes_max));
+    let written = write(&mut buffer).and_then(|()| Ok(check_length(buffer.len(), bytes_max)?));
     let written = written.map(|()| Blob::from(&buffer[..]));
     buffer.clear();
     buffer.shrink_to(BUFFER_MAX);
@@ -73,11 +75,11 @@ pub fn collect_within(
 
 /// Like [`collect_within`], for about `expected` bytes. Long ones are written in place, which saves
 /// a copy.
-pub fn collect_about(
+pub fn collect_about<E: From<LimitError>>(
     expected: usize,
     bytes_max: usize,
-    write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>,
-) -> Result<Blob, String> {
+    write: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
+) -> Result<Blob, E> {
     if expected < BUFFER_MAX / 4 {
         return collect_within(bytes_max, write);
     }
@@ -92,9 +94,10 @@ pub fn collect_about(
 }
 
 /// Checks a length against its limit.
-pub(crate) fn check_length(len: usize, bytes_max: usize) -> Result<(), String> {
+pub(crate) fn check_length(len: usize, bytes_max: usize) -> Result<(), LimitError> {
     if len > bytes_max {
-        return Err(format!("{len} bytes, and the limit is {bytes_max}"));
+        let reason = format!("{len} bytes, and the limit is {bytes_max}");
+        return Err(LimitError::TooLarge(reason));
     }
     Ok(())
 }
@@ -229,7 +232,7 @@ mod tests {
             let bytes = vec![7; len];
             let write = |to: &mut Vec<u8>| {
                 to.extend(&bytes);
-                Ok(())
+                Ok::<_, LimitError>(())
             };
             assert_eq!(
                 collect_about(100_000, len, write).as_deref(),

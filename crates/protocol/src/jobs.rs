@@ -37,6 +37,7 @@ use super::codec::{UnknownFields, is_default};
 use super::conditions::ClusterConditions;
 use super::defect::{Defect, Planted};
 use super::types::{Epoch, NodeId};
+use crate::limit::LimitError;
 
 /// The most jobs of one actor.
 pub const JOBS_MAX: usize = 100;
@@ -409,16 +410,16 @@ impl JobTable {
     ///
     /// # Errors
     /// A limit is exceeded. The text names it, and says what to do.
-    pub fn check_limits(&self) -> Result<(), String> {
+    pub fn check_limits(&self) -> Result<(), LimitError> {
         let bytes: usize = self.0.iter().map(|it| it.input.len()).sum();
         if self.0.len() > JOBS_MAX {
-            Err(format!(
+            Err(LimitError::TooMany(format!(
                 "the actor would have more than {JOBS_MAX} jobs; keep further work in its state, and start it when a job ends"
-            ))
+            )))
         } else if bytes > JOB_BYTES_MAX {
-            Err(format!(
+            Err(LimitError::TooLarge(format!(
                 "the actor's jobs would have {bytes} bytes, and the limit is {JOB_BYTES_MAX}; let a job fetch its data with a call"
-            ))
+            )))
         } else {
             Ok(())
         }

@@ -418,6 +418,7 @@ pub mod engine;
 pub mod history;
 pub mod jobs;
 pub mod lease;
+pub mod limit;
 pub mod load;
 pub mod log_patch;
 mod maps;

@@ -16,6 +16,7 @@ use super::jobs::{JobTable, StoredJob};
 use super::sends::SendState;
 use super::tables::StoredTable;
 use super::types::RequestId;
+use crate::limit::LimitError;
 
 /// The size limit of a backup: a state, the calls of its timers, a long reply, and the short
 /// replies and ids of the dedup window. It is below the transport's frame limit.
@@ -329,7 +330,7 @@ pub struct SnapshotRef<'a> {
 
 impl SnapshotRef<'_> {
     /// Serializes the snapshot, within [`BACKUP_BYTES_MAX`].
-    pub fn encode(&self) -> Result<Blob, String> {
+    pub fn encode(&self) -> Result<Blob, LimitError> {
         let of_state = self.content.state().map_or(0, |state| state.0.len());
         // The outbox of an actor with tables has their latest pages.
         let of_tables = match self.tables {
@@ -339,7 +340,10 @@ impl SnapshotRef<'_> {
         blob::collect_about(
             of_state + of_tables + self.dedup.weight_with(0),
             BACKUP_BYTES_MAX,
-            |to| codec::write(self, to).map_err(|error| format!("it cannot be written: {error}")),
+            |to| {
+                codec::write(self, to).expect("the codec supports all types of a snapshot");
+                Ok(())
+            },
         )
     }
 }
@@ -378,7 +382,10 @@ mod tests {
             }
             .encode()
         };
-        assert!(encode(BACKUP_BYTES_MAX).is_err_and(|reason| reason.contains("the limit is")));
+        assert!(matches!(
+            encode(BACKUP_BYTES_MAX),
+            Err(LimitError::TooLarge(_))
+        ));
         assert!(encode(BACKUP_BYTES_MAX - 16).is_ok());
     }
 

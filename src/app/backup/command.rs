@@ -91,7 +91,8 @@ fn point_choice(command: &ShellCommand) -> Result<PointChoice, String> {
 
 fn create_options(command: &ShellCommand) -> Result<CreateOptions, String> {
     let every = command.option("--every");
-    let every = every.map(|text| crate::parse_duration(text, Duration::from_secs(1)));
+    let every =
+        every.map(|text| crate::util::duration::parse_duration(text, Duration::from_secs(1)));
     let every = every.transpose()?;
     if every == Some(Duration::ZERO) {
         return Err("--every needs an interval, such as 1m; omit it for one point".to_owned());

@@ -297,7 +297,7 @@ fn bind(verb: &Verb, arguments: &[Word]) -> Option<ShellCommand> {
 fn is_valid(placeholder: &str, value: &str) -> bool {
     match placeholder {
         "N" => value.parse::<u128>().is_ok(),
-        "DURATION" => crate::parse_duration(value, Duration::from_secs(1)).is_ok(),
+        "DURATION" => crate::util::duration::parse_duration(value, Duration::from_secs(1)).is_ok(),
         choices if choices.contains('|') => choices.split('|').any(|choice| choice == value),
         _ => true,
     }

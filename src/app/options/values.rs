@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::parse_duration;
+use crate::util::duration::parse_duration;
 
 /// A duration, or `never`. A bare number is seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -85,10 +85,7 @@ fn send_notice(notice: SystemdNotice) {
 
 /// The view in one line, without the cluster id and the epoch.
 fn status(view: &ViewInfo) -> String {
-    let text = view.to_string();
-    let lines = text.lines();
-    let lines: Vec<&str> = lines
-        .filter(|line| !line.starts_with("cluster: ") && !line.starts_with("epoch: "))
-        .collect();
-    lines.join("; ")
+    let mut text = String::new();
+    view.write_state(&mut text).expect("a string takes all");
+    text.replace('\n', "; ")
 }

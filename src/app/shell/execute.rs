@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::admin::{Answer, Question};
+use crate::error::{AnswerError, CallError};
 use crate::inspect::Listing;
-use crate::untyped::{self, Unanswered};
+use crate::untyped::Unanswered;
 use crate::{Node, NodeName, Outcome, export};
 use futures_util::future::BoxFuture;
 
@@ -249,7 +250,7 @@ async fn call(actors: &TypeOperations, at: ActorAddress<'_>, text: &str) -> Resu
     let id = at.id;
     match ((actors.call)(at, call).await, id) {
         (Ok(reply), _) => Ok(render::json(&reply)),
-        (Err(Unanswered::Call(failure)), _) if untyped::has_no_answer(&failure) => Ok("ok".into()),
+        (Err(Unanswered::Call(CallError::Answer(AnswerError::NotGiven))), _) => Ok("ok".into()),
         (Err(Unanswered::BadCall { reason, .. }), _) => Err(render::error(&reason)),
         (Err(Unanswered::Call(failure)), Some(id)) if failure.outcome() == Outcome::Unknown => {
             Err(render::error(&format!(

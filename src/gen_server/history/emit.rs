@@ -64,7 +64,7 @@ pub trait History: GenServer {
     /// [`migrate_event`](Self::migrate_event). An event of a later version is
     /// [unreadable](crate::HistoryError::Unreadable). Raise [`GenServer::VERSION`] with it, so that
     /// the old nodes of a rolling upgrade know of the new release. Their readers then get
-    /// [`NotHosted`](crate::CallError::NotHosted) for such an event, and do not skip it.
+    /// [`OtherRelease`](crate::CallError::OtherRelease) for such an event, and do not skip it.
     const EVENT_VERSION: u32 = 0;
 
     /// Which events each actor keeps. An actor adopts a change of this with its next event.
@@ -87,7 +87,7 @@ pub trait History: GenServer {
     }
 }
 
-impl<G> Context<G> {
+impl<G: GenServer> Context<G> {
     /// Appends an event to this actor's history, and returns its [number](crate::Position::number).
     /// The event is stored with this handler's change, and no reader sees it before that is
     /// replicated. If the handler fails, refuses or deletes the actor, there is no event.
@@ -107,18 +107,19 @@ impl<G> Context<G> {
         G: History,
     {
         let key = type_spec::<G>().shown_key(self.key());
-        let unfit = |reason| CallError::Codec(format!("an event of '{key}': {reason}"));
-        let data = encoding::write_state(G::EVENT_VERSION, event).map_err(unfit)?;
+        let about = |error: CallError| self.given(error.about(format_args!("an event of '{key}'")));
+        let data = encoding::write_state(G::EVENT_VERSION, event).map_err(about)?;
         let len = data.len();
         if len > EVENT_BYTES_MAX {
-            return Err(unfit(format!(
+            return Err(about(CallError::TooLarge(format!(
                 "it has {len} bytes, and the limit is {EVENT_BYTES_MAX}; split it"
-            )));
+            ))));
         }
         // An event that cannot be read would stop every reader, and is never rewritten.
-        let again = encoding::read_state(G::EVENT_VERSION, &data).map_err(unfit)?;
+        let unreadable = |reason| about(CallError::Codec(reason));
+        let again = encoding::read_state(G::EVENT_VERSION, &data).map_err(unreadable)?;
         if cfg!(debug_assertions) {
-            round_trip::check_state(event, again, drop).map_err(unfit)?;
+            round_trip::check_state(event, again, drop).map_err(unreadable)?;
         }
         let nonce = self.transport().random() as u64;
         let mut emitted = lock(&self.emitted);
@@ -128,9 +129,9 @@ impl<G> Context<G> {
             unreachable!("only a page replaces its history, and it emits nothing");
         };
         if *bytes + len + OVERHEAD_BYTES > CALL_BYTES_MAX {
-            return Err(unfit(format!(
+            return Err(about(CallError::TooLarge(format!(
                 "one call may emit {CALL_BYTES_MAX} bytes; emit the rest in a later call"
-            )));
+            ))));
         }
         *bytes += len + OVERHEAD_BYTES;
         events.push(NewEvent { nonce, data });

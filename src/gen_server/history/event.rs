@@ -59,7 +59,8 @@ pub enum HistoryError {
         reason: String,
     },
     /// The actor or a page did not answer.
-    #[error(transparent)]
+    // A transparent error would hide its source, and a handler could not pass it on as temporary.
+    #[error("{0}")]
     Call(#[from] CallError),
 }
 

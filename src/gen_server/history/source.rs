@@ -59,7 +59,7 @@ impl HistorySource {
                 time: clock::from_ms(stored.time_ms),
                 value,
             }),
-            Err(reason) if is_newer(&reason) && is_mixed() => Err(CallError::NotHosted.into()),
+            Err(reason) if is_newer(&reason) && is_mixed() => Err(CallError::OtherRelease.into()),
             Err(reason) => {
                 let item = UnreadableItem::new(UnreadableKind::Event, &self.actor, "");
                 let error = format!("the event {position}: {reason}");

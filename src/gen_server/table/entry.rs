@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::encoding;
+use crate::error::CallError;
 use crate::protocol::blob::Blob;
 
 /// The MessagePack headers of arrays with one value, and with two.
@@ -42,13 +43,13 @@ pub(super) fn write(
     key: &impl Serialize,
     row: &impl Serialize,
     bytes_max: usize,
-) -> Result<Blob, String> {
+) -> Result<Blob, CallError> {
     let entry = encoding::write_state(version, &(key, row))?;
     match entry.len() {
         len if len <= bytes_max => Ok(entry),
-        len => Err(format!(
+        len => Err(CallError::TooLarge(format!(
             "a row has {len} bytes, and the limit is {bytes_max}; split it"
-        )),
+        ))),
     }
 }
 

@@ -41,8 +41,8 @@ impl<G: GenServer> Context<G> {
     /// did not answer, or that the node has no memory for it. Return each of these errors, so that
     /// timers, sends and jobs wait for the table.
     ///
-    /// A lost page gives [`CallError::PossibleLoss`]. A row that cannot be deserialized gives
-    /// [`CallError::Codec`], or [`CallError::NotHosted`] if a later release has written it.
+    /// A lost page gives [`CallError::Damaged`]. A row that cannot be deserialized gives
+    /// [`CallError::Codec`], or [`CallError::OtherRelease`] if a later release has written it.
     pub async fn table<K: TableKey, V: TableRow>(
         &self,
         table: Table<K, V>,
@@ -54,7 +54,8 @@ impl<G: GenServer> Context<G> {
                 true => Ok(listed),
                 false => Err("another table has this name; give each its own".to_owned()),
             });
-        let listed = listed.map_err(|reason| table_error(table.name, &reason))?;
+        let listed =
+            listed.map_err(|reason| table_error(table.name, CallError::Invalid(reason)))?;
         let begin = || TableSession::new(&self.key, self.transport(), &[], &[]);
         let session = self.tables.get_or_init(begin);
         Ok(TableHandle {
@@ -122,8 +123,9 @@ impl<'a, K: TableKey, V: TableRow> TableHandle<'a, K, V> {
             let table = &self.session.lock().tables[self.place];
             (table.name, table.maps.version())
         };
-        let unfit = |reason: String| table_error(name, &reason);
-        let entry = entry::write(version, &key, row, ROW_BYTES_MAX).map_err(unfit)?;
+        let entry = entry::write(version, &key, row, ROW_BYTES_MAX);
+        let entry = entry.map_err(|error| self.session.lock().reject(name, error))?;
+        let unfit = |reason| table_error(name, CallError::Codec(reason));
         // A row that cannot be read would make the whole table unreadable.
         let read_back =
             || entry::read::<K, V>(&entry).map_err(|why| unfit(format!("a row: {why}")));

@@ -27,12 +27,12 @@ const PAGE_RETRIES_MS: u64 = 5_000;
 /// How many rows are deserialized between two yields.
 pub(super) const ROWS_AT_ONCE: usize = 256;
 
-/// Why a table cannot be opened.
+/// Why a table cannot be opened or edited.
 #[derive(Clone, Debug)]
 pub(crate) struct TableFailure {
     /// The error for the handler.
     pub(crate) error: CallError,
-    /// Why the table is unreadable. None if a retry may succeed.
+    /// Why the table is unreadable. None if the error has another cause.
     pub(crate) unreadable: Option<String>,
 }
 
@@ -152,18 +152,18 @@ impl TableLoad<'_> {
             .mixed
             .contains(&self.actor.kind());
         let error = if is_gap {
-            CallError::PossibleLoss(Vec::new())
+            CallError::Damaged
         } else if is_later || is_mixed && encoding::is_unknown_variant(&reason) {
-            CallError::NotHosted
+            CallError::OtherRelease
         } else {
-            table_error(&self.stored.name, &reason)
+            table_error(&self.stored.name, CallError::Codec(reason.clone()))
         };
         let unreadable = Some(reason);
         TableFailure { error, unreadable }
     }
 }
 
-/// An error about a table, which no retry avoids.
-pub(super) fn table_error(name: &str, reason: &str) -> CallError {
-    CallError::Codec(format!("the table '{name}': {reason}"))
+/// Says that an error is about this table.
+pub(super) fn table_error(name: &str, error: CallError) -> CallError {
+    error.about(format_args!("the table '{name}'"))
 }

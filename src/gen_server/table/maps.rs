@@ -206,12 +206,14 @@ impl<K: TableKey, V: TableRow> AnyMaps for TableMaps<K, V> {
             return Ok(None);
         }
         // An import does not know the types, so its values are converted here.
-        let stored = encoding::join_state(version, row.unwrap_or_default())?;
+        let stored = encoding::join_state(version, row.unwrap_or_default())
+            .map_err(|error| error.reason())?;
         let row = self.decoder.read(&stored);
         let row = row.or_else(|reason| self.decoder.convert(&stored).or(Err(reason)));
         let row = row.map_err(|reason| format!("a row: {reason}"))?;
         let key = read_key::<K>(key)?;
-        let migrated = entry::write(self.decoder.version, &key, &row, MIGRATED_BYTES_MAX)?;
+        let migrated = entry::write(self.decoder.version, &key, &row, MIGRATED_BYTES_MAX)
+            .map_err(|error| error.reason())?;
         entry::read::<K, V>(&migrated).map_err(|reason| format!("a migrated row: {reason}"))?;
         Ok(Some(migrated))
     }

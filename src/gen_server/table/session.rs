@@ -145,7 +145,7 @@ impl TableSession {
         }
     }
 
-    /// Why the last table could not be opened.
+    /// Why the last table could not be opened, or else why an edit was rejected.
     pub(crate) fn failure(&self) -> Option<TableFailure> {
         self.lock().failure.clone()
     }
@@ -234,12 +234,14 @@ impl TableSession {
         entry: &[u8],
         change: KeyChange,
     ) -> Result<RowId, CallError> {
-        let LoadedTable { name, journal, .. } = &state.tables[place];
+        let LoadedTable {
+            name, ref journal, ..
+        } = state.tables[place];
         let edited_bytes = state.edited_bytes + entry.len() + ENTRY_OVERHEAD_BYTES;
         if edited_bytes > CALL_BYTES_MAX {
             let reason =
                 format!("one call may edit {CALL_BYTES_MAX} bytes; edit the rest in a later call");
-            return Err(table_error(name, &reason));
+            return Err(state.reject(name, CallError::TooLarge(reason)));
         }
         let next_bytes = journal.size_after(entry.len(), change).counted_bytes();
         let growth = next_bytes.saturating_sub(journal.size().counted_bytes());
@@ -251,7 +253,7 @@ impl TableSession {
             let reason = format!(
                 "the tables of this actor would have {bytes} bytes, and the limit is {bytes_max}; remove rows, or spread them over several actors"
             );
-            return Err(table_error(name, &reason));
+            return Err(state.reject(name, CallError::TooLarge(reason)));
         }
         state.edit_count += 1;
         state.edited_bytes = edited_bytes;
@@ -381,6 +383,18 @@ impl SessionState {
     pub(super) fn count_memory(&mut self, loading_bytes: usize) {
         let bytes = self.memory_bytes() + loading_bytes;
         self.lease.set_bytes(bytes);
+    }
+
+    /// Records why an edit of this table is rejected, and returns the error for the handler. Why a
+    /// table could not be opened matters more, and stays.
+    pub(super) fn reject(&mut self, name: &str, error: CallError) -> CallError {
+        let error = table_error(name, error);
+        let is_rejection =
+            |failure: &TableFailure| failure.unreadable.is_none() && !failure.error.is_temporary();
+        if self.failure.as_ref().is_none_or(is_rejection) {
+            self.failure = Some(error.clone().into());
+        }
+        error
     }
 
     fn memory_bytes(&self) -> usize {

@@ -88,7 +88,7 @@ impl ReplyFormat {
             return Ok(Ok(value));
         }
         let refusal = content(r#"{"Err":"#).and_then(|json| RawValue::from_string(json).ok());
-        let refusal = refusal.ok_or_else(|| CallError::Answer("it is no `Result`".to_owned()))?;
+        let refusal = refusal.ok_or_else(|| CallError::unreadable_answer("it is no `Result`"))?;
         let status = self.status.as_ref().and_then(|status| status(reply));
         Ok(Err(Problem::refused(
             status.unwrap_or(409),
@@ -110,8 +110,9 @@ impl ReplyFormat {
         };
         match self.through_type(reply).filter(needs_type) {
             Some(typed) => Ok(typed.json),
-            None => converted(reply)
-                .map_err(|reason| CallError::Answer(format!("JSON cannot represent it: {reason}"))),
+            None => converted(reply).map_err(|reason| {
+                CallError::unreadable_answer(format_args!("JSON cannot represent it: {reason}"))
+            }),
         }
     }
 

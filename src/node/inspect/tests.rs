@@ -99,6 +99,7 @@ fn replies_are_written_as_recorded() {
         name: "reminder".into(),
         since,
         error: "unknown".into(),
+        is_damaged: false,
     };
     let types = Listing::of(vec![TypeInfo {
         methods: vec![MethodInfo::default()],

@@ -66,7 +66,7 @@ pub(super) async fn close(
         && !is_full_shutdown(shared);
     let is_handed_over = has_successors && why == Stopped::Left(Ok(()));
     let last = match why {
-        Stopped::Failed(_) => FinalAction::Nothing,
+        Stopped::Failed(_) | Stopped::TooLittleMemory(_) => FinalAction::Nothing,
         Stopped::Left(_) if for_good => FinalAction::SetAside,
         Stopped::Left(_) => FinalAction::Close,
     };

@@ -41,7 +41,7 @@ pub(super) fn log_end(shared: &Shared, why: &Stopped, silent: &[NodeName]) {
     let waits_for_stores = shared.disk.writer().is_some() && shared.disk.epoch().is_none();
     match why {
         // The reason is already in the log.
-        Stopped::Failed(_) => {}
+        Stopped::Failed(_) | Stopped::TooLittleMemory(_) => {}
         Stopped::Left(Ok(())) if is_full_shutdown(shared) => {
             info!(target: TARGET, %node, "this node has stopped together with the others, and its disk has all that it held");
         }

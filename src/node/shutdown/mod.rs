@@ -35,7 +35,7 @@ use super::platform::Platform;
 use super::{alarms, jobs, slow_handlers};
 use crate::admin::AdminSocket;
 use crate::error::Failure;
-use crate::error::{Stopped, TOO_LITTLE_MEMORY};
+use crate::error::Stopped;
 use crate::host::registry::NameClaim;
 use crate::log::blocked::Watchdog;
 use crate::log::{error, warn};
@@ -221,14 +221,11 @@ async fn run(
     let reason = tokio::select! {
         biased;
         reason = shared.lifecycle.failed() => reason,
-        () = root_ended => "its root actor ended".to_owned(),
+        () = root_ended => Stopped::Failed("its root actor ended".to_owned()),
         left = left => return left,
     };
-    match reason.starts_with(TOO_LITTLE_MEMORY) {
-        true => error!(node = %shared.name, "this node stops: {reason}"),
-        false => error!(node = %shared.name, "this node stops after an internal failure: {reason}"),
-    }
-    (Stopped::Failed(reason), false, Instant::now())
+    error!(node = %shared.name, "{reason}");
+    (reason, false, Instant::now())
 }
 
 /// Waits until the node is told to leave, and then for the time `drain` if it is serving. Returns
@@ -366,9 +363,10 @@ impl Actor for Root {
             // The other events depend on ractor's features. None of them is an exit.
             _ => return Ok(()),
         };
-        self.shared
-            .lifecycle
-            .fail(format!("actor {}: {reason}", actor.get_id()));
+        self.shared.lifecycle.fail(Stopped::Failed(format!(
+            "actor {}: {reason}",
+            actor.get_id()
+        )));
         Ok(())
     }
 }

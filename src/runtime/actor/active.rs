@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use crate::call::{self, CallFailure, Operation, Transient};
+use crate::call::{self, Operation};
+use crate::error::{AnswerError, CallError};
 use crate::gen_server::GenServer;
 use crate::log::{blocked, one_line, warn};
 use crate::protocol::balance::Caller;
@@ -235,7 +236,7 @@ impl ActiveActor {
         let done = match Operation::read(request.call()) {
             Some(Operation::Call { .. }) if self.refuses => {
                 // No handler has run, so the deserialized state can stay.
-                let reply = call::failed(&CallFailure::Transient(Transient::Overloaded));
+                let reply = call::failed(CallError::Overloaded);
                 let data = live
                     .backup
                     .fail(request, &reply, FailureKind::Transient, now_ms);
@@ -313,7 +314,7 @@ impl ActiveActor {
                     live.commit(at, request, done)
                 }));
             }
-            None => Err(call::of_another_release()),
+            None => Err(CallError::OtherRelease),
         };
         Dispatched::Ready(live.commit(at, request, done))
     }
@@ -332,11 +333,8 @@ impl ActiveActor {
 pub(super) fn of_retry(retry: Retry) -> Ran {
     let reply = match retry {
         Retry::Replied(reply) => reply,
-        Retry::Executed => call::failed(&CallFailure::Forgotten),
-        Retry::Failed => {
-            let reason = "the reason is forgotten, many calls came since";
-            call::failed(&CallFailure::Failed(reason.to_owned()))
-        }
+        Retry::Executed => call::failed(CallError::Answer(AnswerError::Forgotten)),
+        Retry::Failed => call::failed(CallError::FailureForgotten),
         Retry::Unknown => return Ran::Unknown,
     };
     Ran::Done { reply, data: None }

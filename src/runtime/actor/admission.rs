@@ -1,7 +1,8 @@
 //! Memory admission control for one request: decides whether the cluster has the memory for what
 //! the request wrote. The actor checks before it commits, so a refused write reaches no keeper.
 
-use crate::call::{self, CallFailure, Transient};
+use crate::call;
+use crate::error::CallError;
 use crate::protocol::dedup::is_long;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request, SLOT_BYTES};
@@ -100,13 +101,13 @@ impl WriteAdmission<'_> {
             return Ran::Unchanged { reply, data: None };
         }
         let failure = match why {
-            NoHeadroom::NoCredit => Transient::Overloaded,
+            NoHeadroom::NoCredit => CallError::Overloaded,
             NoHeadroom::Full => {
                 self.this_node.report_refusal();
-                Transient::Full
+                CallError::Full
             }
         };
-        let reply = call::failed(&CallFailure::Transient(failure));
+        let reply = call::failed(failure);
         let data = backup.fail(self.request, &reply, FailureKind::NoHeadroom, now_ms);
         // Like a read, a refusal does not wait for a keeper that refuses copies.
         Ran::Unchanged { reply, data }

@@ -1,6 +1,7 @@
 //! Commits the result of a request to its actor's backup, which the shard then replicates.
 
-use crate::call::{self, CallFailure};
+use crate::call;
+use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::shard::{Cast, FailureKind};
@@ -20,10 +21,10 @@ impl Live {
         &mut self,
         at: (&Instance, &ThisNode),
         request: &Request,
-        done: Result<Done, CallFailure>,
+        done: Result<Done, CallError>,
     ) -> (Ran, Vec<Cast>) {
         let committed = self.try_commit(at, request, done);
-        committed.unwrap_or_else(|reason| self.fail(at, request, &CallFailure::Codec(reason)))
+        committed.unwrap_or_else(|error| self.fail(at, request, error))
     }
 
     /// Commits the result of a request, if there is memory for it.
@@ -36,8 +37,8 @@ impl Live {
         &mut self,
         at @ (instance, this_node): (&Instance, &ThisNode),
         request: &Request,
-        done: Result<Done, CallFailure>,
-    ) -> Result<(Ran, Vec<Cast>), String> {
+        done: Result<Done, CallError>,
+    ) -> Result<(Ran, Vec<Cast>), CallError> {
         let admission = WriteAdmission {
             instance,
             this_node,
@@ -54,7 +55,7 @@ impl Live {
         }
         let done = match done {
             Ok(done) => done,
-            Err(failure) => return Ok(self.fail(at, request, &failure)),
+            Err(failure) => return Ok(self.fail(at, request, failure)),
         };
         let (is_read, has_sends) = (request.once && done.is_read(&self.backup), done.has_sends());
         let (reply, now_ms) = (done.reply, || this_node.transport.now_ms());
@@ -62,11 +63,8 @@ impl Live {
         if has_sends {
             this_node.transport.wake_courier(&instance.key, false);
         }
-        let data = data.map_err(|reason| {
-            let reason = state_error(instance.shown_key(), &reason);
-            report_error(instance, this_node, &CallFailure::Codec(reason.clone()));
-            reason
-        })?;
+        let data = data.map_err(|error| state_error(instance, error.into()));
+        let data = data.inspect_err(|error| report_error(instance, this_node, error))?;
         if let Some(session) = done.tables {
             session.end(self.backup.tables());
         }
@@ -81,16 +79,17 @@ impl Live {
         &mut self,
         (instance, this_node): (&Instance, &ThisNode),
         request: &Request,
-        failure: &CallFailure,
+        error: CallError,
     ) -> (Ran, Vec<Cast>) {
         // The handler may have changed the state before it failed. The next call reloads it from
         // the backup.
         discard(self.state.take());
-        let (reply, now_ms) = (call::failed(failure), || this_node.transport.now_ms());
-        let failure = match failure {
-            CallFailure::Transient(_) => FailureKind::Transient,
-            _ => FailureKind::Final,
+        let failure = if error.is_temporary() {
+            FailureKind::Transient
+        } else {
+            FailureKind::Final
         };
+        let (reply, now_ms) = (call::failed(error), || this_node.transport.now_ms());
         let data = self.backup.fail(request, &reply, failure, now_ms);
         self.with_next_timer(instance, request, (reply, data), Vec::new())
     }

@@ -9,9 +9,9 @@ use std::time::Instant;
 use futures_util::FutureExt;
 use tokio::task::spawn_blocking;
 
-use crate::call::{self, CallFailure, Operation, REASON_MAX};
+use crate::call::{self, Operation, REASON_MAX};
 use crate::crash_file::{CrashFile, QUARANTINE};
-use crate::error::Crash;
+use crate::error::{CallError, Crash};
 use crate::log::{one_line, warn};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
@@ -52,7 +52,7 @@ impl ActiveActor {
         };
         report_crash(instance, this_node, &crash);
         let reason = crash.to_string();
-        let reply = call::failed(&CallFailure::Crashed(crash));
+        let reply = call::failed(CallError::Crashed(crash));
         let ActorContent::Live(live) = &mut self.content else {
             return (Ran::Done { reply, data: None }, ActorHealth::FailedToStart);
         };

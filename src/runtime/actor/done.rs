@@ -2,7 +2,8 @@
 
 use serde::Serialize;
 
-use crate::call::{self, CallFailure};
+use crate::call;
+use crate::error::CallError;
 use crate::gen_server::table::session::TableSession;
 use crate::protocol::blob::Blob;
 use crate::protocol::sends::SendChange;
@@ -35,8 +36,8 @@ impl Done {
     }
 
     /// An outcome with this answer, which changes nothing.
-    pub(super) fn answering(answer: &impl Serialize) -> Result<Self, CallFailure> {
-        let reply = call::answered(answer).map_err(CallFailure::Codec)?;
+    pub(super) fn answering(answer: &impl Serialize) -> Result<Self, CallError> {
+        let reply = call::answered(answer)?;
         Ok(Self::plain(reply, StateChange::None))
     }
 

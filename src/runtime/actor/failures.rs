@@ -1,9 +1,9 @@
 //! Counts and logs the errors and the panics of handlers. Clients can cause both at will, so each
 //! method has its own rate limits.
 
+use crate::call::REASON_MAX;
 use crate::call::method_meter::{MethodLog, TARGET};
-use crate::call::{self, CallFailure, REASON_MAX};
-use crate::error::Crash;
+use crate::error::{CallError, Crash};
 use crate::inspect::MethodFailure;
 use crate::log::{one_line, warn};
 use crate::util::clock;
@@ -13,7 +13,7 @@ use crate::runtime::this_node::ThisNode;
 
 /// Reports the error of the running handler, if there is one.
 #[cold]
-pub(super) fn report_error(instance: &Instance, this_node: &ThisNode, failure: &CallFailure) {
+pub(super) fn report_error(instance: &Instance, this_node: &ThisNode, failure: &CallError) {
     let meter = instance
         .usage
         .meter
@@ -22,11 +22,7 @@ pub(super) fn report_error(instance: &Instance, this_node: &ThisNode, failure: &
     let Some((meter, method)) = meter.zip(instance.usage.running()) else {
         return;
     };
-    let error = match failure {
-        CallFailure::Failed(reason) | CallFailure::Codec(reason) => reason.clone(),
-        other => call::error_of(other.clone()).to_string(),
-    };
-    let error: String = error.chars().take(REASON_MAX).collect();
+    let error: String = failure.reason().chars().take(REASON_MAX).collect();
     let log = record(instance, this_node, error.clone());
     if let Some(suppressed) = log.and_then(|log| log.errors.pass()) {
         let actor_type = meter.spec.name;

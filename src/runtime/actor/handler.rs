@@ -4,8 +4,8 @@ use std::any::Any;
 use std::pin::pin;
 use std::sync::Arc;
 
+use crate::call;
 use crate::call::mode::{CallMode, READ_ONLY_REFUSAL};
-use crate::call::{self, CallFailure};
 use crate::encoding;
 use crate::error::CallError;
 use crate::gen_server::table::session::TableSession;
@@ -21,7 +21,7 @@ use super::activation::Instance;
 use super::done::Done;
 use super::history::HistoryEditor;
 use super::hosting::{HandlerFuture, HandlerInput, Hosting, OF_ITS_TYPE};
-use super::live::{DecodedState, Live, state_error};
+use super::live::{DecodedState, Live, state_error, unreadable_state};
 use super::{tables, unreadable};
 use crate::runtime::jobs::list;
 use crate::runtime::sends::outbox;
@@ -58,7 +58,7 @@ impl Live {
             delivery,
             job_end,
         }: HandlerInput<'_>,
-    ) -> Result<Done, CallFailure> {
+    ) -> Result<Done, CallError> {
         let Self {
             backup,
             transport,
@@ -126,7 +126,7 @@ impl Live {
             true => Some(
                 value
                     .rewrite(G::VERSION, None)
-                    .map_err(bad_state(instance))?,
+                    .map_err(|error| state_error(instance, error))?,
             ),
             false => None,
         };
@@ -148,7 +148,7 @@ impl Live {
             && !call::is_refusal(&reply)
         {
             if is_read_only {
-                return Err(CallFailure::Failed(READ_ONLY_REFUSAL.to_owned()));
+                return Err(CallError::Invalid(READ_ONLY_REFUSAL.to_owned()));
             }
             // A handler with effects is no read, even if it has left the state unchanged.
             mode.remove(CallMode::NO_CREATE);
@@ -197,7 +197,7 @@ impl Live {
         delivery: Option<&Delivery>,
         job_end: Option<JobChange>,
         output: HandlerOutput,
-    ) -> Result<Done, CallFailure> {
+    ) -> Result<Done, CallError> {
         let HandlerOutput {
             reply,
             is_unchanged,
@@ -213,7 +213,6 @@ impl Live {
         let Self { backup, state, .. } = self;
         let DecodedState { value, written } = state.as_deref_mut().expect("a handler has run");
         let is_read_only = mode.contains(CallMode::READ_ONLY);
-        let bad_state = bad_state(instance);
         if call::is_refusal(&reply) {
             instance.usage.record_refusal();
             // If the handler has changed the state, the next call reloads it from the backup. That
@@ -280,15 +279,16 @@ impl Live {
             return Ok(done);
         }
         let before = written.as_deref().or(backup.state());
-        let now = value.rewrite(hosting.version, before).map_err(bad_state)?;
+        let now = value.rewrite(hosting.version, before);
+        let now = now.map_err(|error| state_error(instance, error))?;
         // The first call always writes the state.
         let is_changed = before != Some(&now) || is_outdated;
         if is_read && is_changed {
             let reason = "the handler has changed it, and says that it has not";
-            return Err(bad_state(reason.to_owned()));
+            return Err(unreadable_state(instance, reason.to_owned()));
         }
         if is_read_only && initial.map_or(is_changed, |initial| initial != now) {
-            return Err(CallFailure::Failed(READ_ONLY_REFUSAL.to_owned()));
+            return Err(CallError::Invalid(READ_ONLY_REFUSAL.to_owned()));
         }
         let is_absent_read = (is_read_only || is_unchanged) && backup.state().is_none();
         if is_absent_read && mode.contains(CallMode::NO_CREATE) {
@@ -297,7 +297,7 @@ impl Live {
             return Ok(Done::plain(done.reply, StateChange::None));
         }
         let checked = hosting.check(&*value, &now, is_changed);
-        checked.map_err(bad_state)?;
+        checked.map_err(|reason| unreadable_state(instance, reason))?;
         if is_changed {
             *written = None;
             done.change.state = StateChange::State(now);
@@ -307,32 +307,29 @@ impl Live {
 
     /// The result of the handler of a send or of a job's last call, which no client waits for. A
     /// refusal fails it for good, and so does a state that cannot be stored. If the state or the
-    /// call is unreadable, and only then, the failure is [`CallFailure::Codec`].
+    /// call is unreadable, the error is [`CallError::Codec`]. Otherwise it is temporary, or
+    /// `Failed`.
     pub(super) fn classify_unawaited(
         &self,
         hosting: &Hosting,
         at: (&Instance, &ThisNode),
         call: &[u8],
-        handled: Result<Done, CallFailure>,
-    ) -> Result<Done, CallFailure> {
+        handled: Result<Done, CallError>,
+    ) -> Result<Done, CallError> {
         match handled {
             Ok(done) if call::is_refusal(&done.reply) => {
-                Err(CallFailure::Failed("refused".to_owned()))
+                Err(CallError::Failed("refused".to_owned()))
             }
             Ok(done) => Ok(done),
             Err(failure) => Err(
                 match (self.why_unhandled(hosting, at, call, &failure), failure) {
-                    (Some(reason), _) => CallFailure::Codec(reason),
-                    (None, CallFailure::Codec(reason)) => CallFailure::Failed(reason),
-                    (None, failure) => failure,
+                    (Some(reason), _) => CallError::Codec(reason),
+                    (None, failure) if failure.is_temporary() => failure,
+                    (None, failure) => CallError::Failed(failure.reason()),
                 },
             ),
         }
     }
-}
-
-fn bad_state(instance: &Instance) -> impl Fn(String) -> CallFailure + Copy {
-    move |reason| CallFailure::Codec(state_error(instance.shown_key(), &reason))
 }
 
 /// The failure of a handler that has returned the error of an unreadable table. Like an unreadable
@@ -343,25 +340,21 @@ fn of_unreadable_table(
     error: &BoxError,
     backup: &mut Backup,
     unreadable_table: &mut Option<Box<str>>,
-) -> Option<CallFailure> {
-    let failure = session?.failure()?;
-    // Some error types hide their source, and only include its text.
-    let mut causes = call::causes(&**error);
-    causes.find(|cause| cause.to_string().contains(&failure.error.to_string()))?;
+) -> Option<CallError> {
+    let failure = session?.failure();
+    let failure = failure.filter(|failure| call::failure::repeats(&**error, &failure.error))?;
     *unreadable_table = Some(format!("a table: {}", failure.unreadable?).into());
     backup.keep_timer();
-    Some(match failure.error {
-        CallError::Codec(reason) => CallFailure::Codec(reason),
-        temporary => CallFailure::of_handler(&temporary, None),
-    })
+    Some(failure.error)
 }
 
 /// Converts a handler's error to a failure. Any caller may log it, so a secret key is removed here.
-fn failed<G: GenServer>(cx: &Context<G>, instance: &Instance, error: &BoxError) -> CallFailure {
-    match CallFailure::of_handler(&**error, cx.last_failure()) {
-        CallFailure::Failed(reason) if instance.has_secret_key => {
-            CallFailure::Failed(instance.shown_text(&reason))
-        }
-        failure => failure,
+fn failed<G: GenServer>(cx: &Context<G>, instance: &Instance, error: &BoxError) -> CallError {
+    let mut failure = call::of_handler_error(&**error, cx.given_errors());
+    if let CallError::Failed(reason) | CallError::TooLarge(reason) = &mut failure
+        && instance.has_secret_key
+    {
+        *reason = instance.shown_text(reason);
     }
+    failure
 }

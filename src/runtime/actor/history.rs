@@ -6,7 +6,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use smol_str::SmolStr;
 
-use crate::call::{self, CallFailure, Transient};
+use crate::call;
+use crate::error::CallError;
 use crate::log::{one_line, warn};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
@@ -61,7 +62,7 @@ impl Live {
 impl<'a> HistoryEditor<'a> {
     /// Adds the edit of the expiry timer. If the oldest segment must be split, this reads its last
     /// pages.
-    pub(super) async fn trim(self, done: &mut Done) -> Result<(), CallFailure> {
+    pub(super) async fn trim(self, done: &mut Done) -> Result<(), CallError> {
         let history = self.backup.history();
         let keys = history.map_or(Vec::new(), StoredHistory::pages_to_split);
         let read = async |key: &Key| {
@@ -82,7 +83,7 @@ impl<'a> HistoryEditor<'a> {
 
     /// Adds the deletion of the history and the tables, if the request deletes the actor.
     #[inline]
-    pub(super) fn delete_with_actor(self, done: &mut Done) -> Result<(), CallFailure> {
+    pub(super) fn delete_with_actor(self, done: &mut Done) -> Result<(), CallError> {
         if !matches!(done.change.state, StateChange::Deleted) {
             return Ok(());
         }
@@ -96,7 +97,7 @@ impl<'a> HistoryEditor<'a> {
     ///
     /// # Errors
     /// New events cannot be stored now.
-    pub(super) fn edit(self, done: &mut Done, edit: HistoryEdit) -> Result<(), CallFailure> {
+    pub(super) fn edit(self, done: &mut Done, edit: HistoryEdit) -> Result<(), CallError> {
         let cx = self.context();
         let now_ms = cx.now_ms;
         let is_append = matches!(edit, HistoryEdit::Append(..));
@@ -156,7 +157,7 @@ impl<'a> HistoryEditor<'a> {
         done: &Done,
         mut sends: Vec<QueuedSend>,
         is_append: bool,
-    ) -> Result<SendChange, CallFailure> {
+    ) -> Result<SendChange, CallError> {
         if sends.is_empty() {
             return Ok(SendChange::None);
         }
@@ -175,7 +176,7 @@ impl<'a> HistoryEditor<'a> {
         })))
     }
 
-    fn check_append(self, has_capacity: bool) -> Result<(), CallFailure> {
+    fn check_append(self, has_capacity: bool) -> Result<(), CallError> {
         if has_capacity {
             return Ok(());
         }
@@ -185,17 +186,17 @@ impl<'a> HistoryEditor<'a> {
             let (node, key) = (&self.this_node.name, one_line(self.instance.shown_key()));
             warn!(%node, %key, suppressed, "a call that emits events or edits a table is not carried out: its pages wait to be archived; 'send list' shows what they wait for");
         }
-        Err(CallFailure::Transient(Transient::Overloaded))
+        Err(CallError::Overloaded)
     }
 }
 
 /// Answers a serialized query, as the owner does from its snapshot.
-pub(super) fn answer(backup: &Backup, query: &[u8]) -> Result<Done, CallFailure> {
-    let query = codec::read(query).map_err(|_| call::of_another_release())?;
+pub(super) fn answer(backup: &Backup, query: &[u8]) -> Result<Done, CallError> {
+    let query = codec::read(query).map_err(|_| CallError::OtherRelease)?;
     let outbox = || &send_state_of(backup).outbox;
     let slice = backup
         .history()
         .map(|it| it.answer(query, outbox, Planted::NONE));
-    let reply = history_reply(&slice.unwrap_or_default()).ok_or_else(call::of_another_release)?;
+    let reply = history_reply(&slice.unwrap_or_default()).ok_or(CallError::OtherRelease)?;
     Ok(Done::plain(reply, StateChange::None))
 }

@@ -142,7 +142,7 @@ impl<G: GenServer> HostedType for Hosted<G> {
         if version > G::VERSION {
             return Ok(());
         }
-        let state = encoding::join_state(version, state)?;
+        let state = encoding::join_state(version, state).map_err(|error| error.reason())?;
         let checked = caught(|| self.hosting.handlers.convert_state(&state).map(drop));
         checked.unwrap_or_else(|| Err("its deserialization panics".to_owned()))
     }

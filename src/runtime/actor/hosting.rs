@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 
+use crate::call::CallChain;
 use crate::call::mode::CallMode;
-use crate::call::{CallChain, CallFailure};
 use crate::encoding;
+use crate::error::CallError;
 use crate::gen_server::job_type::{AttemptFuture, AttemptStart, JobSpec, JobType};
 use crate::gen_server::table::table_type::TableType;
 use crate::gen_server::{GenServer, convert_call, read_call, states};
@@ -80,7 +81,7 @@ type BoxedHandler = for<'a> fn(
     HandlerInput<'a>,
 ) -> HandlerFuture<'a>;
 
-pub(super) type HandlerFuture<'a> = BoxFuture<'a, Result<Done, CallFailure>>;
+pub(super) type HandlerFuture<'a> = BoxFuture<'a, Result<Done, CallError>>;
 
 /// A call, as its handler receives it.
 pub(super) struct HandlerInput<'a> {
@@ -179,14 +180,15 @@ impl<G: GenServer> AnyHandlers for G {
         let value = states::<G>().convert(state)?;
         let written = encoding::write_state(G::VERSION, &value);
         discard(value);
-        written
+        written.map_err(|error| error.reason())
     }
 
     fn read_state(&self, backup: &Blob) -> Result<Box<DecodedState>, String> {
         let value = states::<G>().read(backup)?;
-        // The advice at the end keeps this from counting as a call that is too large.
+        // The advice at the end keeps a node of 0.2.19 from taking this for a call that is too
+        // large.
         let written = encoding::write_state(G::VERSION, &value)
-            .map_err(|reason| reason + "; fix its type or its migration")?;
+            .map_err(|error| error.reason() + "; fix its type or its migration")?;
         let written = (written != *backup).then(|| Box::new(written));
         Ok(Box::new(DecodedState { written, value }))
     }
@@ -205,10 +207,8 @@ impl<G: GenServer> AnyHandlers for G {
             .as_ref()
             .map(|state| encoding::write_state(G::VERSION, state));
         discard(state);
-        Ok((
-            redacted.transpose()?,
-            encoding::collect(|to| encoding::append(&call, to))?,
-        ))
+        let written = || Ok((redacted.transpose()?, encoding::write(&call)?));
+        written().map_err(|error: CallError| error.reason())
     }
 
     fn tables(&self) -> &'static [TableType] {

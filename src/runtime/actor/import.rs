@@ -3,8 +3,8 @@
 //! If that fails too, an exported actor keeps the value as it is, and any other line is refused. An
 //! unreadable state of a known schema version replaces a readable one only if the import allows it.
 
-use crate::call::{self, CallFailure, Transient};
 use crate::encoding;
+use crate::error::CallError;
 use crate::export::{SavedContent, SavedJob, SavedTimer};
 use crate::gen_server::send_result;
 use crate::protocol::blob::Blob;
@@ -42,13 +42,13 @@ impl UnreadableValues {
         what: impl FnOnce() -> String,
         value: &mut Blob,
         fit: impl FnOnce(&Blob) -> Result<Blob, String>,
-    ) -> Result<(), CallFailure> {
+    ) -> Result<(), CallError> {
         match fit(value)
             .map_err(|why| format!("{} does not fit '{}': {why}", what(), self.actor_type))
         {
             Ok(fitting) => *value = fitting,
             Err(reason) if self.are_kept => _ = self.first.get_or_insert(reason),
-            Err(reason) => return Err(CallFailure::Codec(reason)),
+            Err(reason) => return Err(CallError::Codec(reason)),
         }
         Ok(())
     }
@@ -63,14 +63,14 @@ impl Live {
         at @ (instance, this_node): (&Instance, &ThisNode),
         replaces: bool,
         content: &[u8],
-    ) -> Result<Done, CallFailure> {
+    ) -> Result<Done, CallError> {
         let mut content: SavedContent =
-            codec::read(content).map_err(|_| call::of_another_release())?;
+            codec::read(content).map_err(|_| CallError::OtherRelease)?;
         let exists = exists(&instance.key, &self.backup, &content);
         let are_kept = content.keeps_unreadable;
         // The request may have passed its node's check before another command took over.
         let fenced = content.check_fence(&this_node.transport.conditions());
-        fenced.map_err(CallFailure::Codec)?;
+        fenced.map_err(CallError::Invalid)?;
         let is_restore = content.restore_epoch.is_some();
         let is_guarded = !content.allows_unreadable && content.state_version <= hosting.version;
         let answer = |unreadable: Option<String>| match are_kept {
@@ -78,7 +78,7 @@ impl Live {
             false => Done::answering(&exists),
         };
         if is_unhosted(hosting) && !are_kept {
-            return Err(CallFailure::Transient(Transient::NotHosted));
+            return Err(CallError::NotHosted);
         } else if exists && !replaces {
             return answer(None);
         }
@@ -93,13 +93,13 @@ impl Live {
             .history
             .take()
             .map(|it| it.into_stored(&instance.key));
-        let history = history.transpose().map_err(CallFailure::Codec)?;
+        let history = history.transpose().map_err(CallError::Codec)?;
         let tables = std::mem::take(&mut content.tables).into_iter();
         let tables = tables
             .map(|table| table.into_stored(&instance.key, this_node.transport.random() as u64));
         let tables = tables
             .collect::<Result<Vec<_>, _>>()
-            .map_err(CallFailure::Codec)?;
+            .map_err(CallError::Codec)?;
         let mut done = changes(hosting, &self.backup, content, epoch, &mut values)?;
         let unreadable_state = match (&values.first, &done.change.state) {
             (Some(_), StateChange::State(state)) => hosting.handlers.check_state(state).err(),
@@ -110,7 +110,7 @@ impl Live {
             && is_guarded
             && self.backup.state().is_some_and(is_readable)
         {
-            return Err(CallFailure::Codec(format!(
+            return Err(CallError::Codec(format!(
                 "an unreadable state would replace a readable one: {reason}; correct it, delete \
                  the actor first, or add --allow-unreadable"
             )));
@@ -186,7 +186,7 @@ fn changes(
     mut content: SavedContent,
     epoch: Epoch,
     values: &mut UnreadableValues,
-) -> Result<Done, CallFailure> {
+) -> Result<Done, CallError> {
     let is_deleted = content.is_deleted();
     let mut saved = content.send_state.take().unwrap_or_default();
     // The calls of the sends belong to the types of their receivers: see `node/import.rs`.
@@ -198,7 +198,7 @@ fn changes(
         )?;
     }
     let imported = saved.into_stored(epoch, send_result::placeholder_in);
-    let mut imported = imported.map_err(CallFailure::Codec)?;
+    let mut imported = imported.map_err(CallError::Codec)?;
     imported.is_paused = content.is_paused;
     // An actor that is not paused, and has never used sends, gets no send state.
     let send_change = match backup.send_state().is_none() && imported == SendState::default() {
@@ -210,7 +210,7 @@ fn changes(
         return Ok(deleted.with_send_change(send_change));
     }
     let state = encoding::join_state(content.state_version, &content.state);
-    let mut state = state.map_err(|reason| CallFailure::Codec(format!("the state: {reason}")))?;
+    let mut state = state.map_err(|error| error.about("the state"))?;
     values.fit(
         || "the state".to_owned(),
         &mut state,
@@ -237,10 +237,10 @@ fn jobs(
     before: &JobTable,
     saved: Vec<SavedJob>,
     values: &mut UnreadableValues,
-) -> Result<Vec<JobChange>, CallFailure> {
+) -> Result<Vec<JobChange>, CallError> {
     let mut changes = Vec::from_iter(before.0.iter().map(|it| JobChange::Remove(it.name.clone())));
     for job in saved {
-        let mut job = job.into_stored().map_err(CallFailure::Codec)?;
+        let mut job = job.into_stored().map_err(CallError::Codec)?;
         let (found, what) = (type_of(hosting, &job), || format!("the job '{}'", job.name));
         values.fit(what, &mut job.input, |input| (found?.fit)(input))?;
         // The number of an attempt that still runs must not be used again.
@@ -249,15 +249,15 @@ fn jobs(
             .max(before.get(job.id).map_or(0, |it| it.attempt));
         changes.push(JobChange::Put(Box::new(job)));
     }
-    let checked = before.after(&changes).check_limits();
-    checked.map(|()| changes).map_err(CallFailure::Codec)
+    before.after(&changes).check_limits()?;
+    Ok(changes)
 }
 
 fn set(
     hosting: &Hosting,
     timer: SavedTimer,
     values: &mut UnreadableValues,
-) -> Result<TimerChange, CallFailure> {
+) -> Result<TimerChange, CallError> {
     let SavedTimer {
         name,
         due_ms,
@@ -266,7 +266,7 @@ fn set(
     } = timer;
     if !name.is_empty() {
         Key::check(&name)
-            .map_err(|reason| CallFailure::Codec(format!("bad name of a timer: {reason}")))?;
+            .map_err(|reason| CallError::Invalid(format!("bad name of a timer: {reason}")))?;
     }
     let what = || format!("the call of the timer '{name}'");
     values.fit(what, &mut call, |call| hosting.handlers.convert_call(call))?;

@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use crate::call::{self, CallFailure};
+use crate::call;
+use crate::error::CallError;
 use crate::gen_server::job_type::JobSpec;
 use crate::log::{error, one_line, warn};
 use crate::protocol::defect::Planted;
@@ -19,9 +20,6 @@ use super::live::{Live, made_ms};
 use super::poison::attempt_context::AttemptContext;
 use crate::runtime::jobs::list::type_of;
 use crate::runtime::this_node::ThisNode;
-
-/// The answer to the call of an attempt that is not the latest.
-const SUPERSEDED: &str = "the job was cancelled or replaced, or a later attempt has begun";
 
 impl Live {
     /// Handles a serialized request of a job.
@@ -41,7 +39,7 @@ impl Live {
                     let input = HandlerInput::new(call, now_ms);
                     self.try_request(hosting, at, (request, cx), input).await
                 }
-                None => Err(CallFailure::Failed(SUPERSEDED.to_owned())),
+                None => Err(CallError::Superseded),
             },
             Some(JobRequest::End(attempt, call)) => match table.current(attempt, Planted::NONE) {
                 Some(job) => {
@@ -81,15 +79,10 @@ impl Live {
                 None if matches!(asked, JobRequest::Fail(..)) => replying(superseded()),
                 None => replying((JobReply::Gone, None)),
             },
-            None => Err(call::of_another_release()),
-        };
-        let failure = match asked {
-            // The task repeats a last call after a codec failure, but here that cannot help.
-            Some(JobRequest::End(..)) => CallFailure::Failed,
-            _ => CallFailure::Codec,
+            None => Err(CallError::OtherRelease),
         };
         let committed = self.try_commit(at, request, done);
-        let (ran, casts) = committed.unwrap_or_else(|why| self.fail(at, request, &failure(why)));
+        let (ran, casts) = committed.unwrap_or_else(|error| self.fail(at, request, error));
         if let (Ran::Done { reply, .. }, Some(counter)) = (&ran, counter)
             && call::read_outcome(reply).is_ok()
         {
@@ -106,12 +99,12 @@ impl Live {
         at @ (instance, this_node): (&Instance, &ThisNode),
         asked: &JobRequest,
         now_ms: u64,
-    ) -> Result<JobDecision, CallFailure> {
+    ) -> Result<JobDecision, CallError> {
         let conditions = this_node.transport.conditions();
         let policy = || {
             type_of(hosting, job)
                 .map(JobSpec::policy)
-                .map_err(CallFailure::Codec)
+                .map_err(CallError::Codec)
         };
         Ok(match asked {
             JobRequest::Release(_) => (JobReply::Gone, job.release(&conditions)),
@@ -174,10 +167,10 @@ fn report<'a>(
 
 /// The decision for an attempt that is not the latest. Its task asks for a new one.
 fn superseded() -> JobDecision {
-    (JobReply::Wait(0, SUPERSEDED.to_owned()), None)
+    (JobReply::Wait(0, CallError::Superseded.to_string()), None)
 }
 
-fn replying((reply, change): JobDecision) -> Result<Done, CallFailure> {
+fn replying((reply, change): JobDecision) -> Result<Done, CallError> {
     let mut done = Done::answering(&reply)?;
     done.change.jobs.extend(change);
     Ok(done)

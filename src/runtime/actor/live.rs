@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::call::{CallFailure, CallTransport, ListedTimer};
+use crate::call::{CallTransport, ListedTimer};
 use crate::encoding;
+use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::history::EXPIRY_TIMER;
@@ -38,12 +39,12 @@ pub(crate) struct DecodedState<S: ?Sized = dyn AnyState> {
 /// The state of any actor type.
 pub(crate) trait AnyState: Any + Send {
     /// See [`encoding::rewrite_state`].
-    fn rewrite(&self, version: u32, before: Option<&Blob>) -> Result<Blob, String>;
+    fn rewrite(&self, version: u32, before: Option<&Blob>) -> Result<Blob, CallError>;
     fn has_destructor(&self) -> bool;
 }
 
 impl<S: Serialize + Send + 'static> AnyState for S {
-    fn rewrite(&self, version: u32, before: Option<&Blob>) -> Result<Blob, String> {
+    fn rewrite(&self, version: u32, before: Option<&Blob>) -> Result<Blob, CallError> {
         encoding::rewrite_state(version, self, before)
     }
 
@@ -54,12 +55,12 @@ impl<S: Serialize + Send + 'static> AnyState for S {
 
 impl Live {
     /// Answers a deadlock probe. No handler is running, so the actor waits for nobody.
-    pub(super) fn answer_deadlock_probe(&self) -> Result<Done, CallFailure> {
+    pub(super) fn answer_deadlock_probe(&self) -> Result<Done, CallError> {
         Done::answering(&(false, [(); 0]))
     }
 
     /// Answers with the timers.
-    pub(super) fn timers(&self) -> Result<Done, CallFailure> {
+    pub(super) fn timers(&self) -> Result<Done, CallError> {
         let own = self
             .backup
             .timers()
@@ -70,12 +71,12 @@ impl Live {
     }
 
     /// Answers with the serialized state.
-    pub(super) fn serialized_state(&self) -> Result<Done, CallFailure> {
+    pub(super) fn serialized_state(&self) -> Result<Done, CallError> {
         Done::answering(&self.backup.state())
     }
 
     /// Answers with the version.
-    pub(super) fn version(&self, instance: &Instance) -> Result<Done, CallFailure> {
+    pub(super) fn version(&self, instance: &Instance) -> Result<Done, CallError> {
         Done::answering(&instance.version(self.backup.ver()))
     }
 }
@@ -85,7 +86,12 @@ pub(super) fn made_ms(request: &Request) -> Option<u64> {
     (request.made_ms > 0).then_some(request.made_ms)
 }
 
-/// Says why the state of the actor `name` cannot be serialized, deserialized or stored.
-pub(super) fn state_error(name: &str, reason: &str) -> String {
-    format!("the state of '{name}': {reason}")
+/// Says that an error is about the state of this actor.
+pub(super) fn state_error(instance: &Instance, error: CallError) -> CallError {
+    error.about(format_args!("the state of '{}'", instance.shown_key()))
+}
+
+/// The error for a state that cannot be deserialized, or does not survive a round trip.
+pub(super) fn unreadable_state(instance: &Instance, reason: String) -> CallError {
+    state_error(instance, CallError::Codec(reason))
 }

@@ -2,9 +2,10 @@
 //! state, evicts stored replies, and ends a job's backoff. Each is one version of the actor, like a
 //! handler's change. A client's deletion is here too, since it discards a state without reading it.
 
+use crate::call::Maintenance;
 use crate::call::unreadable::{UnreadableItem, UnreadableKind};
-use crate::call::{self, CallFailure, Maintenance, Transient};
 use crate::encoding;
+use crate::error::CallError;
 use crate::protocol::codec;
 use crate::protocol::history::EXPIRY_TIMER;
 use crate::protocol::jobs::JobChange;
@@ -15,7 +16,7 @@ use crate::util::discard::discard;
 use super::activation::Instance;
 use super::done::Done;
 use super::hosting::Hosting;
-use super::live::{Live, state_error};
+use super::live::{Live, unreadable_state};
 use super::unreadable;
 use crate::runtime::jobs::list::{end_backoff, runnable};
 use crate::runtime::this_node::ThisNode;
@@ -30,8 +31,8 @@ impl Live {
         hosting: &Hosting,
         at: (&Instance, &ThisNode),
         asked: &[u8],
-    ) -> Result<Done, CallFailure> {
-        match codec::read(asked).map_err(|_| call::of_another_release())? {
+    ) -> Result<Done, CallError> {
+        match codec::read(asked).map_err(|_| CallError::OtherRelease)? {
             Maintenance::Discard(UnreadableKind::Table, name) => {
                 self.editor(hosting, at.0, at.1).discard_table(&name).await
             }
@@ -68,7 +69,7 @@ impl Live {
                     .iter()
                     .any(|table| table.has_page(&page)),
             ),
-            Maintenance::Lookup => Err(CallFailure::Transient(Transient::NotHosted)),
+            Maintenance::Lookup => Err(CallError::OtherRelease),
         }
     }
 
@@ -78,7 +79,7 @@ impl Live {
         hosting: &Hosting,
         instance: &Instance,
         this_node: &ThisNode,
-    ) -> Result<Done, CallFailure> {
+    ) -> Result<Done, CallError> {
         discard(self.state.take());
         this_node.unreadable.forget(&instance.key);
         let existed = self.backup.state().is_some();
@@ -99,7 +100,7 @@ impl Live {
         at @ (instance, this_node): (&Instance, &ThisNode),
         kind: UnreadableKind,
         name: &str,
-    ) -> Result<Done, CallFailure> {
+    ) -> Result<Done, CallError> {
         let timer = self.backup.timers().iter().find(|it| it.name == name);
         let timer = timer.filter(|it| it.name != EXPIRY_TIMER);
         let job = self.backup.jobs().0.iter().find(|it| it.name == name);
@@ -136,7 +137,7 @@ impl Live {
         hosting: &Hosting,
         at: (&Instance, &ThisNode),
         version: u32,
-    ) -> Result<Done, CallFailure> {
+    ) -> Result<Done, CallError> {
         let state = self.backup.state();
         let state = state.filter(|state| encoding::is_earlier(state, version));
         let Some(state) = state.filter(|_| hosting.version >= version) else {
@@ -152,7 +153,7 @@ impl Live {
         let checked = hosting.check(&decoded.value, &migrated, true);
         // The next call reloads the state from the backup.
         discard((decoded, self.state.take()));
-        checked.map_err(|reason| CallFailure::Codec(state_error(at.0.shown_key(), &reason)))?;
+        checked.map_err(|reason| unreadable_state(at.0, reason))?;
         let reply = Done::answering(&true)?.reply;
         Ok(Done::plain(reply, StateChange::State(migrated)))
     }

@@ -2,8 +2,8 @@
 //! `protocol/src/sends/`. A wake-up also concerns the actor's jobs, and a resumption its timers
 //! too.
 
-use crate::call::{self, CallFailure, Transient};
-use crate::error::Crash;
+use crate::call;
+use crate::error::{CallError, Crash};
 use crate::gen_server::send_result;
 use crate::protocol::attempts::Candidate;
 use crate::protocol::balance::Caller;
@@ -40,7 +40,7 @@ impl Live {
     ) -> (Ran, Vec<Cast>) {
         let send_state = send_state_of(&self.backup);
         let done = match requests::send_request_of(request.call()) {
-            Some(SendRequest::Deliver(_)) if self.backup.is_paused() => Err(CallFailure::Codec(
+            Some(SendRequest::Deliver(_)) if self.backup.is_paused() => Err(CallError::Invalid(
                 "the import of its receiver has not ended; see 'alarm list'".to_owned(),
             )),
             Some(SendRequest::Deliver(delivery)) => {
@@ -74,12 +74,12 @@ impl Live {
                 this_node.transport.wake_courier(&instance.key, false);
                 let change = import_pause::resumption(&self.backup);
                 let reply = call::answered(&change.is_some());
-                reply.map_err(CallFailure::Codec).map(|reply| Done {
+                reply.map(|reply| Done {
                     change: change.unwrap_or_default(),
                     ..Done::plain(reply, StateChange::None)
                 })
             }
-            None => Err(call::of_another_release()),
+            None => Err(CallError::OtherRelease),
         };
         self.commit(at, request, done)
     }
@@ -162,7 +162,7 @@ impl Live {
                 let forget = SendChange::forget(delivery.forgotten.clone());
                 Ok(replying(&SendReply::OutOfOrder).with_send_change(forget))
             }
-            Screening::Later => Err(CallFailure::Transient(Transient::Overloaded)),
+            Screening::Later => Err(CallError::Overloaded),
             Screening::Handle => {
                 instance.record_call(Some(Caller::of(request.id)));
                 let input = HandlerInput {
@@ -192,7 +192,7 @@ impl Live {
                 let handled = match self.classify_unawaited(hosting, at, &delivery.call, handled) {
                     // The refusal is committed like that of a handler, so no later release can
                     // handle a send whose sender has got the `or_else` call.
-                    Err(CallFailure::Codec(reason))
+                    Err(CallError::Codec(reason))
                         if !record_if_waiting(
                             hosting,
                             at,
@@ -200,7 +200,7 @@ impl Live {
                             &reason,
                         ) =>
                     {
-                        Err(CallFailure::Failed(format!("{DISCARDED}: {reason}")))
+                        Err(CallError::Failed(format!("{DISCARDED}: {reason}")))
                     }
                     other => other,
                 };
@@ -217,15 +217,17 @@ impl Live {
                 })
             }
         };
-        if let Err(CallFailure::Failed(reason)) = &done
+        if let Err(CallError::Failed(reason)) = &done
             && let Some(ran) = self.refuse_send_with(at, request, delivery, (reason, refusal))
         {
             return (ran, Vec::new());
         }
         let committed = self.try_commit(at, request, done);
-        committed.unwrap_or_else(|why| match self.refuse_send(at, request, delivery, &why) {
-            Some(ran) => (ran, Vec::new()),
-            None => self.fail(at, request, &CallFailure::Codec(why)),
+        committed.unwrap_or_else(|error| {
+            match self.refuse_send(at, request, delivery, &error.reason()) {
+                Some(ran) => (ran, Vec::new()),
+                None => self.fail(at, request, error),
+            }
         })
     }
 
@@ -251,8 +253,8 @@ impl Live {
             let changes = changing(send_change);
             match self.backup.write_with(request, &[], changes, || now_ms) {
                 Ok(written) => data = written,
-                Err(reason) => {
-                    let reply = call::failed(&CallFailure::Codec(reason));
+                Err(error) => {
+                    let reply = call::failed(error.into());
                     return Ran::Done { reply, data };
                 }
             }
@@ -273,15 +275,15 @@ impl Live {
 /// cannot be a result fails the handler.
 fn with_result(
     delivery: &Delivery,
-    handled: Result<Done, CallFailure>,
-) -> (Result<Done, CallFailure>, Option<Blob>) {
+    handled: Result<Done, CallError>,
+) -> (Result<Done, CallError>, Option<Blob>) {
     let done = handled.as_ref().ok().filter(|_| delivery.wants_result);
     match done
         .map(|it| send_result::of_outcome(&it.reply))
         .transpose()
     {
         Ok(result) => (handled, result),
-        Err(reason) => (Err(CallFailure::Failed(reason)), None),
+        Err(reason) => (Err(CallError::Failed(reason)), None),
     }
 }
 

@@ -2,7 +2,7 @@
 //! about them. The rules are in `protocol/src/tables/`.
 
 use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
-use crate::call::{CallFailure, Transient};
+use crate::error::CallError;
 use crate::gen_server::table::session::TableSession;
 use crate::gen_server::table::table_type::TableType;
 use crate::protocol::history::EditContext;
@@ -36,7 +36,7 @@ impl HistoryEditor<'_> {
         self,
         done: &mut Done,
         session: Box<TableSession>,
-    ) -> Result<(), CallFailure> {
+    ) -> Result<(), CallError> {
         let is_memory_short = self.this_node.memory.is_any_member_short();
         let cx = EditContext {
             page_bytes: TABLE_PAGE_BYTES,
@@ -63,7 +63,7 @@ impl HistoryEditor<'_> {
         done: &mut Done,
         next: Vec<StoredTable>,
         mut sends: Vec<QueuedSend>,
-    ) -> Result<(), CallFailure> {
+    ) -> Result<(), CallError> {
         let before = self.backup.tables();
         if before.is_empty() && next.is_empty() && sends.is_empty() {
             return Ok(());
@@ -79,22 +79,19 @@ impl HistoryEditor<'_> {
     }
 
     /// Takes one step of the rewrite of a journal up to this number. Answers whether that was over.
-    pub(super) async fn rewrite_table(self, name: &str, until: u64) -> Result<Done, CallFailure> {
+    pub(super) async fn rewrite_table(self, name: &str, until: u64) -> Result<Done, CallError> {
         if self.backup.tables().iter().all(|table| table.name != name) {
             return Done::answering(&true);
         }
         let session = begin(self.backup, self.instance, self.this_node);
-        let place = self
-            .open(&session, name)
-            .await?
-            .map_err(CallFailure::Codec)?;
+        let place = self.open(&session, name).await?.map_err(CallError::Codec)?;
         let mut done = Done::answering(&!session.rewrite(place, until))?;
         self.edit_tables(&mut done, session)?;
         Ok(done)
     }
 
     /// Removes a table if it is unreadable, and answers whether it was.
-    pub(super) async fn discard_table(self, name: &str) -> Result<Done, CallFailure> {
+    pub(super) async fn discard_table(self, name: &str) -> Result<Done, CallError> {
         let mut next = self.backup.tables().to_vec();
         next.retain(|table| table.name != name);
         let session = begin(self.backup, self.instance, self.this_node);
@@ -116,16 +113,16 @@ impl HistoryEditor<'_> {
         self,
         session: &TableSession,
         name: &str,
-    ) -> Result<Result<usize, String>, CallFailure> {
+    ) -> Result<Result<usize, String>, CallError> {
         if is_unhosted(self.hosting) {
-            return Err(CallFailure::Transient(Transient::NotHosted));
+            return Err(CallError::NotHosted);
         }
         let reason = match TableType::find(self.hosting.handlers.tables(), name) {
             Ok(table) => match session.open(table).await {
                 Ok(place) => return Ok(Ok(place)),
                 Err(error) => {
                     let reason = session.failure().and_then(|failure| failure.unreadable);
-                    reason.ok_or_else(|| CallFailure::of_handler(&error, None))?
+                    reason.ok_or(error)?
                 }
             },
             Err(reason) => {

@@ -8,6 +8,7 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::gen_server::{Answer, BoxError, Context, GenServer, ReplyTo};
 use crate::protocol::blob::{Blob, Raw};
+use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::dedup::{DedupWindow, REMEMBERED_MS};
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::shard::{Retry, requests};
@@ -133,7 +134,7 @@ async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
 async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachable() {
     for (age, stays) in [(0, true), (REMEMBERED_MS + 1_000, false)] {
         let now = clock::now_ms();
-        let call = encoding::collect(|to| encoding::append(&(), to)).expect("it is written");
+        let call = encoding::write(&()).expect("it is written");
         let state = encoding::write_state(0, &7_usize).expect("it is written");
         let (due, after) = (now - age, 0);
         let content = SnapshotContent::Timed(StoredTimer::new(due, after, call), Raw(&state));
@@ -155,6 +156,31 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
     }
 }
 
+#[tokio::test]
+async fn an_overdue_timer_of_a_durable_actor_stays_while_a_disk_has_failed() {
+    let now = clock::now_ms();
+    let call = encoding::write(&()).expect("it is written");
+    let state = encoding::write_state(0, &7_usize).expect("it is written");
+    let timer = StoredTimer::new(now - REMEMBERED_MS - 1_000, 0, call);
+    let mut hosting = Hosting::new(Asking(AtomicUsize::new(1)));
+    hosting.is_durable = true;
+    let content = SnapshotContent::Timed(timer, Raw(&state));
+    let mut actor = ActiveActor::new(Arc::new(hosting), backup(content, &[]), 1);
+    let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
+    let mut conditions = ClusterConditions::default();
+    conditions.has_stores = true;
+    let this_node = this_node(Arc::new(StubTransport {
+        conditions: Arc::new(conditions),
+        on_disk: Err(CallError::DiskFailed(Vec::new())),
+        ..StubTransport::at(now)
+    }));
+    let served = actor
+        .serve::<Asking>(&instance, &this_node, &requests::timer(now, now), &drop)
+        .await;
+    // Without a new backup, the old one still has the timer.
+    assert!(matches!(served.ran, Ran::Done { data: None, .. }));
+}
+
 #[test]
 fn a_client_whose_reply_is_forgotten_hears_how_the_call_ended() {
     let error = |retry| match of_retry(retry) {
@@ -167,13 +193,13 @@ fn a_client_whose_reply_is_forgotten_hears_how_the_call_ended() {
     ));
     assert!(matches!(
         error(Retry::Failed),
-        Some(crate::CallError::Failed(_))
+        Some(CallError::FailureForgotten)
     ));
 }
 
 #[tokio::test]
 async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
-    let call = encoding::collect(|to| encoding::append(&(), to)).expect("it is written");
+    let call = encoding::write(&()).expect("it is written");
     let state = encoding::write_state(0, &0_usize).expect("it is written");
     let timers = [("a", 5), ("b", 6), ("c", 7), ("d", 8)].map(|(name, due)| StoredTimer {
         name: name.into(),

@@ -1,7 +1,7 @@
 //! Fires the due timer of an actor. The rules are in `protocol/src/shard/schedule.rs`.
 
-use crate::call::CallFailure;
 use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
+use crate::error::CallError;
 use crate::gen_server::Answer;
 use crate::protocol::attempts::Candidate;
 use crate::protocol::engine::Request;
@@ -25,7 +25,7 @@ impl Live {
         at @ (instance, this_node): (&Instance, &ThisNode),
         request: &Request,
         attempt: &mut AttemptContext<'_>,
-    ) -> Result<Done, CallFailure> {
+    ) -> Result<Done, CallError> {
         let mut done = Done::plain(Answer::NONE.outcome, StateChange::None);
         let Some(timer) = self.backup.due_timer(request).cloned() else {
             return Ok(done);
@@ -41,9 +41,10 @@ impl Live {
         // The change that has set the timer must be durable. After a failure the timer stays due.
         if hosting.is_durable && conditions.has_stores {
             let version = instance.version(self.backup.ver());
-            let waits = |error| CallFailure::Codec(format!("a timer waits for the disks: {error}"));
             let durable = transport.durable(instance.key.borrowed(), version, None);
             let durable = transport.unless_behind_repair(conditions.epoch, durable);
+            // A temporary error would count as an attempt, after which an overdue timer is dropped.
+            let waits = |error| CallError::Failed(format!("a timer waits for the disks: {error}"));
             Box::pin(durable).await.map_err(waits)?;
         }
         let input = HandlerInput::new(&timer.call, timer.time());
@@ -69,7 +70,7 @@ impl Live {
             Err(NotRun::Quarantined(crash)) => {
                 self.backup.quarantine_timer();
                 attempt.drop_call(&timer.call, timer.time(), &crash);
-                Err(CallFailure::Crashed(crash))
+                Err(CallError::Crashed(crash))
             }
         }
     }

@@ -3,28 +3,29 @@
 //! something is unreadable. `maintenance.rs` lets an operator discard it.
 
 use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
-use crate::call::{CallFailure, Transient};
 use crate::encoding;
+use crate::error::CallError;
 use crate::protocol::jobs::StoredJob;
 use crate::protocol::sends::{Delivery, SendState};
 use crate::util::discard::discard;
 
 use super::activation::Instance;
 use super::hosting::Hosting;
-use super::live::{Live, state_error};
+use super::live::{Live, unreadable_state};
 use super::unhosted::{NO_HOST, is_unhosted};
 use crate::runtime::jobs::list::runnable;
 use crate::runtime::this_node::ThisNode;
 
-const NOT_HOSTED: CallFailure = CallFailure::Transient(Transient::NotHosted);
-
 /// The failure for a call that cannot be deserialized. It is transient if the call comes from
 /// another release.
 #[cold]
-pub(super) fn of_call(hosting: &Hosting, instance: &Instance, reason: &str) -> CallFailure {
-    match is_unhosted(hosting) || encoding::is_unknown_variant(reason) {
-        true => NOT_HOSTED,
-        false => CallFailure::Codec(call_error(instance, reason)),
+pub(super) fn of_call(hosting: &Hosting, instance: &Instance, reason: &str) -> CallError {
+    if is_unhosted(hosting) {
+        CallError::NotHosted
+    } else if encoding::is_unknown_variant(reason) {
+        CallError::OtherRelease
+    } else {
+        CallError::Codec(call_error(instance, reason))
     }
 }
 
@@ -36,19 +37,19 @@ pub(super) fn of_state(
     (instance, this_node): (&Instance, &ThisNode),
     state: &[u8],
     reason: &str,
-) -> CallFailure {
+) -> CallError {
     let (now_ms, key) = (this_node.transport.now_ms(), &instance.key);
     if is_unhosted(hosting) {
-        return NOT_HOSTED;
+        return CallError::NotHosted;
     }
     let (seen, failure) = match encoding::split_state(state) {
         // The scan of the shards finds this one again.
         Ok((version, _)) if version > hosting.version => {
             let (version, seen) = (Some(version), ReadFailure::retried(now_ms, reason));
-            (ReadFailure { version, ..seen }, NOT_HOSTED)
+            (ReadFailure { version, ..seen }, CallError::OtherRelease)
         }
         _ => {
-            let failure = CallFailure::Codec(state_error(instance.shown_key(), reason));
+            let failure = unreadable_state(instance, reason.to_owned());
             (ReadFailure::not_retried(now_ms, reason), failure)
         }
     };
@@ -87,12 +88,15 @@ impl Live {
         hosting: &Hosting,
         at: (&Instance, &ThisNode),
         call: &[u8],
-        failure: &CallFailure,
+        failure: &CallError,
     ) -> Option<String> {
         if let Some(reason) = &self.unreadable_table {
             return Some(reason.to_string());
         }
-        let may_be = matches!(failure, CallFailure::Codec(_)) || *failure == NOT_HOSTED;
+        let may_be = matches!(
+            failure,
+            CallError::Codec(_) | CallError::NotHosted | CallError::OtherRelease
+        );
         may_be.then(|| self.why_unreadable(hosting, at, call))?
     }
 
@@ -119,7 +123,7 @@ impl Live {
         let state = self.backup.state().filter(|_| self.state.is_none())?;
         let reason = hosting.handlers.read_state(state).map(discard).err()?;
         of_state(hosting, at, state, &reason);
-        Some(state_error(at.0.shown_key(), &reason))
+        Some(unreadable_state(at.0, reason).reason())
     }
 
     /// Records and returns why a job must wait for another release. None if it can run. The state

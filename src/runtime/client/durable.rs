@@ -7,8 +7,7 @@ use tokio::time::timeout;
 
 use crate::call::Confirmation;
 use crate::error::{CallError, DiskError};
-use crate::log::unlinked::{self, Why};
-use crate::protocol::types::{DurableSince, Epoch, NodeName};
+use crate::protocol::types::{DurableSince, Epoch};
 use crate::util::clock;
 
 use crate::runtime::inbox::messages::{ToDisks, ToMembers};
@@ -63,19 +62,11 @@ pub(crate) fn begin(shared: &Shared) -> Result<DurableSince, CallError> {
 /// A disk is missing or marked failed, or the node is not serving.
 pub(crate) fn begin_sync_round(shared: &Shared) -> Result<Epoch, CallError> {
     check_disks(shared).map_err(|why| match why {
-        DiskError::GivenUp(nodes) => failed_disks(shared, nodes),
-        why => CallError::Failed(format!("its answer must be on disk, and {why}")),
+        DiskError::GivenUp(nodes) => CallError::DiskFailed(nodes),
+        why => CallError::Invalid(format!("its answer must be on disk, and {why}")),
     })?;
     let not_serving = || CallError::Suspended(shared.members.info().waiting_for.clone());
     shared.disk.epoch().ok_or_else(not_serving)
-}
-
-/// The error for a call that was not made, since the disks of these members are marked failed.
-pub(crate) fn failed_disks(shared: &Shared, nodes: Vec<NodeName>) -> CallError {
-    for node in &nodes {
-        unlinked::record_wait(shared.name.as_str(), node.as_str(), Why::DiskFailed);
-    }
-    CallError::Suspended(nodes)
 }
 
 /// Waits until the reply to a durable call is durable, if it is not yet.

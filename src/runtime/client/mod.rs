@@ -37,7 +37,6 @@ use crate::call::{
 };
 use crate::encoding;
 use crate::error::CallError;
-use crate::log::unlinked::{self, Why};
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::{CallAnswer, Located, Page, Request, Selection};
@@ -131,10 +130,7 @@ impl Shared {
                 .await
         };
         let page = self.this_node.transport.unless(is_futile, page).await;
-        page.unwrap_or_else(|| {
-            unlinked::record_wait(self.name.as_str(), self.name.as_str(), Why::Repairing);
-            Err(CallError::Suspended(vec![self.name.clone()]))
-        })
+        page.unwrap_or(Err(CallError::Repairing))
     }
 
     /// Waits for the result of a locate or list request.
@@ -157,7 +153,7 @@ impl Shared {
                 CallError::Full
             }
             CallAnswer::Unavailable => self.unavailable(),
-            CallAnswer::DiskFailed => durable::failed_disks(self, self.disk.failed()),
+            CallAnswer::DiskFailed => CallError::DiskFailed(self.disk.failed()),
             CallAnswer::Leaving => CallError::Leaving,
             CallAnswer::NotHosted => CallError::NotHosted,
             CallAnswer::NotServing => self.not_serving(),
@@ -168,9 +164,14 @@ impl Shared {
         }
     }
 
-    /// The error for a key or a list that is unavailable until missing members return.
-    pub(crate) fn unavailable(&self) -> CallError {
-        CallError::PossibleLoss(self.members.info().missing_nodes())
+    /// The error for a key that is unavailable. Only an outage and damage cause that.
+    fn unavailable(&self) -> CallError {
+        let view = self.members.info();
+        if view.serves_all() {
+            CallError::Damaged
+        } else {
+            CallError::PossibleLoss(view.missing_nodes())
+        }
     }
 
     fn not_serving(&self) -> CallError {
@@ -186,8 +187,7 @@ impl Shared {
             return CallError::OtherCookie(info.other_cookie.clone());
         }
         if info.status.answers() && self.members.conditions().is_restoring() {
-            unlinked::record_wait(self.name.as_str(), self.name.as_str(), Why::Restoring);
-            return CallError::Suspended(vec![self.name.clone()]);
+            return CallError::Restoring;
         }
         CallError::Suspended(info.waiting_for.clone())
     }
@@ -477,7 +477,7 @@ async fn version(node: &Shared, key: &Key) -> Result<Version, CallError> {
         .transport
         .ask(key.borrowed(), requests::watch(&node.name), None)?;
     let answer = asked.outcome().await?;
-    encoding::read(call::read_outcome(&answer)?).map_err(CallError::Answer)
+    encoding::read(call::read_outcome(&answer)?).map_err(CallError::unreadable_answer)
 }
 
 /// The error for a client that got no answer: the shard has shut down, or the call timed out.

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::config::memory::Mib;
-use crate::error::TOO_LITTLE_MEMORY;
 use crate::log::warn;
 use crate::protocol::SHARDS;
 use crate::protocol::durability::{Manifest, ValueGc};
@@ -372,7 +371,7 @@ impl<'a> StoreLoader<'a> {
             Mib(needed / PASSIVATE * 100),
         );
         Some(format!(
-            "{TOO_LITTLE_MEMORY}: with its records this node needs about {least}, and its budget is {}; nothing on its disk was changed; start it with {advised} (the limit of its container, or --memory-max), so that states can grow, too, and give the other nodes as much",
+            "with its records this node needs about {least}, and its budget is {}; nothing on its disk was changed; start it with {advised} (the limit of its container, or --memory-max), so that states can grow, too, and give the other nodes as much",
             Mib(budget)
         ))
     }

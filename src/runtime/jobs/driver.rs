@@ -240,7 +240,7 @@ mod tests {
             let attempts = Arc::clone(&attempts);
             let outcome = async move {
                 attempts.isolation.turn(false, &StubTransport::at(0)).await;
-                call::answered(&reply).map_err(CallError::Codec)
+                call::answered(&reply)
             };
             Ok(StartedCall::Later(outcome.boxed()))
         };

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::call::CallFailure;
+use crate::error::CallError;
 use crate::gen_server::job_type::{AttemptStart, JobSpec};
 use crate::log::one_line;
 use crate::protocol::jobs::{JobChange, JobTable, StoredJob};
@@ -47,14 +47,11 @@ pub(crate) fn update_tasks(
 ///
 /// # Errors
 /// The jobs would exceed a limit.
-pub(crate) fn check_changes(table: &JobTable, changes: &[JobChange]) -> Result<(), CallFailure> {
+pub(crate) fn check_changes(table: &JobTable, changes: &[JobChange]) -> Result<(), CallError> {
     if !changes.iter().any(|it| matches!(it, JobChange::Put(_))) {
         return Ok(());
     }
-    table
-        .after(changes)
-        .check_limits()
-        .map_err(CallFailure::Failed)
+    Ok(table.after(changes).check_limits()?)
 }
 
 /// The change that ends the backoff of a job. Its task then asks for an attempt as after any

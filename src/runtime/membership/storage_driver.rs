@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::oneshot;
 
 use crate::error;
+use crate::error::Stopped;
 use crate::log::{info, one_line, unlinked, warn};
 use crate::protocol::SHARDS;
 use crate::protocol::durability::{DiskStatus, Effect, Input, StoreLastWrite};
@@ -53,7 +54,7 @@ impl StorageDriver {
                 Some(Input::Read(found))
             }
             ToDisks::TooLarge(reason) => {
-                shared.lifecycle.fail(reason);
+                shared.lifecycle.fail(Stopped::TooLittleMemory(reason));
                 None
             }
             ToDisks::Durable { since, reply_tx } => {

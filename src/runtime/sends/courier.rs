@@ -169,7 +169,7 @@ async fn finish(
     outcome: BoxFuture<'_, Result<Blob, CallError>>,
 ) -> CourierInput {
     match (outcome.await, purpose) {
-        (Err(error @ CallError::Suspended(_)), Purpose::Collect(actor)) if since.is_by_copies => {
+        (Err(error @ CallError::DiskFailed(_)), Purpose::Collect(actor)) if since.is_by_copies => {
             let transport = &shared.this_node.transport;
             let again = async {
                 transport

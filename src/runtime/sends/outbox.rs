@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::LazyLock;
 
-use crate::call::{CallFailure, Transient};
+use crate::error::CallError;
 use crate::log::{one_line, warn};
 use crate::protocol::sends::{
     Committed, Delivery, NUMBERS_PER_MS, QueuedSend, SendChange, SendOutcome, SendState,
@@ -27,7 +27,7 @@ pub(crate) fn of_handler(
     this_node: &ThisNode,
     mut sends: Vec<QueuedSend>,
     delivery: Option<&Delivery>,
-) -> Result<SendChange, CallFailure> {
+) -> Result<SendChange, CallError> {
     let (transport, send_state) = (&this_node.transport, send_state_of(backup));
     let epoch = transport.conditions().epoch_of(instance.gen_);
     let me = delivery
@@ -41,7 +41,7 @@ pub(crate) fn of_handler(
             let (node, key) = (&this_node.name, one_line(instance.shown_key()));
             warn!(%node, %key, suppressed, "a call that sends is not carried out: its outbox is full; 'send list' shows what it waits for");
         }
-        return Err(CallFailure::Transient(Transient::Overloaded));
+        return Err(CallError::Overloaded);
     }
     // Otherwise time would stand still along a chain of sends.
     let stream = stamp(
@@ -93,7 +93,7 @@ fn check_that_waiting_helps(
     sends: &[QueuedSend],
     handles_send: bool,
     me: Option<&Key>,
-) -> Result<(), CallFailure> {
+) -> Result<(), CallError> {
     let fits = |outbox| {
         let remaining = SendState {
             outbox,
@@ -103,14 +103,16 @@ fn check_that_waiting_helps(
     };
     // The sends to itself wait for this handler, and so cannot leave.
     let own = send_state.outbox.iter().filter(|it| Some(&it.to) == me);
-    let reason = if !fits(Vec::new()) {
-        "the handler sends more than an outbox holds; send the rest in a later call"
-    } else if !fits(own.cloned().collect()) {
-        "the actor has filled its outbox with sends to itself; keep its work in its state"
-    } else {
-        return Ok(());
-    };
-    Err(CallFailure::Failed(reason.to_owned()))
+    if !fits(Vec::new()) {
+        let reason = "the handler sends more than an outbox holds; send the rest in a later call";
+        return Err(CallError::TooLarge(reason.to_owned()));
+    }
+    if !fits(own.cloned().collect()) {
+        let reason =
+            "the actor has filled its outbox with sends to itself; keep its work in its state";
+        return Err(CallError::Invalid(reason.to_owned()));
+    }
+    Ok(())
 }
 
 /// The send state of an actor. It is empty if the actor has none.

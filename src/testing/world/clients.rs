@@ -120,7 +120,8 @@ pub(super) fn outcome_of(answer: CallAnswer) -> Result<Blob, CallError> {
         CallAnswer::Unavailable => CallError::PossibleLoss(Vec::new()),
         CallAnswer::Leaving => CallError::Leaving,
         CallAnswer::NotHosted => CallError::NotHosted,
-        CallAnswer::NotServing | CallAnswer::DiskFailed => CallError::Suspended(Vec::new()),
+        CallAnswer::NotServing => CallError::Suspended(Vec::new()),
+        CallAnswer::DiskFailed => CallError::DiskFailed(Vec::new()),
         CallAnswer::Unknown | CallAnswer::Elsewhere(_) | CallAnswer::Quarantined(_) => {
             CallError::Lost
         }

@@ -2,12 +2,14 @@
 //! node in an export or an import.
 
 use super::recorded::{check_all_variants, check_codec};
-use crate::call::{self, CallFailure, DeadlockProbe, Transient};
-use crate::error::Crash;
+use crate::call::failure::{StoredFailure, StoredKind, Transient};
+use crate::call::{self, DeadlockProbe};
+use crate::error::{CallError, Crash};
 use crate::export::{
     self, ExportCursor, Imported, Saved, SavedTimer, TransferReply, TransferRequest,
 };
 use crate::protocol::blob::Blob;
+use crate::protocol::codec;
 use crate::protocol::engine::Request;
 use crate::protocol::shard::requests;
 use crate::protocol::types::{NodeName, RequestId};
@@ -71,12 +73,12 @@ fn why_a_call_failed_is_read_and_written_as_recorded() {
         node: "a@h".to_owned(),
         reason: text(),
     };
-    let passing = CallFailure::Transient;
+    let passing = StoredKind::Transient;
     let samples = [
-        ("Crashed", CallFailure::Crashed(crash)),
-        ("Failed", CallFailure::Failed(text())),
-        ("Codec", CallFailure::Codec(text())),
-        ("Forgotten", CallFailure::Forgotten),
+        ("Crashed", StoredKind::Crashed(crash)),
+        ("Failed", StoredKind::Failed(text())),
+        ("Codec", StoredKind::Codec(text())),
+        ("Forgotten", StoredKind::Forgotten),
         ("Unknown", passing(Transient::Unknown { timeout_ms: 5_000 })),
         ("Lost", passing(Transient::Lost)),
         ("Loop", passing(Transient::Loop)),
@@ -94,13 +96,45 @@ fn why_a_call_failed_is_read_and_written_as_recorded() {
     ];
     check_codec("failures", &samples);
     check_all_variants(&samples);
+    for (_, kind) in samples.clone() {
+        let stored = StoredFailure { kind, cause: 0 };
+        let error = CallError::from(stored.clone());
+        assert_eq!(StoredFailure::from(error).kind, stored.kind);
+    }
     let passing = samples
         .into_iter()
         .filter_map(|(name, failure)| match failure {
-            CallFailure::Transient(passing) => Some((name, passing)),
+            StoredKind::Transient(passing) => Some((name, passing)),
             _ => None,
         });
     check_all_variants(&passing.collect::<Vec<_>>());
+}
+
+#[test]
+fn the_cause_of_a_failure_is_recorded_and_a_release_without_causes_reads_its_kind() {
+    let samples = [
+        ("Failed", CallError::Failed("why".to_owned())),
+        ("TooLarge", CallError::TooLarge("why".to_owned())),
+        ("Invalid", CallError::Invalid("why".to_owned())),
+        ("Superseded", CallError::Superseded),
+        ("FailureForgotten", CallError::FailureForgotten),
+        (
+            "DiskFailed",
+            CallError::DiskFailed(vec![NodeName::new("a@h")]),
+        ),
+        ("Repairing", CallError::Repairing),
+        ("Restoring", CallError::Restoring),
+        ("Damaged", CallError::Damaged),
+        ("OtherRelease", CallError::OtherRelease),
+    ];
+    let stored = samples.map(|(name, error)| {
+        let outcome = call::failed(error.clone());
+        assert_eq!(call::failure(&outcome).as_ref(), Some(&error));
+        let stored = StoredFailure::from(error);
+        assert_eq!(codec::read(&outcome[1..]), Ok(stored.kind.clone()));
+        (name, stored)
+    });
+    check_codec("failure_causes", &stored);
 }
 
 #[test]

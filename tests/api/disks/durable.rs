@@ -82,7 +82,7 @@ async fn a_durable_call_is_not_carried_out_if_a_member_has_no_disk_and_names_it(
         let by_type = add(&actor::<Account>(&node, "bob"), 1).await;
         for refused in [by_call, by_type] {
             let error = refused.expect_err("a member has no disk");
-            assert!(matches!(error, CallError::Failed(_)), "{error:?}");
+            assert!(matches!(error, CallError::Invalid(_)), "{error:?}");
             assert!(error.to_string().contains("no disk on node2@"), "{error}");
             assert_eq!(error.outcome(), Outcome::NotDone);
         }

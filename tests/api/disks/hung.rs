@@ -53,7 +53,7 @@ async fn a_hung_disk_delays_only_the_actors_with_a_copy_on_it() -> Res {
         until("the disk is marked failed", async || is_failed()).await;
     }
 
-    let refused = Err(CallError::Suspended(vec![hung.name().clone()]));
+    let refused = Err(CallError::DiskFailed(vec![hung.name().clone()]));
     let without_retries = node.actor::<Counter>(&held).durable();
     assert_eq!(add(&without_retries, 1).await, refused);
     assert!(has(&held, 0).await, "the refused call has changed nothing");

@@ -107,10 +107,7 @@ async fn timers_jobs_and_sends_do_not_wait_for_the_repair_of_offloaded_actors() 
 
     // The refusal also shows that the repair has not ended.
     let texts = node.keys_with_prefix::<Text>("");
-    assert_eq!(
-        texts.count().await,
-        Err(CallError::Suspended(vec![node.name().clone()]))
-    );
+    assert_eq!(texts.count().await, Err(CallError::Repairing));
     // The reasons are global to the process, and other tests have a node of this name.
     until("the refusal names the repair", async || {
         texts

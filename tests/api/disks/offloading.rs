@@ -257,11 +257,9 @@ async fn a_lack_of_file_descriptors_is_named_and_damages_nothing() -> Res {
 async fn a_restarted_node_reuses_its_files_and_brings_back_nothing_that_has_changed() -> Res {
     const ALL: usize = 3 * FILLING / 2;
     let _turn = TURN.lock().await;
-    let builder = |config| {
-        limited(Config {
-            backups: 2,
-            ..config
-        })
+    let builder = |mut config: Config| {
+        config.backups = 2;
+        limited(config)
     };
     let (cluster, data) = three_with_data(builder).await?;
     let node = cluster.node(0);
@@ -446,7 +444,7 @@ async fn an_actor_without_a_readable_copy_is_unavailable_until_an_operator_acts(
         match measure(number).await {
             Ok(found) => assert_eq!(found, (Some('a'), BYTES)),
             Err(error) => {
-                assert_eq!(error, CallError::PossibleLoss(Vec::new()));
+                assert_eq!(error, CallError::Damaged);
                 lost.push(number);
             }
         }

@@ -128,7 +128,7 @@ async fn at_the_limit_answers_go_on_and_the_node_says_so_and_restarts_fix_it() -
     assert!(trouble.is_some_and(|text| text.contains("limit")));
     add_to_all::<Counter>(&node, 1, 1).await?;
     let durable = add(&node.actor::<Counter>("0").durable(), 1).await;
-    assert_eq!(durable, Err(CallError::Suspended(node.view().members)));
+    assert_eq!(durable, Err(CallError::DiskFailed(node.view().members)));
     let stop = node.stop_all().await;
     assert_eq!(stop, Err(DiskError::GivenUp(node.view().members)));
 

@@ -19,10 +19,9 @@ use crate::actors::counter::{Counter, add};
 use crate::actors::{Res, actor};
 
 pub(super) fn config(name: &str, data: &Path) -> Config {
-    Config {
-        data: Some(data.to_owned()),
-        ..Config::new(name)
-    }
+    let mut config = Config::new(name);
+    config.data = Some(data.to_owned());
+    config
 }
 
 async fn start(name: &str, data: &Path) -> Result<Node, StartError> {
@@ -113,7 +112,7 @@ async fn a_solo_node_without_a_disk_has_no_files_and_no_durable_replies() -> Res
     let node = without_disk(config("solo", data.path()));
     let node = node.solo().start().await?;
     let durable = add(&actor::<Counter>(&node, "0").durable(), 1).await;
-    assert!(matches!(durable, Err(CallError::Failed(why)) if why.contains("no disk on solo@")));
+    assert!(matches!(durable, Err(CallError::Invalid(why)) if why.contains("no disk on solo@")));
     add_to_all::<Counter>(&node, 1, 1).await?;
     node.leave().await?;
     assert_eq!(fs::read_dir(data.path())?.count(), 0);

@@ -1,6 +1,6 @@
 //! Tests that reads of passivated actors and of old events write little to the disks.
 
-use statekeeper::config::Config;
+use crate::actors::with_idle;
 use statekeeper::testing::Cluster;
 
 use super::*;
@@ -14,7 +14,7 @@ async fn reads_do_not_write_states_or_pages_again() -> Res {
     const EVENTS: u64 = 3_000;
     let builder = |config| {
         let idle = Duration::from_millis(200);
-        let builder = steady(Config { idle, ..config }).disk();
+        let builder = steady(with_idle(config, idle)).disk();
         builder.register(Room::<ALL>).register(Text)
     };
     let cluster = Cluster::start(3, builder).await?;

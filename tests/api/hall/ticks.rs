@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
-use statekeeper::{BoxError, Context};
+use statekeeper::{BoxError, CallError, Context};
 use statekeeper_harness::until;
 
 use super::{HOUR, MOMENT};
@@ -29,13 +29,13 @@ impl Metronome {
         Ok(first)
     }
 
-    fn tick(&mut self, cx: &Context<Self>) -> Result<(), BoxError> {
+    fn tick(&mut self, cx: &Context<Self>) -> Result<(), CallError> {
         self.ticks.push(cx.now());
         cx.timer("tick").every_from(cx.now(), HOUR, cx.me().tick())
     }
 
     /// Aims at the millisecond of the shard's next tick, in which a timer could fire early.
-    fn wait(&mut self, cx: &Context<Self>, end: SystemTime) -> Result<(), BoxError> {
+    fn wait(&mut self, cx: &Context<Self>, end: SystemTime) -> Result<(), CallError> {
         let now = SystemTime::now();
         // A delay can end anywhere within the due millisecond, so all of that must have passed.
         let end = end.max(cx.now() + Duration::from_millis(1));

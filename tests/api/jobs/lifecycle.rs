@@ -4,10 +4,8 @@ use super::*;
 
 #[tokio::test]
 async fn a_job_runs_beside_the_handlers_is_listed_and_keeps_its_actor_active() -> Res {
-    let config = Config {
-        idle: Duration::from_millis(100),
-        ..Config::new("test")
-    };
+    let mut config = Config::new("test");
+    config.idle = Duration::from_millis(100);
     let (node, outside) = solo(Node::builder(config)).await?;
     let (ann, bob) = (actor(&node, "ann"), actor(&node, "bob"));
     assert_eq!(

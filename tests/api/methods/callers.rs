@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::{FutureExt, StreamExt};
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
-use statekeeper::{BoxError, Context, Node, testing};
+use statekeeper::{BoxError, CallError, Context, Node, testing};
 use statekeeper_harness::until;
 
 use crate::actors::Res;
@@ -35,7 +35,7 @@ impl Guests {
         Ok(())
     }
 
-    fn sign_later(&mut self, cx: &Context<Self>) -> Result<(), BoxError> {
+    fn sign_later(&mut self, cx: &Context<Self>) -> Result<(), CallError> {
         cx.timer("sign").after(Duration::ZERO, cx.me().sign())
     }
 

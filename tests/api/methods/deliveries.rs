@@ -180,7 +180,7 @@ async fn a_durable_request_fails_without_a_disk_and_names_the_node_for_tests() -
     let node = crate::actors::solo(Log::actor()).await?;
     let failed = node.actor::<Log>("bob").lines().durable().await;
     assert!(
-        matches!(&failed, Err(CallError::Failed(why)) if why.contains("testing::solo")),
+        matches!(&failed, Err(CallError::Invalid(why)) if why.contains("testing::solo")),
         "{failed:?}"
     );
     Ok(())

@@ -4,6 +4,7 @@
 //! | file | subject |
 //! | --- | --- |
 //! | `signatures.rs` | parameters, return types, creation, and who may call |
+//! | `errors.rs` | `?` under each return type, and the variant that the caller gets |
 //! | `names.rs` | names and attributes of the application that the macro could misread |
 //! | `deliveries.rs` | one request for each way to deliver it |
 //! | `callers.rs` | the name of the caller |
@@ -14,6 +15,7 @@
 mod callers;
 mod compatibility;
 mod deliveries;
+mod errors;
 mod followers;
 mod names;
 mod signatures;

@@ -146,7 +146,7 @@ async fn a_gen_server_moves_to_methods_which_then_change_in_a_rolling_upgrade() 
     let refused = cluster.node(0).actor::<first::Purse>("ann").add(1).await;
     assert_eq!(
         refused,
-        Err(CallError::NotHosted),
+        Err(CallError::OtherRelease),
         "an old node lacks the method"
     );
 

@@ -122,7 +122,7 @@ async fn with_lost_page() -> Res<(Node, ProjectClient, String)> {
     assert!(node.actor::<Page>(key).delete().await?);
 
     let project = node.actor::<Project>(KEY);
-    assert_eq!(project.get(0).await, Err(CallError::PossibleLoss(vec![])));
+    assert_eq!(project.get(0).await, Err(CallError::Damaged));
     assert_eq!(project.labels().await?, ["kept"]);
     let items = node.unreadable();
     assert_eq!(items[0].kind, UnreadableKind::Table);

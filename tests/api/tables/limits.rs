@@ -3,6 +3,7 @@
 use std::ops::Bound::{Included, Unbounded};
 use std::time::Duration;
 
+use crate::actors::with_idle;
 use statekeeper::{AlarmKind, ROW_BYTES_MAX};
 
 use super::*;
@@ -109,7 +110,7 @@ async fn a_full_cluster_rolls_an_insertion_back_and_loads_the_largest_table_for_
 #[tokio::test]
 async fn an_idle_table_leaves_the_memory_and_is_loaded_again() -> Res {
     let idle = Duration::from_millis(200);
-    let cluster = Cluster::start(3, move |config| hosting(Config { idle, ..config })).await?;
+    let cluster = Cluster::start(3, move |config| hosting(with_idle(config, idle))).await?;
     let node = cluster.node(0);
     let mut expected = Tickets::default();
     expected.fill(&project(&node, KEY), 200, "a").await?;

@@ -198,7 +198,7 @@ async fn there_and_back() -> Res {
     nodes.replace(0, 1).await?;
     assert_eq!(nodes.add::<First>(1).await?, 1);
     nodes.replace(0, 2).await?;
-    assert_eq!(nodes.note(0).await, Err(CallError::NotHosted));
+    assert_eq!(nodes.note(0).await, Err(CallError::OtherRelease));
     let noted = nodes.cluster.node(0).actor::<Second>("noted");
     let longer = noted.call(|to| SecondCall::Sum(true, to, true)).await;
     assert!(matches!(longer, Err(CallError::Codec(_))), "{longer:?}");

@@ -124,6 +124,6 @@ async fn a_state_is_converted_when_read_and_stored_anew_when_changed() -> Result
     cluster.power_on().await?;
     assert_eq!(deposit::<OldAccount>(&cluster, "read", 0).await?, 7);
     let refused = deposit::<OldAccount>(&cluster, "changed", 0).await;
-    assert_eq!(refused, Err(CallError::NotHosted));
+    assert_eq!(refused, Err(CallError::OtherRelease));
     Ok(())
 }

@@ -313,13 +313,12 @@ impl GenServer for Hasty {
         let lossy = |items: &[u8]| HastyCall::Lossy {
             items: items.to_vec(),
         };
-        let error: statekeeper::BoxError = match way {
-            0 => cx.send::<Self>("b", lossy(&[])).unwrap_err().into(),
+        let error = match way {
+            0 => cx.send::<Self>("b", lossy(&[])).unwrap_err(),
             1 => cx
                 .send::<Self>("b", lossy(&[1]))?
                 .or_else(lossy(&[]))
-                .unwrap_err()
-                .into(),
+                .unwrap_err(),
             _ => cx
                 .send_after(std::time::Duration::ZERO, lossy(&[]))
                 .unwrap_err(),

@@ -26,7 +26,7 @@ async fn a_migrated_actor_runs_only_on_nodes_that_can_read_it_and_no_call_fails(
     let mut migrated = 0;
     for key in &keys {
         let state = cluster.node(2).actor::<First>(key).state().await;
-        migrated += usize::from(state.is_err_and(|it| it == CallError::NotHosted));
+        migrated += usize::from(state.is_err_and(|it| it == CallError::OtherRelease));
     }
     assert_eq!(migrated, keys.len(), "the old node gets a temporary error");
 
@@ -59,7 +59,7 @@ async fn after_a_rollback_a_migrated_actor_waits_and_then_moves_to_the_first_upg
     let retry = ann(1).with_id(1_u64).call(call).await;
     assert_eq!(retry, Ok(5), "a call that has run gets its reply");
     let error = ann(1).with_id(2_u64).call(call).await.unwrap_err();
-    assert_eq!((error.http_status(), error), (503, CallError::NotHosted));
+    assert_eq!((error.http_status(), error), (503, CallError::OtherRelease));
     deposit(&cluster.node(1), "payer", 1).await?;
     let pay = |to| first::Call::Pay {
         payee: "ann".to_owned(),
@@ -136,7 +136,7 @@ async fn an_old_node_leaves_a_new_event_to_the_upgraded_ones() -> Res {
     cluster.upgrade(0, release(2)).await?;
     deposit(&cluster.node(0), "ann", 5).await?;
     let events = cluster.node(1).actor::<First>("ann").events();
-    let later = Err(HistoryError::Call(CallError::NotHosted));
+    let later = Err(HistoryError::Call(CallError::OtherRelease));
     assert_eq!(events.last(1).await, later);
     Ok(())
 }

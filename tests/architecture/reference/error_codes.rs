@@ -1,7 +1,7 @@
 //! `docs/reference/error_codes.md` against `CallError`, the OpenAPI description and the Erlang
 //! listener.
 
-use statekeeper::{CallError, Crash, untyped};
+use statekeeper::{AnswerError, CallError, Crash, untyped};
 use syn::Item;
 
 use super::{Facts, assert_same, names, parse, plain, read, rows_under, source};
@@ -32,13 +32,15 @@ fn one_of_each() -> Vec<CallError> {
         CallError::OtherCookie(Vec::new()),
         CallError::PossibleLoss(Vec::new()),
         CallError::Leaving,
-        CallError::Crashed(Crash {
-            kind: String::new(),
-            key: String::new(),
-            node: String::new(),
-            reason: String::new(),
-        }),
+        CallError::DiskFailed(Vec::new()),
+        CallError::Repairing,
+        CallError::Restoring,
+        CallError::Damaged,
+        CallError::Crashed(Crash::default()),
         CallError::Failed(String::new()),
+        CallError::FailureForgotten,
+        CallError::Invalid(String::new()),
+        CallError::Superseded,
         CallError::Loop,
         CallError::Unknown { timeout_ms: 0 },
         CallError::Lost,
@@ -46,8 +48,10 @@ fn one_of_each() -> Vec<CallError> {
         CallError::Full,
         CallError::Key(""),
         CallError::NotHosted,
+        CallError::OtherRelease,
+        CallError::TooLarge(String::new()),
         CallError::Codec(String::new()),
-        CallError::Answer(String::new()),
+        CallError::Answer(AnswerError::NotGiven),
     ]
 }
 
@@ -69,7 +73,7 @@ fn compact(dir: &str) -> String {
 #[test]
 fn each_call_error_has_a_row_with_its_outcome_status_and_code() {
     let mut code = Facts::new();
-    for item in parse("src/error.rs").items {
+    for item in parse("src/error/call.rs").items {
         if let Item::Enum(errors) = item
             && errors.ident == "CallError"
         {

@@ -115,10 +115,8 @@ fn each_problem_has_its_status_and_says_whether_anything_has_changed() {
 
 #[test]
 fn an_unknown_outcome_is_told_as_such() {
-    let config = Config {
-        call_timeout: Duration::from_millis(50),
-        ..Config::new("solo")
-    };
+    let mut config = Config::new("solo");
+    config.call_timeout = Duration::from_millis(50);
     let (runtime, node) = start_solo(Node::builder(config));
     let api = Api::open(&runtime, &node, |it| it);
     let reported = problem(

@@ -122,7 +122,7 @@ impl Room {
         &self.lines
     }
 
-    fn say_briefly(&mut self, cx: &Context<Self>, line: String) -> Result<(), BoxError> {
+    fn say_briefly(&mut self, cx: &Context<Self>, line: String) -> Result<(), CallError> {
         self.lines.push(line.clone());
         cx.timer(&line).after(LIFETIME, cx.me().expire(line))
     }

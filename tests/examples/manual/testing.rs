@@ -82,7 +82,8 @@ impl Hall {
         cx.actor::<Wallet>("ann").charge(25).with_id(order).await?;
         self.tickets += 1;
         let expiry = cx.timer(format!("ticket {order}"));
-        expiry.after(90 * MINUTE, cx.me().expire())
+        expiry.after(90 * MINUTE, cx.me().expire())?;
+        Ok(())
     }
 
     fn expire(&mut self) {

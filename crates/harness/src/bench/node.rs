@@ -18,10 +18,9 @@ use crate::process::lines;
 /// The default configuration, with a guardian.
 pub fn config(name: &str) -> Res<Config> {
     let this = std::env::current_exe()?.into_os_string();
-    Ok(Config {
-        guardian: Some(vec![this, GUARDIAN.into()]),
-        ..Config::new(name)
-    })
+    let mut config = Config::new(name);
+    config.guardian = Some(vec![this, GUARDIAN.into()]);
+    Ok(config)
 }
 
 /// Answers the commands above, and passes the words of any other line to `commands`.

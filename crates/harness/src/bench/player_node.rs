@@ -22,7 +22,6 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::Request;
 use statekeeper::admin::Question;
-use statekeeper::config::Config;
 use statekeeper::export::backup::{BackupRequest, SHARDS};
 use statekeeper::export::{self, TransferRequest};
 use statekeeper::http::{Http, Service, Token};
@@ -69,7 +68,7 @@ impl Settings {
         // The executables of earlier releases know the role only without the extras.
         let mut words = format!("{} {}", self.idle_ms, self.shared);
         words.extend(self.has_disk.then_some(" disk"));
-        words.extend(self.has_http.then_some(" door"));
+        words.extend(self.has_http.then_some(" http"));
         words.extend(self.tracks_changes.then_some(" tracked"));
         Role::new("node", words)
     }
@@ -150,13 +149,12 @@ async fn start(name: &str, settings: &[&str]) -> Res<Node> {
     let [idle_ms, shared, extras @ ..] = settings else {
         return Err(unknown(settings));
     };
-    let mut builder = Node::builder(Config {
-        call_timeout: Duration::from_secs(60),
-        idle: Duration::from_millis(idle_ms.parse()?),
-        // Otherwise some of a million players would be passivated meanwhile.
-        awake_max: usize::MAX,
-        ..config(name)?
-    });
+    let mut config = config(name)?;
+    config.call_timeout = Duration::from_secs(60);
+    config.idle = Duration::from_millis(idle_ms.parse()?);
+    // Otherwise some of a million players would be passivated meanwhile.
+    config.awake_max = usize::MAX;
+    let mut builder = Node::builder(config);
     if extras.contains(&"disk") {
         builder = builder.disk();
     }
@@ -164,7 +162,7 @@ async fn start(name: &str, settings: &[&str]) -> Res<Node> {
         true => builder.register_shared(Player {}).start().await?,
         false => builder.register(Player {}).start().await?,
     };
-    if extras.contains(&"door") {
+    if extras.contains(&"http") {
         let token =
             Token::read_or_create(node.data().ok_or("no data directory")?.join("http-token"))?;
         let service = Http::new(&node, token.clone()).service();

@@ -36,6 +36,7 @@ use super::super::tables::StoredTable;
 use super::super::types::RequestId;
 use super::requests;
 use super::schedule::{Schedule, TimerChange, TimerOutcome};
+use crate::limit::LimitError;
 
 /// From this size in bytes, a state shares the memory of its serialized backup.
 const SHARED_FROM: usize = 1_024;
@@ -360,7 +361,7 @@ impl Backup {
         id: &MessageId,
         evidence: Evidence,
         now_ms: u64,
-    ) -> Result<Blob, String> {
+    ) -> Result<Blob, LimitError> {
         self.set_evidence(id, evidence, now_ms);
         let data = self.encode(&self.dedup)?;
         self.ver += 1;
@@ -450,7 +451,7 @@ impl Backup {
         state: StateChange,
         timers: Vec<TimerChange>,
         now_ms: impl Fn() -> u64,
-    ) -> Result<Option<Blob>, String> {
+    ) -> Result<Option<Blob>, LimitError> {
         let change = BackupChange {
             state,
             timers,
@@ -469,7 +470,7 @@ impl Backup {
         reply: &[u8],
         changes: BackupChange,
         now_ms: impl Fn() -> u64,
-    ) -> Result<Option<Blob>, String> {
+    ) -> Result<Option<Blob>, LimitError> {
         self.record(request, reply, changes, false, now_ms)
     }
 
@@ -565,7 +566,7 @@ impl Backup {
         }: BackupChange,
         end: bool,
         now_ms: impl Fn() -> u64,
-    ) -> Result<Option<Blob>, String> {
+    ) -> Result<Option<Blob>, LimitError> {
         let mut schedule = None;
         if self.fired.is_some() || !timers.is_empty() {
             // If our clock is behind the home's, the home would otherwise fire the next round at
@@ -700,7 +701,7 @@ impl Backup {
     }
 
     /// Serializes the backup with this dedup window.
-    fn encode(&self, dedup: &DedupWindow) -> Result<Blob, String> {
+    fn encode(&self, dedup: &DedupWindow) -> Result<Blob, LimitError> {
         let content = match (&self.state, self.timers.unnamed()) {
             (None, _) => SnapshotContent::Nothing,
             (Some(state), None) => SnapshotContent::State(Raw(state)),

@@ -23,6 +23,7 @@ use super::super::dedup::REMEMBERED_MS;
 use super::super::defect::Planted;
 use super::super::snapshot::StoredTimer;
 use super::ticks::{TimerReplacement, catch_up, correct_skew, postpone, restarted};
+use crate::limit::LimitError;
 
 /// The most named timers that an actor can have: see `Context::timer`.
 pub const TIMERS_MAX: usize = 1_000;
@@ -118,7 +119,7 @@ impl Schedule {
         changes: Vec<TimerChange>,
         now: u64,
         planted: Planted,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, LimitError> {
         let mut next = self.clone();
         let again = outcome.and_then(|outcome| next.fire(outcome, now));
         let firing = outcome.and(self.0.first()).map(|timer| &timer.name);
@@ -126,9 +127,9 @@ impl Schedule {
         // A later release may allow more.
         let count = next.named().count() + new.iter().filter(|it| !it.name.is_empty()).count();
         if count > TIMERS_MAX.max(self.named().count()) {
-            return Err(format!(
+            return Err(LimitError::TooMany(format!(
                 "it would have {count} timers, the limit is {TIMERS_MAX}; cancel some, or spread them over more actors"
-            ));
+            )));
         }
         new.into_iter().for_each(|timer| next.insert(timer));
         // Most actors have one timer, and should not keep capacity for four.

@@ -8,11 +8,29 @@ use std::collections::BTreeMap;
 /// The size of each file, by its path.
 pub(super) type FileSizes = BTreeMap<String, u64>;
 
-/// The bytes of a file, or the end of a sentence that says why it has none.
-pub(super) type FileContent = Result<Vec<u8>, &'static str>;
+/// The bytes of a file, or why it has none.
+pub(super) type FileContent = Result<Vec<u8>, FileProblem>;
 
-pub(super) const MISSING: &str = "is missing";
-pub(super) const UNDECRYPTABLE: &str = "cannot be decrypted";
+/// Why a file is of no use. Its text is the end of a sentence about the file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum FileProblem {
+    #[error("is missing")]
+    Missing,
+    #[error("cannot be decrypted")]
+    Undecryptable,
+    #[error("is damaged: its checksum is wrong")]
+    WrongChecksum,
+    #[error("is damaged: it is not a point manifest")]
+    NotAManifest,
+    #[error("is damaged: it is too long")]
+    TooLong,
+    #[error("is not older than its child")]
+    NotOlder,
+    #[error("belongs to another point")]
+    OfAnotherPoint,
+    #[error("has a later format, which needs a later release")]
+    LaterFormat,
+}
 
 /// The suffix of a file that is still being written. Rclone uses it too.
 pub(super) const PARTIAL: &str = ".partial";

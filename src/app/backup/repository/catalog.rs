@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::{fmt, iter};
 
-use super::backend::{FileSizes, MISSING};
+use super::backend::{FileProblem, FileSizes};
 use super::manifest::{MANIFEST, PointFile, PointManifest, parse_path, path_of};
 
 /// Each listed manifest by its path, or why it is unreadable.
-pub(super) type ListedManifests = BTreeMap<String, Result<Arc<PointManifest>, &'static str>>;
+pub(super) type ListedManifests = BTreeMap<String, Result<Arc<PointManifest>, FileProblem>>;
 
 #[derive(Clone, Default)]
 pub(crate) struct Catalog {
@@ -29,6 +29,8 @@ pub(crate) struct Catalog {
 pub(crate) struct UnreadablePoint {
     pub(crate) id: String,
     pub(crate) reason: String,
+    /// Whether a later release could read it.
+    pub(super) is_later: bool,
 }
 
 /// A file that is missing, or does not have what its manifest says.
@@ -42,9 +44,15 @@ pub(super) struct FileDamage {
 impl Catalog {
     pub(super) fn new(sizes: FileSizes, manifests: ListedManifests) -> Self {
         let unreadable = manifests.iter().filter_map(|(path, manifest)| {
-            let reason = FileDamage::new(path, manifest.as_ref().err()?).to_string();
+            let error = manifest.as_ref().err()?;
+            let reason = FileDamage::new(path, error).to_string();
+            let is_later = *error == FileProblem::LaterFormat;
             let id = parse_path(path)?.1.to_owned();
-            Some(UnreadablePoint { id, reason })
+            Some(UnreadablePoint {
+                id,
+                reason,
+                is_later,
+            })
         });
         let mut points = Vec::from_iter(manifests.values().flatten().cloned());
         points.sort_by_key(|point| (point.cluster, point.sequence, point.time_ms));
@@ -119,7 +127,7 @@ impl Catalog {
         let problem = match self.sizes.get(&file.path) {
             Some(bytes) if *bytes == expected => return Ok(()),
             Some(bytes) => format!("is damaged: it has {bytes} bytes instead of {expected}"),
-            None => MISSING.to_owned(),
+            None => FileProblem::Missing.to_string(),
         };
         Err(FileDamage::new(&file.path, &problem))
     }
@@ -132,19 +140,19 @@ impl Catalog {
         let problem = match self.manifests.get(&path) {
             // This condition rules out cycles.
             Some(Ok(parent)) if parent.sequence < point.sequence => return Ok(Some(parent)),
-            Some(Ok(_)) => "is not older than its child",
-            Some(Err(problem)) => problem,
-            None => MISSING,
+            Some(Ok(_)) => FileProblem::NotOlder,
+            Some(Err(problem)) => *problem,
+            None => FileProblem::Missing,
         };
         Err(FileDamage::new(&path, problem))
     }
 }
 
 impl FileDamage {
-    pub(super) fn new(path: &str, problem: &str) -> Self {
+    pub(super) fn new(path: &str, problem: impl fmt::Display) -> Self {
         Self {
             path: path.to_owned(),
-            problem: problem.to_owned(),
+            problem: problem.to_string(),
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::catalog::Catalog;
-use super::manifest::{LATER_FORMAT, PointManifest, format_time, time_of_id};
+use super::manifest::{PointManifest, format_time, time_of_id};
 
 pub(crate) const NO_POINT: &str = "the repository has no restore point; name it exactly as for \
     'backup create', not a directory in it or the remote behind its encryption";
@@ -40,7 +40,7 @@ impl Catalog {
         for point in
             unreadable.filter(|point| time_of_id(&point.id).is_some_and(|ms| later.contains(&ms)))
         {
-            if chosen.is_none() || point.reason.ends_with(LATER_FORMAT) {
+            if chosen.is_none() || point.is_later {
                 return Err(format!("{}; {OTHER_POINTS}", point.reason));
             }
             warnings.push(format!("a newer point is skipped: {}", point.reason));

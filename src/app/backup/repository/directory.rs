@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use super::backend::{Backend, FileContent, FileSizes, MISSING, PARTIAL};
+use super::backend::{Backend, FileContent, FileProblem, FileSizes, PARTIAL};
 use super::manifest::{parse_hex, time_of_id};
 
 /// The path is absolute.
@@ -32,7 +32,11 @@ impl Backend for LocalDirectory {
     }
 
     fn read(&self, paths: &[String]) -> Result<Vec<FileContent>, String> {
-        let read = |path: &String| Ok(self.if_found("read", path, fs::read)?.ok_or(MISSING));
+        let read = |path: &String| {
+            Ok(self
+                .if_found("read", path, fs::read)?
+                .ok_or(FileProblem::Missing))
+        };
         paths.iter().map(read).collect()
     }
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::backend::FileContent;
+use super::backend::{FileContent, FileProblem};
 use super::catalog::{Catalog, FileDamage};
 use super::handle::Repository;
-use super::manifest::{FileChecksum, PointFile, WRONG_CHECKSUM};
+use super::manifest::{FileChecksum, PointFile};
 
 /// The most bytes in a batch, unless it is a single file.
 const BATCH_BYTES: u64 = 128 << 20;
@@ -47,7 +47,7 @@ impl<'a> Downloads<'a> {
         }
         let problem = match self.batch.remove(&file.path).expect("it is in the batch") {
             Ok(bytes) if FileChecksum::of(&bytes) == file.checksum => return Ok(bytes),
-            Ok(_) => WRONG_CHECKSUM,
+            Ok(_) => FileProblem::WrongChecksum,
             Err(problem) => problem,
         };
         Err(FileDamage::new(&file.path, problem).into())
@@ -74,7 +74,7 @@ impl<'a> Downloads<'a> {
 impl PointError {
     /// The file matches its checksum, but its content is wrong.
     pub(super) fn invalid(file: &PointFile, reason: impl ToString) -> Self {
-        FileDamage::new(&file.path, &format!("is invalid: {}", reason.to_string())).into()
+        FileDamage::new(&file.path, format!("is invalid: {}", reason.to_string())).into()
     }
 
     /// The damage, for a caller that can continue without the file.

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, path};
 
-use super::backend::{Backend, FileSizes, MISSING, UNDECRYPTABLE};
+use super::backend::{Backend, FileProblem, FileSizes};
 use super::catalog::{Catalog, ListedManifests};
 use super::directory::LocalDirectory;
 use super::manifest::{MANIFEST, PointManifest, parse_path};
@@ -62,7 +62,7 @@ impl Repository {
         let catalog = list()?;
         let mut manifests = catalog.manifests.values();
         // A point may have expired between the listing and the read of its manifest.
-        match manifests.any(|manifest| matches!(manifest, Err(MISSING))) {
+        match manifests.any(|manifest| matches!(manifest, Err(FileProblem::Missing))) {
             true => list(),
             false => Ok(catalog),
         }
@@ -81,15 +81,19 @@ impl Repository {
             } else if let Some((_, _, MANIFEST)) = parse_path(path) {
                 match *bytes {
                     ..=MANIFEST_BYTES_MAX => unread.push(path.clone()),
-                    _ => _ = manifests.insert(path.clone(), Err("is damaged: it is too long")),
+                    _ => _ = manifests.insert(path.clone(), Err(FileProblem::TooLong)),
                 }
             }
         }
         if !unread.is_empty() {
             let contents = self.backend.read(&unread)?;
-            if manifests.is_empty() && contents.iter().all(|file| *file == Err(UNDECRYPTABLE)) {
+            if manifests.is_empty()
+                && contents
+                    .iter()
+                    .all(|file| *file == Err(FileProblem::Undecryptable))
+            {
                 return Err(format!(
-                    "the point manifests in {self} {UNDECRYPTABLE}; check the remote's password"
+                    "the point manifests in {self} cannot be decrypted; check the remote's password"
                 ));
             }
             for (path, content) in unread.into_iter().zip(contents) {

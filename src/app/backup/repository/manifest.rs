@@ -8,6 +8,7 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::backend::FileProblem;
 use super::backend::PARTIAL;
 
 pub(super) const FORMAT: u64 = 1;
@@ -17,9 +18,6 @@ const INDEX: &str = "index.jsonl.gz";
 pub(super) const MINUTE_MS: u64 = 60_000;
 pub(super) const HOUR_MS: u64 = 60 * MINUTE_MS;
 pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
-
-pub(super) const WRONG_CHECKSUM: &str = "is damaged: its checksum is wrong";
-pub(super) const LATER_FORMAT: &str = "has a later format, which needs a later release";
 
 /// Describes a restore point. The file `manifest.json` is `{"sha256":"…","point":{…}}`, with this
 /// as `point`, and the checksum of its exact text.
@@ -145,20 +143,20 @@ impl PointManifest {
     }
 
     /// An error is the end of a sentence about the file.
-    pub(super) fn decode(path: &str, bytes: &[u8]) -> Result<Self, &'static str> {
-        let invalid = |_| "is damaged: it is not a point manifest";
+    pub(super) fn decode(path: &str, bytes: &[u8]) -> Result<Self, FileProblem> {
+        let invalid = |_| FileProblem::NotAManifest;
         let envelope: ManifestEnvelope = serde_json::from_slice(bytes).map_err(invalid)?;
         let text = envelope.point.get();
         if FileChecksum::of(text.as_bytes()).sha256 != envelope.sha256 {
-            return Err(WRONG_CHECKSUM);
+            return Err(FileProblem::WrongChecksum);
         }
         let fields: serde_json::Value = serde_json::from_str(text).map_err(invalid)?;
         if fields["format"].as_u64() > Some(FORMAT) {
-            return Err(LATER_FORMAT);
+            return Err(FileProblem::LaterFormat);
         }
         let manifest: Self = serde_json::from_value(fields).map_err(invalid)?;
         if manifest.path(MANIFEST) != path {
-            return Err("belongs to another point");
+            return Err(FileProblem::OfAnotherPoint);
         }
         Ok(manifest)
     }

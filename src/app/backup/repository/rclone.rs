@@ -9,7 +9,7 @@ use std::{env, io, thread};
 
 use tempfile::TempDir;
 
-use super::backend::{Backend, FileContent, FileSizes, UNDECRYPTABLE};
+use super::backend::{Backend, FileContent, FileProblem, FileSizes};
 use super::directory::LocalDirectory;
 
 /// These apply unless the user has set the variable. Rclone's own defaults wait for hours.
@@ -74,7 +74,7 @@ impl Backend for RcloneRemote {
         let damage = Vec::from_iter(run.log.lines().filter(is_damage));
         for (path, content) in paths.iter().zip(&mut contents) {
             if content.is_err() && damage.iter().any(|line| line.contains(path)) {
-                *content = Err(UNDECRYPTABLE);
+                *content = Err(FileProblem::Undecryptable);
             } else if content.is_err() {
                 self.check("read", &run)?;
             }
@@ -159,7 +159,7 @@ impl RcloneRemote {
     fn check_password(&self, listing: &RcloneRun) -> Result<(), String> {
         if listing.output.is_empty() && listing.log.contains("undecryptable") {
             return Err(format!(
-                "the names in {} {UNDECRYPTABLE}; check the remote's password, \
+                "the names in {} cannot be decrypted; check the remote's password, \
                  or give a new remote an empty directory",
                 self.shown()
             ));

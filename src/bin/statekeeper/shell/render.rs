@@ -188,15 +188,12 @@ mod tests {
     }
 
     fn player(key: &str, points: i64) -> LocalServer<State> {
-        LocalServer {
-            key: key.into(),
-            state: State {
-                points,
-                is_new: false,
-            },
-            keepers: names(&["b@h"]),
-            version: 3,
-        }
+        let mut player = LocalServer::<State>::default();
+        player.key = key.into();
+        player.state.points = points;
+        player.keepers = names(&["b@h"]);
+        player.version = 3;
+        player
     }
 
     #[test]
@@ -247,10 +244,12 @@ mod tests {
 
     #[test]
     fn whereis_tells_node_keeper_and_version_or_what_to_do() {
-        let at = |node: Option<&str>| Whereis {
-            node: node.map(NodeName::new),
-            keepers: names(&["b@h"]),
-            version: 7,
+        let at = |node: Option<&str>| {
+            let mut place = Whereis::default();
+            place.node = node.map(NodeName::new);
+            place.keepers = names(&["b@h"]);
+            place.version = 7;
+            place
         };
         assert_eq!(
             whereis("x", Some(&at(Some("a@h")))).unwrap(),

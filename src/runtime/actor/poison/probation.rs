@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 
-use crate::call::{CallFailure, Transient};
 use crate::error::CallError;
 use crate::error::Crash;
 use crate::protocol::attempts::{Candidate, Evidence, MessageId, Ruling};
@@ -39,10 +38,10 @@ pub(crate) enum NotRun {
     Quarantined(Crash),
 }
 
-impl From<NotRun> for CallFailure {
+impl From<NotRun> for CallError {
     fn from(why: NotRun) -> Self {
         match why {
-            NotRun::Later => Self::Transient(Transient::Overloaded),
+            NotRun::Later => Self::Overloaded,
             NotRun::Quarantined(crash) => Self::Crashed(crash),
         }
     }
@@ -56,7 +55,7 @@ impl Live {
         at: (&Instance, &ThisNode),
         (request, cx): (&Request, &mut AttemptContext<'_>),
         input: HandlerInput<'_>,
-    ) -> Result<Done, CallFailure> {
+    ) -> Result<Done, CallError> {
         let Some(message) = Candidate::request(request) else {
             // This may be the call of a job, whose attempt is under way.
             let handler = pin!(self.handle_boxed(hosting, at.0, at.1, input));
@@ -74,7 +73,7 @@ impl Live {
         (request, cx): (&Request, &mut AttemptContext<'_>),
         message: &Candidate,
         input: HandlerInput<'_>,
-    ) -> Result<Result<Done, CallFailure>, NotRun> {
+    ) -> Result<Result<Done, CallError>, NotRun> {
         let at = (instance, this_node);
         if !self
             .begin_attempt(hosting, at, (request, cx), message)
@@ -150,7 +149,7 @@ impl Live {
         };
         let backed_up = match durable {
             // A failed disk stops no timer, so the attempt then goes without it.
-            None | Some(Err(CallError::Suspended(_))) => {
+            None | Some(Err(CallError::DiskFailed(_) | CallError::Suspended(_))) => {
                 transport.backed_up(key, version, None).await
             }
             Some(durable) => durable,

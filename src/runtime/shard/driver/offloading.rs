@@ -71,7 +71,10 @@ impl Driver {
 
     pub(super) fn report_lost(&self, key: &Key) {
         let item = UnreadableItem::new(UnreadableKind::State, key, "");
-        let seen = ReadFailure::retried(clock::now_ms(), LOST);
+        let seen = ReadFailure {
+            is_damaged: true,
+            ..ReadFailure::retried(clock::now_ms(), LOST)
+        };
         self.shared.this_node.unreadable.record(item, seen);
     }
 }

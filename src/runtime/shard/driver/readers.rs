@@ -91,6 +91,7 @@ impl Driver {
             error,
             until_ms: now_ms + 2 * Sizes::period_ms(engine) + REPORT_MARGIN_MS,
             version: Some(version),
+            is_damaged: false,
         };
         let item = UnreadableItem::new(kind, key, "");
         self.shared.this_node.unreadable.record(item, seen);

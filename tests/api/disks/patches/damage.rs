@@ -41,11 +41,9 @@ fn state_of(key: &str) -> String {
 
 /// Three nodes after a power loss. Node 0 was the owner of all actors.
 async fn stopped_cluster() -> Res<(Cluster, PathBuf)> {
-    let builder = |config| {
-        with_texts(Config {
-            backups: 2,
-            ..config
-        })
+    let builder = |mut config: Config| {
+        config.backups = 2;
+        with_texts(config)
     };
     let (cluster, data) = three_with_data(builder).await?;
     flush(&cluster.node(0)).await?;
@@ -120,7 +118,7 @@ async fn a_record_that_is_damaged_in_all_stores_is_unavailable_until_it_is_disca
             assert!(read(&node, INTACT).await? == state_of(INTACT));
             for (key, _) in DAMAGED {
                 let len = read(&node, key).await.map(|text| text.len());
-                assert_eq!(len, Err(CallError::PossibleLoss(Vec::new())), "{key}");
+                assert_eq!(len, Err(CallError::Damaged), "{key}");
             }
         }
         Ok(())

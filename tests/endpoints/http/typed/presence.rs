@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
+use statekeeper::CallError;
 use statekeeper::http::Action;
 use statekeeper_harness::wait_until;
 
@@ -29,7 +30,7 @@ impl Lobby {
         stream: u64,
         user: String,
         seconds: u64,
-    ) -> Result<(), BoxError> {
+    ) -> Result<(), CallError> {
         self.0.insert(stream, user);
         let timer = cx.timer(stream.to_string());
         timer.after(Duration::from_secs(seconds), cx.me().expire(stream))

@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Duration;
 
 use serde_json::json;
-use statekeeper::{Answer, CallFilter, GenServer, ReplyTo};
+use statekeeper::{Answer, CallError, CallFilter, GenServer, ReplyTo};
 
 use super::table::present;
 use super::*;
@@ -43,7 +43,7 @@ impl Profile {
         Ok(())
     }
 
-    fn edit_later(&mut self, cx: &Context<Self>, city: Option<String>) -> Result<(), BoxError> {
+    fn edit_later(&mut self, cx: &Context<Self>, city: Option<String>) -> Result<(), CallError> {
         let edit = cx.me().edit(city.map(Some));
         cx.timer("edit").after(Duration::from_secs(3_600), edit)
     }
@@ -143,10 +143,8 @@ fn a_typed_http_call_makes_no_round_trip_and_causes_no_warning() {
 fn redact_removes_the_secret_of_an_http_call_from_its_crash_file() -> Res {
     let dir = tempfile::tempdir()?;
     let data = dir.path().join("data");
-    let config = Config {
-        data: Some(data.clone()),
-        ..Config::new("solo")
-    };
+    let mut config = Config::new("solo");
+    config.data = Some(data.clone());
     let site = profiles(Node::builder(config).disk());
     // `redact` cannot see the unknown argument, so the file must not have it either.
     let line = r#"POST /profile/a/sign_in {"password":"swordfish","again":"swordfish"}"#;

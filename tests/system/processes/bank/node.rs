@@ -22,7 +22,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use statekeeper::config::{Config, Millis};
+use statekeeper::config::Millis;
 use statekeeper::{Node, Server, Status};
 use statekeeper_harness::process::{Res, lines};
 use statekeeper_harness::{WAIT_TIMEOUT, reexec};
@@ -73,14 +73,12 @@ async fn serve(name: &str) -> Res<()> {
 
 async fn start(name: &str, settings: Settings) -> Res<Node> {
     let receipts = settings.data.with_file_name("receipts");
-    let mut config = Config {
-        listen: Some(settings.listen),
-        connect: settings.seeds,
-        data: Some(settings.data),
-        call_timeout: Duration::from_secs(5),
-        idle: IDLE,
-        ..reexec::config(name, &[])
-    };
+    let mut config = reexec::config(name, &[]);
+    config.listen = Some(settings.listen);
+    config.connect = settings.seeds;
+    config.data = Some(settings.data);
+    config.call_timeout = Duration::from_secs(5);
+    config.idle = IDLE;
     if settings.has_long_leases {
         config.timings.lease = Millis(10_000);
         config.timings.promise = Millis(12_500);

@@ -166,10 +166,8 @@ fn run_scenario(deaths: usize, clients: impl AsyncFn(&Node)) {
         return drive(deaths);
     };
     reexec::run(async {
-        let config = Config {
-            call_timeout: WAIT_TIMEOUT,
-            ..reexec::config(&name, &ALL)
-        };
+        let mut config = reexec::config(&name, &ALL);
+        config.call_timeout = WAIT_TIMEOUT;
         let builder = Node::builder(config);
         let builder = match &*name {
             FRONT => builder,

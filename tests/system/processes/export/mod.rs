@@ -306,13 +306,11 @@ pub(super) async fn program<const N: usize>(
     write_cookie(&cookie, &format!("{:032x}", rand::random::<u128>()));
     let mut nodes: Vec<Node> = Vec::new();
     for name in names {
-        let mut config = Config {
-            listen: Some(([127, 0, 0, 1], 0).into()),
-            data: Some(sandbox.path("run")),
-            cookie_file: Some(cookie.clone()),
-            call_timeout: WAIT_TIMEOUT,
-            ..Config::new(name)
-        };
+        let mut config = Config::new(name);
+        config.listen = Some(([127, 0, 0, 1], 0).into());
+        config.data = Some(sandbox.path("run"));
+        config.cookie_file = Some(cookie.clone());
+        config.call_timeout = WAIT_TIMEOUT;
         // A busy machine must not trigger the failure detector.
         config.timings = Timings {
             lease: Millis(10_000),

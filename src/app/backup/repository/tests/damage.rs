@@ -70,7 +70,7 @@ fn each_flipped_bit_of_a_manifest_is_damage() {
         let mut flipped = bytes.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
         let problem = PointManifest::decode(&point.path(MANIFEST), &flipped).expect_err("damage");
-        assert!(problem.starts_with("is damaged"), "{problem}");
+        assert!(problem.to_string().starts_with("is damaged"), "{problem}");
     }
 }
 

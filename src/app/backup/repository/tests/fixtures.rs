@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use crate::export::Saved;
 use crate::export::backup::{ClusterDescription, key_of};
 
-use super::super::backend::{Backend, FileContent, FileSizes, MISSING};
+use super::super::backend::{Backend, FileContent, FileProblem, FileSizes};
 use super::super::manifest::{DAY_MS, PointManifest};
 use super::super::{Catalog, PointDraft, PointIndex, PointReader, Repository};
 use crate::app::export::line;
@@ -74,7 +74,13 @@ impl Backend for MemoryBackend {
     fn read(&self, paths: &[String]) -> Result<Vec<FileContent>, String> {
         self.step()?;
         self.lock().reads.push(paths.to_vec());
-        let read = |path| self.lock().files.get(path).cloned().ok_or(MISSING);
+        let read = |path| {
+            self.lock()
+                .files
+                .get(path)
+                .cloned()
+                .ok_or(FileProblem::Missing)
+        };
         Ok(paths.iter().map(read).collect())
     }
 
