@@ -25,7 +25,7 @@ pub(crate) const REASON_MAX: usize = 1024;
 /// How many sources of an error are examined.
 const SOURCES_MAX: usize = 100;
 
-/// No cause: release 0.2.19 or an earlier one has written the failure.
+/// No byte follows the kind. After a text, that means that 0.2.19 or an earlier release wrote it.
 const NO_CAUSE: u8 = 0;
 /// The kind says everything.
 const PLAIN: u8 = 1;
@@ -39,12 +39,26 @@ const RESTORING: u8 = 8;
 const DAMAGED: u8 = 9;
 const OTHER_RELEASE: u8 = 10;
 
-/// A serialized [`CallError`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct StoredFailure {
-    pub(crate) kind: StoredKind,
-    #[serde(default, skip_serializing_if = "codec::is_default")]
-    pub(crate) cause: u8,
+/// Appends the serialized form of an error.
+pub(crate) fn write(error: CallError, to: &mut Vec<u8>) {
+    let StoredFailure { kind, cause } = error.into();
+    codec::write(&kind, to).expect("a failure is serializable");
+    // A kind with a struct ends with the input, so no byte can follow it.
+    if cause != PLAIN || matches!(kind, StoredKind::Failed(_) | StoredKind::Codec(_)) {
+        to.push(cause);
+    }
+}
+
+/// Deserializes an error. None if only a later release knows its kind.
+pub(crate) fn read(mut bytes: &[u8]) -> Option<CallError> {
+    let kind = codec::take(&mut bytes).ok()?;
+    let cause = bytes.first().copied().unwrap_or(NO_CAUSE);
+    Some(StoredFailure { kind, cause }.into())
+}
+
+struct StoredFailure {
+    kind: StoredKind,
+    cause: u8,
 }
 
 /// The state did not change, unless the answer was forgotten.

@@ -2,7 +2,6 @@
 
 use serde::Serialize;
 
-use super::failure::StoredFailure;
 use crate::encoding;
 use crate::error::{AnswerError, CallError};
 use crate::protocol::blob::Blob;
@@ -82,8 +81,7 @@ pub(crate) fn is_refusal(outcome: &[u8]) -> bool {
 /// Serializes the outcome of a call that failed.
 pub(crate) fn failed(error: CallError) -> Blob {
     let mut bytes = vec![FAILED];
-    let failure = StoredFailure::from(error);
-    codec::write(&failure, &mut bytes).expect("a failure is serializable");
+    super::failure::write(error, &mut bytes);
     // After these bytes, a cause would be taken for the answer of a refusal.
     if bytes.starts_with(REFUSED) {
         bytes.truncate(REFUSED.len());
@@ -108,8 +106,7 @@ pub(crate) fn failure(outcome: &[u8]) -> Option<CallError> {
     } else {
         outcome
     };
-    let failure: StoredFailure = codec::read(stored.strip_prefix(&[FAILED])?).ok()?;
-    Some(failure.into())
+    super::failure::read(stored.strip_prefix(&[FAILED])?)
 }
 
 /// Parses an outcome, and returns the serialized answer.

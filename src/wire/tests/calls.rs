@@ -1,8 +1,8 @@
 //! A sample of each request to an actor, of each failure, and of the messages between a shell and a
 //! node in an export or an import.
 
-use super::recorded::{check_all_variants, check_codec};
-use crate::call::failure::{StoredFailure, StoredKind, Transient};
+use super::recorded::{check, check_all_variants, check_codec, written};
+use crate::call::failure::{self, StoredKind, Transient};
 use crate::call::{self, DeadlockProbe};
 use crate::error::{CallError, Crash};
 use crate::export::{
@@ -96,10 +96,10 @@ fn why_a_call_failed_is_read_and_written_as_recorded() {
     ];
     check_codec("failures", &samples);
     check_all_variants(&samples);
-    for (_, kind) in samples.clone() {
-        let stored = StoredFailure { kind, cause: 0 };
-        let error = CallError::from(stored.clone());
-        assert_eq!(StoredFailure::from(error).kind, stored.kind);
+    for (name, kind) in &samples {
+        let recorded = written(kind);
+        let again = written_error(&failure::read(&recorded).expect(name));
+        assert!(again.starts_with(&recorded), "{name}");
     }
     let passing = samples
         .into_iter()
@@ -127,14 +127,19 @@ fn the_cause_of_a_failure_is_recorded_and_a_release_without_causes_reads_its_kin
         ("Damaged", CallError::Damaged),
         ("OtherRelease", CallError::OtherRelease),
     ];
-    let stored = samples.map(|(name, error)| {
-        let outcome = call::failed(error.clone());
-        assert_eq!(call::failure(&outcome).as_ref(), Some(&error));
-        let stored = StoredFailure::from(error);
-        assert_eq!(codec::read(&outcome[1..]), Ok(stored.kind.clone()));
-        (name, stored)
-    });
-    check_codec("failure_causes", &stored);
+    check("failure_causes", &samples, written_error, failure::read);
+    for (name, error) in &samples {
+        let kind = codec::read::<StoredKind>(&written_error(error)).expect(name);
+        let without_cause = failure::read(&written(&kind)).expect(name);
+        assert_eq!(without_cause.is_temporary(), error.is_temporary(), "{name}");
+        assert_eq!(without_cause.outcome(), error.outcome(), "{name}");
+    }
+}
+
+fn written_error(error: &CallError) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    failure::write(error.clone(), &mut bytes);
+    bytes
 }
 
 #[test]

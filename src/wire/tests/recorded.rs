@@ -155,7 +155,7 @@ pub(crate) fn check_codec<T: Serialize + DeserializeOwned + PartialEq + Debug>(
     check(file, samples, written, |bytes| codec::read(bytes).ok());
 }
 
-fn written<T: Serialize>(value: &T) -> Vec<u8> {
+pub(super) fn written<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::new();
     codec::write(value, &mut bytes).expect("it serializes");
     bytes

@@ -56,6 +56,17 @@ pub fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Error> {
     T::deserialize(&mut CodecReader::new(bytes))
 }
 
+/// Takes a value off the front of `bytes`. If it has a struct, that ends with the input.
+///
+/// # Errors
+/// As for [`read`](fn@read).
+pub fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, Error> {
+    let mut reader = CodecReader::new(bytes);
+    let value = T::deserialize(&mut reader)?;
+    *bytes = reader.remaining();
+    Ok(value)
+}
+
 /// Takes a length-prefixed value, as [`with_length`] writes it, off the front of `bytes`. None if
 /// it is truncated.
 #[inline]
