@@ -244,7 +244,7 @@ fn is_valid(bytes: &[u8]) -> bool {
 /// The bytes after the first value. None if the value is truncated or nested too deeply.
 pub(crate) fn after_value(mut tail: &[u8]) -> Option<&[u8]> {
     // How many values remain in the innermost array or map, and in the enclosing ones.
-    let (mut missing, mut around) = (1, SmallVec::<[u64; 8]>::new());
+    let (mut missing, mut around) = (1, SmallVec::<u64, 8>::new());
     loop {
         while missing == 0 {
             match around.pop() {

@@ -190,7 +190,7 @@ fn write(child: &mut Child, will: &Option<LastWill>) -> io::Result<()> {
 }
 
 fn frame(will: &Option<LastWill>) -> io::Result<Vec<u8>> {
-    let body = postcard::to_stdvec(will).map_err(io::Error::other)?;
+    let body = postcard::to_vec(will).map_err(io::Error::other)?;
     let length = u32::try_from(body.len()).ok().filter(|n| *n <= WILL_MAX);
     let length = length.ok_or_else(|| io::Error::other("the will is too long"))?;
     Ok([&length.to_be_bytes()[..], &body].concat())

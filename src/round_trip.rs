@@ -3,6 +3,7 @@
 
 use std::any::type_name;
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::fmt::{self, Write};
 use std::sync::Mutex;
 
@@ -151,14 +152,16 @@ impl Write for Histogram {
 
 impl postcard::ser_flavors::Flavor for Histogram {
     type Output = Self;
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0[usize::from(byte)] += 1;
         Ok(())
     }
 
     // Without optimisation, an iterator would make several calls for each byte.
-    fn try_extend(&mut self, mut bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, mut bytes: &[u8]) -> Result<(), Infallible> {
         while let [byte, remaining @ ..] = bytes {
             self.0[*byte as usize] += 1;
             bytes = remaining;
@@ -166,7 +169,7 @@ impl postcard::ser_flavors::Flavor for Histogram {
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<Self> {
+    fn finalize(self) -> Result<Self, Infallible> {
         Ok(self)
     }
 }

@@ -21,7 +21,7 @@ jobs:
     timeout-minutes: 150
     # The tests need Debian, and root for namespaces, mounts and a Docker engine of their own.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
       volumes: [/var/lib/docker]
     env:

@@ -25,7 +25,7 @@ impl Daily {
         let first = if now.hour() < 7 { now } else { now.tomorrow()? };
         let day = *self.next.get_or_insert(first.date());
         let time = zone.to_timestamp(day.at(7, 0, 0, 0))?;
-        cx.timer("daily").at(time.into(), cx.me().tick(day))?;
+        cx.timer("daily").at(time.try_into()?, cx.me().tick(day))?;
         Ok(())
     }
 

@@ -178,7 +178,7 @@ async fn page(
         return Ok(Html(page));
     }
     let entries = asked.list(&node)?.entries(None).await?;
-    let today = jiff::Zoned::now().date();
+    let today = jiff::ZonedDateTime::now().date();
     let _ = write!(
         page,
         "<p><b>{list}</b> · <a href=/>another list</a></p>\

@@ -55,13 +55,15 @@ pub(super) enum ProxyRequest {
 impl ProxyRequest {
     /// Serializes this request, with its prefix byte.
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![PROXY_PREFIX]).expect(SERIALIZABLE)
+        let mut bytes = vec![PROXY_PREFIX];
+        postcard::to_extend(self, &mut bytes).expect(SERIALIZABLE);
+        bytes
     }
 }
 
 /// Serializes a request or a response.
 pub(crate) fn encode<T: Serialize>(message: &T) -> Vec<u8> {
-    postcard::to_stdvec(message).expect(SERIALIZABLE)
+    postcard::to_vec(message).expect(SERIALIZABLE)
 }
 
 /// The file name of a node's socket.

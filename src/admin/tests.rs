@@ -212,7 +212,6 @@ impl Machine {
 /// is repeated that many more times.
 fn named_echo(name: &'static str) -> CommandHandler {
     Arc::new(move |question| {
-        // Inside the async block, this pattern crashes the compiler of Rust 1.89.
         let (Question::Run { line, .. } | Question::Complete { line }) = question;
         Box::pin(async move {
             if line == "slowly" {

@@ -56,7 +56,7 @@ pub(crate) const CALL_CHAIN_MAX: usize = 256;
 
 /// The call chain: the key hashes of the actors that wait for a call, the first caller at the
 /// front.
-pub(crate) type CallChain = SmallVec<[u64; 2]>;
+pub(crate) type CallChain = SmallVec<u64, 2>;
 
 /// A call whose answer a handler waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

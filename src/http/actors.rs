@@ -174,6 +174,10 @@ impl ActorsApi {
 
     /// The fast path: answers a call or a read whose URI needs no decoding, and returns any other
     /// request. Most requests are of this kind, and the router would take longer than their actor.
+    #[expect(
+        clippy::result_large_err,
+        reason = "a box would cost each other request an allocation"
+    )]
     pub(super) async fn respond_if_plain(&self, request: Request) -> Result<Response, Request> {
         let (head, body) = request.into_parts();
         let response = match (&head.method, plain_target(&head.uri)) {

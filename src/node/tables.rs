@@ -41,16 +41,17 @@ impl Node {
                     .iter()
                     .map(|table| (table.name.to_string(), table.journal.end.number()));
                 if !tables.is_empty() {
-                    rewrites.push(self.rewrite_actor(listed.key, ends.collect()));
+                    let rewrite = self.rewrite_actor(listed.key.clone(), ends.collect());
+                    rewrites.push(async { (listed.key, rewrite.await) });
                 }
             }
             let mut rewrites = stream::iter(rewrites).buffer_unordered(ACTORS_AT_ONCE);
-            while let Some(rewritten) = rewrites.next().await {
+            while let Some((key, rewritten)) = rewrites.next().await {
                 match rewritten {
                     Ok(tables) => count += tables,
-                    Err(failure) => {
+                    Err(error) => {
                         failed.count += 1;
-                        failed.first_error.get_or_insert(failure);
+                        failed.first_error.get_or_insert((key, error));
                     }
                 }
             }
@@ -59,20 +60,12 @@ impl Node {
     }
 
     /// Rewrites each of these tables up to its number. Returns how many needed that.
-    async fn rewrite_actor(
-        &self,
-        key: Key,
-        ends: Vec<(String, u64)>,
-    ) -> Result<usize, (Key, CallError)> {
+    async fn rewrite_actor(&self, key: Key, ends: Vec<(String, u64)>) -> Result<usize, CallError> {
         let mut count = 0;
         for (name, until) in ends {
             let step = Maintenance::RewriteTable(name, until);
             let mut has_changed = false;
-            while !self
-                .take_step(&key, &step)
-                .await
-                .map_err(|error| (key.clone(), error))?
-            {
+            while !self.take_step(&key, &step).await? {
                 has_changed = true;
             }
             count += usize::from(has_changed);

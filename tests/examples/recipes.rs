@@ -320,7 +320,7 @@ fn the_daily_report_follows_summer_time_and_a_start_neither_skips_nor_repeats_a_
             let days = Vec::from_iter(first.series(1.day()).take(3));
             let daily = sim.actor::<Daily>(&first.to_string()).retry_for(MINUTE);
             for (day, hour) in days.iter().zip(utc_hours) {
-                let due = SystemTime::from(TimeZone::UTC.to_timestamp(day.at(hour, 0, 0, 0))?);
+                let due = SystemTime::try_from(TimeZone::UTC.to_timestamp(day.at(hour, 0, 0, 0))?)?;
                 sim.sleep(due.duration_since(sim.now())? - 5 * MINUTE).await;
                 daily.start().await?;
                 assert_eq!(daily.timers().await?[0].due, due);

@@ -136,8 +136,8 @@ fn root() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
 }
 
-/// Builds a program of the previous release from its commit. It shares the builds of our
-/// dependencies, and its own version keeps its crates apart from ours.
+/// Builds a program of the previous release from its commit. It shares the builds of the
+/// dependencies that we have in common, and its own version keeps its crates apart from ours.
 fn build_previous(name: &str) -> PathBuf {
     let (version, commit) = releases()[0];
     let own = Path::new(binary());

@@ -249,9 +249,9 @@ mod tests {
             let blob = Blob::from(&bytes[..]);
             assert_eq!(*blob, *bytes);
             assert_eq!(blob, Blob::from(bytes.clone()));
-            let written = postcard::to_stdvec(&blob).expect("it encodes");
+            let written = postcard::to_vec(&blob).expect("it encodes");
             assert_eq!(postcard::from_bytes(&written), Ok(blob.clone()));
-            assert_eq!(postcard::to_stdvec(&Bytes::from(bytes)), Ok(written));
+            assert_eq!(postcard::to_vec(&Bytes::from(bytes)), Ok(written));
         }
         assert!(Blob::from(b"a") < Blob::from(b"b"));
     }

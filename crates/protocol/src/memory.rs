@@ -432,8 +432,7 @@ impl MemoryLedger {
             .iter_mut()
             .filter(|(id, _)| holders.contains(&id));
         let accounts = peers.map(|(_, account)| account).chain([&mut self.own]);
-        let accounts: smallvec::SmallVec<[_; 4]> =
-            accounts.filter(|it| it.usage.is_some()).collect();
+        let accounts: smallvec::SmallVec<_, 4> = accounts.filter(|it| it.usage.is_some()).collect();
         // The refusal of a few bytes would waste an activation, or drop a cast.
         let yields = grows && class.is_background() && cost.adds >= OFFLOAD_BYTES_MIN as u64;
         let usable = |account: &Account| match yields {
@@ -441,7 +440,7 @@ impl MemoryLedger {
             false => account.credit,
         };
         let credit = |account: &Account| match grows {
-            true => Some(usable(account)).filter(|_| !account.is_full),
+            true => (!account.is_full).then(|| usable(account)),
             false => account.reserve_credit,
         };
         if grows && self.spare == Some(0) || accounts.iter().any(|it| credit(it).is_none()) {

@@ -132,7 +132,7 @@ impl Placement {
         if self.is_uneven {
             return self.farthest(hash, count);
         }
-        let mut first = SmallVec::<[Score; FIRST_INLINE]>::new();
+        let mut first = SmallVec::<Score, FIRST_INLINE>::new();
         for mut score in self.scores(hash) {
             for better in &mut first {
                 // Branchless: the CPU would mispredict a branch half of the time.
@@ -149,7 +149,7 @@ impl Placement {
     /// Like [`first`](Self::first), for members that are not equally far apart.
     fn farthest(&self, hash: u64, count: usize) -> TopRanked<'_> {
         let left = self.scores(hash).map(|score| (Distance::Apart, score));
-        let mut left: SmallVec<[(Distance, Score); 2 * FIRST_INLINE]> = left.collect();
+        let mut left: SmallVec<(Distance, Score), { 2 * FIRST_INLINE }> = left.collect();
         let mut first = TopRanked::new();
         while first.len() < count
             && let Some(next) = (0..left.len()).max_by_key(|at| left[*at])
@@ -300,7 +300,7 @@ impl Placement {
 }
 
 /// The first members in a ranking.
-pub type TopRanked<'a> = SmallVec<[&'a NodeId; FIRST_INLINE]>;
+pub type TopRanked<'a> = SmallVec<&'a NodeId, FIRST_INLINE>;
 
 /// Whether some members are closer to each other than others.
 fn is_uneven(active: &[RankedMember]) -> bool {

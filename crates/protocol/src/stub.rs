@@ -117,7 +117,7 @@ impl Stub {
     /// The stub of a later snapshot with the same value. None if that must be written anew.
     pub(crate) fn reused_for(&self, snapshot: &[u8]) -> Option<Self> {
         let is_same = xxh3_64(snapshot) == self.checksum;
-        let window = Some(window(snapshot)?).filter(|_| !is_same);
+        let window = (!is_same).then_some(window(snapshot)?);
         let fits = window.is_none_or(|it| it.len() <= WINDOW_BYTES_MAX);
         (fits && digest(snapshot)? == self.digest).then(|| Self {
             window: window.map(Blob::from),

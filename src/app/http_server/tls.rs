@@ -119,7 +119,12 @@ fn identity(cert: &Path, key: &Path) -> Result<TlsIdentity, String> {
         )
     })?;
     let validity = chain.first().and_then(|own| validity(own, cert));
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    #[expect(
+        deprecated,
+        reason = "the links need ring, and aws-lc would be a second C library"
+    )]
+    let provider = Arc::new(ring::default_provider());
+    let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
         .with_no_client_auth()

@@ -1,7 +1,7 @@
 //! Prints the log above the line that is being edited, and draws that line again.
 //!
-//! rustyline has a printer for this. But with it, version 18 stops reading after the first of
-//! several keys that arrive together, and version 19 needs Rust 1.95.
+//! rustyline has a printer for this. But it writes to the standard output, and holds a message back
+//! until the next prompt if the line ends first.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

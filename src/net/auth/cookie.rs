@@ -153,12 +153,12 @@ impl Cookie {
             return None;
         }
         let message = joined(&[purpose.as_bytes(), context, body]);
-        let mut hashes = hashes.chunks_exact(HASH_BYTES);
-        let proves = |hash: &[u8]| {
+        let (hashes, _) = hashes.as_chunks();
+        let proves = |hash: &[u8; HASH_BYTES]| {
             let mut secrets = self.0.iter();
             secrets.any(|secret| hmac::verify(&key(secret), &message, hash).is_ok())
         };
-        hashes.any(proves).then_some(body)
+        hashes.iter().any(proves).then_some(body)
     }
 }
 

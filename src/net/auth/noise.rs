@@ -271,7 +271,6 @@ mod tests {
     use std::net::SocketAddr;
     use std::sync::Arc;
 
-    use rustls::crypto::ring::default_provider;
     use rustls::{AlertDescription, ClientConfig, ClientConnection, RootCertStore, ServerConfig};
     use rustls::{Connection, Error, ServerConnection};
     use tokio::io::{copy_bidirectional, duplex};
@@ -410,7 +409,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_that_speaks_tls_and_we_tell_each_other_why_there_is_no_link() {
-        let provider = Arc::new(default_provider());
+        #[expect(deprecated, reason = "only ring is in each build")]
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
 
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();

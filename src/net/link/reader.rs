@@ -39,7 +39,7 @@ pub(super) struct LinkReader {
 }
 
 /// Frames that arrived together.
-type ReceivedFrames = SmallVec<[(usize, AckFlags, Vec<u8>); 4]>;
+type ReceivedFrames = SmallVec<(usize, AckFlags, Vec<u8>), 4>;
 
 /// Why the reader ends the link.
 #[derive(Debug, thiserror::Error)]

@@ -35,12 +35,12 @@ pub(super) static HAS_ONE_ARENA: LazyLock<bool> = LazyLock::new(|| {
         .any(|variable| variable == b"MALLOC_ARENA_MAX=1")
 });
 
-// SAFETY: These are the signatures in glibc's headers. The safe functions take no pointer, lock the
-// heap themselves, and change no memory that is in use.
+// SAFETY: These are the signatures in glibc's headers. The safe function takes no pointer, locks the
+// heap itself, and changes no memory that is in use.
 unsafe extern "C" {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     safe fn malloc_trim(pad: usize) -> c_int;
-    safe fn malloc(bytes: usize) -> *mut c_void;
+    fn malloc(bytes: usize) -> *mut c_void;
     fn free(block: *mut c_void);
     fn madvise(start: *mut c_void, bytes: usize, advice: c_int) -> c_int;
 }
@@ -111,7 +111,8 @@ struct HeapBlock {
 impl HeapBlock {
     /// Returns none if `heap` has no gap of this size left.
     fn within(heap: &Range<usize>, bytes: usize) -> Option<Self> {
-        let start = black_box(malloc(bytes));
+        // SAFETY: `malloc` takes any size.
+        let start = black_box(unsafe { malloc(bytes) });
         let block = Self { start, bytes };
         (heap.contains(&start.addr()) && start.addr() + bytes <= heap.end).then_some(block)
     }

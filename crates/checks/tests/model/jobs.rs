@@ -284,7 +284,7 @@ impl Model for Jobs {
         match action {
             Action::Start | Action::Cancel => {
                 s.starts += u8::from(action == Action::Start);
-                let id = Some(JobId([s.starts; 16])).filter(|_| action == Action::Start);
+                let id = (action == Action::Start).then_some(JobId([s.starts; 16]));
                 s.apply(Some(match id {
                     Some(id) => JobChange::Put(Box::new(StoredJob {
                         id,

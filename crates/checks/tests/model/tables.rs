@@ -220,7 +220,7 @@ impl Tables {
             }
         }
         if action != Action::CommitElsewhere {
-            s.loaded = Some(loaded).filter(|_| s.records.table.is_some());
+            s.loaded = s.records.table.is_some().then_some(loaded);
         }
         Some(())
     }

@@ -200,7 +200,7 @@ pub struct Counted {
 }
 
 pub fn encode<T: Serialize>(value: &T) -> Blob {
-    postcard::to_stdvec(value).expect("it encodes").into()
+    postcard::to_vec(value).expect("it encodes").into()
 }
 
 /// A state with so many more bytes, which [`decode`] ignores.

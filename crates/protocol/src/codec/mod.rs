@@ -221,7 +221,7 @@ mod tests {
         assert!(!through[0].later.is_empty());
         assert_eq!(written(&through), of_new);
         // Another format, which has no such fields, keeps them as bytes.
-        let other = postcard::to_stdvec(&through).expect("it is written");
+        let other = postcard::to_vec(&through).expect("it is written");
         assert_eq!(postcard::from_bytes(&other), Ok(through));
     }
 
@@ -305,7 +305,7 @@ mod tests {
         fn each_number_is_read_as_it_was_written(number: u64, bits in 0_u32..64) {
             let number = number >> bits;
             let bytes = written(&number);
-            prop_assert_eq!(&bytes, &postcard::to_stdvec(&number).expect("it is written"));
+            prop_assert_eq!(&bytes, &postcard::to_vec(&number).expect("it is written"));
             prop_assert_eq!(read(&bytes), Ok(number));
             prop_assert_eq!(read::<u16>(&bytes).ok(), u16::try_from(number).ok());
         }

@@ -165,8 +165,8 @@ impl<B: Deref<Target = [u8]>> OldIds<B> {
 
     /// The closed batches, the newest one first: when each was closed, and its ids.
     fn batches(&self) -> impl DoubleEndedIterator<Item = (u64, &[u8])> {
-        let batches = self.closed.chunks_exact(BATCH_BYTES);
-        batches.filter_map(|batch| {
+        let batches = self.closed.as_chunks::<BATCH_BYTES>().0;
+        batches.iter().filter_map(|batch| {
             let (closed, ids) = batch.split_first_chunk()?;
             Some((u64::from_le_bytes(*closed), ids))
         })
@@ -326,7 +326,7 @@ mod tests {
     fn truncated_ids_from_a_peer_are_refused() {
         let old = called(2 * BATCH + 3, 1);
         let read = |old: &OldIds| {
-            let written = postcard::to_stdvec(old).expect("it is written");
+            let written = postcard::to_vec(old).expect("it is written");
             postcard::from_bytes::<OldIds>(&written)
         };
         assert_eq!(read(&old), Ok(old.clone()));

@@ -93,7 +93,7 @@ fn the_oldest_is_evicted_when_the_window_is_full() {
 fn an_overfull_window_of_a_peer_shrinks_to_its_length() {
     let mut overfull = filled(DEDUP_WINDOW_LEN);
     overfull.entries.extend_from_within(..);
-    let bytes = postcard::to_stdvec(&overfull).expect("it encodes");
+    let bytes = postcard::to_vec(&overfull).expect("it encodes");
     let mut dedup: DedupWindow = postcard::from_bytes(&bytes).expect("it decodes");
     dedup.record(id(1_000), 0, &reply(1_000));
     assert_eq!(dedup.len(), DEDUP_WINDOW_LEN);
@@ -108,7 +108,7 @@ fn entries_are_listed_from_the_oldest_to_the_newest() {
 
 #[test]
 fn an_empty_window_costs_two_bytes() {
-    let bytes = postcard::to_stdvec(&DedupWindow::default()).expect("it encodes");
+    let bytes = postcard::to_vec(&DedupWindow::default()).expect("it encodes");
     assert_eq!(bytes.len(), 2);
     assert!(DedupWindow::default().is_empty());
 }
@@ -121,7 +121,7 @@ fn a_truncated_window_is_refused() {
     for end in 1..dedup.entries.len() {
         let mut short = dedup.clone();
         short.entries.truncate(end);
-        let bytes = postcard::to_stdvec(&short).expect("it encodes");
+        let bytes = postcard::to_vec(&short).expect("it encodes");
         let read = postcard::from_bytes::<DedupWindow>(&bytes);
         assert_eq!(read.is_ok(), [20, 40].contains(&end), "{end}");
     }
@@ -149,7 +149,7 @@ fn a_long_reply_pushes_out_no_short_one_and_only_the_latest_is_remembered() {
         let long = vec![n as u8; 16 * DEDUP_BYTES_MAX];
         let weight = dedup.weight_with(long.len());
         dedup.record(id(n), 0, &long);
-        let written = postcard::to_stdvec(&dedup).expect("it encodes");
+        let written = postcard::to_vec(&dedup).expect("it encodes");
         assert!(written.len() <= weight && weight < 17 * DEDUP_BYTES_MAX);
         assert_eq!(again(&dedup, id(0)), DedupResult::Replied(b"short"));
         assert_eq!(again(&dedup, id(n)), DedupResult::Replied(&long));
@@ -434,7 +434,7 @@ fn a_fingerprint_without_its_request_is_an_entry_of_no_client() {
 
 /// The window after a move or a restart of its actor.
 fn deserialized(dedup: &DedupWindow) -> DedupWindow {
-    let written = postcard::to_stdvec(dedup).expect("it encodes");
+    let written = postcard::to_vec(dedup).expect("it encodes");
     postcard::from_bytes(&written).expect("it decodes")
 }
 
@@ -490,7 +490,7 @@ fn shared(calls: usize) -> DedupWindow {
     for n in 0..calls {
         let weight = dedup.weight_with(reply(n).len());
         dedup.remember(typed(n), &reply(n), DEDUP_WINDOW_LEN);
-        assert!(postcard::to_stdvec(&dedup).expect("it encodes").len() <= weight);
+        assert!(postcard::to_vec(&dedup).expect("it encodes").len() <= weight);
         if n % 50 == 0 {
             dedup.record(other.issue(), 1, b"plain");
         }

@@ -114,7 +114,7 @@ impl Durability {
         self.durable.install();
         if let Some(restored) = restored {
             self.unrecorded_restore =
-                Some(restored.epoch).filter(|_| !self.planted.has(Defect::AnswersFirst));
+                (!self.planted.has(Defect::AnswersFirst)).then_some(restored.epoch);
         }
         let Some(checkpoints) = &mut self.checkpoints else {
             return;

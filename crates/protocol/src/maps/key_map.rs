@@ -8,7 +8,7 @@ use crate::types::Key;
 
 /// A map by [`Key`]. Keys with the same hash share a bucket, and no bucket is empty.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct KeyMap<V>(Index<SmallVec<[(Key, V); 1]>>);
+pub(crate) struct KeyMap<V>(Index<SmallVec<(Key, V), 1>>);
 
 impl<V> Default for KeyMap<V> {
     fn default() -> Self {
@@ -55,7 +55,7 @@ impl<V> KeyMap<V> {
     /// Changes all values, and keeps those for which `keep` returns true.
     pub(crate) fn retain(&mut self, mut keep: impl FnMut(&Key, &mut V) -> bool) {
         self.0.retain(|bucket| {
-            bucket.retain(|(key, value)| keep(key, value));
+            bucket.retain_mut(|(key, value)| keep(key, value));
             !bucket.is_empty()
         });
     }

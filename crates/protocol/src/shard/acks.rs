@@ -111,7 +111,7 @@ fn read<'a, E>(
     let mut messages = messages.into_iter();
     let same_epoch = epoch == engine.epoch();
     let mut place = 0;
-    let mut near = SmallVec::<[_; PREFETCHED]>::new();
+    let mut near = SmallVec::<_, PREFETCHED>::new();
     loop {
         near.extend(messages.by_ref().take(PREFETCHED));
         if near.is_empty() {

@@ -371,7 +371,7 @@ mod tests {
         assert!(key.borrowed().is(&key) && name.is(key.borrowed()));
         assert!(!other.borrowed().is(&key) && !name.is(other.borrowed()));
         assert_ne!(other.hash(), hash);
-        let written = postcard::to_stdvec(&key).expect("it has an encoding");
+        let written = postcard::to_vec(&key).expect("it has an encoding");
         assert_eq!(postcard::from_bytes(&written), Ok(key));
     }
 }

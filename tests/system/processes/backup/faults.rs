@@ -108,7 +108,7 @@ fn every_point_in_s3_has_the_right_sum_and_no_deleted_actor_through_kills() {
         assert_eq!(point["marks"], json!([]), "{point}");
         let end: jiff::Timestamp = serde_json::from_value(point["time"].clone()).expect("a time");
         let pause = Duration::from_millis(point["pause_ms"].as_u64().expect("a number"));
-        let start = SystemTime::from(end) - pause;
+        let start = SystemTime::try_from(end).expect("a time") - pause;
         for (key, _) in lock(&bank.closed).iter().filter(|(_, time)| *time < start) {
             assert_eq!(
                 balance(&lines, key),

@@ -37,6 +37,7 @@ const PROVIDERS: &[&str] = &[
 
 fn provider(name: &str) -> CryptoProvider {
     match name {
+        #[expect(deprecated, reason = "applications use it")]
         "ring" => crypto::ring::default_provider(),
         #[cfg(feature = "ractor_cluster")]
         "aws-lc" => crypto::aws_lc_rs::default_provider(),
@@ -63,6 +64,7 @@ pub(crate) async fn request(node: &Node, provider_name: &str) -> Result<String, 
 
 fn client_config(provider_name: &str, cert: &Path) -> Result<ClientConfig, BoxError> {
     let builder = match provider_name {
+        #[expect(deprecated, reason = "applications use it")]
         "installed" => ClientConfig::builder(),
         name => ClientConfig::builder_with_provider(Arc::new(provider(name)))
             .with_safe_default_protocol_versions()?,

@@ -40,7 +40,7 @@ fn run_program(mode: &str) -> ! {
     if mode == "hook" {
         panic::set_hook(Box::new(|_| eprintln!("the program's own hook")));
     }
-    app::main(async |args: Args| {
+    let _ = app::main(async |args: Args| {
         let app = App::new(args.node).spawn(|_| fail("task"));
         Ok(app.routes(|_| Router::new().route("/", get(|| fail("route")))))
     });

@@ -68,7 +68,7 @@ struct KeyWait {
     /// For how many ticks no reply was released.
     stalled: u64,
     /// This node and its keepers, each with the latest version that its disk has reported.
-    disks: SmallVec<[(NodeId, Option<u64>); 2]>,
+    disks: SmallVec<(NodeId, Option<u64>), 2>,
     replies: Vec<HeldReply>,
 }
 

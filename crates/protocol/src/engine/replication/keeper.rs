@@ -151,7 +151,7 @@ impl Keeper<'_> {
             .or_else(|| {
                 let cached = self.slots.take_cached(self.cx, &key, version)?;
                 let rec = Rec::without_owner(version.0, version.1, cached.data());
-                self.store(key, rec, Some(from).filter(|_| !is_damaged), out);
+                self.store(key, rec, (!is_damaged).then_some(from), out);
                 Some(true)
             })
     }

@@ -415,7 +415,7 @@ impl DirtyRecords {
             let dirty = &mut self.checkpoint.dirty;
             if copied % PREFETCHED == 0 {
                 let next = dirty.iter().rev().take(PREFETCHED);
-                let buckets: SmallVec<[usize; PREFETCHED]> =
+                let buckets: SmallVec<usize, PREFETCHED> =
                     next.filter_map(|hash| table.guess_by_hash(*hash)).collect();
                 prefetch_states(table, &buckets);
             }
@@ -515,8 +515,7 @@ impl DirtyRecords {
             && !to.is_full()
         {
             if bucket % PREFETCHED == 0 {
-                let buckets: SmallVec<[usize; PREFETCHED]> =
-                    (bucket..bucket + PREFETCHED).collect();
+                let buckets: SmallVec<usize, PREFETCHED> = (bucket..bucket + PREFETCHED).collect();
                 prefetch_states(table, &buckets);
             }
             let mut steps = 1;

@@ -318,7 +318,7 @@ impl Inventory {
             if let Slot::Rec(rec) = slot {
                 let change = RecordChange::new(&rec.data, data);
                 derived.compare(key.hash(), &mut rec.dirty, change);
-                rec.data = RecordState::from_slice(data);
+                rec.data = RecordState::from(data);
             }
             derived.add_data(key, slot);
             derived.recount(slot.stamp(), slot.data(), false, slot.is_under_replicated());
@@ -666,7 +666,7 @@ impl KeptRecord<'_> {
             self.rec.data.copy_from_slice(data);
         } else {
             self.derived.bytes = self.derived.bytes + data.len() - self.rec.data.len();
-            self.rec.data = RecordState::from_slice(data);
+            self.rec.data = RecordState::from(data);
         }
         self.derived
             .index(|| self.key.to_key(), data, needed_wake_ups);

@@ -17,7 +17,7 @@ pub const PREFETCHED: usize = 64;
 
 /// Prefetches the memory that the next steps with these keys will need.
 pub(super) fn prefetch_keys<'a>(table: &SlotTable<Slot>, keys: impl Iterator<Item = KeyRef<'a>>) {
-    let mut buckets = SmallVec::<[usize; PREFETCHED]>::new();
+    let mut buckets = SmallVec::<usize, PREFETCHED>::new();
     buckets.extend(keys.filter_map(|key| table.guess(key)));
     // The loads of a single key cannot overlap.
     if buckets.len() > 1 {
@@ -53,7 +53,7 @@ pub(super) fn prefetch_states(table: &SlotTable<Slot>, buckets: &[usize]) {
 fn prefetch_slots<'a>(
     table: &'a SlotTable<Slot>,
     buckets: &[usize],
-) -> SmallVec<[&'a KeyedSlot<Slot>; PREFETCHED]> {
+) -> SmallVec<&'a KeyedSlot<Slot>, PREFETCHED> {
     let slots = buckets.iter().filter_map(|at| table.content_at(*at));
     slots.inspect(|slot| cpu_cache::prefetch(*slot)).collect()
 }

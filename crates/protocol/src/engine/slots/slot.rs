@@ -24,7 +24,7 @@ pub(crate) type InstallStamp = u16;
 
 /// The current keepers of a key, each with the highest version of this generation that it has
 /// acknowledged. Usually there is one keeper.
-type Keepers = SmallVec<[(NodeId, Option<u64>); 1]>;
+type Keepers = SmallVec<(NodeId, Option<u64>), 1>;
 
 /// A key that this node owns. The fields that a request needs come first, up to the first item of
 /// `waiting`, so that a request touches few cache lines.
@@ -94,7 +94,7 @@ impl Dirty {
 
 /// The snapshot or the stub in a record. A short one is stored inline. There are millions of
 /// records, and a [`Blob`] would be larger.
-pub(crate) type RecordState = SmallVec<[u8; 16]>;
+pub(crate) type RecordState = SmallVec<u8, 16>;
 
 /// A copy of a key that another node owns, or that no node owns.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -187,7 +187,7 @@ impl Rec {
         Self {
             gen_,
             ver,
-            data: RecordState::from_slice(data),
+            data: RecordState::from(data),
             owner: None,
             confirmed: true,
             acks: Some(0),

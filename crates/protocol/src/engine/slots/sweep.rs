@@ -257,7 +257,7 @@ impl Sweeper<'_> {
         while next < end {
             let to = end.min(next + PREFETCHED);
             let is_concerned = |at: &usize| self.sweep.is_concerned(self.cx, self.inventory, *at);
-            let concerned: SmallVec<[_; PREFETCHED]> = (next..to).filter(is_concerned).collect();
+            let concerned: SmallVec<_, PREFETCHED> = (next..to).filter(is_concerned).collect();
             prefetch(self.inventory.table(), &concerned);
             urgent.extend(concerned.into_iter().filter_map(|at| self.visit(at)));
             next = to;

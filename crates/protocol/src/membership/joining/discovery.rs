@@ -514,8 +514,8 @@ mod tests {
         // By mistake, the third node's list has one name too many.
         net.sims[2].list(4);
         net.run(3_000);
-        for place in 0..3 {
-            assert_eq!(net.sims[place].node.waiting_for(), [name(3)]);
+        for sim in &net.sims[..3] {
+            assert_eq!(sim.node.waiting_for(), [name(3)]);
         }
         net.restart(2, 2);
         net.sims[2].list(3);
