@@ -6,6 +6,7 @@
 #![cfg_attr(any(doc, doctest), doc = include_str!("links.md"))]
 #![cfg_attr(any(doc, doctest), doc = include_str!("../../docs/README.md"))]
 #![cfg_attr(not(doc), allow(missing_docs))]
+#![allow(rustdoc::redundant_explicit_links, reason = "a code host needs them")]
 
 macro_rules! pages {
     ($($folder:ident / $page:ident,)*) => { $(
