@@ -7,10 +7,8 @@ use std::ptr;
 
 use mimalloc::MiMalloc;
 
-/// mimalloc 3 serves these sizes from pages of 4 MiB, and one live block keeps its page resident. A
-/// node with 3 MiB of such records then takes 45 MiB. Only a macro of its C code turns that off.
-///
-/// A program that installs mimalloc itself can build with `CFLAGS=-DMI_ENABLE_LARGE_PAGES=0`.
+/// mimalloc rounds these sizes up to slices of 64 KiB. With `MI_ENABLE_LARGE_PAGES`, it serves them
+/// from pages of 4 MiB, and one live block keeps its page resident.
 const SYSTEM_SIZES: RangeInclusive<usize> = (80 << 10) + 1..=512 << 10;
 
 #[global_allocator]

@@ -56,10 +56,11 @@ fn a_node_disables_huge_pages_only_if_it_would_get_them() {
     let is_disabled = |pid| proc_file(pid, "status").contains("THP_enabled:\t0");
     let is_disabled_anyway = is_disabled(std::process::id())
         || fs::read_to_string(SETTING).is_ok_and(|modes| modes.contains("[always]"));
-    for (program, mode) in [
-        (Path::new(binary()), "[always]"),
-        (ballast(), "[always]"),
-        (Path::new(binary()), "always [madvise]"),
+    // Unlike glibc's allocator, mimalloc would ask for them.
+    for (program, mode, would_get_them) in [
+        (ballast(), "[always]", true),
+        (ballast(), "always [madvise]", false),
+        (Path::new(binary()), "always [madvise]", true),
     ] {
         let sandbox = Sandbox::new();
         let mock = sandbox.path("enabled");
@@ -69,9 +70,9 @@ fn a_node_disables_huge_pages_only_if_it_would_get_them() {
             return;
         }
         let node = start(&sandbox, sandbox.with_mounts(&mount).arg(program));
-        match mode {
-            "[always]" => assert!(is_disabled(node.0.id()), "{program:?}"),
-            _ => assert!(!is_disabled(node.0.id()) || is_disabled_anyway),
+        match would_get_them {
+            true => assert!(is_disabled(node.0.id()), "{program:?}"),
+            false => assert!(!is_disabled(node.0.id()) || is_disabled_anyway),
         }
     }
 }
