@@ -35,8 +35,8 @@ pub(super) static HAS_ONE_ARENA: LazyLock<bool> = LazyLock::new(|| {
         .any(|variable| variable == b"MALLOC_ARENA_MAX=1")
 });
 
-// SAFETY: These are the signatures in glibc's headers. The safe function takes no pointer, locks the
-// heap itself, and changes no memory that is in use.
+// SAFETY: These are the signatures in glibc's headers. The safe function takes no pointer, locks
+// the heap itself, and changes no memory that is in use.
 unsafe extern "C" {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     safe fn malloc_trim(pad: usize) -> c_int;
