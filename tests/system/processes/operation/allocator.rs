@@ -58,6 +58,7 @@ fn a_node_disables_huge_pages_only_if_it_would_get_them() {
         || fs::read_to_string(SETTING).is_ok_and(|modes| modes.contains("[always]"));
     // Unlike glibc's allocator, mimalloc would ask for them.
     for (program, mode, would_get_them) in [
+        (Path::new(binary()), "[always]", true),
         (ballast(), "[always]", true),
         (ballast(), "always [madvise]", false),
         (Path::new(binary()), "always [madvise]", true),
