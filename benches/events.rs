@@ -166,7 +166,7 @@ fn follow_through_a_kill(fleet: &mut Fleet, readers: u64) -> Res<()> {
 ///   result      ->  how many readers have got all events, when all have ended
 /// ```
 pub(crate) async fn run_node(name: &str, has_disk: bool) -> Res<()> {
-    let builder = Node::builder(config(name)?).register(Log);
+    let builder = Node::builder(config(name)?).no_disk().register(Log);
     let builder = if has_disk { builder.disk() } else { builder };
     let node = builder.start().await?;
     let followed: Server<Log> = node

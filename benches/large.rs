@@ -122,7 +122,7 @@ impl Workload for Callers {
 
 /// Runs a node whose command `measure` has the size of the state before the workload.
 pub(crate) async fn run_node(name: &str) -> Res<()> {
-    let node = Node::builder(name).register(Map).start().await?;
+    let node = Node::builder(name).no_disk().register(Map).start().await?;
     serve(&node, async |words| match *words {
         ["measure", bytes, workload, callers, ms] => {
             let (map, workload) = (node.actor::<Map>(bytes), workload.to_owned());

@@ -236,7 +236,7 @@ fn run_group(seconds: u64, mut cells: Vec<Cell>) -> Res<()> {
 ///   offer NUMBER SECONDS CELLS  ->  what it has seen of each cell, in JSON
 /// ```
 pub(crate) async fn run_node(name: &str) -> Res<()> {
-    let builder = Node::builder(config(name)?).register(Worker);
+    let builder = Node::builder(config(name)?).no_disk().register(Worker);
     let node = &builder.start().await?;
     let runtime = &Handle::current();
     let parse = |cells: &str| serde_json::from_str::<Vec<Cell>>(cells);

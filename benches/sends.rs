@@ -203,7 +203,7 @@ fn report(rounds: &[Vec<Measured>]) {
 pub(crate) async fn run_node(name: &str) -> Res<()> {
     let mut config = config(name)?;
     config.call_timeout = Duration::from_secs(60);
-    let builder = Node::builder(config);
+    let builder = Node::builder(config).no_disk();
     let node = &builder.disk().register(Account).start().await?;
     serve(node, async |words| match *words {
         ["sum", first] => {

@@ -184,7 +184,9 @@ fn measure_pages(pairs: usize) -> Res<()> {
 ///   written                ->  the bytes that this process has written to its disk
 /// ```
 pub(crate) async fn run_node(name: &str) -> Res<()> {
-    let builder = Node::builder(config(name)?).register(Sheet::actor());
+    let builder = Node::builder(config(name)?)
+        .no_disk()
+        .register(Sheet::actor());
     let node = builder.disk().start().await?;
     let patient = |key: &str| node.actor::<Sheet>(key).retry_for(Duration::from_secs(60));
     let turn = || 0..TURN as usize;

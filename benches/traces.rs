@@ -43,7 +43,7 @@ pub(crate) async fn run_node(name: &str, subscriber: usize) -> Res<()> {
         "a log and CallLayer" => log.finish().with(CallLayer::new()).init(),
         _ => {}
     }
-    let builder = Node::builder(name).register(Player {});
+    let builder = Node::builder(name).no_disk().register(Player {});
     let node = builder.solo().start().await?;
     let ann = node.actor::<Player>("ann");
     ann.call(Call::Points).await?;

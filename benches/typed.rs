@@ -46,7 +46,10 @@ pub(crate) fn run() -> Res<()> {
 
 async fn compare(rounds: usize, calls: u32) -> Res<()> {
     let dir = tempfile::tempdir()?;
-    let node = Node::builder("solo").solo().register(Wallet::actor());
+    let node = Node::builder("solo")
+        .no_disk()
+        .solo()
+        .register(Wallet::actor());
     let (node, token) = (
         node.start().await?,
         Token::read_or_create(dir.path().join("token"))?,

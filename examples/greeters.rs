@@ -65,7 +65,7 @@ impl Actor for Greeter {
 async fn main() -> Result<(), Box<dyn Error>> {
     let mut args = std::env::args().skip(1);
     let name = args.next().ok_or("say the name of this node")?;
-    let node = Node::builder(&*name).start().await?;
+    let node = Node::builder(&*name).no_disk().start().await?;
     let (greeter, _) = Actor::spawn(None, Greeter, name.clone()).await?;
     if let Some(peer) = args.next() {
         node.connect(&peer).await?;

@@ -60,7 +60,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut args = std::env::args().skip(1);
     let name = args.next().ok_or("usage: players NAME [PEER]")?;
 
-    let node = Node::builder(name).register(Player).start().await?;
+    let node = Node::builder(name).disk().register(Player).start().await?;
     println!("{} listens on {}", node.name(), node.addr());
 
     match args.next() {

@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
+use serde::Serialize;
+
+use crate::error::names;
 use crate::log::{missing_links, one_line, unlinked};
 use crate::protocol::membership::Status;
-use crate::protocol::types::{ClusterId, Epoch, NodeId, NodeName, PAGE_TYPES};
+use crate::protocol::types::{ClusterId, Epoch, Member, NodeId, NodeName, PAGE_TYPES};
 use crate::protocol::view::View;
 use crate::util::clock::{self, Utc};
 
@@ -37,6 +40,68 @@ pub struct ViewInfo {
     /// nodes had is lost, unless they are [missing nodes](Self::missing_nodes), whose disks are
     /// waited for.
     pub possible_loss: Vec<(Epoch, Vec<NodeName>)>,
+    /// Whether this node has [stepped out](crate::guide::disks#a-full-or-hung-disk). Its status is
+    /// then [`Status::Joining`].
+    pub has_stepped_out: bool,
+    /// Whether an acknowledged write survives the end of all nodes.
+    pub durability: ClusterDurability,
+}
+
+/// Whether acknowledged writes are on the [disks](crate::guide::disks) by default.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(tag = "mode", content = "nodes", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ClusterDurability {
+    /// They are.
+    Durable,
+    /// They are, except for the clients of these members, which have chosen write-behind.
+    PartlyWriteBehind(Vec<NodeName>),
+    /// All members have chosen write-behind.
+    WriteBehind,
+    /// These members have no disk.
+    NoDisk(Vec<NodeName>),
+    /// These members run a release that does not wait for the disks by default.
+    OlderRelease(Vec<NodeName>),
+}
+
+impl ClusterDurability {
+    fn of(view: &View) -> Self {
+        let names = |is_it: fn(&Member) -> bool| -> Vec<NodeName> {
+            let members = view.members.iter().filter(|member| is_it(member));
+            members.map(|member| member.id.name.clone()).collect()
+        };
+        let write_behind = names(|member| member.is_write_behind);
+        if !view.has_stores() {
+            Self::NoDisk(names(|member| member.store.is_none()))
+        } else if !view.has_level(3) {
+            Self::OlderRelease(names(|member| member.level < 3))
+        } else if !view.is_durable() {
+            Self::WriteBehind
+        } else if write_behind.is_empty() {
+            Self::Durable
+        } else {
+            Self::PartlyWriteBehind(write_behind)
+        }
+    }
+}
+
+/// The end of a sentence that begins with "writes are".
+impl fmt::Display for ClusterDurability {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Durable => f.write_str("durable"),
+            Self::PartlyWriteBehind(nodes) => {
+                write!(f, "durable, except through {} (write-behind)", names(nodes))
+            }
+            Self::WriteBehind => f.write_str("not durable: all nodes have chosen write-behind"),
+            Self::NoDisk(nodes) => write!(f, "not durable: there is no disk on {}", names(nodes)),
+            Self::OlderRelease(nodes) => write!(
+                f,
+                "not durable by default before the upgrade of {}",
+                names(nodes)
+            ),
+        }
+    }
 }
 
 impl ViewInfo {
@@ -63,7 +128,10 @@ impl ViewInfo {
     /// What a joining or suspended node waits for, and what to do about it.
     pub(crate) fn describe_wait(&self) -> String {
         match self.status {
-            Status::Joining if self.waiting_for.is_empty() => {
+Status::Joining if self.has_stepped_out => {
+"it has stepped out, since its disk accepted no writes; it returns by itself once the disk works".to_owned()
+}
+Status::Joining if self.waiting_for.is_empty() => {
                 "waiting to be admitted, perhaps until a repair of replicas ends; run 'cluster status' on a member".to_owned()
             }
             _ => unlinked::waits_for(self.waiting_for.iter().map(NodeName::as_str)),
@@ -90,6 +158,8 @@ impl ViewInfo {
             waiting_for: Vec::new(),
             other_cookie: Vec::new(),
             possible_loss: Vec::new(),
+            has_stepped_out: false,
+            durability: ClusterDurability::of(view),
         }
     }
 }
@@ -186,7 +256,12 @@ impl ViewInfo {
         for (actor_type, hosts) in self.hosts.iter().filter(|(_, hosts)| few(hosts)) {
             writeln!(f, "{actor_type}: only on {}", list(hosts))?;
         }
-        write!(f, "state: {}", word(self.status))?;
+        let state = if self.has_stepped_out {
+            "stepped out"
+        } else {
+            word(self.status)
+        };
+        write!(f, "state: {state}")?;
         let missing = self.missing_nodes();
         if !missing.is_empty() {
             write!(f, "\nPOSSIBLE LOSS: {}", outage(&missing))?;

@@ -22,7 +22,7 @@
 //! }
 //!
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-//! let node = Node::builder("app_node1").register(Counter::actor()).start().await?;
+//! let node = Node::builder("app_node1").disk().register(Counter::actor()).start().await?;
 //! node.connect("app_node2").await?;
 //! let total = node.actor::<Counter>("visits").add(1).await?;
 //! # let _ = total;
@@ -173,7 +173,7 @@ pub use gen_server::table::table_type::TableType;
 pub use gen_server::timeout::TimedOut;
 pub use gen_server::timer::Timer;
 pub use gen_server::{Accepts, Answer, BoxError, CallFilter, Context, GenServer, JobType, ReplyTo};
-pub use info::{DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};
+pub use info::{ClusterDurability, DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};
 #[doc(inline)]
 pub use inspect::work::{JobInfo, SlowHandler, WaitingSends};
 pub use net::Counters;
@@ -200,7 +200,9 @@ pub use statekeeper_macros::actor;
 pub use statekeeper_protocol as protocol;
 pub use supervisor::{Restart, RestartKind};
 pub use trace::CallLayer;
-pub use vitals::{Alarm, AlarmKind, CallCounts, LargestState, LoadCounts, MissingMember, Vitals};
+pub use vitals::{
+    Alarm, AlarmKind, CallCounts, LargestState, LoadCounts, MissingMember, StoppedMember, Vitals,
+};
 
 /// Keeps the items for the module `http` that the attribute `actor` has generated, if that module
 /// exists. The attribute cannot see the features of this crate.

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
+use crate::protocol::load::StoppedNode;
 use crate::protocol::types::NodeName;
 use crate::util::clock::{self, Utc};
 
@@ -179,6 +180,66 @@ impl fmt::Display for MissingMember {
     }
 }
 
+/// A former member that has handed over, and is expected back: see
+/// [`Node::stopped_members`](crate::Node::stopped_members).
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StoppedMember {
+    /// Its full name.
+    pub node: NodeName,
+    /// When the cluster went on without it, in milliseconds since 1970.
+    pub since_ms: u64,
+    /// Whether it has [stepped out](crate::guide::disks#a-full-or-hung-disk) by itself, since its
+    /// disk had failed.
+    pub has_stepped_out: bool,
+}
+
+impl StoppedMember {
+    pub(crate) fn new(stopped: &StoppedNode) -> Self {
+        Self {
+            node: stopped.name.clone(),
+            since_ms: stopped.since_ms,
+            has_stepped_out: stopped.has_stepped_out,
+        }
+    }
+
+    /// Its state in `cluster status`.
+    pub(crate) fn state(&self) -> &'static str {
+        if self.has_stepped_out {
+            "stepped out"
+        } else {
+            "stopped"
+        }
+    }
+
+    /// What has happened, and what to do.
+    pub(crate) fn advice(&self) -> String {
+        let (node, since) = (&self.node, Utc(self.since_ms));
+        if self.has_stepped_out {
+            format!(
+                "{node} stepped out at {since}, since its disk accepted no writes; it returns by itself once the disk works, and its log says what is wrong"
+            )
+        } else {
+            format!(
+                "{node} stopped at {since}; start it again, or type 'node forget {node}' to go on without it"
+            )
+        }
+    }
+}
+
+/// One line, as shells show it.
+impl fmt::Display for StoppedMember {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}: {} since {}",
+            self.state(),
+            self.node,
+            Utc(self.since_ms)
+        )
+    }
+}
+
 /// The reads of offloaded copies on one node: for calls, repairs, exports and the scrub.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -345,12 +406,15 @@ pub enum AlarmKind {
     LoadsSlow,
     /// This node fails to load offloaded actors, with an error that is no sign of damage.
     LoadsFailing,
-    /// A member was lost, and is still [missing](crate::Node::missing_members).
+    /// A member was lost and is still [missing](crate::Node::missing_members), or has been
+    /// [stopped](crate::Node::stopped_members) for five minutes.
     MemberMissing,
     /// The fsyncs of this node keep taking a second or more.
     DiskSlow,
     /// The cluster refuses all calls until a restore from a backup has ended.
     RestoreMode,
+    /// Within the last hour, this node has found damage in the log of its store.
+    StoreDamaged,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -386,6 +450,7 @@ impl AlarmKind {
         Self::MemberMissing,
         Self::DiskSlow,
         Self::RestoreMode,
+        Self::StoreDamaged,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -417,6 +482,7 @@ impl AlarmKind {
             Self::MemberMissing => "member_missing",
             Self::DiskSlow => "disk_slow",
             Self::RestoreMode => "restore_mode",
+            Self::StoreDamaged => "store_damaged",
             Self::Other => "other",
         }
     }

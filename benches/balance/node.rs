@@ -116,7 +116,7 @@ pub(crate) async fn run(name: &str, settings: &str) -> Res<()> {
 }
 
 async fn start(name: &str, number: usize, settings: Settings) -> Res<Node> {
-    let mut builder = Node::builder(config(name)?);
+    let mut builder = Node::builder(config(name)?).no_disk();
     if let Some(time) = settings.rebalance_after {
         builder = builder.rebalance_after(time);
     }

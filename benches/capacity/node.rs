@@ -157,7 +157,7 @@ async fn start(name: &str, settings: Settings) -> Res<Node> {
     if let Some(idle) = settings.idle {
         (config.idle, config.awake_max) = (idle, usize::MAX);
     }
-    let mut builder = Node::builder(config).register(Blob);
+    let mut builder = Node::builder(config).no_disk().register(Blob);
     builder = builder.memory_max(settings.limit_bytes);
     if settings.reserves {
         builder = builder.reserve_for_failover();

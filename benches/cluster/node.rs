@@ -104,7 +104,10 @@ pub(crate) async fn run(name: &str, backups: usize) -> Res<()> {
     let mut config = Config::new(name);
     config.call_timeout = Duration::from_secs(60);
     config.backups = backups;
-    let builder = Node::builder(config).register(Player {}).register(Profiles);
+    let builder = Node::builder(config)
+        .no_disk()
+        .register(Player {})
+        .register(Profiles);
     let node = builder.register_shared(Guest {}).start().await?;
     let mut bench = None;
     serve(&node, async |words| match *words {

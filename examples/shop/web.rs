@@ -231,6 +231,7 @@ mod tests {
     #[tokio::test]
     async fn a_frontend_without_a_backend_says_that_it_waits() {
         let frontend = Node::builder("frontend")
+            .no_disk()
             .solo()
             .start()
             .await

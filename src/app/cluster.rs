@@ -64,7 +64,7 @@ pub(crate) struct Children(Arc<ChildControl>);
 #[derive(Debug)]
 pub struct ChildControl {
     node: Node,
-    /// The arguments of this process, without the binary's name.
+    /// The arguments of this process, without the binary's name and without `--fresh`.
     arguments: Vec<OsString>,
     /// Builds the shell command that creates a player of the demo.
     create: Option<fn(&str) -> String>,
@@ -115,7 +115,10 @@ impl Children {
     ) -> Result<Self> {
         let children = Self(Arc::new(ChildControl {
             node: node.clone(),
-            arguments: arguments.to_vec(),
+            arguments: without(arguments, &[], &["--fresh"])
+                .into_iter()
+                .cloned()
+                .collect(),
             create,
             log: log.clone(),
             list: Mutex::default(),
@@ -125,7 +128,7 @@ impl Children {
         log.line(&listening(node));
         let mut starting = Vec::new();
         for number in 2..=count {
-            let (child, started) = control.spawn(NodeName::new(name(number)))?;
+            let (child, started) = control.spawn(NodeName::new(name(number)), arguments)?;
             control.list().push(child);
             starting.push(started);
         }
@@ -136,7 +139,9 @@ impl Children {
         }
         for (name, _) in control.nodes() {
             let joined = node.connect(name.as_str()).await;
-            joined.with_context(|| format!("cannot join {name}"))?;
+            joined.with_context(|| {
+                format!("cannot join {name}; to start this cluster empty, add --fresh")
+            })?;
         }
         let is_whole = |view: &ViewInfo| {
             view.status == Status::Serving && view.members.len() == usize::from(count)
@@ -150,7 +155,7 @@ impl Children {
             };
             if let Some(last) = (count + 1..u8::MAX).rfind(is_awaited) {
                 bail!(
-                    "this cluster had {last} nodes, and needs their stores; start it with --cluster {last} --keep, or name another data directory (--data)"
+                    "this cluster had {last} nodes, and needs their stores; start it with --cluster {last}, or add --fresh to start empty"
                 );
             }
             if Instant::now() > deadline {
@@ -276,7 +281,7 @@ impl ChildControl {
             let Some(ended) = ended.filter(|_| !self.muted.load(Ordering::Relaxed)) else {
                 bail!("{name} is already running, or the cluster is shutting down");
             };
-            let (child, started) = self.spawn(name.clone())?;
+            let (child, started) = self.spawn(name.clone(), &self.arguments)?;
             *ended = child;
             started
         };
@@ -292,14 +297,14 @@ impl ChildControl {
         Ok(())
     }
 
-    fn spawn(&self, name: NodeName) -> Result<(TiedChild, Started)> {
+    fn spawn(&self, name: NodeName, arguments: &[OsString]) -> Result<(TiedChild, Started)> {
         let own = executable::file();
         let mut process = Command::new(&own)
             .arg(name.short())
             // Only the first node has a shell and serves HTTP, regardless of the environment.
             .args(["--no-shell", "--tied", "--no-http"])
             .args(without(
-                &self.arguments,
+                arguments,
                 &["--cluster"],
                 &["--no-shell", "--concurrent", "--no-http"],
             ))
@@ -418,18 +423,9 @@ fn without<'a>(arguments: &'a [OsString], options: &[&str], flags: &[&str]) -> V
 
 /// Converts the cluster's arguments into those for starting one of its nodes manually.
 fn options_of(arguments: &[OsString]) -> String {
-    let kept = without(
-        arguments,
-        &["--cluster", "--http"],
-        &["--keep", "--no-disk"],
-    );
-    let words = kept
-        .iter()
-        .map(|word| format!(" {}", for_sh(&word.to_string_lossy())));
-    let has_disk = arguments.iter().any(|word| word == "--keep");
-    words
-        .chain((!has_disk).then(|| " --no-disk".to_owned()))
-        .collect()
+    let kept = without(arguments, &["--cluster", "--http"], &["--keep"]);
+    let words = kept.iter().map(|word| for_sh(&word.to_string_lossy()));
+    words.map(|word| format!(" {word}")).collect()
 }
 
 /// Forwards a child's stderr to the log.
@@ -494,7 +490,7 @@ mod tests {
         let line = words("--bank x --cluster 3 --http=127.0.0.1:1 --lease 2000 --keep");
         assert_eq!(options_of(&line), " --bank x --lease 2000");
         assert_eq!(
-            options_of(&words("--cluster=3 --motd hi!")),
+            options_of(&words("--cluster=3 --motd hi! --no-disk")),
             " --motd 'hi!' --no-disk"
         );
     }

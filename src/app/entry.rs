@@ -225,6 +225,7 @@ fn report(error: &anyhow::Error, log: &Log) -> ExitCode {
             | StartError::Listen { .. }
             | StartError::Cookie { .. }
             | StartError::Registered(_)
+            | StartError::DiskNotChosen
             | StartError::Other(_),
         )
         | None => ExitCode::FAILURE,

@@ -97,12 +97,12 @@ pub(crate) async fn run(app: App, line: &CommandLine, log: &Log, has_shell: bool
         let ms = options.drain().as_millis();
         tracing::info!(target: "statekeeper::journal", node = %node.name(), "this node drains for {ms} ms before it leaves");
     }
-    erlang::close(erlang, children.is_some() && options.keep).await;
+    erlang::close(erlang, children.is_some() && !options.is_ephemeral()).await;
     if let Some(children) = &children {
         together = children.are_all_of(&node.view().members, node.name());
     }
     let leave = match (together, ended.for_good || options.is_ephemeral()) {
-        (true, _) if options.keep => LeaveMode::AllForNow,
+        (true, _) if !options.is_ephemeral() => LeaveMode::AllForNow,
         (true, _) => LeaveMode::Together,
         (false, true) => LeaveMode::ForGood,
         (false, false) => LeaveMode::ForNow,
@@ -125,7 +125,7 @@ pub(crate) async fn run(app: App, line: &CommandLine, log: &Log, has_shell: bool
     };
     tokio::select! {
         left = shut_down => match node.departed().now_or_never() {
-            Some(failed @ (Stopped::Failed(_) | Stopped::TooLittleMemory(_))) => Err(failed.into()),
+            Some(failed @ (Stopped::Failed(_) | Stopped::TooLittleMemory(_) | Stopped::DiskMismatch(_))) => Err(failed.into()),
             // None if the leave timed out, which `shut_down` has reported.
             Some(Stopped::Left(_)) | None => Ok(left && !ended.failed),
         },
@@ -230,7 +230,7 @@ async fn shut_down(
             result = leaving => result,
             why = node.departed() => match why {
                 Stopped::Left(result) => result,
-                Stopped::Failed(_) | Stopped::TooLittleMemory(_) => Err(Failure::NotHandedOver),
+                Stopped::Failed(_) | Stopped::TooLittleMemory(_) | Stopped::DiskMismatch(_) => Err(Failure::NotHandedOver),
             },
         }
     };
@@ -244,7 +244,7 @@ async fn shut_down(
     // After a failure, its reason is printed later and is more specific.
     let has_failed = matches!(
         node.departed().now_or_never(),
-        Some(Stopped::Failed(_) | Stopped::TooLittleMemory(_))
+        Some(Stopped::Failed(_) | Stopped::TooLittleMemory(_) | Stopped::DiskMismatch(_))
     );
     if ended.asked || left.is_err() && !has_failed {
         // This fails if the reader is gone.

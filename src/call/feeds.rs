@@ -13,7 +13,7 @@ use super::reads::ReadLimit;
 use super::shared_reads::SharedReads;
 use crate::error::CallError;
 use crate::protocol::history::{HistoryPage, Position, StoredEvent};
-use crate::protocol::types::Key;
+use crate::protocol::types::{DurabilityMode, Key};
 use crate::util::sync::lock;
 
 /// The most bytes in a buffer.
@@ -27,8 +27,8 @@ pub(crate) const KEPT_MS: u64 = 5_000;
 const BATCH_MAX: usize = 32;
 const BATCH_BYTES_MAX: usize = 256 * 1024;
 
-/// An actor, and whether its readers see only durable events.
-type FeedKey = (Key, bool);
+/// An actor, and what its readers wait for.
+type FeedKey = (Key, DurabilityMode);
 
 /// The feeds that have readers, and what else the live readers of a node share.
 pub(crate) struct Feeds {

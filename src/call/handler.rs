@@ -10,7 +10,7 @@ use super::transport::CallTransport;
 use super::version::Version;
 use crate::error::CallError;
 use crate::protocol::shard::Cast;
-use crate::protocol::types::Key;
+use crate::protocol::types::{DurabilityMode, Key};
 use crate::util::sync::lock;
 
 /// The state that a handler shares with the handles through which it calls other actors. It
@@ -18,10 +18,8 @@ use crate::util::sync::lock;
 pub(crate) struct Handler {
     /// The handler's actor, and the version that the handler began with.
     actor: (Key, Version),
-    /// Whether that version is replicated.
+    /// Whether that version is replicated, and on the disks that it needs.
     is_backed_up: AtomicBool,
-    /// Whether that version must be durable too, since the actor's type is.
-    is_durable: bool,
     /// The call chain for the handler's calls. Its own actor comes last.
     waiting: CallChain,
     /// The casts to send once the state is replicated. None after the handler has ended.
@@ -32,12 +30,11 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
-    pub(crate) fn new(actor: (Key, Version), is_durable: bool, waiting: CallChain) -> Arc<Self> {
+    pub(crate) fn new(actor: (Key, Version), waiting: CallChain) -> Arc<Self> {
         let casts = Mutex::new(Some(Vec::new()));
         Arc::new(Self {
             is_backed_up: AtomicBool::new(actor.1.number == 0),
             actor,
-            is_durable,
             waiting,
             casts,
             failures: Mutex::default(),
@@ -52,8 +49,8 @@ impl Handler {
         }
     }
 
-    /// Waits until the version that the handler began with is replicated. Other actors must not
-    /// observe changes that can still be lost.
+    /// Waits until the version that the handler began with is replicated and on disk. Other actors
+    /// must not observe changes that can still be lost.
     pub(crate) async fn backed_up(
         &self,
         transport: &dyn CallTransport,
@@ -61,14 +58,9 @@ impl Handler {
     ) -> Result<(), CallError> {
         let (key, version) = &self.actor;
         if !self.is_backed_up.load(Relaxed) && !self.waiting().is_empty() {
-            match self.is_durable {
-                true => transport.durable(key.borrowed(), *version, timeout).await?,
-                false => {
-                    transport
-                        .backed_up(key.borrowed(), *version, timeout)
-                        .await?
-                }
-            }
+            transport
+                .backed_up(key.borrowed(), *version, DurabilityMode::Default, timeout)
+                .await?;
             self.is_backed_up.store(true, Relaxed);
         }
         Ok(())

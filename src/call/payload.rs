@@ -338,6 +338,7 @@ pub(crate) fn request_kind(request: &Request) -> RequestKind {
     }
     match Operation::read(request.call()) {
         Some(Operation::Call { .. } | Operation::State) => request.kind,
+        Some(Operation::Timers) if !is_arrival(request) => request.kind,
         Some(Operation::Timer | Operation::Sends | Operation::Job(_)) => RequestKind::Stored,
         Some(Operation::Version) => RequestKind::Follow,
         _ => RequestKind::Cast,
@@ -363,13 +364,16 @@ pub(crate) fn delete() -> Request {
 
 /// The request for the timers of an actor.
 pub(crate) fn timers() -> Request {
-    request_of(Blob::from(&[TIMERS]), false)
+    Request {
+        kind: RequestKind::Read,
+        ..request_of(Blob::from(&[TIMERS]), false)
+    }
 }
 
 /// The request that activates an actor on the target of its move. It asks for the timers, which
 /// needs no handler.
 pub(crate) fn arrival() -> Request {
-    request_of(Blob::from(&ARRIVAL), false)
+    request_of(Blob::from(&ARRIVAL), false).write_behind()
 }
 
 /// Whether [`arrival`] has made the request.
@@ -379,7 +383,10 @@ pub(crate) fn is_arrival(request: &Request) -> bool {
 
 /// The request for the state of an actor.
 pub(crate) fn state() -> Request {
-    request_of(Blob::from(&[STATE]), false)
+    Request {
+        kind: RequestKind::Read,
+        ..request_of(Blob::from(&[STATE]), false)
+    }
 }
 
 /// The request for the state of an actor, which the owner answers ahead of the actor's queue.
@@ -446,7 +453,7 @@ impl DeadlockProbe {
             &self.number.to_le_bytes(),
         ]
         .concat();
-        request_of(payload.into(), false)
+        request_of(payload.into(), false).write_behind()
     }
 
     /// Whether this request is the call that the probe is about.

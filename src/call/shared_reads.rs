@@ -25,7 +25,7 @@ use tokio::sync::oneshot;
 use super::version::Version;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
-use crate::protocol::types::Key;
+use crate::protocol::types::{DurabilityMode, Key};
 use crate::util::sync::lock;
 
 /// The most reads in a round.
@@ -43,6 +43,7 @@ pub(crate) struct ReadId {
     pub(crate) payload: Blob,
     pub(crate) caller: Option<Arc<str>>,
     pub(crate) timeout: Option<Duration>,
+    pub(crate) durability: DurabilityMode,
 }
 
 type SharedOutcome = Result<Blob, CallError>;

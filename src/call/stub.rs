@@ -17,7 +17,7 @@ use super::version::Version;
 use crate::error::CallError;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
-use crate::protocol::types::{ActorKind, DurableSince, Key, KeyRef};
+use crate::protocol::types::{ActorKind, DurabilityMode, DurableSince, Key, KeyRef};
 use crate::util::sync::lock;
 
 /// A node whose clock stands still, and whose changes are replicated and durable at once.
@@ -74,7 +74,13 @@ impl Calls for StubTransport {
 }
 
 impl Commits for StubTransport {
-    fn backed_up(&self, _: KeyRef<'_>, version: Version, _: Option<Duration>) -> Confirmation {
+    fn backed_up(
+        &self,
+        _: KeyRef<'_>,
+        version: Version,
+        _: DurabilityMode,
+        _: Option<Duration>,
+    ) -> Confirmation {
         *lock(&self.awaited) = Some(version);
         Box::pin(ready(Ok(())))
     }

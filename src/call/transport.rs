@@ -19,8 +19,8 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
-use crate::protocol::history::HistoryQuery;
-use crate::protocol::types::{ActorKind, DurableSince, Epoch, Key, KeyRef};
+
+use crate::protocol::types::{ActorKind, DurabilityMode, DurableSince, Epoch, Key, KeyRef};
 
 /// The interval at which a long wait checks the conditions of the cluster.
 const CONDITIONS_INTERVAL: Duration = Duration::from_millis(100);
@@ -67,14 +67,16 @@ pub(crate) trait Calls {
 
 /// Follows a committed change until it is replicated and durable, and has its sends delivered.
 pub(crate) trait Commits {
-    /// Waits until all keepers have this version of a local actor.
+    /// Waits until all keepers have this version of a local actor, and the disks have what `mode`
+    /// needs. The default is the mode of the actor's type.
     ///
     /// # Errors
-    /// The actor has moved, or its keepers did not answer in time.
+    /// The actor has moved, a disk has failed, or the keepers did not answer in time.
     fn backed_up(
         &self,
         key: KeyRef<'_>,
         version: Version,
+        mode: DurabilityMode,
         timeout: Option<Duration>,
     ) -> Confirmation;
 
@@ -131,49 +133,6 @@ pub(crate) trait Executor: Send + Sync {
 }
 
 impl dyn CallTransport + '_ {
-    /// Waits until this version of a local actor is backed up, and durable if the members have
-    /// disks.
-    ///
-    /// # Errors
-    /// The version may still be lost.
-    pub(crate) async fn durable(
-        &self,
-        key: KeyRef<'_>,
-        version: Version,
-        timeout: Option<Duration>,
-    ) -> Result<(), CallError> {
-        if !self.conditions().has_stores {
-            return self.backed_up(key, version, timeout).await;
-        }
-        let since = self.begin_durable()?;
-        self.backed_up(key, version, timeout).await?;
-        self.flush(since, key, timeout).await
-    }
-
-    /// Waits until all versions of an actor are durable that were backed up since `since` began.
-    ///
-    /// # Errors
-    /// A power loss may still undo those versions.
-    pub(crate) async fn flush(
-        &self,
-        since: DurableSince,
-        key: KeyRef<'_>,
-        timeout: Option<Duration>,
-    ) -> Result<(), CallError> {
-        if !since.is_by_copies {
-            return self.on_disk(since, timeout).await;
-        }
-        // A committed read passes a running handler, and this one finds no events.
-        let read = Request::of_history(HistoryQuery::After(u64::MAX));
-        match self.ask_durably(since, key, read, timeout).await {
-            Err(CallError::Overloaded | CallError::Lost) => {
-                let since = DurableSince::by_sync_round(since.epoch);
-                self.on_disk(since, timeout).await
-            }
-            read => read.map(drop),
-        }
-    }
-
     /// Waits for the disks on behalf of work that can begin again. A wait from before a view change
     /// needs the whole repair, and a new one does not. `since` is the epoch in which it has begun.
     ///

@@ -45,7 +45,7 @@ fn captured(text: &str) -> (Flags, Vec<Vec<u8>>) {
 /// Registers the module `interface`, where `reward_player` returns its amount and `hang` never
 /// returns. Also returns a counter of started functions.
 async fn names() -> (Arc<RegisteredNames>, Arc<AtomicUsize>) {
-    let node = Node::builder("a").solo().start().await.unwrap();
+    let node = Node::builder("a").no_disk().solo().start().await.unwrap();
     let begun = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&begun);
     let interface = move |_, function: String, mut arguments: Vec<Term>| {

@@ -21,9 +21,9 @@ pub enum CallError {
     #[doc(alias = "no quorum")]
     #[error("suspended: {}", waits_for(.0))]
     Suspended(Vec<NodeName>),
-    /// The answer must be durable, and the disks of these members accept no writes. Not carried
-    /// out.
-    #[error("suspended: the answer must be durable, and a disk accepts no writes on {}; see the log there, and make room or stop that node", names(.0))]
+    /// The answer needs the disks of these nodes, which [accept no
+    /// writes](crate::guide::disks#a-full-or-hung-disk). Not carried out.
+    #[error("suspended: the answer must be durable, and a disk accepts no writes on {}; try again, also on another node; if that lasts, follow 'cluster status'", names(.0))]
     DiskFailed(Vec<NodeName>),
     /// A listing would be incomplete, since replicas are being repaired. Calls work meanwhile.
     #[error(

@@ -65,6 +65,11 @@ pub enum StartError {
     /// Two actor types have the same name, or names with the same hash.
     #[error("actor type {0} is registered twice, or its name collides with another's; rename it")]
     Registered(&'static str),
+    /// The program has not said whether the node has a disk.
+    #[error(
+        "the program must say whether this node has a disk: call NodeBuilder::disk to keep the actors when all nodes end, or NodeBuilder::no_disk to lose them then"
+    )]
+    DiskNotChosen,
     /// Another cause, for example a data directory that is not usable.
     #[error("cannot start: {0}")]
     Other(String),
@@ -88,6 +93,10 @@ pub enum Stopped {
     /// disk is unchanged, and the text says how much the node needs.
     #[error("this node has stopped: too little memory for a cold start: {0}")]
     TooLittleMemory(String),
+    /// The node has a disk and a member has none, or the reverse, and it has not chosen
+    /// [write-behind](crate::NodeBuilder::write_behind). It has not joined.
+    #[error("this node does not start: {0}")]
+    DiskMismatch(String),
 }
 
 /// Why a node could not be connected. Both sides continue as before.
@@ -214,7 +223,7 @@ impl fmt::Display for Failure {
 #[non_exhaustive]
 pub enum DiskError {
     /// These members have no [disk](crate::NodeBuilder::disk). Nothing was done.
-    #[error("there is no disk on {}; start all nodes with one (NodeBuilder::disk, or testing::solo; in the binary, without --no-disk, or --cluster with --keep)", names(.0))]
+    #[error("there is no disk on {}; start all nodes with one (NodeBuilder::disk, or testing::solo; in the binary, without --no-disk)", names(.0))]
     NoDisk(Vec<NodeName>),
     /// The disks of these members accept no writes. Nothing was done.
     #[error("the disk accepts no writes on {}; see the log there, and make room or stop that node first; if it is so on all nodes, only 'export' saves the actors", names(.0))]

@@ -185,6 +185,7 @@ impl RawHandle {
             payload: request.payload.clone(),
             caller: self.caller.clone(),
             timeout: self.call_timeout,
+            durability: self.durability,
         };
         request.trace = Trace::of_caller();
         let call = || {

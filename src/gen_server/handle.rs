@@ -12,6 +12,8 @@ use crate::call::{self, CallId, CallTransport, ListedTimer};
 use crate::error::CallError;
 use crate::info::TimerInfo;
 use crate::protocol::blob::Blob;
+use crate::protocol::engine::RequestKind;
+use crate::protocol::types::DurabilityMode;
 
 use super::raw_handle::{RawHandle, decode_reply};
 use super::retry::{RETRIES_MAX, Tries};
@@ -75,7 +77,14 @@ impl<G: GenServer> Server<G> {
         ask: impl FnOnce(ReplyTo<T>) -> G::Call,
     ) -> Result<T, CallError> {
         let raw = &self.raw;
-        let encode = |id, waiting: &_| raw.encode(id, waiting, &ask(ReplyTo::NOBODY));
+        let encode = |id, waiting: &_| {
+            let call = ask(ReplyTo::NOBODY);
+            let mut request = raw.encode(id, waiting, &call)?;
+            if G::is_read(&call) {
+                request.kind = RequestKind::Read;
+            }
+            Ok(request)
+        };
         let reply = raw.encoded_reply(raw.prepare(encode));
         decode_reply(&reply.await?)
     }
@@ -244,20 +253,28 @@ impl<G: GenServer> Server<G> {
         self
     }
 
-    /// Makes calls and deletions through the returned handle durable. They are answered only when
-    /// their outcome is on [disk](crate::guide::disks) at the owner and at all keepers, so it
-    /// survives a power loss. Concurrent calls share their fsyncs (group commit).
+    /// Demands that calls and deletions through the returned handle are durable: they are answered
+    /// only when their outcome is on [disk](crate::guide::disks) at the owner and at all keepers.
+    /// Where all nodes have disks, that is the default. This also holds if the type or the node has
+    /// chosen write-behind, and during an upgrade. It never does without a disk.
     ///
-    /// Each member needs a [disk](crate::NodeBuilder::disk) for this. Otherwise the call fails with
+    /// If a member has no [disk](crate::NodeBuilder::disk), the call fails with
     /// [`CallError::Invalid`]. While the disk of the owner or a keeper is marked failed, the call
     /// fails with [`CallError::DiskFailed`]. Both errors name the member, and the call is not
-    /// carried out. If a disk fails while the answer is waiting, the outcome is unknown. Right
-    /// after a change of the membership, the call waits for all disks, with a separate
-    /// [`timeout`](Self::timeout).
+    /// carried out. If a disk fails while the answer is waiting, the outcome is unknown.
     #[doc(alias = "fsync")]
     #[must_use]
     pub fn durable(mut self) -> Self {
-        self.raw.is_durable = true;
+        self.raw.durability = DurabilityMode::Durable;
+        self
+    }
+
+    /// Lets the answers through the returned handle wait for no disk. They come sooner, but the end
+    /// of all nodes [can take them back](crate::guide::disks#write-behind).
+    /// [`durable`](Self::durable) and [`GenServer::DURABLE`] win over this.
+    #[must_use]
+    pub fn write_behind(mut self) -> Self {
+        self.raw.durability = self.raw.durability.or_write_behind();
         self
     }
 }

@@ -61,7 +61,7 @@ use crate::protocol::history::HistoryEdit;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::QueuedSend;
 use crate::protocol::shard::{Cast, TimerChange};
-use crate::protocol::types::Key;
+use crate::protocol::types::{DurabilityMode, Key};
 use crate::supervisor::Restart;
 use crate::trace::variants;
 use crate::util::clock;
@@ -80,12 +80,13 @@ pub use reply::{Answer, BoxError, ReplyTo};
 /// [`actor`](crate::guide::actors) implements this trait from the methods of a struct.
 ///
 /// An actor handles one call at a time. The state that [`handle_call`](Self::handle_call) leaves
-/// behind is replicated to other nodes before the caller gets the answer.
+/// behind is replicated to other nodes, and written to their disks, before the caller gets the
+/// answer.
 ///
 /// A block with the attribute `actor` may have these items of this trait and of
-/// [`History`](crate::History), without `self`: the constants `DURABLE`, `ON_DISK`, `SECRET_KEYS`,
-/// `VERSION`, `EVENT_VERSION` and `RETENTION`, and the functions `migrate`, `migrate_event`,
-/// `migrate_call`, `redact` and `restart`.
+/// [`History`](crate::History), without `self`: the constants `DURABLE`, `WRITE_BEHIND`, `ON_DISK`,
+/// `SECRET_KEYS`, `VERSION`, `EVENT_VERSION` and `RETENTION`, and the functions `migrate`,
+/// `migrate_event`, `migrate_call`, `redact` and `restart`.
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
@@ -178,13 +179,15 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     #[doc(alias = "persistence")]
     const ON_DISK: bool = true;
 
-    /// Whether every call is durable: its answer waits until it is on the disks of the owner and
-    /// the keepers, as with [`Server::durable`](crate::Server::durable).
-    ///
-    /// What such an actor tells others is durable first. Its casts and timers wait until their
-    /// change is on disk, and its calls until its earlier changes are.
+    /// Whether every call must be durable, as with [`Server::durable`](crate::Server::durable). So
+    /// must the changes behind its casts, its timers and its calls to other actors. This wins over
+    /// every choice of write-behind.
     #[doc(alias = "fsync")]
     const DURABLE: bool = false;
+
+    /// Whether nothing that leaves these actors waits for a disk, except sends and jobs. That is
+    /// faster, but the end of all nodes [loses acknowledged writes](crate::guide::disks#write-behind).
+    const WRITE_BEHIND: bool = false;
 
     /// Whether the keys are secrets, such as session tokens. If so, logs, spans, alarms, errors,
     /// `cluster status`, `actor top` and `method list` show `<secret>` in their place. The actor's
@@ -367,6 +370,13 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// type, or cannot build the sample call, shows no state.
     fn redact(&self, _state: Option<&mut Self::State>, _call: &mut Self::Call) {}
 
+    /// Whether a call only reads. Such a call is still answered while a disk of the actor has
+    /// [failed](crate::guide::disks#a-full-or-hung-disk), and is dropped once its caller has timed
+    /// out. The attribute `actor` returns true for the methods that take `&self`.
+    fn is_read(_call: &Self::Call) -> bool {
+        false
+    }
+
     /// The restart policy for actors of this type.
     fn restart(&self) -> Restart {
         Restart::default()
@@ -400,6 +410,17 @@ pub(crate) fn type_spec<G: GenServer>() -> &'static TypeSpec {
             has_secret_keys: G::SECRET_KEYS,
             methods: variants::all::<G::Call>,
         }
+    }
+}
+
+/// What the outputs of a type wait for.
+pub(crate) const fn durability<G: GenServer>() -> DurabilityMode {
+    if G::DURABLE && G::ON_DISK {
+        DurabilityMode::Durable
+    } else if G::WRITE_BEHIND || !G::ON_DISK {
+        DurabilityMode::WriteBehind
+    } else {
+        DurabilityMode::Default
     }
 }
 
@@ -617,7 +638,7 @@ impl<G: GenServer> Context<G> {
             waiting.push(self.key.hash());
             let mut before = self.version;
             before.number = before.number.saturating_sub(1);
-            Handler::new((self.key.clone(), before), G::DURABLE, waiting)
+            Handler::new((self.key.clone(), before), waiting)
         })
     }
 

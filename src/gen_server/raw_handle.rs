@@ -21,7 +21,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Request, RequestKind};
 use crate::protocol::jobs::{AttemptId, JobRequest};
 use crate::protocol::shard::Cast;
-use crate::protocol::types::{ActorKind, Key, KeyRef, RequestId};
+use crate::protocol::types::{ActorKind, DurabilityMode, Key, KeyRef, RequestId};
 use crate::round_trip;
 use crate::trace::Trace;
 use crate::util::clock;
@@ -42,8 +42,8 @@ pub(crate) struct RawHandle {
     /// For how long a call is retried.
     pub(super) retries: Option<Duration>,
     pub(super) call_timeout: Option<Duration>,
-    /// Whether calls are durable: an answer waits for the disks.
-    pub(super) is_durable: bool,
+    /// What an answer waits for. In the default mode, the actor's owner decides that.
+    pub(super) durability: DurabilityMode,
     /// The name that handlers see as their caller.
     pub(super) caller: Option<Arc<str>>,
     pub(crate) mode: CallMode,
@@ -66,7 +66,11 @@ impl RawHandle {
             once: None,
             retries: None,
             call_timeout: None,
-            is_durable: G::DURABLE,
+            durability: if G::DURABLE {
+                DurabilityMode::Durable
+            } else {
+                DurabilityMode::Default
+            },
             caller: None,
             mode: CallMode::empty(),
             kind: RequestKind::Call,
@@ -97,6 +101,8 @@ impl RawHandle {
             key: key.to_key(),
             request: Request {
                 kind: RequestKind::Cast,
+                // Nobody gets the reply.
+                is_write_behind: true,
                 ..self.stamped(request, None)
             },
         };
@@ -142,7 +148,8 @@ impl RawHandle {
     pub(super) fn for_reads(&self) -> Self {
         Self {
             once: None,
-            is_durable: false,
+            durability: self.durability.min(DurabilityMode::Default),
+            kind: RequestKind::Read,
             ..self.clone()
         }
     }
@@ -254,7 +261,7 @@ impl RawHandle {
         self.once.is_none()
             && self.retries.is_none()
             && self.handler.is_none()
-            && !self.is_durable
+            && self.durability != DurabilityMode::Durable
             && self.transport.admit(self.actor_kind).is_none()
     }
 
@@ -358,7 +365,11 @@ impl RawHandle {
         Request {
             made_ms,
             fingerprint: fingerprint.unwrap_or_default(),
-            kind: self.kind,
+            kind: match self.kind {
+                RequestKind::Call => request.kind,
+                of_handle => of_handle,
+            },
+            is_write_behind: self.durability == DurabilityMode::WriteBehind,
             trace: request.trace.or_else(Trace::of_caller),
             ..request
         }
@@ -429,7 +440,7 @@ impl RawHandle {
             Some(admission) => Some(admission.await?),
             None => None,
         };
-        if self.is_durable {
+        if self.durability == DurabilityMode::Durable {
             return Box::pin(self.send_durable(key, request.clone())).await;
         }
         let asked = self

@@ -85,9 +85,14 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
         self.through(|actor| actor.with_caller(name))
     }
 
-    /// Lets the reply wait for the disks: see [`Server::durable`].
+    /// Demands that the reply waits for the disks: see [`Server::durable`].
     pub fn durable(self) -> Self {
         self.through(Server::durable)
+    }
+
+    /// Lets the reply wait for no disk: see [`Server::write_behind`].
+    pub fn write_behind(self) -> Self {
+        self.through(Server::write_behind)
     }
 
     /// Retries the call for at most this time: see [`Server::retry_for`].

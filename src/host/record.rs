@@ -4,6 +4,7 @@
 //! PID ADDRESS INCARNATION CLUSTER EPOCH end BOOT end   others read it too; '-' for no cluster
 //! NAME@HOST INCARNATION ADDRESS                        the contacts for rejoining, one per line
 //! lost: REVISION, GROUP, ...                           the lost members, if there ever was one
+//! stopped: NAME@HOST SINCE HAS_STEPPED_OUT, ...        the stopped members, if there is one
 //! end
 //! runs                                                 or 'left', after a clean shutdown
 //! ```
@@ -18,7 +19,7 @@ use std::net::SocketAddr;
 
 use super::boot::Boot;
 use super::names;
-use crate::protocol::load::{LostGroup, LostMembers, MemberRole};
+use crate::protocol::load::{LostGroup, LostMembers, MemberRole, StoppedNode};
 use crate::protocol::membership::MembershipRecord;
 use crate::protocol::types::{ClusterId, Epoch, Member, NodeId, NodeName, ViewId};
 
@@ -68,6 +69,13 @@ pub(super) fn encode(
             }
         }
         text.push('\n');
+        let entry = |node: &StoppedNode| {
+            format!("{} {} {}", node.name, node.since_ms, node.has_stepped_out)
+        };
+        let stopped: Vec<String> = lost.stopped.iter().map(entry).collect();
+        if !stopped.is_empty() {
+            text.push_str(&format!("stopped: {}\n", stopped.join(", ")));
+        }
     }
     text.push_str("end\n");
     text.push_str(RUNS);
@@ -115,9 +123,22 @@ pub(super) fn memory(text: &str) -> MembershipRecord {
 pub(super) fn lost(text: &str) -> Option<LostMembers> {
     let line = body(text).find_map(|line| line.strip_prefix("lost: "))?;
     let mut parts = line.split(", ");
+    let stopped = body(text).filter_map(|line| line.strip_prefix("stopped: "));
+    let stopped = stopped.flat_map(|line| line.split(", "));
     Some(LostMembers {
         revision: parts.next()?.parse().ok()?,
         groups: parts.map(lost_group).collect::<Option<_>>()?,
+        stopped: stopped.filter_map(stopped_node).collect(),
+    })
+}
+
+fn stopped_node(text: &str) -> Option<StoppedNode> {
+    let mut words = text.split(' ');
+    let name = words.next().filter(|name| names::valid(name))?;
+    Some(StoppedNode {
+        name: NodeName::new(name),
+        since_ms: words.next()?.parse().ok()?,
+        has_stepped_out: words.next()?.parse().ok()?,
     })
 }
 

@@ -2,9 +2,10 @@
 
 use serde::Serialize;
 
+use crate::info::ClusterDurability;
 use crate::protocol::membership::Status;
 use crate::protocol::types::NodeName;
-use crate::vitals::Alarm;
+use crate::vitals::{Alarm, StoppedMember};
 
 use super::listing::{OnNode, UnansweredNode};
 use super::problems::ClusterProblem;
@@ -23,9 +24,13 @@ pub struct ClusterStatus {
     pub problem_count: usize,
     /// How many of the nodes serve.
     pub serving: usize,
+    /// Whether acknowledged writes are on the disks by default.
+    pub durability: ClusterDurability,
+    /// The nodes that have stopped or stepped out.
+    pub stopped: Vec<StoppedMember>,
     /// The age of the latest restore point without a mark, if one was reported.
     pub restore_point_age_ms: Option<u64>,
-    /// The members and the missing nodes, sorted by name.
+    /// The members, and the missing and the stopped nodes, sorted by name.
     pub nodes: Vec<NodeSummary>,
     /// The alarms of all nodes, the most severe first.
     pub alarms: Vec<OnNode<Alarm>>,
@@ -41,8 +46,8 @@ pub struct ClusterStatus {
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct NodeSummary {
     pub node: NodeName,
-    /// Its [`Status`] in lower case, `missing`, or `unreachable`. A node that has reported only
-    /// its vitals is `serving` or `not ready`.
+    /// Its [`Status`] in lower case, `missing`, `stopped`, `stepped out` or `unreachable`. A node
+    /// that has reported only its vitals is `serving` or `not ready`.
     pub state: String,
     /// None if it has not answered.
     #[serde(flatten)]

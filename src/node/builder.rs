@@ -91,7 +91,7 @@ impl NodeBuilder {
     /// Makes the node standalone, so that it answers at once: without a network, backups or an
     /// admin socket, and without files unless it has a [disk](Self::disk). One process can have any
     /// number of such nodes. This is for getting started. For a test, use
-    /// [`testing::solo`](crate::testing::solo), which also runs durable calls.
+    /// [`testing::solo`](crate::testing::solo), which has a temporary disk.
     #[doc(alias = "standalone")]
     #[must_use]
     pub fn solo(mut self) -> Self {
@@ -99,10 +99,10 @@ impl NodeBuilder {
         self
     }
 
-    /// Makes the node persist what it holds to a store in [`Config::data`], with a lag of at most a
-    /// second (write-behind). The cluster then survives a full shutdown: see
-    /// [disks](crate::guide::disks). Only the answer to a durable call
-    /// ([`Server::durable`](crate::Server::durable)) waits for the disk.
+    /// Makes the node persist what it holds to a store in [`Config::data`]. Nothing then leaves an
+    /// actor before its change is on the [disks](crate::guide::disks) of its owner and its keepers,
+    /// so an acknowledged write survives the end of all nodes. A node starts only after this or
+    /// [`no_disk`](Self::no_disk).
     ///
     /// Give all nodes a disk, even those that host nothing, since they keep backups. A
     /// [`solo`](Self::solo) node can have one, too. If the `init` of an actor type reads a
@@ -116,24 +116,42 @@ impl NodeBuilder {
     /// If every node has all the data, as with three nodes and two backups, a restart is fastest.
     /// But while one node is down, no other can take its replicas.
     ///
-    /// A running node checks its offloaded records, but does not notice damage to the rest of its
-    /// store. If you suspect a disk, run `cluster erase --wait` before a full shutdown. That
-    /// rewrites those files from memory.
-    ///
-    /// If you use [`Context::version`](crate::Context::version) as a fencing token, wait four
-    /// minutes after the cluster's last cold start before you restore copies of its data
-    /// directories. Otherwise the restored cluster may use the same versions again.
+    /// A running node checks its whole store for [damage](crate::guide::disks#damage), and writes
+    /// such records again.
     #[doc(alias = "persistence", alias = "storage")]
     #[must_use]
     pub fn disk(mut self) -> Self {
-        self.platform.disk.is_on = true;
+        self.platform.disk.choice = Some(true);
+        self
+    }
+
+    /// Keeps the actors only in memory, so that all of them are gone when all nodes have ended.
+    /// This is the default only in a [`testing::Cluster`](crate::testing::Cluster).
+    #[doc(alias = "in-memory")]
+    #[must_use]
+    pub fn no_disk(mut self) -> Self {
+        self.platform.disk.choice = Some(false);
+        self
+    }
+
+    /// Lets the requests of this node's clients wait for no disk, unless they or their types are
+    /// [durable](crate::Server::durable). If all members set this, casts, timers and the calls of
+    /// handlers wait for none either. The end of all nodes then [loses acknowledged
+    /// writes](crate::guide::disks#write-behind).
+    ///
+    /// Only with this does a node start beside one that has made the other choice between
+    /// [`disk`](Self::disk) and [`no_disk`](Self::no_disk). No write is durable in such a cluster.
+    #[must_use]
+    pub fn write_behind(mut self) -> Self {
+        self.platform.is_write_behind = true;
         self
     }
 
     /// Sets how many bytes the records on the [disk](Self::disk) may take, at least 1 MiB. The
     /// default is 32 times the memory budget, and at least 32 GiB. Near the limit the node stops
-    /// [offloading](crate::guide::memory#offloading). At the limit it continues without its disk.
-    /// It reports both. Previous and set-aside stores need space beyond the limit.
+    /// [offloading](crate::guide::memory#offloading). At the limit its disk counts as
+    /// [failed](crate::guide::disks#a-full-or-hung-disk). Previous and set-aside stores need space
+    /// beyond the limit.
     ///
     /// Offloading needs about four times the memory budget on the disk, and leaves a reserve of up
     /// to 2.5 times the budget free. Do not lower the limit below the size of the store plus that
@@ -346,6 +364,7 @@ impl NodeBuilder {
         };
         (self.is_solo, self.begins_anew) = (false, false);
         self.partitions = Some(Arc::clone(partitions));
+        self.platform.disk.choice.get_or_insert(false);
         self.platform.budget.ignores_process = true;
         self.platform
             .rebalancing
@@ -406,6 +425,7 @@ impl NodeBuilder {
         } = with_pages;
         config.check()?;
         platform.check(!config.connect.is_empty())?;
+        platform.disk.choice.ok_or(StartError::DiskNotChosen)?;
         if platform.give_up_after.is_some() && config.on_possible_loss == OnPossibleLoss::Refuse {
             let both = "a node cannot both refuse a loss and give missing disks up; leave out --give-up-after (NodeBuilder::give_up_after), or --on-possible-loss refuse";
             return Err(StartError::Other(both.to_owned()));

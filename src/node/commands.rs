@@ -105,7 +105,7 @@ const COMMANDS: [(&str, &str); 29] = [
         "spreads the busy actors now, and waits for that",
     ),
     ("stop_all", "stops all members; their disks keep everything"),
-    ("leave", "decommissions this node for good"),
+    ("leave [--force]", "decommissions this node for good"),
 ];
 
 impl Node {
@@ -148,6 +148,10 @@ impl Node {
                 lines.splice(
                     at..at,
                     self.missing_members().iter().map(MissingMember::to_string),
+                );
+                lines.splice(
+                    at..at,
+                    self.stopped_members().iter().map(ToString::to_string),
                 );
                 if !view.status.answers() {
                     lines.extend(unlinked::forget_advice(
@@ -274,7 +278,11 @@ impl Node {
                 ))),
                 stopped => done(stopped),
             },
-            ["leave"] => done(self.leave_for_good().await),
+            ["leave"] => {
+                self.check_leave().map_err(failed)?;
+                done(self.leave_for_good().await)
+            }
+            ["leave", "--force"] => done(self.leave_for_good().await),
             [name, ..] => {
                 let is_it = |(usage, _): &&(&str, &str)| usage.split(' ').next() == Some(name);
                 Err(match COMMANDS.iter().find(is_it) {

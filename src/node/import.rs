@@ -248,7 +248,8 @@ impl Node {
         key: KeyRef<'_>,
         request: Request,
     ) -> Result<T, CallError> {
-        let reply = self.ask(key, request).await?;
+        // The import waits for all its lines at once.
+        let reply = self.ask(key, request.write_behind()).await?;
         self.shared.passivate(key.to_key());
         Ok(reply)
     }

@@ -140,7 +140,7 @@ pub(super) async fn finish(shared: &Shared, drained: Duration) {
 /// would otherwise take their attempts for lost.
 pub(super) async fn release(shared: &Shared) {
     let release = |task: Arc<JobTask>| {
-        let request = call::of_job(&JobRequest::Release(task.id));
+        let request = call::of_job(&JobRequest::Release(task.id)).write_behind();
         let transport = &shared.this_node.transport;
         transport.ask(task.key.borrowed(), request, None).ok()
     };

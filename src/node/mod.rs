@@ -84,7 +84,7 @@ use crate::runtime::inbox::messages::{ToMembers, ToShard};
 use crate::runtime::shard::handle::shard_of;
 use crate::runtime::shard::listing::ListedActor;
 use crate::runtime::shared::Shared;
-use crate::vitals::MissingMember;
+use crate::vitals::{MissingMember, StoppedMember};
 
 /// A running node; clones are handles to the same one.
 ///
@@ -193,6 +193,15 @@ impl Node {
     /// restarts, and a cold start in which some node keeps its name.
     pub fn missing_members(&self) -> Vec<MissingMember> {
         self.shared.members.shortfall().members
+    }
+
+    /// The members that have stopped gracefully or [stepped
+    /// out](crate::guide::disks#a-full-or-hung-disk), the oldest first. They do not count towards
+    /// the majority. A node leaves the list when it returns or is [forgotten](Self::forget). A
+    /// stopped one also does when a node with a new name joins. One that has
+    /// [left for good](Self::leave_for_good) is not listed.
+    pub fn stopped_members(&self) -> Vec<StoppedMember> {
+        self.shared.members.shortfall().stopped
     }
 
     /// Other running nodes of this user on this machine.
@@ -392,12 +401,13 @@ impl Node {
         answer.await.unwrap_or(Err(Failure::NotMember))
     }
 
-    /// Expands the short name of a member, or of an awaited or a missing node. An unknown name
-    /// stays as it is. If several nodes have the name, the `preferred` ones count.
+    /// Expands the short name of a member, or of an awaited, missing or stopped node. An unknown
+    /// name stays as it is. If several nodes have the name, the `preferred` ones count.
     fn full_name(&self, name: &str, preferred: &[NodeName]) -> Result<NodeName, Failure> {
         let info = self.view();
         let missing = self.missing_members().into_iter();
         let mut known = BTreeSet::from_iter(missing.map(|member| member.node));
+        known.extend(self.stopped_members().into_iter().map(|member| member.node));
         known.extend(info.waiting_for.iter().chain(&info.members).cloned());
         let name = NodeName::new(name);
         let mut meant = name.meant(name.as_str(), &known);
@@ -457,7 +467,9 @@ impl Node {
     async fn left(&self) -> Result<(), Failure> {
         match self.shutdown.stopped().await {
             Stopped::Left(result) => result,
-            Stopped::Failed(_) | Stopped::TooLittleMemory(_) => Err(Failure::NotHandedOver),
+            Stopped::Failed(_) | Stopped::TooLittleMemory(_) | Stopped::DiskMismatch(_) => {
+                Err(Failure::NotHandedOver)
+            }
         }
     }
 

@@ -33,6 +33,8 @@ pub(super) struct Platform {
     /// How many nodes bootstrap a cluster; 0 if the list of nodes decides that.
     pub(super) begin_with: usize,
     pub(super) disk: DiskOptions,
+    /// Whether the requests of its clients wait for no disk.
+    pub(super) is_write_behind: bool,
     /// How long the node keeps answering after it is told to leave.
     pub(super) drain: Duration,
     /// How long the node waits for stores that are needed. None: until an operator abandons them.
@@ -105,6 +107,7 @@ impl Platform {
         shared
             .disk
             .set_abandons_stores(self.give_up_after.is_some());
+        shared.disk.set_write_behind(self.is_write_behind);
         shared.erasure.configure(ErasureSettings {
             members_min: self.begin_with,
             grace_period: self.grace_period,

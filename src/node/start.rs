@@ -145,6 +145,7 @@ impl Node {
                 off_disk,
                 schemas,
                 call_timeout_ms: clock::timeout_ms(node.shared.config.call_timeout),
+                is_write_behind: platform.is_write_behind,
                 stopped_gracefully: previous_incarnation.filter(|_| !claim.ended_uncleanly()),
                 ..member(addr)
             };
@@ -163,7 +164,7 @@ impl Node {
             if let Some(limit) = platform.give_up_after {
                 machine = machine.with_abandon_after(Millis(crate::util::clock::ms_of(limit)));
             }
-            Box::pin(node.begin(machine, runners, address_book, claim)).await
+            Box::pin(node.begin(machine, runners, address_book, (claim, platform.begin_with))).await
         };
         if let Err(error) = begun.await {
             // The node is alone, and has nothing to hand over.
@@ -187,14 +188,14 @@ impl Node {
             incarnation: incarnation::now(),
         };
         config.backups = 0;
-        config.crash_files &= disk.is_on;
+        config.crash_files &= disk.is_on();
         let (name, data) = (id.name.clone(), config.data.clone());
         let open = move || {
             let dir = Registry::open(data.as_deref())?.dir().to_path_buf();
             Ok((disk.open(&dir, &name, OpenMode::Solo, budget)?, Some(dir)))
         };
         let opened;
-        (opened, config.data) = match disk.is_on {
+        (opened, config.data) = match disk.is_on() {
             true => blocking(open).await?,
             false => (None, config.data),
         };
@@ -208,6 +209,7 @@ impl Node {
             off_disk: off_disk(&types),
             schemas: schemas_of(&types),
             call_timeout_ms: clock::timeout_ms(config.call_timeout),
+            is_write_behind: platform.is_write_behind,
             ..Member::new(id.clone(), addr.to_string())
         };
         me.cluster_config.backups = 0;
@@ -300,7 +302,7 @@ impl Node {
         mut machine: Members,
         runners: Vec<Arc<Runner>>,
         address_book: AddressBook,
-        claim: Arc<NameClaim>,
+        (claim, begin_with): (Arc<NameClaim>, usize),
     ) -> Result<(), StartError> {
         let shared = &self.shared;
         let config = &shared.config;
@@ -321,6 +323,7 @@ impl Node {
         let members = MembersActor {
             shared: Arc::clone(shared),
             claim,
+            begin_with,
         };
         let arguments = (machine, address_book);
         let members = Actor::spawn_linked(None, members, arguments, self.shutdown.root.clone());

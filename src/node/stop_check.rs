@@ -10,7 +10,7 @@ use crate::error::Failure;
 use crate::info::ViewInfo;
 use crate::inspect::UnansweredNode;
 use crate::log::one_line;
-use crate::protocol::types::NodeName;
+use crate::protocol::types::{Epoch, NodeName};
 use crate::vitals::{AlarmKind, Vitals};
 
 /// The timeout for a member's vitals.
@@ -74,9 +74,15 @@ impl Node {
         loop {
             let view = self.view();
             let node = self.full_name(node, &view.members)?;
+            if view.has_stepped_out && view.members == [node.clone()] {
+                return Ok(());
+            }
             let error = if view.serves_all() && !view.members.contains(&node) {
                 let missing = self.missing_members();
-                if missing.iter().any(|member| member.node == node) {
+                let stopped = self.stopped_members();
+                if missing.iter().any(|member| member.node == node)
+                    || stopped.iter().any(|member| member.node == node)
+                {
                     return Ok(());
                 }
                 Failure::Unknown(node).into()
@@ -100,6 +106,22 @@ impl Node {
             }
             sleep(RETRY_INTERVAL).await;
         }
+    }
+
+    /// Checks that enough members would serve after this node has left for good.
+    pub(crate) fn check_leave(&self) -> Result<(), String> {
+        let view = self.view();
+        let is_absent =
+            |name: &NodeName| view.leaving.contains(name) || view.waiting_for.contains(name);
+        let others = view.members.iter().filter(|name| *name != self.name());
+        let remaining = others.filter(|name| !is_absent(name)).count();
+        // A node that is in no cluster has a view of its own, with the first epoch.
+        if remaining >= SERVING_MIN || view.epoch == Epoch(1) {
+            return Ok(());
+        }
+        Err(format!(
+            "the cluster needs {SERVING_MIN} nodes to serve, and this would leave {remaining}; nothing was done; first add a node, or type 'leave --force'"
+        ))
     }
 
     /// The warning that goes with a successful [`wait_safe`](Self::wait_safe), if the next stop

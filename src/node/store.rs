@@ -18,7 +18,8 @@ use crate::util::advice::{FREE_DISK_SPACE, for_io_error, move_aside, program, sh
 /// The builder's disk options.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DiskOptions {
-    pub(super) is_on: bool,
+    /// Whether the node has a disk. None until the program has said so.
+    pub(super) choice: Option<bool>,
     /// None: the default for the memory budget.
     pub(super) limit: Option<Limit>,
     /// For tests: whether the end of the node discards everything that was not fsynced.
@@ -37,6 +38,10 @@ pub(super) enum OpenMode {
 }
 
 impl DiskOptions {
+    pub(super) fn is_on(self) -> bool {
+        self.choice == Some(true)
+    }
+
     /// Opens the store of `node` in the data directory, if the node has a disk. This blocks until
     /// its log is verified. `budget` is the memory budget, if one was set.
     pub(super) fn open(
@@ -46,7 +51,7 @@ impl DiskOptions {
         mode: OpenMode,
         budget: Option<u64>,
     ) -> Result<Option<(Store, StoreInfo)>, StartError> {
-        if !self.is_on {
+        if !self.is_on() {
             return Ok(None);
         }
         let default = || Limit::default_for(budget.or_else(config::memory::budget));

@@ -6,10 +6,10 @@
 //!          ── all records, in a compaction ───────────────▶ │   (then files 7 and 8 are deleted)
 //! ```
 //!
-//! Memory is the index: a serving node never reads its log. So the [`Store`] only appends. An
-//! offloaded snapshot is in a value file, and memory and the log have its stub. Embedded key-value
-//! stores spend most of their time on keeping keys sorted, which is not needed here: the best of
-//! them took twenty times the CPU time.
+//! Memory is the index: a serving node reads its log only to verify it. So the [`Store`] only
+//! appends. An offloaded snapshot is in a value file, and memory and the log have its stub.
+//! Embedded key-value stores spend most of their time on keeping keys sorted, which is not needed
+//! here: the best of them took twenty times the CPU time.
 //!
 //! - After a power loss, everything up to the last [`sync`](Store::sync) is there, and perhaps the
 //!   next batches.
@@ -65,6 +65,7 @@ pub(crate) use refusal::RefusedMarker;
 pub(crate) use restores::{store_of_old_name, unused_stores};
 pub(crate) use stopped::{find_stores, id_of_store, read_store};
 pub(crate) use store::Store;
+pub(crate) use store::scrub::{ScrubPass, Scrubbed};
 pub(crate) use store_dir::StoreDir;
 pub(crate) use values::{
     ValueCapacity, ValueWriter, extents, proves_damage, read_extent, read_value,

@@ -28,6 +28,9 @@ const BLOCK_LEN: usize = 4_096;
 /// The window doubles for a larger frame. From a damaged frame on, it grows to the end of the file.
 const WINDOW_LEN: usize = 2 << 20;
 
+/// The first window of a scrub, which delays a commit by a few milliseconds.
+const VERIFIED_LEN: usize = 512 << 10;
+
 /// What a scan of a store finds, apart from the records.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Contents {
@@ -243,6 +246,39 @@ fn one(
         contents.damage.push(Damage { path, bytes });
     }
     Ok((len, read))
+}
+
+/// Verifies the header of a file, and about a window of the durable `frames`. Returns where the next
+/// frame begins, or else the bytes that cannot be verified.
+pub(super) fn verify(
+    path: &Path,
+    number: u64,
+    frames: Range<u64>,
+) -> io::Result<Result<u64, Range<u64>>> {
+    if FileHeader::read(&load(path, 0, HEADER_LEN)?.0, number).is_err() {
+        return Ok(Err(0..HEADER_LEN as u64));
+    }
+    let start = frames.start as usize;
+    let mut read = file::ScanState {
+        end: frames.start,
+        ..file::ScanState::default()
+    };
+    let mut window_len = VERIFIED_LEN;
+    while read.end == frames.start && !frames.is_empty() {
+        let (bytes, _) = load(path, start, window_len)?;
+        let window = Window {
+            number,
+            start,
+            bytes: &bytes,
+        };
+        window.read_intact(&mut read, &mut drop);
+        let has_all = bytes.len() < window_len || window.end() as u64 >= frames.end;
+        if read.end == frames.start && has_all {
+            return Ok(Err(frames));
+        }
+        window_len *= 2;
+    }
+    Ok(Ok(read.end))
 }
 
 /// Reads up to `len` bytes of a file from `start` on, and says whether a block among them is

@@ -324,7 +324,7 @@ fn verify(stub: &Stub, bytes: Vec<u8>) -> io::Result<Blob> {
 
 /// The page cache would count against a container's limit, and hide damage from the scrub.
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
-fn drop_page_cache(file: &File) {
+pub(super) fn drop_page_cache(file: &File) {
     #[cfg(target_os = "linux")]
     let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
 }

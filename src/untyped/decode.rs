@@ -24,6 +24,7 @@ pub(super) struct CallDecoder {
 /// A call that its type accepts.
 pub(super) struct DecodedCall {
     pub(super) is_public: bool,
+    pub(super) is_read: bool,
     /// The client's values after the exact conversions, as MessagePack.
     pub(super) as_sent: Vec<u8>,
     /// The serialization of the typed call.
@@ -82,6 +83,7 @@ fn decode<G: GenServer>(call: &mut Value, origin: CallOrigin) -> Result<DecodedC
     let mut serialized = Vec::with_capacity(record.bytes.capacity());
     Ok(DecodedCall {
         is_public: (G::PUBLIC_CALLS.is_public).is_none_or(|is_public| is_public(&typed)),
+        is_read: G::is_read(&typed),
         as_sent: record.bytes,
         has_hidden_rejection: record.has_hidden_rejection,
         may_have_unknown_names: record.may_have_unknown_names,

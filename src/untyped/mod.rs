@@ -140,6 +140,9 @@ fn encode<G: GenServer>(
     };
     let decoder = check.decoder;
     let (call, mut fingerprint) = check.decode(call, detects_reuse && actor.raw.has_id())?;
+    if call.is_read {
+        actor.raw.kind = RequestKind::Read;
+    }
     if by == Privilege::Anonymous {
         fingerprint = Some(Fingerprint::new(rand::random(), rand::random()));
     }

@@ -37,18 +37,18 @@ pub(crate) const STEADY: Timings = Timings {
 pub(crate) fn steady(mut config: Config) -> NodeBuilder {
     config.timings = STEADY;
     config.call_timeout = WAIT_TIMEOUT;
-    Node::builder(config)
+    Node::builder(config).no_disk()
 }
 
 /// A node for a test of failure detection, with the timings of [`Cluster`]. A busy machine may
 /// evict it, so the test must retry its calls.
 pub(crate) fn with_short_leases(config: Config) -> NodeBuilder {
-    Node::builder(config)
+    Node::builder(config).no_disk()
 }
 
 /// Starts a solo node that hosts this actor type.
 pub(crate) async fn solo<G: GenServer>(actor_type: G) -> Res<Node> {
-    let builder = Node::builder("solo").register(actor_type);
+    let builder = Node::builder("solo").no_disk().register(actor_type);
     Ok(builder.solo().start().await?)
 }
 

@@ -156,7 +156,7 @@ async fn start() -> (Node, Server<Desk>) {
 fn with_short_idle() -> NodeBuilder {
     let mut config = Config::new("test");
     config.idle = Duration::from_millis(100);
-    Node::builder(config).solo()
+    Node::builder(config).no_disk().solo()
 }
 
 async fn is_active(node: &Node) -> bool {

@@ -87,7 +87,10 @@ impl GenServer for Hall {
 /// Starts a node. Returns the hall "opera", and the gate of the purse.
 async fn start() -> (Node, Server<Hall>, Arc<Gate>) {
     let purse = Counter::default();
-    let builder = Node::builder("test").register(purse.clone()).register(Hall);
+    let builder = Node::builder("test")
+        .no_disk()
+        .register(purse.clone())
+        .register(Hall);
     let node = builder.solo().start().await.expect("a node");
     let hall = node.actor::<Hall>("opera");
     (node, hall, purse.gate)

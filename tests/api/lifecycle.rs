@@ -41,7 +41,9 @@ fn config(name: &str) -> Config {
 }
 
 fn builder(name: &str) -> NodeBuilder {
-    Node::builder(config(name)).register(Counter::default())
+    Node::builder(config(name))
+        .no_disk()
+        .register(Counter::default())
 }
 
 /// Adds 1 to that counter.
@@ -149,7 +151,9 @@ fn a_node_that_nobody_has_any_more_leaves() {
 fn a_node_that_has_stopped_leaves_nothing_in_memory() {
     alone(async {
         let counter = Counter::default();
-        let builder = Node::builder(config("a")).register(counter.clone());
+        let builder = Node::builder(config("a"))
+            .no_disk()
+            .register(counter.clone());
         let node = builder.start().await.expect("a node");
         let keeper = with_keeper(&node).await;
         assert_eq!(add(&node, "one").await, Ok(1));

@@ -86,7 +86,7 @@ async fn serve(name: String) -> Res {
     config.waiting_bytes_max = WAITING_BYTES_MIN;
     config.call_timeout = Duration::from_secs(60);
     config.timings.suspicion = Millis(std::env::var(SUSPICION)?.parse()?);
-    let builder = Node::builder(config).register(Counter::default());
+    let builder = Node::builder(config).no_disk().register(Counter::default());
     let node = builder.start().await?;
     println!("up");
     let mut commands = lines();

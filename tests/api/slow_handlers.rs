@@ -144,7 +144,7 @@ async fn slow_timer() -> Res {
     subscriber.with_ansi(false).init();
     let mut config = Config::new("solo");
     config.call_timeout = SECOND;
-    let builder = Node::builder(config).register(counter.clone());
+    let builder = Node::builder(config).no_disk().register(counter.clone());
     let node = builder.solo().start().await?;
     let (ann, before) = (node.actor::<Counter>("ann"), SystemTime::now() - SECOND);
     let timer = After(Duration::ZERO, buy());

@@ -53,7 +53,7 @@ pub(crate) fn measure() -> Res<[f64; 2]> {
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let builder = Node::builder("solo").register(Counter::actor());
+        let builder = Node::builder("solo").no_disk().register(Counter::actor());
         let node = builder.register(ByHand).solo().start().await?;
         let mut best = [f64::INFINITY; 2];
         for round in 0..2 * crate::ROUNDS {

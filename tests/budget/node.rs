@@ -38,7 +38,11 @@ pub(crate) async fn run(role: &[&str]) -> Res<()> {
         suspicion: Millis(40_000),
         ..Timings::default()
     };
-    let node = Node::builder(config).register(Player {}).start().await?;
+    let node = Node::builder(config)
+        .no_disk()
+        .register(Player {})
+        .start()
+        .await?;
     let keys: Arc<[String]> = (0..PLAYERS).map(|it| name("player", it)).collect();
     serve(&node, async |words| match *words {
         ["prepare"] => {

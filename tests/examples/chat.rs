@@ -133,7 +133,7 @@ async fn chat(dir: &Path) -> Res<()> {
 
 async fn run_node(port: String) -> Res<()> {
     let port: u16 = port.parse()?;
-    let builder = Node::builder(format!("{}{port}", web::NAME));
+    let builder = Node::builder(format!("{}{port}", web::NAME)).no_disk();
     let builder = builder.register(Room::actor()).register(Log::actor());
     let node = builder
         .register(Reporting::actor())

@@ -25,7 +25,7 @@ const JOB_OPTIONS: [&str; 7] = [
 ];
 
 /// The constants whose misspellings are refused. A further one would break existing blocks, so
-/// `SECRET_KEYS` is absent.
+/// `SECRET_KEYS` and `WRITE_BEHIND` are absent.
 const CONSTANTS: [&str; 5] = [
     "DURABLE",
     "EVENT_VERSION",

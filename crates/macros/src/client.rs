@@ -111,9 +111,12 @@ fn handle_methods(block: &Block) -> TokenStream {
             /// Sets the timeout of each call.
             #[must_use]
             pub fn timeout(self, timeout: #duration) -> Self { Self(self.0.timeout(timeout)) }
-            /// Lets each reply wait for the disks.
+            /// Demands that each reply waits for the disks.
             #[must_use]
             pub fn durable(self) -> Self { Self(self.0.durable()) }
+            /// Lets each reply wait for no disk.
+            #[must_use]
+            pub fn write_behind(self) -> Self { Self(self.0.write_behind()) }
             /// Reads the state, after the queued calls.
             pub async fn state(&self) -> #read { self.0.state().await #flatten }
             /// Reads the latest committed state.

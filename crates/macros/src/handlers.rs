@@ -28,6 +28,11 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
         let is_public = function.is_public();
         quote!(#(#cfg)* #call::#variant { .. } => #is_public)
     });
+    let reads = block.calls().map(|function| {
+        let (cfg, variant) = (function.attributes("cfg"), function.variant());
+        let is_read = matches!(function.role, FnRole::Read);
+        quote!(#(#cfg)* #call::#variant { .. } => #is_read)
+    });
     let public_names = block.calls().filter(|it| it.is_public()).map(|function| {
         let (cfg, name) = (function.attributes("cfg"), function.stored_name());
         quote!(#(#cfg)* #name)
@@ -94,6 +99,10 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
             ) -> ::core::result::Result<::statekeeper::Answer, ::statekeeper::BoxError> {
                 let #services = &self.services;
                 match #request { #(#arms)* }
+            }
+
+            fn is_read(#request: &#call) -> bool {
+                match *#request { #(#reads,)* }
             }
 
             #items
@@ -264,6 +273,7 @@ fn trait_items(block: &Block) -> TokenStream {
         constant(block, "VERSION", quote!(u32)),
         constant(block, "ON_DISK", quote!(bool)),
         constant(block, "DURABLE", quote!(bool)),
+        constant(block, "WRITE_BEHIND", quote!(bool)),
         constant(block, "SECRET_KEYS", quote!(bool)),
         item(block, "migrate", |name| {
             quote_spanned! {name.span()=>

@@ -22,6 +22,11 @@ pub struct ClusterConditions {
     pub are_residents_repaired: bool,
     /// Whether every member has a disk.
     pub has_stores: bool,
+    /// See [`View::is_durable`].
+    pub is_durable: bool,
+    /// The last epoch in which an owner may have released a durable reply before its disks had the
+    /// version: see [`View::holds_durable_replies`]. An epoch that this node has skipped counts.
+    pub released_early_at: Epoch,
     /// When this node installed the view, as Unix time.
     pub installed_ms: u64,
     /// The last view that has lost a member or was restored from the stores, and when this node
@@ -86,6 +91,14 @@ impl ClusterConditions {
             is_repairing: view.members.len() > 1,
             are_residents_repaired: false,
             has_stores: view.has_stores(),
+            is_durable: view.is_durable(),
+            released_early_at: if !view.holds_durable_replies() {
+                view.epoch
+            } else if view.epoch == self.epoch.next() {
+                self.released_early_at
+            } else {
+                Epoch(view.epoch.0.saturating_sub(1))
+            },
             me: Some(me.clone()),
             installed_ms: now_ms,
             last_loss: match is_loss {

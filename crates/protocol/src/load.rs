@@ -31,6 +31,9 @@ pub struct NodeLoad {
     /// The latest restore point that it knows.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restore_point: Option<RestorePointAge>,
+    /// Whether it could not take over the copies of another member, or is about to stop.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lacks_capacity: bool,
 }
 
 /// The age of a cluster's latest restore point.
@@ -44,13 +47,27 @@ pub struct RestorePointAge {
     pub age_ms: u64,
 }
 
-/// The former members that vanished without leaving. Of two reports, the greater one is in force.
+/// The former members that the cluster lacks. Of two reports, the greater one is in force.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct LostMembers {
     /// Counts the changes of this report.
     pub revision: u64,
-    /// The lost members of each role that has any.
+    /// The members of each role that have vanished without leaving.
     pub groups: Vec<(MemberRole, LostGroup)>,
+    /// The members that have handed over, and are expected back. The oldest comes first.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stopped: Vec<StoppedNode>,
+}
+
+/// A member that has stopped gracefully, or has stepped out.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct StoppedNode {
+    /// Its name.
+    pub name: NodeName,
+    /// When the cluster went on without it, as Unix time.
+    pub since_ms: u64,
+    /// Whether its disk had failed.
+    pub has_stepped_out: bool,
 }
 
 /// The work that a member does for its cluster. Only a node with the same role replaces it.

@@ -205,6 +205,18 @@ impl View {
         self.members.iter().all(|member| member.store.is_some())
     }
 
+    /// Whether outputs wait for the disks by default: see `engine/replication/disk_need.rs`.
+    pub fn is_durable(&self) -> bool {
+        let is_wanted = self.members.iter().any(|member| !member.is_write_behind);
+        is_wanted && self.holds_durable_replies()
+    }
+
+    /// Whether every owner holds a durable reply until its disks have the version, also if the
+    /// reply comes from an earlier view.
+    pub fn holds_durable_replies(&self) -> bool {
+        self.has_level(3) && self.has_stores()
+    }
+
     /// See [`Recovery::waits`].
     pub fn waits(&self) -> bool {
         self.recovery.as_ref().is_some_and(|it| it.waits)

@@ -262,10 +262,12 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         name: "node leave",
         alias: "leave",
         group: Nodes,
+        arguments: "[--force]",
         erlang: "leave().",
         about: "decommissions this node for good",
         details: "Hands everything over to the other nodes, leaves the cluster for good, sets the \
-                  store aside, and ends the node, also from an attached shell. For a restart, \
+                  store aside, and ends the node, also from an attached shell. Without --force, it \
+                  refuses to leave fewer than two nodes, which could not serve. For a restart, \
                   send SIGTERM instead: the others then expect the node back.",
         scope: AskedNode,
         ..Verb::EMPTY

@@ -224,6 +224,8 @@ mod tests {
             waiting_for: Vec::new(),
             other_cookie: Vec::new(),
             possible_loss: Vec::new(),
+            has_stepped_out: false,
+            durability: crate::ClusterDurability::Durable,
         }
     }
 

@@ -104,15 +104,23 @@ pub struct Options {
     #[arg(help_heading = PROCESS, long, env = "STATEKEEPER_CONCURRENT", hide_env_values = true, conflicts_with = "no_shell", value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) concurrent: bool,
 
-    /// With --cluster: persist the actors for the next run, and restore those of the last run.
-    /// Without this flag, such a cluster starts empty and has no disks
-    #[arg(help_heading = LOCAL_CLUSTER, long, conflicts_with = "remsh")]
+    /// With --cluster: start empty, and set the stores of the last run aside
+    #[arg(help_heading = LOCAL_CLUSTER, id = "statekeeper-fresh", long = "fresh", conflicts_with = "remsh")]
+    pub(crate) is_fresh: bool,
+
+    /// With --cluster: restore the actors of the last run, which is the default
+    #[arg(hide = true, long, conflicts_with_all = ["remsh", "statekeeper-fresh"])]
     pub(crate) keep: bool,
 
-    /// Make the changes that come through the shell, the HTTP APIs and Erlang durable: reply only
-    /// after an fsync on the owner and its keepers, so that no power loss undoes them
+    /// Demand that the changes from the shell, the HTTP APIs and Erlang are durable: refuse them
+    /// if a member has no disk, and wait for the disks despite write-behind or an older member
     #[arg(help_heading = DISKS, id = "statekeeper-durable", long = "durable", env = "STATEKEEPER_DURABLE", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) is_durable: bool,
+
+    /// Answer this node's clients before their changes are on disk. The end of all nodes then loses
+    /// acknowledged writes: the last second, or all since a disk has failed
+    #[arg(help_heading = DISKS, id = "statekeeper-write-behind", long = "write-behind", env = "STATEKEEPER_WRITE_BEHIND", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) is_write_behind: bool,
 
     /// Actors share a few ractor actors instead of having one each. They need a fraction of the
     /// memory, and ractor does not show them. Nodes may differ in this flag
@@ -282,18 +290,24 @@ impl Options {
 
     /// A builder for the node called `name`, with these options applied.
     pub(crate) fn builder(&self, name: &str, release: &str) -> NodeBuilder {
-        let builder = self.node.builder(name, release).drain(self.drain());
-        match (self.is_ephemeral(), self.has_disk()) {
-            (true, _) => builder.begin_anew(),
-            (false, true) => builder.disk(),
-            (false, false) => builder,
+        let mut builder = self.node.builder(name, release).drain(self.drain());
+        if self.is_fresh || self.is_ephemeral() {
+            builder = builder.begin_anew();
+        }
+        if self.is_write_behind {
+            builder = builder.write_behind();
+        }
+        if self.node.no_disk {
+            builder.no_disk()
+        } else {
+            builder.disk()
         }
     }
 
-    /// Whether the node belongs to `--cluster` without `--keep`. Such a node looks for no earlier
+    /// Whether the node belongs to `--cluster` with `--no-disk`. Such a node looks for no earlier
     /// cluster, and no node waits for it after it has left.
     pub(crate) const fn is_ephemeral(&self) -> bool {
-        (self.cluster.is_some() || self.tied) && !self.keep
+        self.is_of_local_cluster() && self.node.no_disk
     }
 
     /// How long the node keeps serving after it is asked to shut down.
@@ -301,7 +315,7 @@ impl Options {
         self.http.drain(self.cluster.is_some())
     }
 
-    const fn has_disk(&self) -> bool {
-        !self.node.no_disk && !self.is_ephemeral()
+    const fn is_of_local_cluster(&self) -> bool {
+        self.cluster.is_some() || self.tied
     }
 }

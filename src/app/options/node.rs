@@ -132,12 +132,12 @@ pub(crate) struct NodeOptions {
     pub(crate) no_guardian: bool,
 
     /// No persistence: when all nodes have stopped, all actors are gone. Without this flag, each
-    /// node writes its records to its data directory, at most a second late
+    /// write is in the data directories of two nodes before its reply
     #[arg(help_heading = DISKS, long, env = "STATEKEEPER_NO_DISK", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_disk: bool,
 
     /// How many bytes the records on disk may take, such as 10GiB, at least 1 MiB; at this limit
-    /// the node continues without its disk, and reports that [default: 32 times the memory budget,
+    /// its disk counts as failed, and it raises an alarm [default: 32 times the memory budget,
     /// and at least 32 GiB]
     #[arg(help_heading = DISKS, long, value_name = "BYTES", env = "STATEKEEPER_DISK_MAX", hide_env_values = true,
         value_parser = |text: &str| bytes::<u64>(text, 1))]

@@ -157,10 +157,12 @@ fn contradiction(options: &Options) -> Option<(ErrorKind, &'static str)> {
     } else if options.eval.is_some() && options.remsh.is_none() {
         let why = "--eval needs --remsh NODE_NAME: it runs a command on a running node";
         Some((ErrorKind::MissingRequiredArgument, why))
-    } else if needs_disk && options.starts_node() && !options.has_disk() {
-        let why =
-            "--keep and --durable need a disk: leave out --no-disk, and give --cluster with --keep";
+    } else if needs_disk && options.starts_node() && options.node.no_disk {
+        let why = "--keep and --durable need a disk: leave out --no-disk";
         Some((ErrorKind::ArgumentConflict, why))
+    } else if options.is_fresh && !options.is_of_local_cluster() {
+        let why = "--fresh needs --cluster N; to start another node empty, give it a new data directory (--data)";
+        Some((ErrorKind::MissingRequiredArgument, why))
     } else {
         None
     }

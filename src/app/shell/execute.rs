@@ -170,7 +170,10 @@ impl Interpreter {
             ("leave", _) if command.name != command.dispatch_name => {
                 return Err(USE_LEAVE.to_owned());
             }
-            ("leave", _) => render::left(node.leave_for_good().await)?,
+            ("leave", _) => {
+                check_leave(&node, &command)?;
+                render::left(node.leave_for_good().await)?
+            }
             (name, _) if name.starts_with(BACKUP) => return Err(not_in_shell(name)),
             // The shell handles this command itself.
             ("quit", _) => return Ok(Vec::new()),
@@ -259,4 +262,12 @@ async fn call(actors: &TypeOperations, at: ActorAddress<'_>, text: &str) -> Resu
         }
         (Err(Unanswered::Call(failure)), _) => Err(render::call_error(&failure)),
     }
+}
+
+/// Refuses a `leave` that would end the service, unless it is forced.
+pub(super) fn check_leave(node: &Node, command: &ShellCommand) -> Result<(), String> {
+    if command.option("--force").is_some() {
+        return Ok(());
+    }
+    node.check_leave().map_err(|reason| render::error(&reason))
 }

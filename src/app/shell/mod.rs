@@ -373,6 +373,13 @@ async fn outcome_on_node(target: &ShellTarget, line: &str, typed: LineSource) ->
         Ok(Some(command)) if command.name == "leave" => Some(ExitCommand::Leave),
         _ => None,
     };
+    if let (ShellTarget::Local(node, _), Ok(Some(command))) = (target, &command)
+        && last == Some(ExitCommand::Leave)
+        && let Err(refusal) = execute::check_leave(node, command)
+    {
+        let answer = Err(refusal);
+        return LineOutcome { answer, last: None };
+    }
     if last == Some(ExitCommand::Quit) || last.is_some() && matches!(target, ShellTarget::Local(..))
     {
         let answer = Ok(Vec::new());
@@ -407,6 +414,7 @@ async fn outcome_on_node(target: &ShellTarget, line: &str, typed: LineSource) ->
             warn(&warning);
         }
     }
+    let last = last.filter(|_| answer.is_ok());
     LineOutcome { answer, last }
 }
 

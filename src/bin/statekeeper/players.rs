@@ -132,6 +132,10 @@ impl GenServer for Player {
             Call::Points(to) => to.reply(&Some(state.points)),
         }
     }
+
+    fn is_read(call: &Call) -> bool {
+        matches!(call, Call::Points(_))
+    }
 }
 
 /// The prefix of the crash reason for a bad amount.
@@ -334,7 +338,12 @@ mod tests {
 
     #[tokio::test]
     async fn to_read_a_player_that_was_just_deleted_creates_none() {
-        let node = Node::builder("a").register(Player).solo().start().await;
+        let node = Node::builder("a")
+            .no_disk()
+            .register(Player)
+            .solo()
+            .start()
+            .await;
         let node = node.unwrap();
         // Simulates a player that is deleted after `points` has found it.
         let gone = node.actor::<Player>("p").call(Call::Points).await;
@@ -348,7 +357,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_list_of_players_continues_after_its_last_name() {
-        let node = Node::builder("a").register(Player).solo().start().await;
+        let node = Node::builder("a")
+            .no_disk()
+            .register(Player)
+            .solo()
+            .start()
+            .await;
         let node = node.unwrap();
         for n in 0..30 {
             let name = format!("p{n:02}");

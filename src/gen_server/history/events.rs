@@ -13,7 +13,7 @@ use crate::protocol::defect::Planted;
 use crate::protocol::history::{
     EVENT_BYTES_MAX, HistoryPage, HistoryQuery, HistoryReader, Position, ReadProgress, StoredEvent,
 };
-use crate::protocol::types::{ActorKind, Key};
+use crate::protocol::types::{ActorKind, DurabilityMode, Key};
 
 use super::super::GenServer;
 use super::super::handle::Server;
@@ -71,7 +71,11 @@ impl<G: GenServer> Server<G> {
         let source = HistorySource {
             transport: Arc::clone(&self.raw.transport),
             actor: Key::new(ActorKind::of(G::NAME), self.raw.name.clone()),
-            is_durable: self.raw.is_durable && G::ON_DISK,
+            durability: if G::ON_DISK {
+                self.raw.durability
+            } else {
+                DurabilityMode::WriteBehind
+            },
             timeout: self.raw.call_timeout,
             retries: self.raw.retries.unwrap_or_default(),
         };

@@ -29,6 +29,8 @@ pub(crate) struct PageOwner {
 impl<const ON_DISK: bool> GenServer for Pages<ON_DISK> {
     const NAME: &'static str = PAGE_TYPES[ON_DISK as usize];
     const ON_DISK: bool = ON_DISK;
+    /// Only sends change a page, and its actor refers to it only once that change is durable.
+    const WRITE_BEHIND: bool = true;
     type State = PageOwner;
     /// A serialized [`PageOrder`].
     type Call = Blob;

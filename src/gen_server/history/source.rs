@@ -13,7 +13,7 @@ use crate::error::CallError;
 use crate::protocol::blob::VALUE_BYTES_MAX;
 use crate::protocol::engine::Request;
 use crate::protocol::history::{EVENT_BYTES_MAX, HistoryQuery, HistorySlice, StoredEvent};
-use crate::protocol::types::Key;
+use crate::protocol::types::{DurabilityMode, Key};
 use crate::util::clock;
 
 use super::super::retry;
@@ -25,8 +25,8 @@ use super::event::{Event, HistoryError};
 pub(super) struct HistorySource {
     pub(super) transport: Arc<dyn CallTransport>,
     pub(super) actor: Key,
-    /// Whether the reader sees only durable events.
-    pub(super) is_durable: bool,
+    /// What the reader waits for before it sees an event.
+    pub(super) durability: DurabilityMode,
     /// The timeout of one try.
     pub(super) timeout: Option<Duration>,
     /// For how long a query is retried after a temporary error.
@@ -103,9 +103,11 @@ impl HistorySource {
         query: HistoryQuery,
     ) -> Result<HistorySlice, CallError> {
         let (transport, key) = (&self.transport, page.unwrap_or(&self.actor));
-        let (key, request, timeout) = (key.borrowed(), Request::of_history(query), self.timeout);
+        let (key, mut request, timeout) =
+            (key.borrowed(), Request::of_history(query), self.timeout);
+        request.is_write_behind = self.durability == DurabilityMode::WriteBehind;
         // A page is durable before it is archived.
-        let outcome = if self.is_durable && page.is_none() {
+        let outcome = if self.durability == DurabilityMode::Durable && page.is_none() {
             let since = transport.begin_durable()?;
             transport.ask_durably(since, key, request, timeout).await?
         } else {

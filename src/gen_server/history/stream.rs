@@ -101,7 +101,7 @@ impl LiveReader {
 
 /// Joins the node's feed of an actor, and starts it if it is new.
 fn join_feed(source: &HistorySource) -> Arc<FeedHandle> {
-    let (transport, key) = (&source.transport, (source.actor.clone(), source.is_durable));
+    let (transport, key) = (&source.transport, (source.actor.clone(), source.durability));
     let (handle, registration) = transport.feeds().join(key);
     if let Some(registration) = registration {
         let (source, feed) = (source.clone(), Arc::clone(&handle.feed));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::inspect::status_name;
+use crate::vitals::StoppedMember;
 use crate::{CallCounts, Node, NodeName, Vitals};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
@@ -73,6 +74,8 @@ struct NodeOverview {
     name: NodeName,
     is_member: bool,
     is_leaving: bool,
+    /// Its state, if it has stopped or stepped out.
+    stopped: Option<&'static str>,
     switch: Option<&'static str>,
     vitals: Option<Vitals>,
 }
@@ -147,10 +150,12 @@ impl ClusterApi {
         let time_ms = self.start.elapsed().as_millis() as u64;
         let missing = self.node.missing_members().into_iter();
         let missing = Vec::from_iter(missing.map(|member| member.node));
+        let stopped = self.node.stopped_members();
         let others = view
             .waiting_for
             .iter()
             .chain(&missing)
+            .chain(stopped.iter().map(|member| &member.node))
             .chain(switched.iter().map(|(name, _)| name));
         let names: BTreeSet<&NodeName> = view.members.iter().chain(others).collect();
         let describe = async |name: &NodeName| {
@@ -170,6 +175,10 @@ impl ClusterApi {
                 name: name.clone(),
                 is_member,
                 is_leaving: view.leaving.contains(name),
+                stopped: stopped
+                    .iter()
+                    .find(|member| member.node == *name)
+                    .map(StoppedMember::state),
                 switch: runs.map(|runs| if *runs { "kill" } else { "start" }),
                 vitals,
             }

@@ -71,6 +71,20 @@ pub(super) fn no_failover_space(shared: &Shared) -> Option<String> {
     })
 }
 
+/// Whether the log could not take this node's share of a lost node, which is about as large.
+pub(super) fn no_failover_log_space(shared: &Shared, members: usize) -> Option<String> {
+    let writer = shared.disk.writer().filter(|_| members > 2)?;
+    let free = writer.capacity().saturating_sub(writer.bytes());
+    let needed = shared.memory().usage().stored / (members as u64 - 1);
+    (needed > free).then(|| {
+format!(
+"after the loss of another node this one would store {} more, and its disk has space for {}, so writes would be refused; free disk space, raise the limit (--disk-max), add a node, or delete actors",
+Mib(needed),
+Mib(free)
+)
+})
+}
+
 pub(super) fn no_headroom_for_copies(shared: &Shared) -> Option<String> {
     let names = names(&shared.memory().refusing(&shared.me()));
     (!names.is_empty()).then(|| {
@@ -111,7 +125,7 @@ pub(super) fn disk_near_limit(shared: &Shared) -> Option<String> {
     }
     is_near(writer.bytes(), writer.bytes_max()).then(|| {
         let (bytes, max) = (Mib(writer.bytes()), Mib(writer.bytes_max()));
-        format!("the store of this node takes {bytes}, and at {max} the node goes on without it; raise the limit (--disk-max), or add a node")
+        format!("the store of this node takes {bytes}, and at {max} it accepts no writes; raise the limit (--disk-max), or add a node")
     })
 }
 

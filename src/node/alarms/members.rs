@@ -1,8 +1,22 @@
-//! The cause of the alarm about missing members.
+//! The cause of the alarm about missing and stopped members.
 
 use crate::info::ViewInfo;
 use crate::runtime::report::missing::MemberShortfall;
 use crate::runtime::shared::Shared;
+use crate::vitals::StoppedMember;
+
+/// How long a restart may take without an alarm.
+const STOPPED_MAX_MS: u64 = 5 * 60 * 1_000;
+
+/// The description and the advice, if a member has been stopped for too long at the time `now_ms`.
+pub(super) fn stopped(members: &[StoppedMember], now_ms: u64) -> Option<String> {
+    let is_overdue =
+        |member: &&StoppedMember| now_ms.saturating_sub(member.since_ms) >= STOPPED_MAX_MS;
+    members
+        .first()
+        .filter(is_overdue)
+        .map(StoppedMember::advice)
+}
 
 /// The description and the advice, if a member is missing.
 pub(crate) fn missing(shared: &Shared, view: &ViewInfo) -> Option<String> {
@@ -43,5 +57,22 @@ fn replacements(shortfall: &MemberShortfall) -> String {
     match vacancies.saturating_sub(shortfall.members.len()) {
         0 => nodes,
         left => format!("{nodes} (also for {left} that left since)"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::types::NodeName;
+
+    #[test]
+    fn a_stopped_member_raises_an_alarm_after_five_minutes() {
+        let members = [StoppedMember {
+            node: NodeName::new("b@h"),
+            since_ms: 1_000,
+            has_stepped_out: false,
+        }];
+        assert_eq!(stopped(&members, 300_999), None);
+        assert!(stopped(&members, 301_000).is_some_and(|text| text.contains("'node forget b@h'")));
     }
 }

@@ -22,8 +22,7 @@ use crate::error::CallError;
 use crate::info::{self, ViewInfo};
 use crate::log::{info, warn};
 use crate::protocol::membership::Status;
-use crate::protocol::types::Millis;
-use crate::runtime::disk_writer::DiskTrouble;
+
 use crate::runtime::shared::Shared;
 use crate::util::clock;
 use crate::util::sync::lock;
@@ -41,9 +40,6 @@ const DEBOUNCE: Duration = Duration::from_secs(3);
 
 /// The grace period in which a new node may be alone, until its operator has connected it.
 const ALONE_MAX: Duration = Duration::from_secs(60);
-
-/// The alarm threshold for disk lag. A working disk is at most a second behind.
-const BEHIND_MAX: Millis = Millis(5_000);
 
 /// How long the alarm about a poison message lasts.
 const POISON_ALARM: Duration = Duration::from_secs(3_600);
@@ -126,6 +122,7 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::PoisonMessage
         | AlarmKind::LoadsFailing
         | AlarmKind::RestoreMode
+        | AlarmKind::StoreDamaged
         | AlarmKind::Other => Duration::ZERO,
     }
 }
@@ -133,6 +130,7 @@ fn delay(kind: AlarmKind) -> Duration {
 /// The description and the advice for that alarm, if its cause is present now.
 fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) -> Option<String> {
     match kind {
+        AlarmKind::NoMajority if view.has_stepped_out => None,
         AlarmKind::NoMajority => match view.status {
             Status::Suspended | Status::Joining => Some(format!(
                 "this node answers nobody: {}{}",
@@ -150,20 +148,14 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         }
         AlarmKind::MemoryHigh => limits::memory_high(shared),
         AlarmKind::MemoryFull => limits::memory_full(shared),
-        AlarmKind::NoFailoverRoom => limits::no_failover_headroom(shared).or_else(|| limits::no_failover_space(shared)),
+        AlarmKind::NoFailoverRoom => limits::no_failover_headroom(shared)
+            .or_else(|| limits::no_failover_space(shared))
+            .or_else(|| limits::no_failover_log_space(shared, view.members.len())),
         AlarmKind::ActorsNearLimit => limits::actors_near_limit(shared),
         AlarmKind::DiskNearLimit => limits::disk_near_limit(shared),
         AlarmKind::StateNearLimit => limits::state_near_limit(shared).or_else(|| limits::tables_near_limit(shared)),
-        AlarmKind::DiskFull => shared.disk.writer()?.trouble().map(|DiskTrouble { cause, remedy }| {
-            format!("the disk of this node accepts no writes: {cause}; a power loss would cost all changes since then; {remedy}")
-        }),
-        AlarmKind::DiskBehind => {
-            let progress = shared.disk.progress();
-            let own = progress.1.iter().find(|it| it.node == shared.name)?;
-            (own.behind? > BEHIND_MAX).then(|| {
-                "the disk of this node is more than 5 s behind, and a power loss would cost as much; see whether it is full, slow or hangs".to_owned()
-            })
-        }
+        AlarmKind::DiskFull => disk::refuses_writes(shared, view),
+        AlarmKind::DiskBehind => disk::lags(shared, view),
         AlarmKind::TooMuchWaits => overload::too_much_waits(shared),
         AlarmKind::OptionsDiffer => lock(&shared.stats.config_mismatch).clone(),
         AlarmKind::CertificateExpiry => {
@@ -186,7 +178,9 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::Overloaded => overload::overloaded(shared),
         AlarmKind::LoadsSlow => disk::slow_loads(shared),
         AlarmKind::LoadsFailing => disk::failing_loads(shared),
-        AlarmKind::MemberMissing => members::missing(shared, view),
+        AlarmKind::MemberMissing => members::missing(shared, view)
+            .or_else(|| members::stopped(&shared.members.shortfall().stopped, clock::now_ms())),
+        AlarmKind::StoreDamaged => disk::damage(shared),
         AlarmKind::DiskSlow => disk::slow_syncs(shared),
         AlarmKind::Other => None,
     }

@@ -228,6 +228,13 @@ impl Inspector<'_> {
         let mut nodes = BTreeSet::from_iter(view.members.into_iter().chain(view.waiting_for));
         nodes.insert(self.node.name().clone());
         nodes.extend(status::missing(self.node));
+        // Such a node still runs, and its alarms say what is wrong with its disk.
+        let stopped = self.node.stopped_members().into_iter();
+        nodes.extend(
+            stopped
+                .filter(|member| member.has_stepped_out)
+                .map(|member| member.node),
+        );
         if awaits_cluster && let Some(net) = self.node.shared.net() {
             nodes.extend(net.linked());
         }

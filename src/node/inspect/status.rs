@@ -23,8 +23,14 @@ pub(super) struct InspectedNode {
 }
 
 pub(super) fn identity(node: &Node) -> InspectedNode {
+    let view = node.view();
+    let state = if view.has_stepped_out {
+        "stepped out"
+    } else {
+        status_name(view.status)
+    };
     InspectedNode {
-        state: status_name(node.view().status).to_owned(),
+        state: state.to_owned(),
         release: env!("CARGO_PKG_VERSION").to_owned(),
         application_release: node.application_release().to_owned(),
     }
@@ -76,14 +82,32 @@ pub(super) fn merge(
             figures: None,
         });
     }
+    let stopped = asked.stopped_members();
+    for member in &stopped {
+        let (node, state) = (member.node.clone(), member.state().to_owned());
+        unhealthy.insert(node.clone());
+        match nodes.iter_mut().find(|row| row.node == node) {
+            Some(row) if row.figures.is_some() => {}
+            Some(row) => row.state = state,
+            None => nodes.push(NodeSummary {
+                node,
+                state,
+                figures: None,
+            }),
+        }
+    }
     nodes.sort_by(|one, other| one.node.cmp(&other.node));
-    let problem_count = unhealthy.len() + alarm_count(&alarms, &missing) + problems.len();
+    let problem_count = unhealthy.len()
+        + alarm_count(&alarms, !missing.is_empty() || !stopped.is_empty())
+        + problems.len();
     ClusterStatus {
         node: asked.name().clone(),
         epoch: asked.view().epoch.0,
         is_healthy: problem_count == 0,
         problem_count,
         serving,
+        durability: asked.view().durability,
+        stopped,
         restore_point_age_ms,
         nodes,
         alarms,
@@ -120,10 +144,10 @@ fn summary(node: NodeName, vitals: &Vitals, identity: Option<InspectedNode>) -> 
     }
 }
 
-/// Counts each kind of alarm once. A missing member has counted as a node already.
-fn alarm_count(alarms: &[OnNode<Alarm>], missing: &[NodeName]) -> usize {
+/// Counts each kind of alarm once. A missing or a stopped member has counted as a node already.
+fn alarm_count(alarms: &[OnNode<Alarm>], lacks_members: bool) -> usize {
     let mut kinds = BTreeSet::from_iter(alarms.iter().map(|row| row.item.kind.name()));
-    if !missing.is_empty() {
+    if lacks_members {
         kinds.remove(AlarmKind::MemberMissing.name());
     }
     kinds.len()

@@ -64,9 +64,12 @@ pub(super) async fn close(
     let has_successors = shared.members.info().members.len() > 1
         && shared.disk.epoch().is_some()
         && !is_full_shutdown(shared);
-    let is_handed_over = has_successors && why == Stopped::Left(Ok(()));
+    let has_stepped_out = shared.members.info().has_stepped_out;
+    let is_handed_over = (has_successors || has_stepped_out) && why == Stopped::Left(Ok(()));
     let last = match why {
-        Stopped::Failed(_) | Stopped::TooLittleMemory(_) => FinalAction::Nothing,
+        Stopped::Failed(_) | Stopped::TooLittleMemory(_) | Stopped::DiskMismatch(_) => {
+            FinalAction::Nothing
+        }
         Stopped::Left(_) if for_good => FinalAction::SetAside,
         Stopped::Left(_) => FinalAction::Close,
     };

@@ -41,7 +41,7 @@ pub(super) fn log_end(shared: &Shared, why: &Stopped, silent: &[NodeName]) {
     let waits_for_stores = shared.disk.writer().is_some() && shared.disk.epoch().is_none();
     match why {
         // The reason is already in the log.
-        Stopped::Failed(_) | Stopped::TooLittleMemory(_) => {}
+        Stopped::Failed(_) | Stopped::TooLittleMemory(_) | Stopped::DiskMismatch(_) => {}
         Stopped::Left(Ok(())) if is_full_shutdown(shared) => {
             info!(target: TARGET, %node, "this node has stopped together with the others, and its disk has all that it held");
         }
@@ -95,8 +95,11 @@ fn in_force(config: &Config, platform: &Platform) -> String {
     if config.guardian.is_none() {
         texts.push("--no-guardian".to_owned());
     }
-    if !platform.disk.is_on {
+    if !platform.disk.is_on() {
         texts.push("--no-disk".to_owned());
+    }
+    if platform.is_write_behind {
+        texts.push("--write-behind".to_owned());
     }
     texts.join(" ")
 }
@@ -162,7 +165,7 @@ mod tests {
         assert_eq!(usual, format!("{shared} --no-guardian --no-disk"));
         config.connect = vec!["a".to_owned(), "b".to_owned()];
         config.idle = Duration::from_millis(5);
-        (config.guardian, platform.disk.is_on) = (Some(Vec::new()), true);
+        (config.guardian, platform.disk.choice) = (Some(Vec::new()), Some(true));
         (platform.begin_with, platform.zone) = (3, "east".to_owned());
         assert_eq!(
             in_force(&config, &platform),

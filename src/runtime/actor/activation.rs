@@ -3,12 +3,12 @@
 
 use std::sync::Mutex;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64};
 
 use crate::call::Version;
 use crate::log::{SECRET, without_key};
 use crate::protocol::balance::{CallHistory, Caller, Callers};
-use crate::protocol::types::{ClusterId, Epoch, Key};
+use crate::protocol::types::{ClusterId, DurabilityMode, Epoch, Key};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
 
@@ -53,6 +53,8 @@ pub(crate) struct Instance {
     pub(crate) usage: ActorUsage,
     /// The version that all keepers have, and the view in which they are the keepers.
     backed_up: Mutex<(ClusterId, Epoch, u64)>,
+    /// The strongest [`DurabilityMode`] of a read of that version. The lock of `backed_up` guards it.
+    readable_mode: AtomicU8,
     /// Only the driver uses this.
     pub(crate) traffic: Mutex<Traffic>,
 }
@@ -94,6 +96,7 @@ impl Instance {
             gen_,
             used: AtomicU64::new(now),
             backed_up: Mutex::new(NOT_BACKED_UP),
+            readable_mode: AtomicU8::new(0),
             has_ended: AtomicBool::new(false),
             failed_to_start: AtomicBool::new(false),
             is_open: AtomicBool::new(true),
@@ -245,19 +248,25 @@ impl Instance {
         self.has_ended.load(Relaxed)
     }
 
-    /// Records that all keepers of this view have this version.
-    pub(crate) fn set_backed_up(&self, view: &View, ver: u64) {
-        *lock(&self.backed_up) = (view.cluster, view.epoch, ver);
+    /// Records that all keepers of this view have this version, and that the disks have what a read
+    /// in this mode needs.
+    pub(crate) fn set_backed_up(&self, view: &View, ver: u64, mode: DurabilityMode) {
+        let mut backed_up = lock(&self.backed_up);
+        *backed_up = (view.cluster, view.epoch, ver);
+        self.readable_mode.store(mode as u8, Relaxed);
     }
 
     /// Whether the actor may answer a read of this version by itself. All keepers must have the
     /// version, and this node must hold the lease of the view in which they are the keepers. Both
     /// conditions then held at one moment while the client waited, so the read is linearizable at
     /// that moment.
-    pub(crate) fn may_answer(&self, ver: u64, lease: &SharedLease) -> bool {
+    pub(crate) fn may_answer(&self, ver: u64, mode: DurabilityMode, lease: &SharedLease) -> bool {
+        let backed_up = lock(&self.backed_up);
+        let (cluster, epoch, known) = *backed_up;
+        let is_on_disk = mode as u8 <= self.readable_mode.load(Relaxed);
         // The lock is released before the lease is read.
-        let (cluster, epoch, known) = *lock(&self.backed_up);
-        known == ver && lease.is_valid(cluster, epoch)
+        drop(backed_up);
+        known == ver && is_on_disk && lease.is_valid(cluster, epoch)
     }
 }
 

@@ -16,6 +16,7 @@ use crate::log::{one_line, warn};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::shard::FailureKind;
+use crate::protocol::types::DurabilityMode;
 use crate::util::clock;
 use crate::util::sync::lock;
 
@@ -109,7 +110,12 @@ impl ActiveActor {
             &this_node.transport,
             instance.version(file.version.number - 1),
         );
-        let backed_up = transport.backed_up(instance.key.borrowed(), quarantine, None);
+        let backed_up = transport.backed_up(
+            instance.key.borrowed(),
+            quarantine,
+            DurabilityMode::WriteBehind,
+            None,
+        );
         // In a directory of their own, the files of panics do not displace these.
         let dir = this_node
             .crashes

@@ -11,7 +11,7 @@ use crate::encoding;
 use crate::gen_server::{GenServer, convert_call, signatures, type_spec};
 use crate::inspect::TypeInfo;
 use crate::protocol::blob::Blob;
-use crate::protocol::types::{ActorKind, Schema};
+use crate::protocol::types::{ActorKind, DurabilityMode, Schema};
 use crate::supervisor::Restart;
 use crate::util::panics::caught;
 
@@ -47,6 +47,9 @@ pub(crate) trait HostedType: Send + Sync {
     fn restart(&self) -> Restart;
     /// Whether nodes may persist its actors.
     fn is_on_disk(&self) -> bool;
+    /// What the outputs of its actors wait for.
+    fn durability(&self) -> DurabilityMode;
+
     /// Whether its actors may have tables.
     fn has_tables(&self) -> bool;
     /// The memory of each active actor of this type, without its state.
@@ -157,6 +160,10 @@ impl<G: GenServer> HostedType for Hosted<G> {
 
     fn is_on_disk(&self) -> bool {
         G::ON_DISK
+    }
+
+    fn durability(&self) -> DurabilityMode {
+        self.hosting.durability
     }
 
     fn has_tables(&self) -> bool {

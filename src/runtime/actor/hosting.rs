@@ -15,10 +15,11 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::gen_server::job_type::{AttemptFuture, AttemptStart, JobSpec, JobType};
 use crate::gen_server::table::table_type::TableType;
-use crate::gen_server::{GenServer, convert_call, read_call, states};
+use crate::gen_server::{GenServer, convert_call, durability, read_call, states};
 use crate::protocol::blob::Blob;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::Delivery;
+use crate::protocol::types::DurabilityMode;
 use crate::round_trip;
 use crate::trace::variants::{self, VariantOf};
 use crate::util::discard::discard;
@@ -38,7 +39,7 @@ pub(crate) struct Hosting<G: ?Sized = dyn AnyHandlers> {
     pub(crate) name: &'static str,
     pub(super) version: u32,
     pub(super) is_on_disk: bool,
-    pub(super) is_durable: bool,
+    pub(super) durability: DurabilityMode,
     pub(super) variant_of: VariantOf,
     pub(super) handle: BoxedHandler,
     pub(super) costs: MethodCosts,
@@ -119,7 +120,7 @@ impl<G: GenServer> Hosting<G> {
             name: G::NAME,
             version: G::VERSION,
             is_on_disk: G::ON_DISK,
-            is_durable: G::DURABLE,
+            durability: durability::<G>(),
             variant_of: variants::of::<G::Call>,
             handle: |live, hosting, instance, this_node, input| {
                 let handler = live.handle::<G>(hosting, instance, this_node, input);

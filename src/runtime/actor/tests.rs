@@ -13,7 +13,7 @@ use crate::protocol::dedup::{DedupWindow, REMEMBERED_MS};
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::shard::{Retry, requests};
 use crate::protocol::snapshot::{self, SnapshotContent, SnapshotRef, StoredTimer};
-use crate::protocol::types::{ActorKind, Epoch, Key, NodeName, RequestId};
+use crate::protocol::types::{ActorKind, DurabilityMode, Epoch, Key, NodeName, RequestId};
 use crate::util::clock;
 use crate::util::sync::lock;
 
@@ -163,7 +163,7 @@ async fn an_overdue_timer_of_a_durable_actor_stays_while_a_disk_has_failed() {
     let state = encoding::write_state(0, &7_usize).expect("it is written");
     let timer = StoredTimer::new(now - REMEMBERED_MS - 1_000, 0, call);
     let mut hosting = Hosting::new(Asking(AtomicUsize::new(1)));
-    hosting.is_durable = true;
+    hosting.durability = DurabilityMode::Durable;
     let content = SnapshotContent::Timed(timer, Raw(&state));
     let mut actor = ActiveActor::new(Arc::new(hosting), backup(content, &[]), 1);
     let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);

@@ -7,6 +7,7 @@ use crate::protocol::attempts::Candidate;
 use crate::protocol::engine::Request;
 use crate::protocol::history::EXPIRY_TIMER;
 use crate::protocol::shard::StateChange;
+use crate::protocol::types::DurabilityMode;
 use crate::util::discard::discard;
 
 use super::activation::Instance;
@@ -39,13 +40,18 @@ impl Live {
         instance.record_call(None);
         let (transport, conditions) = (&this_node.transport, this_node.transport.conditions());
         // The change that has set the timer must be durable. After a failure the timer stays due.
-        if hosting.is_durable && conditions.has_stores {
+        let awaits_disks = match hosting.durability {
+            DurabilityMode::WriteBehind => false,
+            DurabilityMode::Default => conditions.is_durable,
+            DurabilityMode::Durable => conditions.has_stores,
+        };
+        if awaits_disks {
             let version = instance.version(self.backup.ver());
-            let durable = transport.durable(instance.key.borrowed(), version, None);
-            let durable = transport.unless_behind_repair(conditions.epoch, durable);
+            let durable =
+                transport.backed_up(instance.key.borrowed(), version, hosting.durability, None);
             // A temporary error would count as an attempt, after which an overdue timer is dropped.
             let waits = |error| CallError::Failed(format!("a timer waits for the disks: {error}"));
-            Box::pin(durable).await.map_err(waits)?;
+            durable.await.map_err(waits)?;
         }
         let input = HandlerInput::new(&timer.call, timer.time());
         let message = Candidate::timer(&timer, request, (instance.gen_, &conditions));

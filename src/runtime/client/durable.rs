@@ -40,7 +40,7 @@ pub(crate) fn since(shared: &Shared) -> DurableSince {
     } else {
         &[]
     };
-    DurableSince::of(&conditions, disks, shared.planted)
+    DurableSince::of(&conditions, disks)
 }
 
 /// Begins a durable call. If it needs a sync round, this checks that all disks accept writes.
@@ -71,7 +71,7 @@ pub(crate) fn begin_sync_round(shared: &Shared) -> Result<Epoch, CallError> {
 
 /// Waits until the reply to a durable call is durable, if it is not yet.
 pub(crate) fn wait(shared: &Shared, since: DurableSince, max_wait: Duration) -> Confirmation {
-    match since.needs_sync_round(shared.members.conditions().epoch, shared.planted) {
+    match since.needs_sync_round(&shared.members.conditions()) {
         true => sync_round(shared, since.epoch, max_wait),
         false => Box::pin(async { Ok(()) }),
     }

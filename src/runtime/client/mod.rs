@@ -4,7 +4,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `pending_replies.rs` | the waiting clients, and their timeouts |
-//! | `durable.rs` | adds the wait for fsync |
+//! | `durable.rs` | the checks and the sync rounds of calls that must be durable |
 //! | `deadlock.rs` | detects cycles of calls between handlers |
 //! | `subscriptions.rs` | subscriptions to the changes of actors |
 //! | `large_calls.rs` | limits concurrent calls to large states |
@@ -42,7 +42,7 @@ use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::{CallAnswer, Located, Page, Request, Selection};
 use crate::protocol::membership::Status;
 use crate::protocol::shard::requests;
-use crate::protocol::types::{ActorKind, DurableSince, Key, KeyRef};
+use crate::protocol::types::{ActorKind, DurabilityMode, DurableSince, Key, KeyRef};
 use crate::util::clock;
 
 use self::pending_replies::{CallRejection, CallReply, ClientInfo, ReplyReceiver};
@@ -176,6 +176,9 @@ impl Shared {
 
     fn not_serving(&self) -> CallError {
         let info = self.members.info();
+        if info.has_stepped_out {
+            return CallError::DiskFailed(vec![self.name.clone()]);
+        }
         if info.status == Status::Refusing {
             let lost = info.possible_loss.last().map(|(_, nodes)| nodes.clone());
             return CallError::PossibleLoss(lost.unwrap_or_else(|| info.waiting_for.clone()));
@@ -233,6 +236,9 @@ impl Calls for NodeTransport {
         };
         request.class = call::class_of(&request, is_handler);
         request.kind = call::request_kind(&request);
+        if !is_handler && shared.disk.is_write_behind() {
+            request.set_durability(request.durability().or_write_behind());
+        }
         let timeout_ms = clock::timeout_ms(call_timeout);
         // A retry period may end before the timeout.
         request.timeout_ms = request.timeout_ms_or(timeout_ms).min(timeout_ms);
@@ -329,6 +335,7 @@ impl Commits for NodeTransport {
         &self,
         key: KeyRef<'_>,
         version: Version,
+        mode: DurabilityMode,
         time_limit: Option<Duration>,
     ) -> Confirmation {
         let Ok(shared) = self.node() else {
@@ -343,13 +350,20 @@ impl Commits for NodeTransport {
             shard.inbox.push(ToShard::AwaitBackup {
                 actor,
                 ver,
+                mode,
                 reply_tx,
             });
         }
         let time_limit = time_limit.unwrap_or(shared.config.call_timeout);
+        let node = Arc::downgrade(&shared);
+        let failure = move |_| {
+            let failed = node.upgrade().map(|node| node.disk.failed());
+            let failed = failed.filter(|nodes| !nodes.is_empty());
+            failed.map_or(CallError::Lost, CallError::DiskFailed)
+        };
         Box::pin(async move {
             match timeout(time_limit, backed_up).await {
-                Ok(backed_up) => backed_up.map_err(|_| CallError::Lost),
+                Ok(backed_up) => backed_up.map_err(failure),
                 Err(_) => Err(timed_out(time_limit)),
             }
         })

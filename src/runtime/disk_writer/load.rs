@@ -130,6 +130,7 @@ impl WriterThread {
         for damage in &contents.damage {
             if !self.logged.contains(damage) {
                 log_damage(&self.node, damage);
+                self.record_damage(damage);
             }
         }
         self.logged.clone_from(&contents.damage);

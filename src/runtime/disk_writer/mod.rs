@@ -10,9 +10,10 @@
 //! has one batch. `checkpoint_job.rs` fills it, and `load.rs` reads the stores for a cold start.
 //! `offload.rs` writes value files, and `reader.rs` reads them. `state.rs` has what the other tasks
 //! know about disks, and `faults.rs` the faults of tests. `rewrites.rs` serves erasures.
-//! `sync_times.rs` measures the fsyncs.
+//! `sync_times.rs` measures the fsyncs, and `checks.rs` scrubs and probes the disk.
 
 pub(crate) mod checkpoint_job;
+mod checks;
 mod faults;
 mod load;
 mod offload;
@@ -64,6 +65,10 @@ use super::shard::handle::ShardHandle;
 /// the interval of regular checkpoints, so the next of those writes it.
 const COUNTERS_DELAY: Duration = Duration::from_millis(300);
 
+/// The bytes that a checkpoint compacts, since each commit waits for them. Under load it compacts
+/// twice the changes of the checkpoint before, so that the compaction outruns them.
+const COMPACTED_BYTES_MIN: u64 = 1 << 20;
+
 /// A command for the writer thread.
 pub(crate) enum WriterCommand {
     Read,
@@ -76,6 +81,8 @@ pub(crate) enum WriterCommand {
     /// Reads the previous stores after the next `Clear`, and gives each shard its cache.
     LoadCache,
     Checkpoint(Box<Checkpoint>),
+    /// Finds out whether a failed disk works again.
+    Probe,
     /// Writes these records of the shard with this index to a value file. A shard has at most one
     /// such command under way.
     Offload(usize, Vec<ValueWrite>),
@@ -143,6 +150,8 @@ struct Gauges {
     types: Mutex<Vec<SmolStr>>,
     values: Mutex<ValueStatus>,
     sync_times: Mutex<SyncTimes>,
+    /// The latest damage in the log, and when it was found.
+    last_damage: Mutex<Option<(Instant, Damage)>>,
     /// How often the store was replaced. A cache of an earlier store is void.
     replacements: AtomicU64,
     /// Whether a test has simulated a power loss.
@@ -170,6 +179,11 @@ impl DiskWriter {
             bytes: store.bytes().into(),
             types: manifest.types.clone().into(),
             capacity: store.capacity().into(),
+            last_damage: store
+                .damage()
+                .last()
+                .map(|damage| (Instant::now(), damage.clone()))
+                .into(),
             ..Gauges::default()
         });
         let (refused_marker, disk) = (store.refused_marker(), store.store_dir().dir().to_owned());
@@ -199,6 +213,8 @@ impl DiskWriter {
             live_bytes: u64::MAX,
             rewrites: Rewrites::default(),
             lacks_records: false,
+            changed_bytes: 0,
+            scrub: checks::Scrub::default(),
         };
         let named = std::thread::Builder::new().name("statekeeper-disk".to_owned());
         named.spawn(move || thread.run(&received))?;
@@ -291,6 +307,10 @@ impl DiskWriter {
         lock(&self.gauges.trouble).clone()
     }
 
+    pub(crate) fn last_damage(&self) -> Option<(Instant, Damage)> {
+        lock(&self.gauges.last_damage).clone()
+    }
+
     /// The names of all actor types in the store's manifest.
     pub(crate) fn types(&self) -> Vec<SmolStr> {
         lock(&self.gauges.types).clone()
@@ -336,6 +356,9 @@ struct WriterThread {
     rewrites: Rewrites,
     /// Whether the next checkpoint must write all records.
     lacks_records: bool,
+    /// About how many bytes the last checkpoint had, without those of a compaction.
+    changed_bytes: u64,
+    scrub: checks::Scrub,
     /// The damage that was already logged.
     logged: Vec<Damage>,
     reader: Arc<ValueReader>,
@@ -396,18 +419,39 @@ impl WriterThread {
                     self.is_attached = true;
                     continue;
                 }
+                WriterCommand::Probe => {
+                    let is_good = self.probe();
+                    self.members.push(ToMembers::DiskProbed(is_good));
+                    continue;
+                }
                 WriterCommand::Read => self.load(),
                 WriterCommand::Checkpoint(checkpoint) => {
-                    let written = self.write_checkpoint(&checkpoint);
-                    (self.last_checkpoint, self.is_attached) = (Some(checkpoint), true);
-                    ToDisks::Input(match self.report(written).flatten() {
-                        Some(written) => Input::Written(Box::new(written)),
-                        None => Input::NotWritten,
-                    })
+                    self.commit(checkpoint);
+                    continue;
                 }
             };
             self.members.push(ToMembers::Disk(answer));
         }
+    }
+
+    /// Writes a checkpoint, and answers the membership.
+    fn commit(&mut self, checkpoint: Box<Checkpoint>) {
+        let written = self.write_checkpoint(&checkpoint);
+        (self.last_checkpoint, self.is_attached) = (Some(checkpoint), true);
+        let written = self.report(written).flatten();
+        let answer = |input| self.members.push(ToMembers::Disk(ToDisks::Input(input)));
+        let Some(written) = written else {
+            return answer(Input::NotWritten);
+        };
+        // Each share of a compaction is small, so the next one follows at once.
+        if self
+            .compaction
+            .is_some_and(|compaction| !compaction.has_walked())
+        {
+            answer(Input::Expedite);
+        }
+        answer(Input::Written(Box::new(written)));
+        self.scrub_if_due();
     }
 
     /// Writes a checkpoint. None if the shards are in another incarnation, have ended, or need a
@@ -448,6 +492,7 @@ impl WriterThread {
             self.store.begin_compaction()?;
             self.value_gc.begin_compaction();
             self.rewrites.for_each(Rewrite::begin_compaction);
+            self.scrub.wants_compaction = false;
             let is_urgent = std::mem::take(&mut self.lacks_records);
             self.compaction = Some(Compaction::begin(checkpoint.number, is_urgent));
             self.manifest
@@ -475,6 +520,7 @@ impl WriterThread {
 
     fn wants_compaction(&mut self) -> bool {
         self.store.wants_compaction(self.live_bytes)
+            || self.scrub.wants_compaction
             || self.has_garbage()
             || self.rewrites.want_compaction()
             || self.has_cleaned_for_rewrites()
@@ -524,11 +570,14 @@ impl WriterThread {
     /// ended the checkpoint, by its index, if all have.
     fn copy(&mut self, checkpoint: &Checkpoint) -> Result<Option<Vec<CheckpointEnd>>, Error> {
         let (back, jobs) = channel();
-        let (checkpoint, walk) = (
-            Arc::new(checkpoint.clone()),
-            self.compaction
-                .map(|it| it.walk().at_most(self.compacted_bytes_max())),
-        );
+        let checkpoint = Arc::new(checkpoint.clone());
+        let share = self
+            .compaction
+            .map_or(0, |_| COMPACTED_BYTES_MIN.max(2 * self.changed_bytes));
+        let walk = self
+            .compaction
+            .map(|compaction| compaction.walk().at_most(share as usize / SHARDS));
+        let log_bytes = self.store.log_bytes();
         for shard in 0..self.shards.len() {
             let batch = self.spare.pop().unwrap_or_default();
             let job = CheckpointJob::new(shard, Arc::clone(&checkpoint), walk, batch, back.clone());
@@ -555,6 +604,7 @@ impl WriterThread {
                 JobOutcome::Unfinished | JobOutcome::Void => {}
             }
         }
+        self.changed_bytes = self.store.log_bytes().saturating_sub(log_bytes + share);
         self.review_values(checkpoint.number, &uses);
         let ends: Option<Vec<CheckpointEnd>> = ends.into_iter().collect();
         // With the added eighth, even an entry with the longest key is less than twice its
@@ -644,7 +694,7 @@ impl WriterThread {
         let before = std::mem::replace(&mut *lock(&self.gauges.trouble), trouble.clone());
         match (before, trouble) {
             (None, Some(DiskTrouble { cause, remedy })) => {
-                warn!(target: TARGET, node = %self.node, "the disk of this node accepts no writes: {cause}; calls are still answered; {remedy}")
+                warn!(target: TARGET, node = %self.node, "the disk of this node accepts no writes: {cause}; {remedy}")
             }
             (Some(_), None) => {
                 info!(target: TARGET, node = %self.node, "the disk of this node has caught up");
@@ -709,6 +759,7 @@ impl WriterThread {
         };
         checkpoint.manifest.changes = checkpoint.manifest.changes.max(self.manifest.changes);
         self.manifest_written = None;
+        self.lacks_records |= self.scrub_before_close();
         // The first attempt may find that a full checkpoint is needed.
         for _ in 0..2 {
             checkpoint.number += 1;

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::Receiver;
 
 use crate::log::warn;
-use crate::protocol::SHARDS;
+
 use crate::protocol::engine::{FileUses, Offloaded};
 use crate::protocol::memory::Usage;
 use crate::protocol::stub::Stub;
@@ -21,9 +21,6 @@ use crate::runtime::shard::handle::{ShardHandle, shard_of};
 
 /// The value files are checked for removal and truncation at every so many checkpoints.
 const CHECKED_EVERY: u64 = 8;
-
-/// While records are offloaded, one checkpoint compacts at most this fraction of the budget.
-const COMPACTED_SHARE: u64 = 8;
 
 impl WriterThread {
     /// Writes the snapshots that a shard offloads or moves, and answers it. What does not
@@ -144,17 +141,6 @@ impl WriterThread {
         let bytes_max = self.capacity().for_offloading / 2;
         self.rewrites
             .next_files(self.store.values().closed(), bytes_max)
-    }
-
-    /// The most bytes that a shard compacts in one checkpoint. Offloading waits for a checkpoint,
-    /// and activations wait for offloading. A disk that is short of space compacts at full speed,
-    /// since the log grows until the end.
-    pub(super) fn compacted_bytes_max(&self) -> usize {
-        let budget = self.budget();
-        match budget > 0 && self.store.has_values() && self.capacity().for_offloading > budget {
-            true => (budget / COMPACTED_SHARE) as usize / SHARDS,
-            false => usize::MAX,
-        }
     }
 
     fn capacity(&self) -> ValueCapacity {

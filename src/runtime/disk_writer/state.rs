@@ -23,6 +23,7 @@ pub(crate) struct DiskState {
     writer: OnceLock<DiskWriter>,
     disk_progress: watch::Sender<DiskStatuses>,
     abandons_stores: AtomicBool,
+    is_write_behind: AtomicBool,
 }
 
 impl DiskState {
@@ -54,6 +55,16 @@ impl DiskState {
     /// Must be called before the shards start, since they read the value only then.
     pub(crate) fn set_abandons_stores(&self, abandons_stores: bool) {
         self.abandons_stores.store(abandons_stores, Relaxed);
+    }
+
+    /// Whether the node has chosen write-behind for the requests of its clients.
+    #[inline]
+    pub(crate) fn is_write_behind(&self) -> bool {
+        self.is_write_behind.load(Relaxed)
+    }
+
+    pub(crate) fn set_write_behind(&self, is_write_behind: bool) {
+        self.is_write_behind.store(is_write_behind, Relaxed);
     }
 
     pub(crate) fn progress(&self) -> watch::Ref<'_, DiskStatuses> {

@@ -116,7 +116,7 @@ async fn evict(shared: &Shared, key: &Key, ids: &[RequestId]) -> Result<(), Call
     let asked = shared
         .this_node
         .transport
-        .ask(key.borrowed(), request, None)?;
+        .ask(key.borrowed(), request.write_behind(), None)?;
     call::read_outcome(&asked.outcome().await?)?;
     if !is_active {
         shared.shards[shard]

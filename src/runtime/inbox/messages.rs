@@ -16,7 +16,7 @@ use crate::protocol::engine::{
 use crate::protocol::restore_mode::RestoreModeCommand;
 use crate::protocol::shard::Cast;
 use crate::protocol::stub::Stub;
-use crate::protocol::types::{ActorKind, Epoch, Key, Member, NodeId, NodeName};
+use crate::protocol::types::{ActorKind, DurabilityMode, Epoch, Key, Member, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::storage::Contents;
 
@@ -86,6 +86,7 @@ pub(crate) enum ToShard {
     AwaitBackup {
         actor: Arc<Instance>,
         ver: u64,
+        mode: DurabilityMode,
         reply_tx: oneshot::Sender<()>,
     },
     /// An actor without a ractor actor crashed, or was killed.
@@ -131,6 +132,8 @@ pub(crate) enum ToShard {
     Offloaded(Vec<Offloaded>),
     /// No disk can bring back a copy from before this epoch.
     Purged(Epoch),
+    /// Every working disk has recorded the view of this epoch.
+    Recorded(Epoch),
     /// The checkpoint with this number is durable.
     Written(u64),
     /// The disks of these members are marked failed.
@@ -200,6 +203,8 @@ pub(crate) enum ToMembers {
     },
     /// A shard requests the view after this epoch, with the same members.
     Renew(Epoch),
+    /// The writer thread has probed the disk, and says whether it works.
+    DiskProbed(bool),
     /// A message about the disks.
     Disk(ToDisks),
     /// The operator connects a linked peer.

@@ -77,9 +77,9 @@ const LINKS_SHARE: u64 = 32;
 const DIRTY_PAGES_SHARE: u64 = 32;
 
 /// The records that the shards offload at once take at most this fraction of the budget. One write
-/// has at most so many bytes, since a checkpoint waits for it.
+/// has at most so many bytes, since each commit waits for it.
 const OFFLOAD_SHARE: u64 = 32;
-const OFFLOADED_AT_ONCE_MAX: usize = 4 << 20;
+const OFFLOADED_AT_ONCE_MAX: usize = 256 << 10;
 
 /// Each kind of buffer for clients may always take this fraction of the budget.
 const CLIENTS_SHARE: u64 = 16;

@@ -18,6 +18,7 @@ use crate::protocol::types::{ActorKind, ClusterId, NodeId};
 use crate::protocol::view::View;
 use crate::util::clock;
 use crate::util::sync::lock;
+use crate::vitals::AlarmKind;
 
 use super::heap::HeapTrimmer;
 use super::job_mover::move_waiting_jobs;
@@ -26,6 +27,14 @@ use super::rebalancer::MoveProgress;
 use crate::runtime::client::durable;
 use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::shared::Shared;
+
+/// The alarms of a member for which no other steps out.
+const NO_CAPACITY: [AlarmKind; 4] = [
+    AlarmKind::NoFailoverRoom,
+    AlarmKind::MemoryFull,
+    AlarmKind::DiskFull,
+    AlarmKind::DiskNearLimit,
+];
 
 /// The sampler.
 #[derive(Default)]
@@ -144,6 +153,9 @@ impl Shared {
     /// The load that this node reports in a ping.
     pub(crate) fn load(&self, lost: &LostMembers) -> NodeLoad {
         let stalled_rebalance = lock(&self.rebalancer).stalled_request();
+        let is_full = lock(&self.stats.alarms)
+            .iter()
+            .any(|alarm| NO_CAPACITY.contains(&alarm.kind));
         NodeLoad {
             memory: self.memory().usage(),
             actors: lock(&self.rebalancer).own().clone(),
@@ -153,6 +165,7 @@ impl Shared {
             stalled_rebalance,
             lost: (lost.revision > 0).then(|| lost.clone()),
             restore_point: lock(&self.stats.restore_point).latest(self.lease.now()),
+            lacks_capacity: is_full || self.lifecycle.is_draining(),
         }
     }
 

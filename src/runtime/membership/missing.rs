@@ -24,7 +24,7 @@ impl MembersActor {
                 Effect::Answer {
                     result: Err(CommandFailure::Unknown(unknown)),
                     ..
-                } if s.missing.is_lost(unknown) => {
+                } if s.missing.is_listed(unknown) => {
                     names.retain(|name| name != unknown);
                     false
                 }

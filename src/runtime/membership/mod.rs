@@ -10,12 +10,14 @@
 //! | `status.rs` | publishes the status, and logs what the node waits for |
 //! | `missing.rs` | publishes, persists and forgets the missing members |
 //! | `blocked_joins.rs` | reports the missing links that keep a newcomer out |
+//! | `disks.rs` | the inputs for a step out, and the refusal to join nodes with other disks |
 //! | `storage_driver.rs` | executes the effects of the durability rules |
 //! | `solo.rs` | replaces this ractor actor on a solo node |
 
 pub(crate) mod address_book;
 mod blocked_joins;
 mod dial;
+mod disks;
 pub(crate) mod handle;
 pub(crate) mod lease;
 mod missing;
@@ -23,7 +25,7 @@ pub(crate) mod solo;
 mod status;
 mod storage_driver;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -57,7 +59,7 @@ use super::disk_writer::WriterCommand;
 use super::inbox::Wake;
 use super::inbox::messages::{CommandReplySender, ToMembers, ToShard};
 use super::report::cluster_log::{self, ClusterState, Departure};
-use super::report::missing::{MissingTracker, lost_names};
+use super::report::missing::{MissingTracker, listed_names};
 use super::shared::Shared;
 
 /// The membership's ractor actor.
@@ -66,6 +68,8 @@ pub(crate) struct MembersActor {
     /// The claim on the node's name, with the node's registry file. It lasts at least as long as
     /// this ractor actor.
     pub(crate) claim: Arc<NameClaim>,
+    /// How many nodes bootstrap the cluster; 0 if the list of nodes decides that.
+    pub(crate) begin_with: usize,
 }
 
 /// The state of the membership's ractor actor.
@@ -92,6 +96,8 @@ pub(crate) struct MembersState {
     waits: Repeats,
     blocked_joins: BlockedJoins,
     missing: MissingTracker,
+    /// The members whose last ping said that they could not take over another's copies.
+    lack_capacity: BTreeSet<NodeId>,
     /// The latest membership record of this process.
     record: Option<MembershipRecord>,
     /// The lost members in the node's file.
@@ -136,7 +142,9 @@ impl Actor for MembersActor {
             ends: BTreeMap::new(),
             waits: Repeats::default(),
             blocked_joins: BlockedJoins::default(),
-            missing: MissingTracker::new(former_cluster, self.claim.lost().clone()),
+            missing: MissingTracker::new(former_cluster, self.claim.lost().clone())
+                .with_full_size(self.begin_with),
+            lack_capacity: BTreeSet::new(),
             record: None,
             recorded_lost: self.claim.lost().clone(),
         };
@@ -197,6 +205,7 @@ impl MembersActor {
                 if self.shared.this_node.attempts.is_any_blocked() {
                     self.step(s, Input::Hung);
                 }
+                self.report_capacity(s);
                 self.step(s, Input::Tick);
                 let status = self.status(s);
                 if self.refuses(s, status) {
@@ -248,10 +257,21 @@ impl MembersActor {
                             let size = hello.view.as_ref().map(|view| view.members.len());
                             s.blocked_joins.on_hello(&s.machine, &from, size, now);
                         }
-                        Msg::Farewell { handed_over, .. } => match handed_over {
-                            true => ended(s, &from, Departure::Left),
-                            false => ended(s, &from, Departure::Stopped),
-                        },
+                        Msg::Farewell {
+                            handed_over,
+                            for_good,
+                            ..
+                        } => {
+                            let end = if *handed_over {
+                                Departure::Left
+                            } else {
+                                Departure::Stopped
+                            };
+                            ended(s, &from, end);
+                            if *for_good {
+                                s.missing.forget(std::slice::from_ref(&from.name));
+                            }
+                        }
                         Msg::Agree {
                             dead, handed_over, ..
                         } => {
@@ -281,6 +301,7 @@ impl MembersActor {
                 epoch,
                 progress,
             } => self.progress(s, shard, epoch, progress),
+            ToMembers::DiskProbed(is_good) => self.step(s, Input::DiskProbed(is_good)),
             ToMembers::Renew(epoch) => self.step(s, Input::Renew(epoch)),
             ToMembers::Disk(item) => {
                 if let Some(input) = s.storage.take(&self.shared, item) {
@@ -323,8 +344,14 @@ impl MembersActor {
         if epoch == s.machine.view().epoch {
             // The names go into messages, and into the node's file.
             let is_valid = |name: &NodeName| names::valid(name.as_str());
-            let lost = load.lost.take_if(|lost| lost_names(lost).all(is_valid));
+            let lost = load.lost.take_if(|lost| listed_names(lost).all(is_valid));
             s.missing.on_ping(&from.name, lost);
+        }
+        if load.lacks_capacity {
+            s.lack_capacity.retain(|id| s.machine.view().contains(id));
+            s.lack_capacity.insert(from.clone());
+        } else {
+            s.lack_capacity.remove(from);
         }
         self.shared.record_peer_load(from, load);
     }
@@ -394,6 +421,7 @@ impl MembersActor {
         let before = s.machine.view().id();
         s.machine.handle(now, input, &mut effects);
         if s.machine.view().id() != before {
+            self.record_step_outs(s);
             s.missing
                 .on_view(s.machine.view(), &s.ends, clock::now_ms());
         }
@@ -413,6 +441,12 @@ impl MembersActor {
                     self.shared.network.send_control(&to, &msg);
                 }
                 Effect::Install(view) => self.install(s, view),
+                Effect::ProbeDisk => {
+                    if let Some(writer) = self.shared.disk.writer() {
+                        writer.send(WriterCommand::Probe);
+                    }
+                }
+                Effect::DiskMismatch(mismatch) => self.refuse_to_start(&mismatch),
                 Effect::Disk(effect) => {
                     if effect == durability::Effect::End(durability::ShutdownMode::Together) {
                         self.pass_last_manifest(s);
@@ -439,7 +473,8 @@ impl MembersActor {
                     }
                 }
                 Effect::Rejoin(me) => {
-                    if self.shared.members.info().members.len() > 1 {
+                    if self.shared.members.info().members.len() > 1 && !s.machine.has_stepped_out()
+                    {
                         warn!(node = %self.shared.name, incarnation = me.id.incarnation,
                             "view.evicted: the others went on without this node; it starts over and joins them again");
                     }
@@ -548,7 +583,7 @@ impl MembersActor {
         network.update_guardian(&me, &view);
         self.shared.set_members(&view);
         let ends = s.ends.iter();
-        let left = ends.filter(|(id, end)| **end == Departure::Left && !view.contains(id));
+        let left = ends.filter(|(id, end)| end.has_handed_over() && !view.contains(id));
         let left = Vec::from_iter(left.map(|(id, _)| id.clone()));
         self.shared.members.install_conditions(&view, &left);
         self.shared.for_all_shards(|| ToShard::Install {
@@ -598,6 +633,7 @@ pub(crate) fn info_of(machine: &Members, status: Status) -> ViewInfo {
         |ids: &[NodeId]| -> Vec<NodeName> { ids.iter().map(|id| id.name.clone()).collect() };
     ViewInfo {
         status,
+        has_stepped_out: machine.has_stepped_out(),
         waiting_for: machine.waiting_for(),
         possible_loss: machine
             .possible_loss()
@@ -639,6 +675,7 @@ mod tests {
         let actor = MembersActor {
             shared: Arc::clone(&shared),
             claim: Arc::new(registry.claim(&shared.name).unwrap()),
+            begin_with: 0,
         };
         let address_book = AddressBook::new(shared.name.clone(), None, registry, Vec::new());
         let (actor, _) = Actor::spawn(None, actor, (machine, address_book))

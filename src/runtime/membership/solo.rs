@@ -12,7 +12,7 @@ use crate::protocol::SHARDS;
 use crate::protocol::durability::{self, Durability, Effect, StoreInfo};
 use crate::protocol::engine::BarrierProgress;
 use crate::protocol::membership::Status;
-use crate::protocol::types::Millis;
+use crate::protocol::types::{Epoch, Millis};
 use crate::protocol::view::{Restored, View};
 
 use super::storage_driver::{self, StorageDriver};
@@ -120,7 +120,7 @@ impl SoloActor {
             Some(store) if store.is_read == Some(true) => {
                 let last = store.manifest().epoch.max(store.summary.generation);
                 let restored = Restored {
-                    epoch: last.after_stop(rand::random(), &shared.me()),
+                    epoch: last.after_stop(Epoch::from_clock(&shared.me(), now), rand::random()),
                     disks: vec![shared.me()],
                     ..Restored::default()
                 };

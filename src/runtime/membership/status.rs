@@ -49,7 +49,7 @@ impl MembersActor {
         match status {
             Status::Refusing | Status::Suspended => true,
             Status::Alone => config.connect.is_empty() || waited(),
-            Status::Joining => waited(),
+            Status::Joining => s.machine.has_stepped_out() || waited(),
             Status::Serving | Status::Syncing | Status::Leaving => false,
         }
     }
@@ -75,7 +75,7 @@ impl MembersActor {
             .collect();
         let refuses = self.refuses(s, status);
         self.shared.lifecycle.set_refuses(refuses);
-        if refuses {
+        if refuses && !now.has_stepped_out {
             self.log_waits(s, &now);
         }
         if *self.shared.members.info() == now {

@@ -160,6 +160,7 @@ impl StorageDriver {
                 let writer = shared.disk.writer();
                 return writer.into_iter().for_each(DiskWriter::mark_stalled);
             }
+            Effect::Recorded(epoch) => return shared.for_all_shards(|| ToShard::Recorded(epoch)),
             Effect::Purged(epoch) => return shared.for_all_shards(|| ToShard::Purged(epoch)),
             Effect::Durable(is_on_disk) => {
                 for reply_tx in self.in_flight.take().into_iter().flatten() {
@@ -200,7 +201,7 @@ pub(super) fn publish(shared: &Shared, epoch: Epoch, statuses: Vec<DiskStatus>) 
     if statuses.is_empty() && shared.disk.epoch().is_none() {
         return;
     }
-    // The shards come first, so that they refuse the durable calls of whoever sees a failed disk.
+    // The shards come first, so that they refuse the writes of whoever sees a failed disk.
     let failed = statuses.iter().filter(|it| it.is_failed);
     let failed = Vec::from_iter(failed.map(|it| it.node.clone()));
     if failed != shared.disk.failed() {
@@ -217,7 +218,7 @@ pub(super) fn publish(shared: &Shared, epoch: Epoch, statuses: Vec<DiskStatus>) 
         let was_marked_failed = before.iter().any(|it| it.node == *node && it.is_failed);
         match (was_marked_failed, is_failed) {
             (false, true) => {
-                warn!(target: TARGET, node = %shared.name, "the disk of {node} has accepted no writes for 10 s, and its log says why: calls are still answered; after a full shutdown, {node} counts as missing unless it has caught up")
+                warn!(target: TARGET, node = %shared.name, "the disk of {node} has accepted no writes for 10 s, and its log says why: no write that needs it is accepted, and {node} steps out if the others can take over; after a full shutdown, {node} counts as missing unless it has caught up")
             }
             (true, false) => {
                 unlinked::end_wait(shared.name.as_str(), node.as_str());

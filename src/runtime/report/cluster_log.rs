@@ -29,10 +29,18 @@ pub(crate) enum Departure {
     Unlinked,
     /// Its guardian saw its process end.
     Died,
+    /// It was marked as leaving while its disk had failed.
+    SteppedOut,
     /// The member said farewell without having handed over. It may have failed internally.
     Stopped,
     /// The member said farewell after it had handed over.
     Left,
+}
+
+impl Departure {
+    pub(crate) fn has_handed_over(self) -> bool {
+        matches!(self, Self::SteppedOut | Self::Left)
+    }
 }
 
 /// The cluster as this node saw it at one moment.
@@ -61,6 +69,12 @@ pub(crate) fn lines(
         let members = names(&now.info.members);
         lines.push(LogLine::Info(format!(
             "this node is in a cluster now: {members}"
+        )));
+    }
+    if before.view.is_durable() && !now.view.is_durable() && now.view.members.len() > 1 {
+        lines.push(LogLine::Warning(format!(
+            "writes are {}",
+            now.info.durability
         )));
     }
     lines.extend(losses(before, now));
@@ -99,7 +113,8 @@ fn losses(before: &ClusterState, now: &ClusterState) -> Vec<LogLine> {
 
 /// Whether a member that has gone since the view `before` was lost, as opposed to having left.
 pub(super) fn was_lost(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, Departure>) -> bool {
-    matches!(departure_line(id, before, ends), LogLine::Warning(_))
+    ends.get(id) != Some(&Departure::SteppedOut)
+        && matches!(departure_line(id, before, ends), LogLine::Warning(_))
 }
 
 /// The line for a member's departure.
@@ -107,6 +122,9 @@ fn departure_line(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, Departure>
     let name = &id.name;
     match ends.get(id) {
         Some(Departure::Left | Departure::Stopped) => LogLine::Info(format!("{name} left")),
+        Some(Departure::SteppedOut) => LogLine::Warning(format!(
+            "{name} has stepped out, since its disk accepts no writes"
+        )),
         None if before.leaving.contains(id) => LogLine::Info(format!("{name} left")),
         Some(Departure::Died) => LogLine::Warning(format!("{name} was lost: its process ended")),
         Some(Departure::Unlinked) => LogLine::Warning(format!(
@@ -124,6 +142,10 @@ fn change(before: &ViewInfo, now: &ViewInfo) -> Option<LogLine> {
     if answers(now) {
         let begins = !answers(before);
         return begins.then(|| LogLine::Info("this node answers requests".to_owned()));
+    }
+    if now.has_stepped_out {
+        let text = "this node steps out, since its disk accepts no writes: it hands its actors over, answers nobody, and returns once the disk works";
+        return (!before.has_stepped_out).then(|| LogLine::Warning(text.to_owned()));
     }
     if answers(before) && now.status == Status::Joining && now.members.len() > 1 {
         let text = "this node answers nobody: the cluster waits for the stores of the lost nodes, and reads them";
@@ -182,6 +204,8 @@ mod tests {
                 waiting_for: Vec::new(),
                 other_cookie: Vec::new(),
                 possible_loss: Vec::new(),
+                has_stepped_out: false,
+                durability: crate::ClusterDurability::Durable,
             },
             view: View {
                 recovery: None,

@@ -1,19 +1,22 @@
-//! Tracks which members are missing. The code is pure, and no protocol rule reads its result.
+//! Tracks which members are missing or stopped. The code is pure.
 //!
 //! A member is *lost* when a view drops it although it was not leaving. It is *missing* while the
 //! cluster has fewer members of its role than before, and otherwise *replaced*. A newcomer may be
 //! meant to replace another member, which has left or is about to. So a leave never lowers the full
 //! size, and a replacement is final only after [`SETTLE_MS`].
 //!
+//! A member that has handed over is *stopped*, unless it has left for good. It stays so until it
+//! returns or is forgotten, or a node with a new name joins that replaces no lost member.
+//!
 //! Each member derives the report from its own views, and gossips it in its pings. The greatest
 //! report wins, so that newcomers learn it, and all members agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::protocol::load::{LostGroup, LostMembers, MemberRole};
+use crate::protocol::load::{LostGroup, LostMembers, MemberRole, StoppedNode};
 use crate::protocol::types::{ClusterId, Epoch, Member, NodeId, NodeName, PAGE_TYPES};
 use crate::protocol::view::{Restored, View};
-use crate::vitals::MissingMember;
+use crate::vitals::{MissingMember, StoppedMember};
 
 use super::cluster_log::Departure;
 
@@ -36,6 +39,8 @@ pub(crate) struct MemberShortfall {
     pub(crate) members: Vec<MissingMember>,
     /// How many new nodes would replace them, and the members that have left since.
     pub(crate) vacancies: BTreeMap<MemberRole, usize>,
+    /// The stopped members, the oldest first.
+    pub(crate) stopped: Vec<StoppedMember>,
 }
 
 /// One node's knowledge of the lost members.
@@ -48,13 +53,15 @@ pub(crate) struct MissingTracker {
     view: Option<View>,
     /// The members that left shortly before the first loss in their role, and when. Their return
     /// replaces nobody.
-    stopped: Vec<(NodeName, u64)>,
+    left: Vec<(NodeName, u64)>,
     /// The names that an operator has forgotten on this node. A later view or a concurrent report
     /// may list them again.
     forgotten: Vec<NodeName>,
     /// The lost members whose replacement is not final yet.
     settling: Vec<NodeName>,
     settling_since_ms: u64,
+    /// The size of the cluster, if its nodes come and go under new names; otherwise 0.
+    full_size: usize,
 }
 
 impl MissingTracker {
@@ -65,6 +72,12 @@ impl MissingTracker {
             cluster,
             ..Self::default()
         }
+    }
+
+    /// Sets the number of nodes that bootstrap the cluster. A node that stops while that many
+    /// remain has been replaced already.
+    pub(crate) fn with_full_size(self, full_size: usize) -> Self {
+        Self { full_size, ..self }
     }
 
     pub(crate) fn report(&self) -> &LostMembers {
@@ -84,11 +97,13 @@ impl MissingTracker {
             }
         }
         shortfall.members.sort_by_key(|member| member.since_ms);
+        shortfall.stopped = self.lost.stopped.iter().map(StoppedMember::new).collect();
         shortfall
     }
 
-    pub(crate) fn is_lost(&self, name: &NodeName) -> bool {
-        lost_names(&self.lost).any(|lost| lost == name)
+    /// Whether the report has this name, as lost or as stopped.
+    pub(crate) fn is_listed(&self, name: &NodeName) -> bool {
+        listed_names(&self.lost).any(|listed| listed == name)
     }
 
     /// Records a new view of this node.
@@ -104,11 +119,12 @@ impl MissingTracker {
         let is_stored_report_stale = before.is_none() && !is_cold_start;
         if !is_same_cluster || is_stored_report_stale {
             self.lost = LostMembers::default();
-            self.stopped.clear();
+            self.left.clear();
         }
         self.view = Some(view.clone());
         let report = self.lost.clone();
         if let Some(before) = before.filter(|_| is_same_cluster) {
+            self.record_replacements(&before, view);
             self.record_departures(&before, view, ends, now_ms);
         }
         if let Some(restored) = restored {
@@ -149,6 +165,26 @@ impl MissingTracker {
         }
     }
 
+    /// Lets each member with a new name replace the member that has been stopped for longest.
+    fn record_replacements(&mut self, before: &View, view: &View) {
+        let is_new = |member: &&Member| {
+            before.named(&member.id.name).is_none() && !self.is_listed(&member.id.name)
+        };
+        let has_vacancy = |member: &&Member| {
+            let mut groups = self.lost.groups.iter();
+            groups.any(|(role, group)| {
+                *role == role_of(member) && vacancies(group, *role, before) > 0
+            })
+        };
+        let newcomers = view.members.iter().filter(is_new);
+        for _ in 0..newcomers.filter(|member| !has_vacancy(member)).count() {
+            let stopped = &mut self.lost.stopped;
+            if let Some(oldest) = stopped.iter().position(|node| !node.has_stepped_out) {
+                stopped.remove(oldest);
+            }
+        }
+    }
+
     fn record_departures(
         &mut self,
         before: &View,
@@ -164,12 +200,21 @@ impl MissingTracker {
         let gone = before.members.iter().filter(is_gone);
         let (left, lost): (Vec<&Member>, Vec<&Member>) = gone.partition(has_left);
         if self.lost.groups.is_empty() {
-            self.stopped
+            self.left
                 .retain(|(_, at_ms)| now_ms.saturating_sub(*at_ms) < SETTLE_MS);
         }
         for member in &left {
+            let has_stepped_out = ends.get(&member.id) == Some(&Departure::SteppedOut);
+            let is_replaced = (1..=view.members.len()).contains(&self.full_size);
+            if !self.is_listed(&member.id.name) && (has_stepped_out || !is_replaced) {
+                self.lost.stopped.push(StoppedNode {
+                    name: member.id.name.clone(),
+                    since_ms: now_ms,
+                    has_stepped_out,
+                });
+            }
             if group_of(&mut self.lost, role_of(member)).is_none() {
-                self.stopped.push((member.id.name.clone(), now_ms));
+                self.left.push((member.id.name.clone(), now_ms));
             }
         }
         for member in lost {
@@ -177,7 +222,7 @@ impl MissingTracker {
             let size = count(role, before.members.iter()) - count(role, left.iter().copied());
             self.add(&member.id.name, role, size, now_ms);
         }
-        self.stopped.retain(|(name, _)| {
+        self.left.retain(|(name, _)| {
             let returned = view.named(name).map(role_of);
             if let Some(group) = returned.and_then(|role| group_of(&mut self.lost, role)) {
                 group.full_size = group.full_size.saturating_add(1);
@@ -201,7 +246,7 @@ impl MissingTracker {
     }
 
     fn add(&mut self, name: &NodeName, role: MemberRole, full_size: usize, now_ms: u64) {
-        if self.is_lost(name) {
+        if lost_names(&self.lost).any(|lost| lost == name) {
             return;
         }
         let node = (name.clone(), now_ms);
@@ -230,8 +275,14 @@ impl MissingTracker {
             keep_latest(&mut group.nodes);
             !group.nodes.is_empty()
         });
+        if let Some(view) = &self.view {
+            self.lost.stopped.retain(|node| {
+                view.named(&node.name).is_none() && !self.forgotten.contains(&node.name)
+            });
+        }
+        keep_latest(&mut self.lost.stopped);
         keep_latest(&mut self.lost.groups);
-        keep_latest(&mut self.stopped);
+        keep_latest(&mut self.left);
         keep_latest(&mut self.forgotten);
         if self.lost != *before {
             self.lost.revision = before.revision.saturating_add(1);
@@ -239,7 +290,12 @@ impl MissingTracker {
     }
 }
 
-pub(crate) fn lost_names(lost: &LostMembers) -> impl Iterator<Item = &NodeName> {
+/// The names of the lost and of the stopped members.
+pub(crate) fn listed_names(lost: &LostMembers) -> impl Iterator<Item = &NodeName> {
+    lost_names(lost).chain(lost.stopped.iter().map(|node| &node.name))
+}
+
+fn lost_names(lost: &LostMembers) -> impl Iterator<Item = &NodeName> {
     let nodes = lost.groups.iter().flat_map(|(_, group)| &group.nodes);
     nodes.map(|(name, _)| name)
 }

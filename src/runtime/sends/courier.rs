@@ -95,7 +95,7 @@ async fn drive(shared: &Shared) {
                     let request = requests::send_request(&request);
                     // No step depends on a forgotten mark.
                     let marked = match purpose {
-                        Purpose::Forget(_) => request.clone(),
+                        Purpose::Forget(_) => request.clone().write_behind(),
                         _ => since.mark(request.clone()),
                     };
                     match shared.this_node.transport.ask(to.borrowed(), marked, None) {
@@ -173,7 +173,7 @@ async fn finish(
             let transport = &shared.this_node.transport;
             let again = async {
                 transport
-                    .ask(actor.borrowed(), request, None)?
+                    .ask(actor.borrowed(), request.write_behind(), None)?
                     .outcome()
                     .await
             };
@@ -191,7 +191,7 @@ async fn finish(
 /// starts no earlier than `begin`.
 async fn await_stable(shared: &Shared, since: DurableSince, begin: Instant) -> Result<(), String> {
     let conditions = shared.members.conditions();
-    if conditions.has_stores && since.needs_sync_round(conditions.epoch, shared.planted) {
+    if conditions.has_stores && since.needs_sync_round(&conditions) {
         if begin > Instant::now() {
             sleep_until(begin).await;
         }

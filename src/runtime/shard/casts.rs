@@ -1,19 +1,16 @@
-//! Sends casts (fire-and-forget calls) once their change is backed up, or durable.
+//! Sends casts (fire-and-forget calls) that the shard has released.
 
-use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, sleep_until};
 
-use crate::call::{Operation, Version, is_arrival, read_outcome};
+use crate::call::{Operation, is_arrival, read_outcome};
 use crate::error::CallError;
 use crate::log::{one_line, warn};
 use crate::protocol::engine::REQUEST_BYTES;
 use crate::protocol::sends::SendRequest;
 use crate::protocol::shard::{Cast, requests};
 use crate::protocol::types::Key;
-use crate::util::sync::lock;
 
 use super::handle::ShardHandle;
 use crate::runtime::client::pending_replies::TICK;
@@ -55,69 +52,27 @@ async fn send_spread(this_node: Arc<ThisNode>, casts: Vec<Cast>) {
     }
 }
 
-/// Sends the casts of an actor of a durable type, once the version that made them is durable. Its
-/// outcome must be in the shard's inbox.
-pub(crate) fn spawn_durable(shard: Arc<ShardHandle>, key: Key, version: Version, casts: Vec<Cast>) {
-    let queued = shard
-        .load
-        .queue(casts.iter().map(|it| it.request.weight()).sum());
-    let transport = Arc::clone(&shard.this_node.transport);
-    let since = transport.begin_durable();
-    let backed_up = transport.backed_up(key.borrowed(), version, None);
-    let (begun, next) = oneshot::channel();
-    let earlier = lock(&shard.durable_casts).insert(key.clone(), next);
-    shard.runtime.clone().spawn(async move {
-        let durable = async {
-            let since = backed_up.await.and(since)?;
-            transport.flush(since, key.borrowed(), None).await
-        };
-        let (durable, limit) = (durable.await, &shard.this_node.throttles.casts);
-        if let Some(earlier) = earlier {
-            let _ = earlier.await;
-        }
-        // A restore may have undone the change while it waited for the disks.
-        let restore = transport.conditions().restore;
-        let is_undone = restore.is_some_and(|restore| version.generation < restore.since.0);
-        let durable = if is_undone { Err(CallError::Lost) } else { durable };
-        let sent = durable.map(|()| send(&shard.this_node, casts));
-        drop(begun);
-        if let Entry::Occupied(mut last) = lock(&shard.durable_casts).entry(key.clone())
-            && last.get_mut().try_recv() == Err(TryRecvError::Closed)
-        {
-            last.remove();
-        }
-        match sent {
-            Ok(sent) => sent.await,
-            Err(error) => {
-                if let Some(suppressed) = limit.pass() {
-                    let key = one_line(shard.this_node.secret_keys.shown_key(&key));
-                    warn!(%key, suppressed, "casts of this actor are dropped, since its change may not be on disk: {error}");
-                }
-            }
-        }
-        drop(queued);
-        shard.inbox.wake();
-    });
-}
-
-/// Logs that a shard dropped an actor's casts for lack of capacity. Rate-limited to once a second.
+/// Logs that a shard dropped an actor's casts that it could not hold. Rate-limited to once a second.
 pub(crate) fn report_dropped(shard: &ShardHandle, key: &Key) {
     if let Some(suppressed) = shard.this_node.throttles.casts.pass() {
         let (node, key) = (
             &shard.this_node.name,
             one_line(shard.this_node.secret_keys.shown_key(key)),
         );
-        warn!(%node, %key, suppressed, "casts of this actor are dropped: too many wait for keepers that do not acknowledge");
+        warn!(%node, %key, suppressed, "casts of this actor are dropped: too many wait for its keepers or their disks, or its type is durable and a disk has failed");
     }
 }
 
 /// Begins casts at once. The future logs those that are lost or fail, subject to the rate limit.
 fn send(this_node: &ThisNode, casts: Vec<Cast>) -> impl Future<Output = ()> {
     let (transport, limit) = (&this_node.transport, &this_node.throttles.casts);
-    let begin = |Cast { key, request }| {
+    let begin = |Cast { key, mut request }| {
         let operation = Operation::read(request.call());
+        let is_timer = operation == Some(Operation::Timer);
         let is_internal =
             matches!(operation, Some(Operation::Timer | Operation::Sends)) || is_arrival(&request);
+        // Nobody gets the reply. But a timer must stay due while a disk of its actor has failed.
+        request.is_write_behind = !is_timer;
         let asked = transport.ask(key.borrowed(), request, None);
         (asked, key, is_internal)
     };

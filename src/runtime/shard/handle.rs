@@ -6,7 +6,6 @@
 //!      └─────▶ inbox, otherwise
 //! ```
 
-use std::collections::HashMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -82,9 +81,7 @@ pub(crate) struct ShardHandle {
     /// not lag behind the resident size.
     pub(crate) stored_bytes: AtomicUsize,
     pub(crate) active_bytes: AtomicUsize,
-    /// For each actor of a durable type whose casts wait: ends when the latest of them have begun,
-    /// so that later ones follow.
-    pub(super) durable_casts: Mutex<HashMap<Key, oneshot::Receiver<()>>>,
+
     /// Whether the disk of any member is marked failed.
     pub(crate) has_failed_disks: AtomicBool,
     /// See [`call_timeout_ms`](Self::call_timeout_ms). 0 stands for None.
@@ -114,7 +111,7 @@ impl ShardHandle {
             top: Mutex::default(),
             stored_bytes: AtomicUsize::new(0),
             active_bytes: AtomicUsize::new(0),
-            durable_casts: Mutex::default(),
+
             has_failed_disks: AtomicBool::new(false),
             call_timeout_ms: AtomicU32::new(0),
             runtime: Handle::current(),
@@ -157,7 +154,7 @@ impl ShardHandle {
         // Only the shard knows whether a keeper lacks its copy.
         let may_run = may_run && !self.this_node.memory.is_degraded();
         // Only the shard knows whether a failed disk holds a copy.
-        let may_run = may_run && !(request.is_durable && self.has_failed_disks.load(Relaxed));
+        let may_run = may_run && (request.is_write_behind || !self.has_failed_disks.load(Relaxed));
         // A client can cast from a thread without a runtime, but a handler needs one. Every task
         // has a runtime, and checking for a task is faster.
         let may_run = may_run && (task::try_id().is_some() || Handle::try_current().is_ok());

@@ -1,10 +1,11 @@
 //! The append-only log: appends batches to the newest file, fsyncs it, rotates files, and deletes
 //! old ones after a compaction. Each process starts a new file, so a torn tail is never in the
-//! middle of a file. `replace.rs` replaces a store atomically, and `offload.rs` keeps its value
-//! files.
+//! middle of a file. `replace.rs` replaces a store atomically, `offload.rs` keeps its value files,
+//! and `scrub.rs` checks the disk.
 
 mod offload;
 mod replace;
+pub(super) mod scrub;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

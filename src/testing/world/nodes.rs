@@ -77,11 +77,16 @@ impl Nodes {
             ..Settings::default()
         };
         port.set_view(&view);
-        let shard = |id: &NodeId| (id.clone(), Shard::new(id.clone(), view.clone(), settings));
+        let shard = |id: &NodeId| {
+            (
+                id.clone(),
+                Shard::new(id.clone(), view.clone(), settings.clone()),
+            )
+        };
         Self {
             port: Arc::clone(port),
-            settings,
             shards: view.ids().map(shard).collect(),
+            settings,
             view,
             away: None,
             last_ms: BTreeMap::new(),
@@ -232,7 +237,7 @@ impl Nodes {
         let alone = View::alone(ClusterId(1_000 + incarnation), member.clone());
         self.shards.insert(
             member.id.clone(),
-            Shard::new(member.id.clone(), alone, self.settings),
+            Shard::new(member.id.clone(), alone, self.settings.clone()),
         );
         self.decide(self.view.next(&[], Some(&member), &[]));
         self.notices.push_back((member.id, NodeNotice::Returned));

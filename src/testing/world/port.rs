@@ -22,7 +22,7 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
-use crate::protocol::types::{ActorKind, DurableSince, Epoch, Key, KeyRef, NodeId};
+use crate::protocol::types::{ActorKind, DurabilityMode, DurableSince, Epoch, Key, KeyRef, NodeId};
 use crate::protocol::view::View;
 use crate::runtime::client::deadlock::{self, OpenCalls};
 use crate::util::clock;
@@ -263,6 +263,7 @@ impl Commits for SimCalls {
         &self,
         _: KeyRef<'_>,
         version: Version,
+        _: DurabilityMode,
         timeout: Option<Duration>,
     ) -> Confirmation {
         let outcome = self.wait(Err(CallError::Lost), |reply| WorldCommand::AwaitBackup {

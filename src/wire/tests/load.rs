@@ -4,7 +4,7 @@ use super::super::*;
 use super::recorded::check;
 use super::samples::{id, somewhere};
 use crate::protocol::load::{
-    Activity, JobLoad, LostGroup, LostMembers, MemberRole, NodeLoad, RestorePointAge,
+    Activity, JobLoad, LostGroup, LostMembers, MemberRole, NodeLoad, RestorePointAge, StoppedNode,
 };
 use crate::protocol::memory::Usage;
 use crate::protocol::sends::pause::PauseReport;
@@ -53,6 +53,7 @@ fn load() -> NodeLoad {
         stalled_rebalance: 0,
         lost: None,
         restore_point: None,
+        lacks_capacity: false,
     }
 }
 
@@ -99,7 +100,21 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
     with_lost.lost = Some(LostMembers {
         revision: 17,
         groups: vec![(role, group)],
+        stopped: Vec::new(),
     });
+    let stopped = StoppedNode {
+        name: id("d@h").name,
+        since_ms: 23,
+        has_stepped_out: true,
+    };
+    let with_stopped = NodeLoad {
+        lost: Some(LostMembers {
+            stopped: vec![stopped],
+            ..LostMembers::default()
+        }),
+        lacks_capacity: true,
+        ..load()
+    };
     let mut with_point = load();
     with_point.restore_point = Some(RestorePointAge {
         cluster: ClusterId(20),
@@ -116,6 +131,7 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
         ("Ping: stalled rebalance", ping(stalled)),
         ("Ping: lost members", ping(with_lost)),
         ("Ping: restore point", ping(with_point)),
+        ("Ping: stopped members", ping(with_stopped)),
     ];
     check("load", &samples, control, |bytes| read_control(bytes).ok());
 }

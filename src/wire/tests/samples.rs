@@ -435,6 +435,8 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
         ("Want", Msg::Want { key: key("a") }),
         ("Sync", Msg::Sync(version())),
         ("Synced", Msg::Synced(version())),
+        ("SyncValue", Msg::SyncValue(version())),
+        ("HasValue", Msg::HasValue(version())),
         ("RecoverKey: with a version", recover_key(Some((gen_, ver)))),
         ("Fetch", Msg::Fetch(version())),
         (

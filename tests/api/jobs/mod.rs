@@ -297,7 +297,10 @@ async fn cluster(builder: fn(Config) -> NodeBuilder) -> Res<(Cluster, Arc<Outsid
 async fn solo(builder: NodeBuilder) -> Res<(Node, Arc<Outside>)> {
     let worker: Worker = Worker::default();
     let outside = Arc::clone(&worker.0);
-    Ok((builder.register(worker).solo().start().await?, outside))
+    Ok((
+        builder.register(worker).solo().no_disk().start().await?,
+        outside,
+    ))
 }
 
 fn actor(node: &Node, key: &str) -> Server<Worker> {

@@ -26,7 +26,10 @@ const BYTES: usize = 200_000;
 
 fn limited(mut config: Config) -> NodeBuilder {
     config.timings = STEADY;
-    Node::builder(config).register(Text).memory_max(BUDGET)
+    Node::builder(config)
+        .no_disk()
+        .register(Text)
+        .memory_max(BUDGET)
 }
 
 /// A limited node whose disk is too small for offloading, so that its memory fills.

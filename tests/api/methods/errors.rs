@@ -96,7 +96,7 @@ impl Desk {
 }
 
 async fn start() -> Node {
-    let builder = Node::builder("solo").register(Desk::actor());
+    let builder = Node::builder("solo").no_disk().register(Desk::actor());
     builder.solo().start().await.expect("a node")
 }
 

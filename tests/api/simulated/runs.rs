@@ -84,7 +84,12 @@ async fn a_seed_repeats_its_run_in_another_process() -> Res {
         Ok("many") => print_ends(200),
         Ok("few") => print_ends(12),
         Ok(_) => {
-            let _node = Node::builder("real").register(Hall).solo().start().await?;
+            let _node = Node::builder("real")
+                .no_disk()
+                .register(Hall)
+                .solo()
+                .start()
+                .await?;
             print_ends(12);
         }
         Err(_) => {

@@ -90,7 +90,12 @@ fn each_command_of_the_shell_has_a_row_with_its_arguments() {
 
 #[tokio::test]
 async fn the_commands_that_are_built_into_the_library_are_listed() {
-    let node = Node::builder("a").solo().start().await.expect("a node");
+    let node = Node::builder("a")
+        .no_disk()
+        .solo()
+        .start()
+        .await
+        .expect("a node");
     let (line, person) = ("help".to_owned(), false);
     let help = node.reply(Question::Run { line, person }).await;
     let help = help.expect("the commands");

@@ -85,7 +85,7 @@ impl Scene {
     fn open(epmd_port: u16) -> Self {
         let (runtime, sandbox) = (Runtime::new().expect("a runtime"), Sandbox::new());
         write_cookie(&sandbox.path("home/.erlang.cookie"), COOKIE);
-        let builder = Node::builder("shop").register(Cart).solo();
+        let builder = Node::builder("shop").no_disk().register(Cart).solo();
         let node = runtime.block_on(builder.start()).expect("a node");
         let mut scene = Self {
             listener: None,

@@ -117,7 +117,7 @@ fn each_problem_has_its_status_and_says_whether_anything_has_changed() {
 fn an_unknown_outcome_is_told_as_such() {
     let mut config = Config::new("solo");
     config.call_timeout = Duration::from_millis(50);
-    let (runtime, node) = start_solo(Node::builder(config));
+    let (runtime, node) = start_solo(Node::builder(config).no_disk());
     let api = Api::open(&runtime, &node, |it| it);
     let reported = problem(
         api.call("a", r#""Hang""#),

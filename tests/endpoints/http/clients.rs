@@ -138,7 +138,7 @@ fn bodies_as_other_tools_send_them_equal_the_clean_one() {
 
 #[test]
 fn an_event_source_is_told_to_reconnect_only_after_a_temporary_error() {
-    let (runtime, node) = start_solo(Node::builder("solo"));
+    let (runtime, node) = start_solo(Node::builder("solo").no_disk());
     let api = Api::open(&runtime, &node, |it| it);
     runtime.block_on(node.leave()).expect("it leaves");
     let plain = Request::new("GET /servers/account/a/changes");

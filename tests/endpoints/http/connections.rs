@@ -86,7 +86,7 @@ fn a_large_body_gets_its_refusal_and_need_not_be_sent() {
 #[test]
 #[ignore = "slow"]
 fn a_draining_node_answers_and_closes_each_connection() {
-    let (runtime, node) = start_solo(Node::builder("solo").drain(WAIT_TIMEOUT));
+    let (runtime, node) = start_solo(Node::builder("solo").no_disk().drain(WAIT_TIMEOUT));
     let api = Api::open(&runtime, &node, |it| it);
     let own = own_server(&runtime, &node);
     let pooled = [
@@ -173,7 +173,7 @@ fn a_client_that_half_closes_gets_its_reply_from_a_retry() {
 #[test]
 #[ignore = "slow"]
 fn a_request_may_have_a_hundred_headers() {
-    let (runtime, node) = start_solo(Node::builder("solo"));
+    let (runtime, node) = start_solo(Node::builder("solo").no_disk());
     let own = own_server(&runtime, &node);
     // The request has four headers of its own.
     for (further, status) in [(96, 200), (97, 431)] {

@@ -56,7 +56,7 @@ fn open(runtime: &Runtime, node: &Node) -> Api {
 }
 
 fn solo() -> (Runtime, Api) {
-    let (runtime, node) = start_solo(Node::builder("solo").register(Feed));
+    let (runtime, node) = start_solo(Node::builder("solo").no_disk().register(Feed));
     let api = open(&runtime, &node);
     (runtime, api)
 }
@@ -203,7 +203,7 @@ const PAGE: &str = "<script>new EventSource('/live?last=0').onmessage =
 
 /// The first stream ends after its opening frame, and an event is emitted before the second begins.
 fn misses_no_event_between_two_connections(browser: fn(&Sandbox, &str) -> KillOnDrop) {
-    let (runtime, node) = start_solo(Node::builder("solo").register(Feed));
+    let (runtime, node) = start_solo(Node::builder("solo").no_disk().register(Feed));
     let (connections, (seen, events)) = (Arc::new(AtomicU64::new(0)), mpsc::channel());
     let live = async move |request: Parts| {
         let (feed, number) = (node.actor::<Feed>("a"), connections.fetch_add(1, Relaxed));

@@ -44,7 +44,7 @@ impl GenServer for Purse {
 
 #[test]
 fn a_call_that_is_not_public_is_refused_like_an_unknown_one_and_so_is_deletion() {
-    let (runtime, node) = start_solo(Node::builder("solo").register(Purse));
+    let (runtime, node) = start_solo(Node::builder("solo").no_disk().register(Purse));
     let api = Api::open(&runtime, &node, |it| it.expose::<Purse>());
     let post = |path: &str, call| {
         api.answer(&Request::new(&format!("POST /servers/purse/{path}")).json(call))
@@ -79,7 +79,7 @@ fn a_call_that_is_not_public_is_refused_like_an_unknown_one_and_so_is_deletion()
 
 #[test]
 fn erlang_can_make_only_the_public_calls_too() {
-    let (runtime, node) = start_solo(Node::builder("solo").register(Purse));
+    let (runtime, node) = start_solo(Node::builder("solo").no_disk().register(Purse));
     let call = |name| {
         let call = Term::tuple([Term::atom(name), Term::Integer(5)]);
         format!(

@@ -113,7 +113,10 @@ fn the_default_port_of_an_origin_may_be_in_the_host() {
 fn a_token_in_base64_works_in_the_header_and_in_the_query() {
     const BASE64: &str = "AAAA+BBBB/CCCC~DDDD==";
     let dir = tempfile::tempdir().expect("a directory");
-    let (file, (runtime, node)) = (dir.path().join("token"), start_solo(Node::builder("solo")));
+    let (file, (runtime, node)) = (
+        dir.path().join("token"),
+        start_solo(Node::builder("solo").no_disk()),
+    );
     write_token(&file);
     fs::write(&file, BASE64).expect("a file");
     let token = Token::read(&file).expect("a token");
@@ -175,7 +178,10 @@ fn a_token_is_made_once_for_its_user_alone_and_a_weak_or_open_one_is_refused() {
 fn a_token_is_rotated_through_its_file_and_stays_while_that_is_invalid() {
     const NEW: &str = "the-next-token-of-the-tests";
     let dir = tempfile::tempdir().expect("a directory");
-    let (file, (runtime, node)) = (dir.path().join("token"), start_solo(Node::builder("solo")));
+    let (file, (runtime, node)) = (
+        dir.path().join("token"),
+        start_solo(Node::builder("solo").no_disk()),
+    );
     write_token(&file);
     let token = Token::read(&file).expect("a token");
     let api = Api::with_token(&runtime, &node, token, |it| it);

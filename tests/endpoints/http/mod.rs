@@ -171,7 +171,7 @@ fn start_solo(builder: NodeBuilder) -> (Runtime, Node) {
 }
 
 fn solo(options: impl FnOnce(Http) -> Http) -> (Runtime, Node, Api) {
-    let (runtime, node) = start_solo(Node::builder("solo"));
+    let (runtime, node) = start_solo(Node::builder("solo").no_disk());
     let api = Api::open(&runtime, &node, options);
     (runtime, node, api)
 }

@@ -106,7 +106,7 @@ fn sends_to_an_unhosted_type_are_listed_until_a_node_hosts_it() {
 
 #[test]
 fn each_send_is_counted_by_its_outcome() {
-    let (runtime, node) = start_solo(Node::builder("solo").register(Till));
+    let (runtime, node) = start_solo(Node::builder("solo").no_disk().register(Till));
     let (api, till) = (
         Api::open(&runtime, &node, |it| it),
         node.actor::<Till>("shop"),

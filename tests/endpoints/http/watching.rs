@@ -123,7 +123,7 @@ fn metrics_of_the_application_in_two_formats_are_replaced_by_the_reason() {
 fn metrics_and_the_cluster_show_each_limit_with_its_use() {
     let mut config = statekeeper::config::Config::new("solo");
     config.actors_max = 1_000;
-    let (runtime, node) = start_solo(Node::builder(config).memory_max(1 << 40));
+    let (runtime, node) = start_solo(Node::builder(config).no_disk().memory_max(1 << 40));
     let api = Api::open(&runtime, &node, |it| it);
     api.call("once", r#"{"Add": [1]}"#);
     for _ in 0..2 {
@@ -183,7 +183,7 @@ fn metrics_of_the_application_that_fail_panic_or_hang_hide_none_of_the_node() {
 
 #[test]
 fn a_node_that_is_told_to_leave_is_not_ready_at_once_and_goes_on_answering() {
-    let (runtime, node) = start_solo(Node::builder("solo").drain(WAIT_TIMEOUT));
+    let (runtime, node) = start_solo(Node::builder("solo").no_disk().drain(WAIT_TIMEOUT));
     let api = Api::open(&runtime, &node, |it| it);
     assert_eq!(api.ask("GET /readyz").0, 200);
     runtime.spawn(async move { node.leave().await });
@@ -276,7 +276,7 @@ fn too_few_nodes_for_the_backups_are_an_alarm() {
 fn too_much_that_waits_is_an_alarm_until_it_has_gone() {
     let mut config = statekeeper::config::Config::new("solo");
     (config.waiting_max, config.call_timeout) = (1, WAIT_TIMEOUT);
-    let (runtime, node) = start_solo(Node::builder(config));
+    let (runtime, node) = start_solo(Node::builder(config).no_disk());
     let account = node.actor::<Account>("a");
     let client = runtime.spawn(async move { account.call(Call::Hang).await });
     wait_until("the alarm begins", || {

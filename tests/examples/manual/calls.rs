@@ -94,7 +94,7 @@ async fn a_call_with_an_id_is_applied_once() -> Result<(), BoxError> {
 
 #[tokio::test]
 async fn a_call_needs_a_node_that_hosts_its_type() -> Result<(), BoxError> {
-    let frontend = Node::builder("frontend1").solo().start().await?;
+    let frontend = Node::builder("frontend1").no_disk().solo().start().await?;
     let shop = frontend.actor::<Shop>("books");
     assert_eq!(shop.buy(1).await, Err(CallError::NotHosted));
     Ok(())
@@ -214,7 +214,7 @@ async fn round_trip<T>(state: T) -> Result<Option<T>, BoxError>
 where
     Holder<T>: GenServer<State = T, Call = ReplyTo<()>>,
 {
-    let builder = Node::builder("holder").register(Holder(state));
+    let builder = Node::builder("holder").no_disk().register(Holder(state));
     let node = builder.solo().start().await?;
     let holder = node.actor::<Holder<T>>("one");
     match holder.call(|to| to).await {

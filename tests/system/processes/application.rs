@@ -224,7 +224,12 @@ fn a_node_of_any_program_leaves_on_a_signal() {
     const READY: &str = "the signal handlers are installed";
     if env::var_os(IS_PROGRAM).is_some() {
         return Runtime::new().expect("a runtime").block_on(async {
-            let node = Node::builder("a").solo().start().await.expect("a node");
+            let node = Node::builder("a")
+                .no_disk()
+                .solo()
+                .start()
+                .await
+                .expect("a node");
             let left = node.leave_on_signal();
             eprintln!("{READY}");
             left.await.expect("a graceful shutdown");

@@ -25,6 +25,7 @@ impl Disk {
             number: self.number,
             incarnation,
             released: self.number - 1,
+            follows_failure: false,
             manifest: Manifest::default(),
         };
         shard.begin_checkpoint(&checkpoint, None);

@@ -191,6 +191,8 @@ impl World {
                 | Effect::Rejoin(_)
                 | Effect::Answer { .. }
                 | Effect::Left
+                | Effect::ProbeDisk
+                | Effect::DiskMismatch(_)
                 | Effect::PossibleLoss { .. } => {}
             }
         }

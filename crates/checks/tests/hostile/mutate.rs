@@ -138,6 +138,8 @@ fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
         | Msg::Offer { key, gen_, ver, .. }
         | Msg::Sync(KeyVersion { key, gen_, ver })
         | Msg::Synced(KeyVersion { key, gen_, ver })
+        | Msg::SyncValue(KeyVersion { key, gen_, ver })
+        | Msg::HasValue(KeyVersion { key, gen_, ver })
         | Msg::Erase { key, gen_, ver } => match rng.between(0, 3) {
             0 => *key = some_key(rng, all),
             1 => *gen_ = Epoch(number(rng, gen_.0)),
@@ -383,7 +385,9 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
             window: rng.percent(50).then_some((data, token)),
         },
         27 => Msg::Want { key },
+        28 if rng.percent(30) => Msg::SyncValue(KeyVersion { key, gen_, ver }),
         28 => Msg::Sync(KeyVersion { key, gen_, ver }),
+        29 if rng.percent(30) => Msg::HasValue(KeyVersion { key, gen_, ver }),
         29 => Msg::Synced(KeyVersion { key, gen_, ver }),
         30 if rng.percent(50) => Msg::ResidentDone,
         30 => Msg::Overloaded { key },

@@ -120,7 +120,7 @@ impl World {
         };
         let node = |n: usize| Node {
             id: id(n, 1),
-            shard: shard(&id(n, 1), first.clone(), settings),
+            shard: shard(&id(n, 1), first.clone(), settings.clone()),
             disk: Disk::default(),
             leased: true,
             actors: BTreeMap::new(),
@@ -128,7 +128,7 @@ impl World {
         };
         Self {
             rng,
-            settings,
+            settings: settings.clone(),
             coverage: Coverage::default(),
             nodes: (0..3).map(node).collect(),
             keys: (0..5)
@@ -415,7 +415,7 @@ impl World {
                     member(&me, &self.settings),
                 );
                 let node = Node {
-                    shard: shard(&me, alone, self.settings),
+                    shard: shard(&me, alone, self.settings.clone()),
                     id: me,
                     disk: Disk::default(),
                     leased: true,

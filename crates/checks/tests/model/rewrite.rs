@@ -192,6 +192,7 @@ impl State {
             number: self.checkpoint,
             incarnation: id(1).incarnation,
             released: self.released,
+            follows_failure: false,
             manifest: Manifest::default(),
         };
         let walk = self.compaction.as_ref().map(Compaction::walk);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use statekeeper_protocol::engine::{Ran, Request};
 use statekeeper_protocol::shard::{Backup, FailureKind, Retry, StateChange, TimerChange};
 use statekeeper_protocol::snapshot::StoredTimer;
-use statekeeper_protocol::types::{ClusterId, Epoch};
+use statekeeper_protocol::types::{ClusterId, DurabilityMode, Epoch};
 
 use super::calls::{
     Call, Counted, Extra, OpId, Reply, RequestKind, Sort, StateReport, decode, encode, padded,
@@ -23,7 +23,7 @@ pub struct Actor {
     /// The mailbox. Direct calls, which bypassed the shard, have the token of their client.
     pub queue: VecDeque<(Option<u64>, Request)>,
     /// The view, and the version that the keepers have in it.
-    pub readable: Option<(ClusterId, Epoch, u64)>,
+    pub readable: Option<((ClusterId, Epoch, u64), DurabilityMode)>,
     /// Whether the handler of the oldest request has made its call to another actor.
     pub has_called: bool,
     pub backup: Backup,

@@ -3,7 +3,7 @@
 
 use statekeeper_protocol::engine::{CallAnswer, Ran, Request};
 use statekeeper_protocol::shard::{Cast, Input};
-use statekeeper_protocol::types::{Epoch, Key};
+use statekeeper_protocol::types::{DurabilityMode, Epoch, Key};
 
 use super::actor::{Actor, Incident};
 use super::calls::{Call, Extra, RequestKind, StateReport, key, shard_of};
@@ -138,8 +138,8 @@ impl Cluster {
     fn report(&mut self, p: u64, key: Key, ran: Ran, direct: Option<(u64, Request)>) {
         let (process, shard) = (&self.processes[&p], shard_of(&key));
         let actor = &process.actors[&key];
-        if let (Ran::Done { reply, data: None }, Some((token, _))) = (&ran, &direct)
-            && process.actor_may_answer(self.now, actor)
+        if let (Ran::Done { reply, data: None }, Some((token, request))) = (&ran, &direct)
+            && process.actor_may_answer(self.now, actor, request)
         {
             self.count("reads answered by actors");
             let answer = CallAnswer::Reply(reply.clone());
@@ -176,6 +176,7 @@ impl Cluster {
                 key,
                 gen_,
                 ver,
+                mode: DurabilityMode::Default,
             },
         );
         if self

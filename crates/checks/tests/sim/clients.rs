@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper_protocol::engine::{CallAnswer, Page, Request};
 use statekeeper_protocol::shard::Input;
-use statekeeper_protocol::types::{ActorKind, DurableSince, Key, NodeId, RequestId};
+use statekeeper_protocol::types::{ActorKind, DurabilityMode, Key, NodeId, RequestId};
 
 use super::calls::{Call, Counted, Extra, OpId, Reply, Sort, key, shard_of};
 use super::cluster::{Cluster, Event};
@@ -422,19 +422,16 @@ impl Cluster {
 
     /// Makes a call without an id, with a token like that of [`Self::probe`].
     pub fn ask_once(&mut self, process: u64, call: &Call) -> u64 {
-        self.ask_durably(process, call, DurableSince::default())
+        self.ask_in_mode(process, call, DurabilityMode::WriteBehind)
     }
 
-    /// The same for a durable call.
-    pub fn ask_durably(&mut self, process: u64, call: &Call, since: DurableSince) -> u64 {
+    /// The same for a call in any mode.
+    pub fn ask_in_mode(&mut self, process: u64, call: &Call, mode: DurabilityMode) -> u64 {
         let token = self.clients.token();
         self.clients.probes.insert(token, None);
-        self.send_request(
-            process,
-            token,
-            key(call.key),
-            since.mark(call.request(None)),
-        );
+        let mut request = call.request(None);
+        request.set_durability(mode);
+        self.send_request(process, token, key(call.key), request);
         token
     }
 }

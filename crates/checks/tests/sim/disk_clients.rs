@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper_protocol::membership::{self, MembershipRecord};
-use statekeeper_protocol::types::{DurableSince, Epoch, NodeId};
+use statekeeper_protocol::types::{DurabilityMode, DurableSince, Epoch, NodeId};
 use statekeeper_protocol::{durability, shard};
 
 use super::calls::{Call, OpId, key, shard_of};
@@ -75,6 +75,8 @@ struct Asked {
     epoch: Epoch,
     /// None unless the call is durable.
     since: Option<DurableSince>,
+    /// Whether the call is in the default mode, and began in a durable view.
+    is_durable_by_default: bool,
 }
 
 impl Client {
@@ -290,8 +292,15 @@ impl Run {
         };
         let is_durable = !self.swaps_stores && cluster.rng.percent(30);
         let since = is_durable.then(|| cluster.durable_since(process));
-        let epoch = cluster.processes[&process].members.view().epoch;
-        let token = cluster.ask_durably(process, &call, since.unwrap_or_default());
+        let mode = match since {
+            Some(since) if since.is_by_copies => DurabilityMode::Durable,
+            None if !self.swaps_stores && call.op.is_multiple_of(3) => DurabilityMode::Default,
+            _ => DurabilityMode::WriteBehind,
+        };
+        let view = cluster.processes[&process].members.view();
+        let epoch = view.epoch;
+        let is_durable_by_default = mode == DurabilityMode::Default && view.is_durable();
+        let token = cluster.ask_in_mode(process, &call, mode);
         if deletes {
             cluster
                 .checker
@@ -300,6 +309,7 @@ impl Run {
         }
         Some(Doing::Waits(Asked {
             since,
+            is_durable_by_default,
             at: cluster.now,
             epoch,
             token,
@@ -337,6 +347,12 @@ impl Run {
         if counted.failed {
             return None;
         }
+        let conditions = cluster
+            .processes
+            .get(&asked.process)
+            .map(|it| &it.node.conditions);
+        let is_on_disks = asked.is_durable_by_default
+            && conditions.is_some_and(|it| it.released_early_at < asked.epoch);
         if !asked.call.is_read {
             let mut change = Seen {
                 key: at,
@@ -351,7 +367,11 @@ impl Run {
             } else {
                 change.log.push(asked.call.op);
             }
-            cluster.checker.on_disk.is_acknowledged(change);
+            cluster.checker.on_disk.is_acknowledged(change.clone());
+            if is_on_disks {
+                cluster.count("writes that are durable by default");
+                cluster.checker.on_disk.is_written(change);
+            }
             return None;
         }
         client.read_at = asked.at;
@@ -397,7 +417,7 @@ impl Run {
                 changes: None,
             });
         }
-        if !cluster.needs_sync_round(asked.process, asked.since?) {
+        if is_on_disks || !cluster.needs_sync_round(asked.process, asked.since?) {
             cluster.checker.on_disk.is_written(seen);
             return None;
         }

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::durability::{
     Checkpoint, Compaction, Effect, Input, Manifest, StoreInfo, StoreSummary, ValueGc,
 };
@@ -226,6 +225,7 @@ impl Cluster {
                     (false, false) => "stores that do not count",
                 });
             }
+            Effect::Recorded(epoch) => self.tell_shards(p, &shard::Input::Recorded(epoch)),
             Effect::Purged(epoch) => self.tell_shards(p, &shard::Input::Purged(epoch)),
             Effect::Durable(is_on_disk) if self.plan.has_workflows => {
                 self.on_durable(p, is_on_disk)
@@ -246,6 +246,28 @@ impl Cluster {
                 self.checker.violate("a node stops without being asked to")
             }
         }
+    }
+
+    /// Lets a node with a failed disk step out, in a run without memory budgets.
+    pub(super) fn report_capacity(&mut self, p: u64) {
+        let Some(process) = self.processes.get(&p).filter(|_| self.plan.has_disks) else {
+            return;
+        };
+        let processes = self.processes.values();
+        let capacity = membership::Input::Capacity {
+            epoch: process.members.view().epoch,
+            has_capacity: !self.plan.has_budgets,
+            stepped_out: processes.filter(|it| it.members.has_stepped_out()).count(),
+        };
+        self.members(p, capacity);
+    }
+
+    /// Answers a probe of a node that has stepped out.
+    pub(super) fn probe_disk(&mut self, p: u64) {
+        let process = &self.processes[&p];
+        let is_good = !self.disks[&process.place].is_full && process.writer.hangs_until <= self.now;
+        self.count("disks probed");
+        self.members(p, membership::Input::DiskProbed(is_good));
     }
 
     /// Takes one step of the writer.
@@ -280,16 +302,14 @@ impl Cluster {
 
     /// How a durable call of that process begins now: see `runtime/client/durable.rs`.
     pub(super) fn durable_since(&self, p: u64) -> DurableSince {
-        let (process, planted) = (&self.processes[&p], self.plan.planted);
-        let (members, now) = (&process.members, process.clock(self.now));
-        let conditions = ClusterConditions::default().next(process.id(), members.view(), &[], 0);
-        DurableSince::of(&conditions, &members.disk_progress(now), planted)
+        let process = &self.processes[&p];
+        let disks = process.members.disk_progress(process.clock(self.now));
+        DurableSince::of(&process.node.conditions, &disks)
     }
 
     /// Whether the reply to a durable call, which that process has now, needs a sync round.
     pub(super) fn needs_sync_round(&mut self, p: u64, since: DurableSince) -> bool {
-        let epoch = self.processes[&p].members.view().epoch;
-        let needs = since.needs_sync_round(epoch, self.plan.planted);
+        let needs = since.needs_sync_round(&self.processes[&p].node.conditions);
         if !needs {
             self.count("replies that are durable by copies");
         }

@@ -59,6 +59,7 @@ impl Cluster {
         if alone || is_timed_out {
             self.tell_shards(p, &Input::Refuse);
         }
+        self.report_capacity(p);
         self.members(p, membership::Input::Tick);
         self.check_sync(p);
     }
@@ -158,6 +159,10 @@ impl Cluster {
                 self.wake_watcher(p);
             }
             membership::Effect::Lease { .. } => {}
+            membership::Effect::ProbeDisk => self.probe_disk(p),
+            membership::Effect::DiskMismatch(_) => self
+                .checker
+                .violate("a node refuses the disks of its cluster"),
             membership::Effect::Disk(effect) => self.interpret_disks(p, effect),
             membership::Effect::Remember(memory) => {
                 self.files.insert(process.place, memory);

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper_protocol::SHARDS;
-use statekeeper_protocol::engine::{CallAnswer, Engine};
+use statekeeper_protocol::engine::{CallAnswer, Engine, Request};
 use statekeeper_protocol::membership::{Members, MembershipRecord, Timings};
 use statekeeper_protocol::shard::{Leased, NodeBarrier, Settings, Shard};
 use statekeeper_protocol::types::{ClusterId, Epoch, Key, Member, Millis, NodeId};
@@ -234,10 +234,11 @@ impl Process {
     }
 
     /// Whether the actor may answer by itself from its state.
-    pub fn actor_may_answer(&self, now: u64, actor: &Actor) -> bool {
+    pub fn actor_may_answer(&self, now: u64, actor: &Actor, request: &Request) -> bool {
         let mine = self.members.view();
-        self.is_leased(now)
-            && actor.readable == Some((mine.cluster, mine.epoch, actor.backup.ver()))
+        let version = (mine.cluster, mine.epoch, actor.backup.ver());
+        let allows = |(readable, mode)| readable == version && mode >= request.durability();
+        self.is_leased(now) && actor.readable.is_some_and(allows)
     }
 
     pub fn id(&self) -> &NodeId {

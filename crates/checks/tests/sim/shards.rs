@@ -325,10 +325,15 @@ impl Cluster {
                     self.stop_actor(p, &key);
                 }
             }
-            Effect::Readable { key, gen_, ver } => {
+            Effect::Readable {
+                key,
+                gen_,
+                ver,
+                mode,
+            } => {
                 let view = driven.engine().view();
                 if let Some(actor) = process.actors.get_mut(&key).filter(|it| it.gen_ == gen_) {
-                    actor.readable = Some((view.cluster, view.epoch, ver));
+                    actor.readable = Some(((view.cluster, view.epoch, ver), mode));
                 }
             }
             Effect::Stateless { key, gen_ } => driven.stateless.push((key, gen_)),

@@ -56,6 +56,7 @@ pub fn input(input: &Input, has_workflows: bool) -> Option<String> {
         ),
         Input::AwaitCache
         | Input::Locate { .. }
+        | Input::Recorded(_)
         | Input::Purged(_)
         | Input::Written(_)
         | Input::List { .. }
@@ -134,6 +135,8 @@ pub fn message(msg: &Msg, has_workflows: bool) -> String {
         | Msg::Want { .. }
         | Msg::Sync(_)
         | Msg::Synced(_)
+        | Msg::SyncValue(_)
+        | Msg::HasValue(_)
         | Msg::Fetch(_)
         | Msg::Reread(..)
         | Msg::RereadFailed(..)

@@ -154,7 +154,7 @@ async fn start(name: &str, settings: &[&str]) -> Res<Node> {
     config.idle = Duration::from_millis(idle_ms.parse()?);
     // Otherwise some of a million players would be passivated meanwhile.
     config.awake_max = usize::MAX;
-    let mut builder = Node::builder(config);
+    let mut builder = Node::builder(config).no_disk();
     if extras.contains(&"disk") {
         builder = builder.disk();
     }

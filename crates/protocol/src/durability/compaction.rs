@@ -44,6 +44,11 @@ impl Compaction {
         self.walk
     }
 
+    /// Whether all records have been written again.
+    pub fn has_walked(&self) -> bool {
+        self.walked.is_some()
+    }
+
     /// Handles the shards' results of that checkpoint, which is durable. Returns whether the old
     /// files may be deleted.
     pub fn ends_with(&mut self, checkpoint: u64, ends: &[CheckpointEnd]) -> bool {

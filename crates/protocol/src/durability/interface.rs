@@ -74,6 +74,8 @@ pub enum Effect {
     /// The checkpoint in progress has stalled. Mark the store as lacking changes, without waiting
     /// for that checkpoint.
     Stalled,
+    /// Notify the shards that every working disk has recorded the view of this epoch.
+    Recorded(Epoch),
     /// Notify the shards that no disk can bring back a copy from before this epoch.
     Purged(Epoch),
     /// Whether the replies of the last [`Input::Durable`] are durable. If not, it is unknown
@@ -95,6 +97,8 @@ pub struct Checkpoint {
     pub incarnation: u64,
     /// The disk removes the records that were dropped before the checkpoint of this number began.
     pub released: u64,
+    /// Whether the checkpoint before it has failed.
+    pub follows_failure: bool,
     /// The manifest that ends the checkpoint.
     pub manifest: Manifest,
 }

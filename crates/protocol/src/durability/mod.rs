@@ -1,5 +1,5 @@
-//! Durability: write-behind persistence of one node's memory. These rules decide when a checkpoint
-//! is written, and what a disk may garbage-collect.
+//! Durability: the persistence of one node's memory. These rules decide when a checkpoint is
+//! written, and what a disk may garbage-collect.
 //!
 //! ```text
 //!   shards ── dirty records ──▶ checkpoint ──▶ the node's store: records, and a manifest
@@ -7,7 +7,7 @@
 //!   these rules ── request it ──────┘◀── progress, in each ping ──▶ the rules of the other members
 //! ```
 //!
-//! No reply of an active actor waits for a disk, unless the call is durable.
+//! An output waits for the next checkpoint: see `engine/replication/disk_need.rs`.
 //! When too few copies are left in memory, the members recover from their stores:
 //! `membership/recovery/cold_start.rs` decides when, from the recovery plan ([`RecoveryPlan`]).
 //!
@@ -86,6 +86,8 @@ pub struct Durability {
     waited: bool,
     /// The epoch of the view that recovered from the stores, until all disks have recorded it.
     unrecorded_restore: Option<Epoch>,
+    /// Whether the shards still wait for [`Effect::Recorded`] in the installed view.
+    is_unrecorded: bool,
     planted: Planted,
 }
 
@@ -100,6 +102,7 @@ impl Durability {
             shutdown: FullShutdown::default(),
             waited: false,
             unrecorded_restore: None,
+            is_unrecorded: false,
             planted,
         }
     }
@@ -112,6 +115,7 @@ impl Durability {
         self.rounds.install(me, view);
         self.gc = Gc::default();
         self.durable.install();
+        self.is_unrecorded = view.has_stores() && !view.waits();
         if let Some(restored) = restored {
             self.unrecorded_restore =
                 (!self.planted.has(Defect::AnswersFirst)).then_some(restored.epoch);
@@ -216,6 +220,13 @@ impl Durability {
         {
             self.unrecorded_restore = None;
         }
+        if self.is_unrecorded
+            && (self.all(now, |disk| disk.manifest_epoch == view.epoch)
+                || planted.has(Defect::DurableBeforeRecorded))
+        {
+            self.is_unrecorded = false;
+            out.push(Effect::Recorded(view.epoch));
+        }
         let own = self.own_progress(now);
         self.rounds.take_unnotified(own)
     }
@@ -266,6 +277,19 @@ impl Durability {
     /// The summary of this node's store.
     pub fn store(&self) -> Option<&StoreInfo> {
         self.checkpoints.as_ref().map(Checkpoints::store)
+    }
+
+    /// Whether the disk of this node is marked failed.
+    pub fn is_failed(&self) -> bool {
+        self.checkpoints
+            .as_ref()
+            .is_some_and(Checkpoints::is_failed)
+    }
+
+    /// Whether another member has last reported that its disk is marked failed.
+    pub fn has_failed(&self, member: &NodeId) -> bool {
+        let mut members = self.rounds.members();
+        members.any(|(id, heard)| id == member && heard.is_some_and(|(disk, _)| disk.is_failed))
     }
 
     /// Whether this node must not answer calls yet: the view waits for stores, or the disks have

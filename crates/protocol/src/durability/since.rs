@@ -1,35 +1,34 @@
-//! Decides how a durable call gets its proof: from the disks that hold the actor, or from a sync
-//! round with all members.
+//! Decides how a call that must be durable gets its proof: from the disks that hold the actor, or
+//! from a sync round with all members.
 //!
 //! Rule: **Durable calls** (durability).
 //!
-//! A call is durable *by copies* (`engine/replication/durable.rs`) if its view was the base when it
-//! began, and is still installed when the reply has arrived. Any other call waits for a sync round.
+//! A call is durable *by copies* (`engine/replication/durable.rs`) if its owner has held the reply.
+//! A shard accepts a reply only in its own epoch, and its node records a view before the shards get
+//! it. So the client's node knows the views in which the owner can have released the reply.
 //!
-//! - *The reply was held.* All shards of all members have installed a base. A shard accepts a
-//!   reply only in its own epoch, and its node records a view before the shards get it. So the
-//!   owner has released the reply in the base, and not because of a new view.
-//! - *A failover loses nothing.* The version is then on `backups + 1` disks, as after a sync round.
-//!   These disks keep it until a later view has become the base (`gc.rs`).
-//! - *The recovery plan knows these disks.* Each working disk has recorded the base and its
-//!   members. So a cold start waits for them, or reports a loss. Before the base, the other disks
-//!   may know nothing of a newcomer, and would not miss it.
+//! - *If these views all hold durable replies,* the reply is its own proof.
+//! - *Otherwise an owner releases the replies at an install,* and may not wait until the disks have
+//!   recorded the view. The call is then durable by copies only if its view was the base when it
+//!   began, and is still installed when the reply has arrived.
+//! - *Any other call waits for a sync round.*
 //!
 //! [`DurableSince`] is a value that the client's node keeps from the request to the reply.
 
 use super::interface::DiskStatus;
 use crate::conditions::ClusterConditions;
-use crate::defect::{Defect, Planted};
+
 use crate::engine::Request;
-use crate::types::{DurableSince, Epoch};
+use crate::types::{DurabilityMode, DurableSince, Epoch};
 
 impl DurableSince {
     /// A call that begins now. `disks` are the statuses in the epoch of the conditions.
-    pub fn of(conditions: &ClusterConditions, disks: &[DiskStatus], planted: Planted) -> Self {
-        let is_base = disks.iter().any(|it| it.has_all) || planted.has(Defect::DurableBeforeBase);
+    pub fn of(conditions: &ClusterConditions, disks: &[DiskStatus]) -> Self {
+        let is_held = conditions.released_early_at < conditions.epoch;
+        let is_base = disks.iter().any(|it| it.has_all);
         Self {
             epoch: conditions.epoch,
-            is_by_copies: is_base && conditions.has_stores,
+            is_by_copies: (is_held || is_base) && conditions.has_stores,
         }
     }
 
@@ -44,13 +43,17 @@ impl DurableSince {
 
     /// Makes a request one of this call.
     pub fn mark(self, mut request: Request) -> Request {
-        request.is_durable = self.is_by_copies;
+        request.set_durability(if self.is_by_copies {
+            DurabilityMode::Durable
+        } else {
+            DurabilityMode::WriteBehind
+        });
         request
     }
 
-    /// Whether the reply to a [marked](Self::mark) request still needs a sync round. `now` is the
-    /// node's epoch after the reply has arrived.
-    pub fn needs_sync_round(self, now: Epoch, planted: Planted) -> bool {
-        !self.is_by_copies || self.epoch != now && !planted.has(Defect::DurableAcrossViews)
+    /// Whether the reply to a [marked](Self::mark) request still needs a sync round. `now` has the
+    /// node's conditions after the reply has arrived.
+    pub fn needs_sync_round(self, now: &ClusterConditions) -> bool {
+        !self.is_by_copies || self.epoch != now.epoch && now.released_early_at >= self.epoch
     }
 }

@@ -67,6 +67,8 @@ pub enum Effect {
         /// The key.
         key: Key,
     },
+    /// The disks have more of this key, for which the shard holds outputs.
+    OnDisk(Key),
     /// Begin the next checkpoint as soon as possible.
     WantCheckpoint,
     /// Read the snapshot of this stub, and respond with [`Input::Loaded`](super::Input::Loaded)

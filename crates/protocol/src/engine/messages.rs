@@ -260,6 +260,10 @@ pub enum Msg {
     RereadFailed(KeyVersion, u64),
     /// Only offloaded records of the sender lack copies, and its disk has them.
     ResidentDone,
+    /// As `Sync`, unless the disk has the value of this version already. Only in a durable view.
+    SyncValue(KeyVersion),
+    /// The sender's disk has the value of this version, or a later one.
+    HasValue(KeyVersion),
 }
 
 /// One version of a key.
@@ -360,6 +364,8 @@ impl Msg {
             | Self::Want { key }
             | Self::Sync(KeyVersion { key, .. })
             | Self::Synced(KeyVersion { key, .. })
+            | Self::SyncValue(KeyVersion { key, .. })
+            | Self::HasValue(KeyVersion { key, .. })
             | Self::Fetch(KeyVersion { key, .. })
             | Self::Fetched(KeyVersion { key, .. }, _)
             | Self::Reread(KeyVersion { key, .. }, _)
@@ -468,6 +474,7 @@ impl Msg {
             | Self::NotKnown(_)
             | Self::Want { .. }
             | Self::Synced(_)
+            | Self::HasValue(_)
             | Self::Fetched(..)
             | Self::RereadFailed(..)
             | Self::Erase { .. } => true,
@@ -484,6 +491,7 @@ impl Msg {
             | Self::Reserve { .. }
             | Self::Offer { .. }
             | Self::Sync(_)
+            | Self::SyncValue(_)
             | Self::Fetch(_)
             | Self::Reread(..)
             | Self::RecoverKey { .. } => false,
@@ -541,7 +549,9 @@ impl Msg {
             | Self::Reserve { .. }
             | Self::Want { .. }
             | Self::Sync(_)
+            | Self::SyncValue(_)
             | Self::Synced(_)
+            | Self::HasValue(_)
             | Self::Fetch(_)
             | Self::Fetched(_, None)
             | Self::Reread(..)

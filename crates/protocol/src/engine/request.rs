@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::super::blob::Blob;
 use super::super::codec::is_default;
 use super::super::dedup::{Fingerprint, Ids};
-use super::super::types::{Key, NodeId, RequestId};
+use super::super::types::{DurabilityMode, Key, NodeId, RequestId};
 
 /// A request from a client to an actor.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
@@ -40,8 +40,7 @@ pub struct Request {
     /// `poison.rs`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_on_probation: bool,
-    /// Whether the reply waits for the disks of the owner and its keepers: see `durable.rs`. Only a
-    /// shard can release such a reply.
+    /// Whether the request has the mode [`DurabilityMode::Durable`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_durable: bool,
     /// The class of work, which selects the credit for an activation.
@@ -53,6 +52,9 @@ pub struct Request {
     /// How long the caller waits. 0 stands for the longest call timeout in the view.
     #[serde(default, skip_serializing_if = "is_default")]
     pub timeout_ms: u32,
+    /// Whether the request has the mode [`DurabilityMode::WriteBehind`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_write_behind: bool,
 }
 
 /// How a mailbox treats a request: see `mailboxes.rs`.
@@ -120,6 +122,37 @@ impl Request {
     /// Whether another node has forwarded the request. Only then does it have an id of a node.
     pub fn is_forwarded(&self) -> bool {
         self.id.is_some()
+    }
+
+    /// What the reply waits for: see `replication/disk_need.rs`.
+    #[inline]
+    pub fn durability(&self) -> DurabilityMode {
+        if self.is_durable {
+            DurabilityMode::Durable
+        } else if self.is_write_behind {
+            DurabilityMode::WriteBehind
+        } else {
+            DurabilityMode::Default
+        }
+    }
+
+    /// Sets what the reply waits for.
+    #[inline]
+    pub fn set_durability(&mut self, mode: DurabilityMode) {
+        self.is_durable = mode == DurabilityMode::Durable;
+        self.is_write_behind = mode == DurabilityMode::WriteBehind;
+    }
+
+    /// The same request, with a reply that waits for no disk.
+    #[must_use]
+    pub fn write_behind(mut self) -> Self {
+        self.set_durability(DurabilityMode::WriteBehind);
+        self
+    }
+
+    /// Whether the caller expects the request to change nothing.
+    pub fn is_read(&self) -> bool {
+        matches!(self.kind, RequestKind::Read | RequestKind::Follow) || self.is_committed_read()
     }
 
     /// The ids by which the actor deduplicates the request.

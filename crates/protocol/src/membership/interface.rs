@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::joining::disk_choice::DiskMismatch;
 use super::messages::Msg;
 use crate::durability::{self, Absence};
 use crate::restore_mode::RestoreModeCommand;
@@ -107,6 +108,18 @@ pub enum Input {
     Neighbours(Vec<Neighbour>),
     /// An input to the durability rules.
     Disk(durability::Input),
+    /// Whether all other members could take over this node's copies. A node steps out only after
+    /// this input, which is due at each tick while its disk is marked failed.
+    Capacity {
+        /// The epoch of those members.
+        epoch: Epoch,
+        /// Whether each has the memory and the disk space, and is not about to stop.
+        has_capacity: bool,
+        /// How many nodes have stepped out, and have not returned.
+        stepped_out: usize,
+    },
+    /// The response to [`Effect::ProbeDisk`]: whether the disk works.
+    DiskProbed(bool),
 }
 
 /// An action for the driver to carry out.
@@ -124,6 +137,11 @@ pub enum Effect {
     Remember(MembershipRecord),
     /// An effect of the durability rules.
     Disk(durability::Effect),
+    /// Find out whether the disk takes a write in time, and has space for this node's copies.
+    /// Respond with [`Input::DiskProbed`].
+    ProbeDisk,
+    /// This node does not join, and has stopped.
+    DiskMismatch(DiskMismatch),
     /// Install this view in the data plane.
     Install(View),
     /// This node may answer clients until the given time, by its own clock. Emitted whenever that

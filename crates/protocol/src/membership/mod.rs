@@ -28,11 +28,13 @@
 //! | What may be lost with members that vanish? | `recovery/loss.rs`, `recovery/copies.rs` |
 //! | When does an outage begin and end? | `recovery/outages.rs` |
 //! | When does a cluster restore from its members' stores? | `recovery/cold_start.rs` |
+//! | When does a node with a failed disk step out, and return? | `recovery/step_out.rs` |
 //! | Which nodes does a node discover, dial and persist? | `joining/discovery.rs`, `joining/record.rs` |
 //! | What do nodes without a common view exchange? | `joining/hello.rs` |
 //! | Which nodes belong to another cluster? | `joining/foreign.rs` |
 //! | When may a node bootstrap a cluster, or continue without a majority? | `joining/bootstrap.rs` |
 //! | Whom does a node ask to join, and whom does a member admit? | `joining/join.rs`, `joining/admission.rs` |
+//! | When does a node refuse to join, because only one side has disks? | `joining/disk_choice.rs` |
 //! | What do an operator's commands do? | `operator/connect.rs`, `operator/forget.rs`, `operator/leave.rs`, `operator/restore.rs` |
 //! | Which messages are invalid? | `validate.rs` |
 //!
@@ -49,6 +51,7 @@ pub use cluster_config::Timings;
 pub use interface::{
     CommandFailure, Effect, Input, MembershipRecord, Neighbour, Status, StoreWait,
 };
+pub use joining::disk_choice::DiskMismatch;
 pub use machine::Members;
 pub use messages::{Hello, JoinRefusal, Msg, Pong, Role};
 pub use recovery::outages::open as open_outage;

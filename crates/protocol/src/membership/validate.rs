@@ -181,7 +181,8 @@ pub(super) fn check_step(
         ));
     }
     let (next, epoch) = (installed.epoch.next(), view.epoch);
-    if epoch != next && !epoch.is_after_loss(installed.epoch) {
+    let is_restored = installed.waits() && !view.waits() && epoch > installed.epoch;
+    if epoch != next && !epoch.is_after_loss(installed.epoch) && !is_restored {
         return Err(format!(
             "a proposal is for epoch {epoch}; expected epoch {next}, or the first after a loss"
         ));

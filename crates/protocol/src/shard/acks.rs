@@ -28,7 +28,7 @@ pub(super) fn receive_frame<'a, E>(
     out: &mut Out,
     leased: bool,
     frame: ShardFrame<'_, impl IntoIterator<Item = Result<FrameMessage<'a>, E>>>,
-    mut on_ack: impl FnMut(&Key, &Engine, &mut Out),
+    mut on_ack: impl FnMut(&Key, &mut Engine, &mut Out),
 ) -> Result<(), E> {
     let ShardFrame {
         from,

@@ -3,17 +3,19 @@
 //!
 //! Rule: **Casts** (casts, timers, sends and jobs).
 //!
-//! The casts of a handler wait until all keepers have the state that the handler produced, and the
-//! node has a lease. A handler that is about to call another actor waits in the same way for the
-//! state that it started with. If the node releases the actor meanwhile, its casts are dropped,
-//! since it is unknown whether the change was backed up. This file only reads the engine.
+//! The casts of a handler wait until all keepers have the state that the handler produced, their
+//! disks have what the actor's type needs (`engine/replication/disk_need.rs`), and the node has a
+//! lease. A handler that is about to call another actor waits in the same way for the state that it
+//! started with, and so does a timer. If the node releases the actor meanwhile, its casts are
+//! dropped, since it is unknown whether the change was backed up. This file changes the engine only
+//! by asking for the disks.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::super::defect::Defect;
-use super::super::engine::Engine;
-use super::super::types::{Epoch, Key};
+use super::super::engine::{Engine, OutputWait};
+use super::super::types::{DurabilityMode, Epoch, Key};
 use super::effect::{Cast, Effect};
+use super::out::Out;
 
 /// Load shedding: for how many handlers a shard holds output back. The casts of further handlers
 /// are dropped, and their calls fail.
@@ -31,6 +33,7 @@ pub(super) struct Casts {
 pub(super) struct Unbacked {
     gen_: Epoch,
     ver: u64,
+    mode: DurabilityMode,
     /// The casts of the handler that produced this version.
     casts: Vec<Cast>,
     /// The token of the handler that started with this version.
@@ -44,45 +47,46 @@ impl Casts {
         &mut self,
         key: Key,
         mut unbacked: Unbacked,
-        engine: &Engine,
+        engine: &mut Engine,
         leased: bool,
-        effects: &mut VecDeque<Effect>,
+        out: &mut Out,
     ) {
         let last = self.last_of(&key);
-        if last.is_none() && unbacked.try_to_end(&key, engine, leased, effects) {
+        if last.is_none() && unbacked.try_to_end(&key, engine, leased, out) {
             return;
         }
         if self.waiting.len() < HANDLERS_MAX {
+            // The disks need not wait for the earlier outputs.
+            engine.await_output((&key, unbacked.gen_), unbacked.ver, unbacked.mode, out);
             let place = last.map_or(0, |last| last + 1);
             self.waiting.insert((key, place), unbacked);
         } else {
-            effects.push_back(unbacked.failure().unwrap_or(Effect::CastsDropped(key)));
+            out.effects
+                .push_back(unbacked.failure().unwrap_or(Effect::CastsDropped(key)));
         }
     }
 
     /// Releases all output that is safe now.
-    pub(super) fn release(
-        &mut self,
-        engine: &Engine,
-        leased: bool,
-        effects: &mut VecDeque<Effect>,
-    ) {
-        self.waiting
-            .retain(|(key, _), it| !it.try_to_end(key, engine, leased, effects));
+    pub(super) fn release(&mut self, engine: &mut Engine, leased: bool, out: &mut Out) {
+        let mut keys: Vec<Key> = self.waiting.keys().map(|(key, _)| key.clone()).collect();
+        keys.dedup();
+        for key in &keys {
+            self.release_of(key, engine, leased, out);
+        }
     }
 
     /// Releases the output of one actor that is safe now.
     pub(super) fn release_of(
         &mut self,
         key: &Key,
-        engine: &Engine,
+        engine: &mut Engine,
         leased: bool,
-        effects: &mut VecDeque<Effect>,
+        out: &mut Out,
     ) {
         while !self.is_empty()
             && let Some((place, first)) = self.waiting.range_mut((key.clone(), 0)..).next()
             && place.0 == *key
-            && first.try_to_end(key, engine, leased, effects)
+            && first.try_to_end(key, engine, leased, out)
         {
             let place = place.clone();
             self.waiting.remove(&place);
@@ -116,39 +120,39 @@ impl Unbacked {
         Self {
             gen_,
             ver,
+            mode: DurabilityMode::Default,
             casts,
             handler: None,
         }
     }
 
     /// A handler that started with this version.
-    pub(super) fn handler(gen_: Epoch, ver: u64, token: u64) -> Self {
+    pub(super) fn handler(gen_: Epoch, ver: u64, mode: DurabilityMode, token: u64) -> Self {
         Self {
+            mode,
             handler: Some(token),
             ..Self::casts(gen_, ver, Vec::new())
         }
     }
 
-    /// Ends the wait if the version is backed up, or if this node no longer owns the actor. Returns
-    /// whether the wait is over.
-    fn try_to_end(
-        &mut self,
-        key: &Key,
-        engine: &Engine,
-        leased: bool,
-        effects: &mut VecDeque<Effect>,
-    ) -> bool {
-        let Some(acked) = engine.backed_up(key, self.gen_) else {
-            effects.extend(self.failure());
-            return true;
-        };
-        let is_backed_up = acked >= self.ver || engine.planted().has(Defect::CastBeforeBackup);
-        let may_leave = is_backed_up && leased;
-        if may_leave {
-            effects.extend(self.casts.drain(..).map(Effect::Cast));
-            effects.extend(self.handler.map(|token| Effect::BackedUp { token }));
+    /// Ends the wait if the output is safe, or if it never will be. Returns whether the wait is
+    /// over.
+    fn try_to_end(&mut self, key: &Key, engine: &mut Engine, leased: bool, out: &mut Out) -> bool {
+        let wait = engine.await_output((key, self.gen_), self.ver, self.mode, out);
+        let effects = &mut out.effects;
+        match wait {
+            Some(OutputWait::Done) if leased => {
+                effects.extend(self.casts.drain(..).map(Effect::Cast));
+                effects.extend(self.handler.map(|token| Effect::BackedUp { token }));
+            }
+            Some(OutputWait::Done | OutputWait::Pending) => return false,
+            Some(OutputWait::DiskFailed) => {
+                let dropped = || Effect::CastsDropped(key.clone());
+                effects.push_back(self.failure().unwrap_or_else(dropped));
+            }
+            None => effects.extend(self.failure()),
         }
-        may_leave
+        true
     }
 
     fn failure(&self) -> Option<Effect> {
@@ -184,6 +188,7 @@ mod tests {
             key: pair.key.clone(),
             gen_: GEN,
             ver,
+            mode: DurabilityMode::Default,
         })
     }
 

@@ -3,7 +3,7 @@
 use super::super::blob::Blob;
 use super::super::engine::{BarrierProgress, CallAnswer, Located, Page, ReadPriority, Request};
 use super::super::stub::Stub;
-use super::super::types::{Epoch, Key, NodeId};
+use super::super::types::{DurabilityMode, Epoch, Key, NodeId};
 
 /// A fire-and-forget call.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -54,22 +54,28 @@ pub enum Effect {
     /// Stop the actor: it has moved, or is passivated.
     Stop { key: Key, gen_: Epoch },
     /// Let the actor answer reads of version `ver` by itself, while the node has the lease of the
-    /// installed view.
-    Readable { key: Key, gen_: Epoch, ver: u64 },
+    /// installed view. That holds for reads in `mode`, or in a weaker one.
+    Readable {
+        key: Key,
+        gen_: Epoch,
+        ver: u64,
+        mode: DurabilityMode,
+    },
     /// Offer the actor for passivation now, unless it is busy. It has no state.
     Stateless { key: Key, gen_: Epoch },
 
     /// Make this call as an internal client of the node, through the shard of its key, after all
     /// earlier casts.
     Cast(Cast),
-    /// Log that the casts of a handler of this actor were dropped, since too many are held back.
+    /// Log that the casts of a handler of this actor were dropped: too many are held back, or
+    /// they need a failed disk.
     CastsDropped(Key),
     /// Resume a handler: all keepers have the version that it waited for.
     BackedUp { token: u64 },
-    /// Fail a handler's wait: its actor has moved, or too many handlers are waiting.
+    /// Fail a handler's wait: its actor has moved, too many wait, or it needs a failed disk.
     NotBackedUp { token: u64 },
 
-    /// Have the next checkpoint begin as soon as possible, since durable calls wait for it.
+    /// Have the next checkpoint begin as soon as possible, since outputs wait for it.
     WantCheckpoint,
     /// Read the snapshot of this stub, and respond with [`Input::Loaded`](super::Input::Loaded)
     /// or [`Input::LoadDeferred`](super::Input::LoadDeferred).

@@ -10,7 +10,7 @@ use super::super::engine::{
     Headroom, MailboxReport, Offloaded, Ran, RecoveredRecords, RefreshedRecord, Request, Selection,
 };
 use super::super::stub::Stub;
-use super::super::types::{ActorKind, ClusterId, Epoch, Key, NodeId, NodeName};
+use super::super::types::{ActorKind, ClusterId, DurabilityMode, Epoch, Key, NodeId, NodeName};
 use super::super::view::View;
 use super::backup::FinalSnapshot;
 use super::effect::Cast;
@@ -94,12 +94,14 @@ pub enum Input {
         ver: u64,
         casts: Vec<Cast>,
     },
-    /// A handler is about to call another actor, and waits until all keepers have version `ver`.
+    /// A handler is about to call another actor, and waits until all keepers have version `ver`,
+    /// and their disks have what `mode` needs. The default is the mode of the actor's type.
     AwaitBackup {
         token: u64,
         key: Key,
         gen_: Epoch,
         ver: u64,
+        mode: DurabilityMode,
     },
     /// An actor is about to be killed, and hands over its final snapshot.
     FinalSnapshot {
@@ -156,6 +158,8 @@ pub enum Input {
     Written(u64),
     /// The disks of these members are marked failed.
     FailedDisks(Vec<NodeName>),
+    /// Every working disk has recorded the view of this epoch.
+    Recorded(Epoch),
     /// No disk can bring back a copy from before this epoch.
     Purged(Epoch),
     /// This incarnation of the node has ended, and the driver has stopped all actors. The shard

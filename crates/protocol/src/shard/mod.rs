@@ -202,7 +202,8 @@ impl Shard {
                 key,
                 gen_,
                 ver,
-            } => self.hold(leased, key, Unbacked::handler(gen_, ver, token)),
+                mode,
+            } => self.hold(leased, key, Unbacked::handler(gen_, ver, mode, token)),
             Input::FinalSnapshot {
                 key,
                 gen_,
@@ -247,6 +248,7 @@ impl Shard {
             Input::Restore(recovered) => self.recovered = Some(recovered),
             Input::Written(number) => self.engine.written(leased, number, &mut self.out),
             Input::FailedDisks(nodes) => self.engine.set_failed_disks(nodes),
+            Input::Recorded(epoch) => self.engine.recorded(epoch, &mut self.out),
             Input::Purged(epoch) => self.engine.record_purged(epoch),
             Input::Reset { me, view } => self.reset(me, view),
             Input::Synced(epoch) => {
@@ -285,11 +287,11 @@ impl Shard {
         // Check only the casts and watchers of the acknowledged keys: many others may be waiting
         // for another keeper that hangs.
         let is_awaited = !self.casts.is_empty() || self.watchers.have_changes();
-        let on_ack = |key: &Key, engine: &Engine, out: &mut Out| {
+        let on_ack = |key: &Key, engine: &mut Engine, out: &mut Out| {
             if !is_awaited {
                 return;
             }
-            self.casts.release_of(key, engine, leased, &mut out.effects);
+            self.casts.release_of(key, engine, leased, out);
             if let Some(notice) = self.watchers.notice_of(key, engine) {
                 notice.send(&self.me, engine.view(), out);
             }
@@ -328,9 +330,7 @@ impl Shard {
     /// [`Engine::is_checkpointing`] reports whether it began.
     pub fn begin_checkpoint(&mut self, checkpoint: &Checkpoint, walk: Option<CompactionShare>) {
         if checkpoint.incarnation == self.me.incarnation {
-            let numbers = (checkpoint.number, checkpoint.released);
-            self.engine
-                .begin_checkpoint(numbers, walk, &checkpoint.manifest.off_disk);
+            self.engine.begin_checkpoint(checkpoint, walk);
         }
     }
 
@@ -423,23 +423,25 @@ impl Shard {
         if is_change && let Some(notice) = self.watchers.changed(&key, &self.engine) {
             notice.send(&self.me, self.engine.view(), &mut self.out);
         }
-        if is_direct_read && let Some(ver) = self.engine.readable_version(&key) {
-            self.out
-                .effects
-                .push_back(Effect::Readable { key, gen_, ver });
+        if is_direct_read && let Some((ver, mode)) = self.engine.readable_version(&key) {
+            self.out.effects.push_back(Effect::Readable {
+                key,
+                gen_,
+                ver,
+                mode,
+            });
         }
     }
 
     fn hold(&mut self, leased: bool, key: Key, unbacked: Unbacked) {
         self.casts
-            .hold(key, unbacked, &self.engine, leased, &mut self.out.effects);
+            .hold(key, unbacked, &mut self.engine, leased, &mut self.out);
     }
 
     /// Releases the casts, handlers and change notifications that waited for the keepers or for the
     /// lease.
     fn release(&mut self, leased: bool) {
-        self.casts
-            .release(&self.engine, leased, &mut self.out.effects);
+        self.casts.release(&mut self.engine, leased, &mut self.out);
         for notice in self.watchers.take_notices(&self.engine) {
             notice.send(&self.me, self.engine.view(), &mut self.out);
         }
@@ -535,7 +537,8 @@ impl Shard {
 
     /// Resets the shard for a new incarnation, and fails all pending requests of the old one.
     fn reset(&mut self, me: NodeId, view: View) {
-        let mut previous = std::mem::replace(self, Self::new(me, view, self.settings));
+        let settings = self.settings.clone();
+        let mut previous = std::mem::replace(self, Self::new(me, view, settings));
         self.out.effects = std::iter::from_fn(|| previous.next_effect()).collect();
         previous.casts.abandon(&mut self.out.effects);
         for (token, maybe) in previous.engine.into_pending_tokens() {
@@ -600,6 +603,11 @@ impl Shard {
             }
             Of::Wanted { by, key } => return self.out.exchange.peer_queue(&by).want(&key),
             Of::Sync { to, key } => return self.out.exchange.peer_queue(&to).sync(&key),
+            Of::OnDisk(key) => {
+                return self
+                    .casts
+                    .release_of(&key, &mut self.engine, leased, &mut self.out);
+            }
             Of::WantCheckpoint => Effect::WantCheckpoint,
             Of::Load(load, priority) => Effect::Load(load, priority),
             Of::Lost(key) if self.engine.has_authority(&key) => Effect::Lost(key),
@@ -618,7 +626,7 @@ impl Shard {
             }
             Of::Run { key, gen_, request } => {
                 let (engine, out) = (&mut self.engine, &mut self.out);
-                if request.is_durable && engine.refuse_durable((&key, gen_), &request, out)
+                if engine.refuse_durable((&key, gen_), &request, out)
                     || request.is_committed_read()
                         && engine.read_committed(leased, (&key, gen_), &request, out)
                 {

@@ -1,7 +1,7 @@
 //! The configuration of a shard: its limits, its timeouts and the tick interval.
 
 use super::super::defect::Planted;
-use super::super::engine::Engine;
+use super::super::engine::{Engine, TypeModes};
 use super::super::types::NodeId;
 use super::super::view::View;
 
@@ -10,7 +10,7 @@ use super::super::view::View;
 pub const TICK_MS: u64 = 100;
 
 /// The configuration of a shard. The default has one backup and no limits.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Settings {
     /// The index of the shard within its node.
     pub index: u16,
@@ -29,6 +29,8 @@ pub struct Settings {
     pub has_disk: bool,
     /// Whether the node abandons missing stores after a timeout.
     pub abandons_stores: bool,
+    /// The durability of the actor types that the node hosts.
+    pub type_modes: TypeModes,
     /// For checks with few keys: how many slots one step of a sweep visits.
     pub swept_at_once: Option<usize>,
     /// For checks with small states: the size in bytes from which a keeper gets only a patch.
@@ -50,6 +52,7 @@ impl Default for Settings {
             tombstone_ticks: 0,
             has_disk: false,
             abandons_stores: false,
+            type_modes: TypeModes::default(),
             swept_at_once: None,
             large_from: None,
             offered_from: None,
@@ -65,6 +68,7 @@ impl Settings {
             .with_bytes_max(self.bytes_max)
             .with_actors_max(self.actors_max)
             .with_abandonment(self.abandons_stores)
+            .with_type_modes(self.type_modes.clone())
             .with_tombstone_ticks(self.tombstone_ticks);
         if self.has_disk {
             engine = engine.with_disk();

@@ -5,6 +5,7 @@ use super::super::blob::Blob;
 use super::super::defect::breaks;
 use super::super::types::{ActorKind, ClusterId, Member};
 use super::*;
+use crate::types::DurabilityMode;
 
 /// The generation of the actor.
 pub(super) const GEN: Epoch = Epoch(1);
@@ -162,6 +163,7 @@ fn the_end_of_an_incarnation_ends_all_waits_and_leaves_nothing_behind() {
         key: pair.key.clone(),
         gen_: GEN,
         ver: 2,
+        mode: DurabilityMode::Default,
     });
     let me = NodeId::new("a@h", 2);
     let view = View::alone(ClusterId(2), Member::new(me.clone(), "h:1"));

@@ -15,7 +15,7 @@ use super::time::Millis;
 
 /// The protocol level of this release. The rules and formats of a level start when all members
 /// have it: see [`View::has_level`](crate::view::View::has_level).
-pub const PROTOCOL_LEVEL: u8 = 2;
+pub const PROTOCOL_LEVEL: u8 = 3;
 
 /// The protocol level of [`OLDEST_RELEASE`]. Every member has its rules, so they have no gate.
 pub const OLDEST_LEVEL: u8 = 2;
@@ -126,6 +126,9 @@ pub struct Member {
     /// The default timeout of its calls. 0 if it is unknown.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub call_timeout_ms: u32,
+    /// Whether it has chosen write-behind for the requests of its clients.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub is_write_behind: bool,
     /// Fields that later releases add.
     #[serde(default, deserialize_with = "codec::short")]
     pub later: UnknownFields,
@@ -154,6 +157,7 @@ impl Member {
             responsive_since: None,
             schemas: Schemas::default(),
             call_timeout_ms: 0,
+            is_write_behind: false,
             later: UnknownFields::default(),
         }
     }

@@ -1,5 +1,6 @@
 //! The basic types of the protocol: actor keys, node identities, members, request ids and time.
 
+mod durability_mode;
 mod key;
 mod member;
 mod node;
@@ -8,6 +9,7 @@ mod request_id;
 mod schema;
 mod time;
 
+pub use durability_mode::DurabilityMode;
 pub(crate) use key::Unhashed;
 pub use key::{ActorKind, KEY_BYTES_MAX, Key, KeyHasher, KeyRef};
 pub use key::{FixedTables, set_table_secret, spread};

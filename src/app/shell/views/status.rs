@@ -2,6 +2,7 @@
 
 use crate::Alarm;
 use crate::inspect::{ClusterProblem, ClusterStatus, NodeFigures, NodeSummary};
+use crate::vitals::StoppedMember;
 use serde_json::Value;
 
 use super::format::unanswered;
@@ -44,11 +45,17 @@ pub(super) fn text(status: &ClusterStatus) -> Vec<String> {
     ];
     lines.extend(table(&status.nodes, NODES));
     lines.extend(status.unanswered.iter().map(unanswered));
+    lines.extend([String::new(), format!("writes are {}", status.durability)]);
     if let Some(age) = status.restore_point_age_ms.map(millis) {
-        lines.extend([String::new(), format!("last restore point: {age} ago")]);
+        lines.push(format!("last restore point: {age} ago"));
     }
     let mut problems = alarms(status);
     problems.extend(status.nodes.iter().filter_map(node_problem));
+    for advice in status.stopped.iter().map(StoppedMember::advice) {
+        if !status.alarms.iter().any(|alarm| alarm.item.text == advice) {
+            problems.push(format!("- {advice}"));
+        }
+    }
     if problems.is_empty() && status.serving < count {
         problems.push("- a node is shutting down, or has just been lost; ask again".to_owned());
     }
@@ -72,10 +79,10 @@ pub(crate) fn shows_outage(lines: &[String]) -> bool {
             .is_ok_and(|status: Value| status["serving"] == 0)
 }
 
-/// The line for a node that does not serve. A missing one has its alarm instead.
+/// The line for a node that does not serve. A missing or a stopped one has its own advice.
 fn node_problem(NodeSummary { node, state, .. }: &NodeSummary) -> Option<String> {
     let advice = match state.as_str() {
-        "serving" | "syncing" | "missing" => return None,
+        "serving" | "syncing" | "missing" | "stopped" | "stepped out" => return None,
         "unreachable" => "see whether it runs and can be reached".to_owned(),
         "leaving" => "wait until it has stopped".to_owned(),
         _ => format!("'--remsh {node} --eval view' shows what it waits for"),

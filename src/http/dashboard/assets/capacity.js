@@ -56,6 +56,7 @@ function gaugesOf(vitals) {
     remark: diskRemark(vitals),
     isBad:
       hasAlarm(vitals, 'disk_near_limit', 'disk_full', 'disk_slow', 'disk_behind', 'loads_slow') ||
+      hasAlarm(vitals, 'store_damaged') ||
       vitals.offloaded_damaged > 0,
   }, {
     what: 'Jobs',

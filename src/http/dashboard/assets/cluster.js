@@ -25,6 +25,7 @@ export const labelOf = (name) => nodes.get(name)?.label ?? name;
 function stateOf(node) {
   if (node.name === cluster.node && cluster.status !== 'serving') return cluster.status;
   if (node.switch === 'start') return 'down';
+  if (node.stopped) return node.stopped;
   if (!node.is_member) return node.switch ? 'joining' : 'missing';
   if (!node.vitals) return 'unreachable';
   if (node.is_leaving) return 'leaving';

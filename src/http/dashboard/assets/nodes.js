@@ -26,6 +26,8 @@ const STATES = {
   ],
   'unreachable': ['lost', 'Is a member, but did not report its metrics in time.'],
   'missing': ['lost', 'Was lost, and has not returned. Start it, replace it, or run node forget.'],
+  'stopped': ['lost', 'Was stopped, and has not returned. Start it, or run node forget.'],
+  'stepped out': ['lost', 'Its disk accepts no writes. It returns once the disk works.'],
   'down': ['lost', 'Its process has ended.'],
   'gone': ['lost', 'Was a member until recently.'],
 };
@@ -34,7 +36,7 @@ const STATES = {
 const toneOf = (node) => STATES[node.state][0];
 
 function headline() {
-  // A node that has left on purpose is gone, and a lost one is missing.
+  // A node that has left for good is gone, and a lost one is missing.
   const all = [...nodes.values()].filter((node) => node.state !== 'gone');
   const others = all.filter((node) => !['serving', 'syncing'].includes(node.state));
   if (others.length === 0) {

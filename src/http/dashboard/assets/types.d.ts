@@ -18,6 +18,7 @@ interface ClusterNode {
   name: string;
   is_member?: boolean;
   is_leaving?: boolean;
+  stopped?: string | null;
   switch?: 'kill' | 'start' | null;
   vitals?: Vitals | null;
 }

@@ -4,6 +4,7 @@ use futures_util::FutureExt;
 
 use crate::error::Crash;
 use crate::protocol::blob::Blob;
+use crate::protocol::types::DurabilityMode;
 
 use super::attempts::{TurnEnd, WAIT_MAX};
 use crate::runtime::actor::activation::Instance;
@@ -56,7 +57,12 @@ impl<'a> AttemptContext<'a> {
     ) -> Option<Box<DroppedCall>> {
         if let Some(turn) = self.turn {
             let (key, version) = (instance.key.borrowed(), instance.version(ver));
-            let backed_up = this_node.transport.backed_up(key, version, Some(WAIT_MAX));
+            let backed_up = this_node.transport.backed_up(
+                key,
+                version,
+                DurabilityMode::WriteBehind,
+                Some(WAIT_MAX),
+            );
             // The turn of a slow handler has ended already.
             drop(turn.send(backed_up.map(drop).boxed()));
         }

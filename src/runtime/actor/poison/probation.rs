@@ -11,6 +11,7 @@ use crate::error::Crash;
 use crate::protocol::attempts::{Candidate, Evidence, MessageId, Ruling};
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::Request;
+use crate::protocol::types::DurabilityMode;
 use crate::util::clock;
 use crate::util::discard::discard;
 
@@ -142,15 +143,15 @@ impl Live {
             return Err(NotRun::Later);
         }
         let (key, version) = (instance.key.borrowed(), instance.version(self.backup.ver()));
-        let needs_fsync = message.needs_fsync(&conditions) && transport.begin_durable().is_ok();
-        let durable = match needs_fsync {
-            true => Some(transport.durable(key, version, None).await),
-            false => None,
-        };
-        let backed_up = match durable {
-            // A failed disk stops no timer, so the attempt then goes without it.
-            None | Some(Err(CallError::DiskFailed(_) | CallError::Suspended(_))) => {
-                transport.backed_up(key, version, None).await
+        let back_up = |mode| transport.backed_up(key, version, mode, None);
+        let mut backed_up = None;
+        if message.needs_fsync(&conditions) {
+            backed_up = Some(back_up(DurabilityMode::Durable).await);
+        }
+        let backed_up = match backed_up {
+            // A failed disk stops no write-behind work, so the attempt then goes without it.
+            None | Some(Err(CallError::DiskFailed(_))) => {
+                back_up(DurabilityMode::WriteBehind).await
             }
             Some(durable) => durable,
         };

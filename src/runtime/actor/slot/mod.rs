@@ -31,6 +31,7 @@ use tokio::task::AbortHandle;
 use crate::call::{self, DeadlockProbe, HandlersCall};
 use crate::protocol::engine::{CallAnswer, REQUEST_BYTES, Ran, Request};
 use crate::protocol::shard::{Cast, FinalSnapshot};
+use crate::protocol::types::DurabilityMode;
 use crate::util::discard::discard;
 use crate::util::panics::caught;
 
@@ -42,7 +43,7 @@ use crate::runtime::client::pending_replies::{CallReply, ClientInfo, ReplyReceiv
 use crate::runtime::inbox::local_message;
 use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::shard::backpressure::Queued;
-use crate::runtime::shard::casts;
+
 use crate::runtime::shard::handle::ShardHandle;
 use crate::runtime::shard::residents::{NotIdle, Resident};
 
@@ -55,7 +56,7 @@ pub(super) struct ActorSlot {
     instance: Arc<Instance>,
     shard: Arc<ShardHandle>,
     serve: ServeFn,
-    is_durable: bool,
+
     ractor_actor: Option<ActorRef<Crashed>>,
     /// The queue holds the calls from the shard. The shard matches outcomes to these calls by their
     /// order.
@@ -116,7 +117,7 @@ impl ActorSlot {
             instance,
             shard,
             serve,
-            is_durable: actor.hosting.is_durable,
+
             ractor_actor,
             turns: Turns::new(actor),
             direct_id: AtomicU64::new(0),
@@ -173,17 +174,10 @@ impl ActorSlot {
     }
 
     /// Calls `report`, which gives the shard a handler's outcome. Then passes the handler's casts
-    /// to the shard, which holds them until version `ver` is replicated. They count as queued in
+    /// to the shard, which holds them until version `ver` is safe. They count as queued in
     /// between, so that a stopping node waits for them.
     #[inline]
     fn with_casts<T>(&self, ver: u64, casts: Vec<Cast>, report: impl FnOnce() -> T) -> T {
-        let transport = &self.shard.this_node.transport;
-        if self.is_durable && !casts.is_empty() && transport.conditions().has_stores {
-            let (_queued, reported) = (self.shard.load.queue(REQUEST_BYTES), report());
-            let (key, version) = (self.instance.key.clone(), self.instance.version(ver));
-            casts::spawn_durable(Arc::clone(&self.shard), key, version, casts);
-            return reported;
-        }
         let queued = (!casts.is_empty()).then(|| self.shard.load.queue(REQUEST_BYTES));
         let reported = report();
         if let Some(queued) = queued {
@@ -236,12 +230,17 @@ impl ActorSlot {
     }
 
     /// The answer to a read, if the client may have it now: the state that was read is replicated,
-    /// this node holds the lease, and the read waits for no disk.
+    /// this node holds the lease, and the disks have what the read needs.
     ///
     /// # Errors
     /// Returns the outcome of the call if the shard must answer.
     fn answer_to_read(&self, request: &Request, ran: Ran, ver: u64) -> Result<CallAnswer, Ran> {
-        let may_answer = || !request.is_durable && self.instance.may_answer(ver, &self.shard.lease);
+        let mode = match request.durability() {
+            // It may be the duplicate of a write, whose reply needs all disks.
+            DurabilityMode::Default if request.once => DurabilityMode::Durable,
+            mode => mode,
+        };
+        let may_answer = || self.instance.may_answer(ver, mode, &self.shard.lease);
         match ran {
             Ran::Done { reply, data: None } if may_answer() => Ok(CallAnswer::Reply(reply)),
             ran => Err(ran),

@@ -344,6 +344,7 @@ impl Driver {
             ToShard::AwaitBackup {
                 actor,
                 ver,
+                mode,
                 reply_tx,
             } => {
                 let (key, gen_) = actor.name();
@@ -353,6 +354,7 @@ impl Driver {
                     key,
                     gen_,
                     ver,
+                    mode,
                 });
             }
             ToShard::Passivate(key) => {
@@ -385,6 +387,7 @@ impl Driver {
             ToShard::Offloaded(records) => self.offloaded(records),
             ToShard::FailedDisks(nodes) => self.step(Input::FailedDisks(nodes)),
             ToShard::Written(number) => self.step(Input::Written(number)),
+            ToShard::Recorded(epoch) => self.step(Input::Recorded(epoch)),
             ToShard::Purged(epoch) => self.step(Input::Purged(epoch)),
             ToShard::Tick => self.tick(),
             ToShard::Quiesce(reply_tx) => {
@@ -470,16 +473,19 @@ impl Driver {
         self.lease = self.lease_in(&view);
         self.end_reports(&view);
         self.handle.set_call_timeout(&view);
-        if view.leaving.contains(&self.shared.me()) && self.is_drained() {
+        let me = self.shared.me();
+        if view.leaving.contains(&me) && self.is_drained() {
             self.actors.retire();
         }
-        // Only the engine refuses calls in restore mode, so none may go directly to an actor.
-        if view.is_restoring() {
+        // Only the engine refuses calls in restore mode and on a leaver, so none may go directly to
+        // an actor.
+        let is_closed = |view: &View| view.is_restoring() || view.leaving.contains(&me);
+        if is_closed(&view) {
             self.handle.residents.set_open(false);
         }
         self.step(Input::Install { view, left });
         let engine = self.shard.engine();
-        if !engine.view().is_restoring() && !engine.is_quiescing() {
+        if !is_closed(engine.view()) && !engine.is_quiescing() {
             self.handle.residents.set_open(true);
         }
     }
@@ -634,11 +640,16 @@ impl Driver {
                 }
                 self.actors.release(&key, gen_);
             }
-            Effect::Readable { key, gen_, ver } => {
+            Effect::Readable {
+                key,
+                gen_,
+                ver,
+                mode,
+            } => {
                 if let Some(actor) = self.actors.get(&key, gen_) {
                     actor
                         .instance()
-                        .set_backed_up(self.shard.engine().view(), ver);
+                        .set_backed_up(self.shard.engine().view(), ver, mode);
                 }
             }
             Effect::Stateless { key, gen_ } => self.stateless.push((key, gen_)),
@@ -727,6 +738,7 @@ impl Driver {
 /// One shard's share of its node's limits.
 fn settings(shared: &Shared, handle: &ShardHandle) -> Settings {
     let config = &shared.config;
+    let types = shared.types.iter();
     Settings {
         index: handle.index as u16,
         backups: config.backups,
@@ -736,6 +748,9 @@ fn settings(shared: &Shared, handle: &ShardHandle) -> Settings {
         tombstone_ticks: clock::ms_of(shared.erasure.grace_period()) / TICK_MS,
         has_disk: shared.disk.writer().is_some(),
         abandons_stores: shared.disk.abandons_stores(),
+        type_modes: types
+            .map(|(kind, hosted)| (*kind, hosted.durability()))
+            .collect(),
         planted: shared.planted,
         ..Settings::default()
     }

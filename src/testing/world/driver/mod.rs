@@ -19,7 +19,7 @@ use crate::protocol::engine::{Ran, Request};
 use crate::protocol::jobs::JobRequest;
 use crate::protocol::sends::{Courier, CourierInput};
 use crate::protocol::shard::{Cast, Effect, Input, TICK_MS, WATCH_POLL_MS, requests};
-use crate::protocol::types::{Epoch, Key, NodeId};
+use crate::protocol::types::{DurabilityMode, Epoch, Key, NodeId};
 use crate::runtime::actor::active::{ActorHealth, Served};
 
 use super::actors::{SimActors, SimHandled, SimTypes, needs_runtime};
@@ -240,6 +240,7 @@ impl SimDriver {
         self.step(
             &node,
             Input::AwaitBackup {
+                mode: DurabilityMode::Default,
                 token,
                 key,
                 gen_,

@@ -480,7 +480,11 @@ fn head_has_the_status_and_the_headers_of_get() {
 
 #[tokio::test]
 async fn head_holds_no_stream_even_if_the_web_server_keeps_the_body() -> Res {
-    let node = register(Node::builder("solo")).solo().start().await?;
+    let node = register(Node::builder("solo"))
+        .solo()
+        .no_disk()
+        .start()
+        .await?;
     let presence = Arc::new(());
     let weak = Arc::downgrade(&presence);
     let api = everything().authorize(move |_| {

@@ -226,7 +226,7 @@ impl Site {
     }
 
     fn with(builder: NodeBuilder, api: TypedApi, own: impl FnOnce(Node, Router) -> Router) -> Self {
-        let (runtime, node) = start_solo(register(builder));
+        let (runtime, node) = start_solo(register(builder).no_disk());
         let router = Router::new().nest_service("/actors", api.service(&node));
         let addr = serve(&runtime, own(node.clone(), router));
         Self {

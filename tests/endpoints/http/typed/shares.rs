@@ -88,7 +88,7 @@ fn bounded_site(connections: usize, gate: &Arc<Gate>) -> Site {
     let mut config = statekeeper::config::Config::from("solo");
     config.call_timeout = WAIT_TIMEOUT;
     let builder = Node::builder(config).register(Turnstile::actor(Arc::clone(gate)));
-    let (runtime, node) = start_solo(register(builder));
+    let (runtime, node) = start_solo(register(builder).no_disk());
     let anybody = async |access: Access| Ok(user_of(&access).map_or(Grant::anonymous(), Grant::to));
     let api = everything()
         .expose::<Turnstile>()

@@ -108,7 +108,7 @@ fn post_to(path: &str, body: &Value) -> Request {
 #[test]
 fn too_much_data_gets_413_on_both_apis_and_in_an_own_route() {
     const TOO_LARGE: (u16, &str, &str) = (413, "too_large", "not_done");
-    let (runtime, node) = start_solo(Node::builder("solo").register(Attic::actor()));
+    let (runtime, node) = start_solo(Node::builder("solo").no_disk().register(Attic::actor()));
     let ask = serve_attics(&runtime, node);
     let fill = |place, kib, times| json!({ "place": place, "kib": kib, "times": times });
     for (method, arguments) in [

@@ -297,7 +297,7 @@ fn each_reply_of_a_followed_read_is_that_of_axum() {
 
 #[test]
 fn a_call_with_the_token_arrives_exactly_and_its_retry_from_rust_gets_the_reply() {
-    let (runtime, node) = start_solo(Node::builder("solo").register(Mirror::actor()));
+    let (runtime, node) = start_solo(Node::builder("solo").no_disk().register(Mirror::actor()));
     let api = Api::open(&runtime, &node, |http| http.expose::<Mirror>());
     let mirror = node.actor::<Mirror>("a");
     let over_http = |id| {

@@ -168,7 +168,7 @@ fn run_scenario(deaths: usize, clients: impl AsyncFn(&Node)) {
     reexec::run(async {
         let mut config = reexec::config(&name, &ALL);
         config.call_timeout = WAIT_TIMEOUT;
-        let builder = Node::builder(config);
+        let builder = Node::builder(config).no_disk();
         let builder = match &*name {
             FRONT => builder,
             _ => builder.register(Sum).register(Fragile),
@@ -376,7 +376,10 @@ async fn is_saved_with_an_alarm(node: &Node) {
 fn a_poison_timer_crashes_a_solo_node_four_times() {
     if reexec::name().is_some() {
         reexec::run(async {
-            let builder = Node::builder(Config::new("solo")).register(Sum).disk();
+            let builder = Node::builder(Config::new("solo"))
+                .no_disk()
+                .register(Sum)
+                .disk();
             let node = builder.solo().start().await.expect("the node starts");
             let actor = node.actor::<Sum>("deadly").durable();
             if actor.state().await == Ok(None) {

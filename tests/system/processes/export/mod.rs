@@ -318,7 +318,7 @@ pub(super) async fn program<const N: usize>(
             suspicion: Millis(15_000),
             ..config.timings
         };
-        let node = build(name, Node::builder(config)).start().await?;
+        let node = build(name, Node::builder(config).no_disk()).start().await?;
         if !nodes.is_empty() {
             node.connect(names[0]).await?;
         }

@@ -98,7 +98,11 @@ async fn serve(name: String) -> Result<(), BoxError> {
     config.listen = Some(env::var(LISTEN)?.parse()?);
     config.connect = ["a", "b", "c", "d"].map(str::to_owned).into();
     config.idle = Duration::from_millis(500);
-    let node = Node::builder(config).register(Sum).start().await?;
+    let node = Node::builder(config)
+        .no_disk()
+        .register(Sum)
+        .start()
+        .await?;
     let mut answers = OpenOptions::new()
         .create(true)
         .append(true)

@@ -179,7 +179,7 @@ fn answers_before_the_disks_know_of_the_jump_let_a_version_repeat() {
 }
 
 #[test]
-fn a_reply_that_is_durable_before_the_base_is_lost_with_a_newcomer_that_nobody_misses() {
+fn a_reply_that_leaves_before_its_view_is_recorded_is_lost_with_a_newcomer_that_nobody_misses() {
     let config = BY_COPIES_OF_A_NEWCOMER;
-    assert_caught(Defect::DurableBeforeBase, config, Violation::CameBack);
+    assert_caught(Defect::DurableBeforeRecorded, config, Violation::CameBack);
 }

@@ -118,6 +118,7 @@ impl Fingerprinter<'_> {
         );
         let flags = [
             process.is_purged,
+            process.is_recorded,
             process.durable_wait.is_some(),
             process.durable_wait == Some(true),
             process.removal == Removal::None,

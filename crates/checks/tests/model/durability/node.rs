@@ -1,6 +1,5 @@
 //! One node: the shipped [`Durability`], with a memory and a disk that hold one actor.
 
-use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::durability::{
     Checkpoint, DiskProgress, Durability, Effect, FAILED_AFTER, Input, Manifest, StoreInfo,
@@ -74,6 +73,8 @@ pub(super) struct Process {
     pub(super) is_full: bool,
     /// Whether [`Effect::Purged`] has come in the installed view.
     pub(super) is_purged: bool,
+    /// Whether [`Effect::Recorded`] has come in the installed view.
+    pub(super) is_recorded: bool,
     /// The latest progress received from each node in the installed view.
     pub(super) heard: [DiskProgress; NODES],
     /// This node's latest sync round in that view.
@@ -145,6 +146,7 @@ impl Process {
             to_clear: None,
             is_full: false,
             is_purged: false,
+            is_recorded: false,
             heard: Default::default(),
             asks: 0,
             asked_after: 0,
@@ -158,6 +160,7 @@ impl Process {
     }
 
     pub(super) fn install(&mut self, disk: &mut Disk, view: &View) {
+        self.is_recorded = false;
         (self.is_purged, self.heard, self.asks, self.asked_after) = Default::default();
         let mut effects = Vec::new();
         self.disks
@@ -170,14 +173,6 @@ impl Process {
 
     pub(super) fn on_synced(&mut self) {
         self.disks.on_synced();
-    }
-
-    /// How a durable call of this node begins now.
-    pub(super) fn durable_since(&self, view: &View, planted: Planted) -> DurableSince {
-        let conditions = ClusterConditions::default().next(&self.me.id, view, &[], 0);
-
-        let disks = self.disks.disk_statuses(self.now, &self.me.id, view.epoch);
-        DurableSince::of(&conditions, &disks, planted)
     }
 
     pub(super) fn wait_for_disks(&mut self, view: &View) {
@@ -329,6 +324,7 @@ impl Process {
                 })
             }
             Effect::Checkpoint(_) => self.disks.handle(self.now, Input::NotWritten),
+            Effect::Recorded(_) => self.is_recorded = true,
             Effect::Purged(_) => self.is_purged = true,
             Effect::Durable(is_durable) => {
                 (self.durable_wait, self.is_durable) = (None, is_durable)

@@ -152,9 +152,9 @@ impl World {
         if waits || (config.refuses && plan.is_lossy() || has_outdated) && !is_accepted {
             return None;
         }
-        let leader = &self.process(each(there).next()?).me.id;
+
         let epoch = plan.last_epoch().max(waiting.epoch);
-        let next = plan.restore(waiting, epoch.after_stop(self.random_jump(config), leader));
+        let next = plan.restore(waiting, epoch.after_loss(self.random_jump(config)));
         Some((next, has_timed_out || !plan.outdated().is_empty()))
     }
 

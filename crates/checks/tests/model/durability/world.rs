@@ -460,8 +460,7 @@ impl World {
         each(homes).for_each(|place| self.at(place).0.keep(Some(Version::New)));
         self.promise.change(view.epoch);
         if config.is_durable {
-            let since = self.process(client).durable_since(&view, config.planted);
-            self.promise.awaits_copies = config.is_by_copies && since.is_by_copies;
+            self.promise.awaits_copies = config.is_by_copies;
             if !self.promise.awaits_copies {
                 self.at(client).0.wait_for_disks(&view);
             }
@@ -514,7 +513,11 @@ impl World {
             .map(Cluster::homes);
         self.promise.awaits_copies &= homes.is_some();
         let has_change = |place: NodeIndex| self.nodes[place].disk.x == Some(Version::New);
-        if self.promise.awaits_copies && homes.is_some_and(|it| each(it).all(has_change)) {
+        // Any of the homes may be the owner.
+        let is_recorded = |place: NodeIndex| self.process(place).is_recorded;
+        let is_released =
+            |homes| each(homes).all(has_change) && each(homes & self.running()).any(is_recorded);
+        if self.promise.awaits_copies && homes.is_some_and(is_released) {
             self.promise.awaits_copies = false;
             self.promise.secure();
         }

@@ -302,7 +302,7 @@ impl Cluster {
             return None;
         }
         let epoch = plan.last_epoch().max(waiting.epoch);
-        let next = plan.restore(&waiting, epoch.after_stop(0, &self.proposer().me.id));
+        let next = plan.restore(&waiting, epoch.after_loss(0));
         (self.history, self.vanished) = (None, next.restored()?.missing.clone());
         self.install(next, events);
         Some(())

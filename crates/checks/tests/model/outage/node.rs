@@ -162,6 +162,7 @@ impl Node {
                 manifest,
                 sets_aside,
             } => self.to_clear = Some((manifest, sets_aside)),
+            Effect::Recorded(_) => {}
             Effect::Purged(_) => self.is_purged = true,
             Effect::Stalled | Effect::Durable(_) | Effect::AwaitDrained | Effect::End(_) => {
                 unreachable!("no disk hangs, and no node is told to stop")

@@ -12,7 +12,7 @@ use statekeeper_protocol::shard::{
 };
 use statekeeper_protocol::snapshot::{StoredTimer, VERSIONED};
 use statekeeper_protocol::stub::OFFLOAD_BYTES_MIN;
-use statekeeper_protocol::types::{ActorKind, Epoch, Key};
+use statekeeper_protocol::types::{ActorKind, DurabilityMode, Epoch, Key};
 
 use crate::data::harness::net::{KEY, Val};
 
@@ -181,6 +181,7 @@ impl Actor {
                     key,
                     gen_,
                     ver,
+                    mode: DurabilityMode::Default,
                 }]
             }
         }

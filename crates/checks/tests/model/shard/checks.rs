@@ -16,7 +16,7 @@ const QUIET_TICKS: usize = 16;
 pub const UNBROKEN: &str = "a shard finds no invariant broken, and answers each waiter once";
 pub const REPLY_KEPT: &str = "no client hears of a change that is lost";
 pub const HEARD_KEPT: &str = "no actor hears of a change that is lost";
-pub const ON_DISKS: &str = "a reply that needs no sync round is on two disks";
+pub const ON_DISKS: &str = "what has left an actor is on two disks";
 pub const REPAIRED: &str = "after a barrier, two active members have each change that was replied";
 pub const LEASED: &str = "only a node with a lease sends to another actor";
 pub const IN_ORDER: &str = "casts leave at most once, in the order of their changes";
@@ -56,7 +56,7 @@ pub const FIRES_TWICE: &str = "two calls of the timer are under way";
 pub const FIRES_WHEN_PASSIVATED: &str = "the timer calls a passivated actor";
 pub const FIRES_ON_PROBATION: &str = "the call of the timer is on probation";
 pub const NOTIFIED_REMOTELY: &str = "a watcher on another node knows of all calls";
-pub const IS_DURABLE: &str = "all calls are durable without a sync round, and one disk has nothing";
+pub const IS_DURABLE: &str = "all calls are durable, and one disk has nothing";
 pub const WINDOW_USED: &str = "two frames with copies are in flight on one link";
 pub const OFFERED_TWICE: &str = "two holders offer a copy to one member";
 pub const HINT_RIGHT: &str = "a call can follow a hint to the owner";
@@ -95,8 +95,9 @@ fn invariants() -> Vec<Property<Cfg>> {
         always(REPLY_KEPT, |_, w| {
             is_kept(w, w.ledger.replied | w.ledger.durable)
         }),
-        always(ON_DISKS, |_, w| {
-            let mut changes = iter(w.ledger.durable).map(bit);
+        always(ON_DISKS, |cfg, w| {
+            let heard = if cfg.is_durable() { w.ledger.heard } else { 0 };
+            let mut changes = iter(w.ledger.durable | heard).map(bit);
             changes.all(|change| w.disks.iter().filter(|it| it.contains(change)).count() >= 2)
         }),
         always(REPAIRED, |_, w| {

@@ -23,10 +23,11 @@ mod values;
 mod world;
 
 use statekeeper_protocol::defect::Planted;
+use statekeeper_protocol::types::DurabilityMode;
 
 use crate::search::Size::{self, Small};
 use crate::search::check_reaching;
-use actor::Call::{Add, AddAndCast, AddAndSetTimer, AddAndSetTimers, Migrate, Tell};
+use actor::Call::{Add, AddAndCast, AddAndSetTimer, AddAndSetTimers, Migrate, Read, Tell};
 use checks::*;
 use world::Cfg;
 use world::Fate::{Crash, Evict, Join, Leave};
@@ -41,7 +42,7 @@ const NO_FAULTS: Cfg = Cfg {
     kills: 0,
     lapses: 0,
     ticks: 0,
-    is_durable: false,
+    modes: &[],
     readers: 0,
     has_disks: false,
     offloads: 0,
@@ -91,8 +92,28 @@ const TWO_WRITES: Cfg = Cfg {
 };
 
 const DURABLE: Cfg = Cfg {
-    is_durable: true,
+    modes: &[DurabilityMode::Default, DurabilityMode::Durable],
     ..TWO_WRITES
+};
+
+/// A write-behind call, which asks no disk, and then a read in the default mode.
+const READ_OF_UNWRITTEN: Cfg = Cfg {
+    calls: &[Add, Read],
+    modes: &[DurabilityMode::WriteBehind, DurabilityMode::Default],
+    ..NO_FAULTS
+};
+
+/// A read while the checkpoint of a write is in progress.
+const READ_DURING_A_CHECKPOINT: Cfg = Cfg {
+    modes: &[DurabilityMode::Default; 2],
+    ..READ_OF_UNWRITTEN
+};
+
+/// The callers do without the disks, but another actor must not.
+const DURABLE_OUTPUTS: Cfg = Cfg {
+    calls: &[AddAndCast],
+    modes: &[DurabilityMode::WriteBehind; 2],
+    ..NO_FAULTS
 };
 
 /// One durable call, and a new view at any time.
@@ -299,7 +320,49 @@ fn a_durable_reply_is_on_two_disks_after_a_move() {
 }
 
 #[test]
-fn a_durable_reply_needs_a_sync_round_after_a_new_view() {
+fn a_read_shows_only_a_value_that_is_on_two_disks() {
+    holds(READ_OF_UNWRITTEN, &[], Small);
+    holds(READ_DURING_A_CHECKPOINT, &[], Small);
+    let moved = Cfg {
+        overlap: false,
+        passivations: 1,
+        ..READ_OF_UNWRITTEN
+    };
+    holds(moved, &[], Small);
+    let watched = Cfg {
+        calls: &[Add],
+        watchers: 1,
+        overlap: false,
+        ..READ_OF_UNWRITTEN
+    };
+    holds(watched, &[], Small);
+}
+
+#[test]
+fn another_actor_hears_only_of_a_change_that_is_on_two_disks() {
+    holds(DURABLE_OUTPUTS, &[ALL_CASTS_LEAVE], Small);
+    let calls = &[Add, Tell];
+    holds(
+        Cfg {
+            calls,
+            ..DURABLE_OUTPUTS
+        },
+        &[],
+        Small,
+    );
+    let fates = &[Crash];
+    holds(
+        Cfg {
+            fates,
+            ..DURABLE_OUTPUTS
+        },
+        &[],
+        Small,
+    );
+}
+
+#[test]
+fn a_durable_reply_waits_for_the_disks_of_a_new_view() {
     holds(DURABLE_IN_A_FAILOVER, &[OUTLASTS_VIEW], Small);
     let fates = &[Evict, Leave];
     let alive = Cfg {
@@ -358,6 +421,26 @@ mod defects {
         violates(ON_DISKS, Defect::SyncedByEarlierCheckpoint, DURABLE);
         violates(ON_DISKS, Defect::DelegatedEarly, DURABLE);
         violates(ON_DISKS, Defect::DurableAcrossViews, DURABLE_IN_A_FAILOVER);
+    }
+
+    #[test]
+    fn a_read_that_skips_a_wait_shows_a_value_that_is_on_too_few_disks() {
+        violates(ON_DISKS, Defect::ReadBeforeDisks, READ_OF_UNWRITTEN);
+        violates(ON_DISKS, Defect::CopiedIsSynced, READ_DURING_A_CHECKPOINT);
+    }
+
+    #[test]
+    fn a_cast_or_a_call_that_skips_the_disks_tells_of_a_change_that_they_lack() {
+        violates(ON_DISKS, Defect::CastBeforeDisks, DURABLE_OUTPUTS);
+        let calls = &[Add, Tell];
+        violates(
+            ON_DISKS,
+            Defect::CastBeforeDisks,
+            Cfg {
+                calls,
+                ..DURABLE_OUTPUTS
+            },
+        );
     }
 
     #[test]

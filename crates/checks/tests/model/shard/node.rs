@@ -12,19 +12,13 @@ use statekeeper_protocol::shard::{
     ShardFrame, requests,
 };
 use statekeeper_protocol::stub;
-use statekeeper_protocol::types::{DurableSince, Epoch};
+use statekeeper_protocol::types::{DurabilityMode, Epoch};
 use statekeeper_protocol::view::View;
 
 use super::actor::{self, Actor, Call};
 use super::disk::Disk;
 use super::values::ValueFile;
 use crate::data::harness::net::{KEY, MAIN, Val, id, index};
-
-/// A durable call in the first view, which is the base.
-const IN_FIRST_VIEW: DurableSince = DurableSince {
-    epoch: Epoch(1),
-    is_by_copies: true,
-};
 
 /// A whole frame, as the shard has filled it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -37,7 +31,7 @@ pub struct Frame {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Waiter {
     Client,
-    /// A client whose call is durable by copies.
+    /// A client whose reply must be on the disks.
     DurableClient,
     Watcher,
     Timer,
@@ -63,7 +57,7 @@ pub struct Watcher {
 pub enum Output {
     /// A client or a watcher gets this state.
     Reply(Val),
-    /// A client takes this state for durable, without a sync round.
+    /// A client or a watcher gets this state, and may take it for durable.
     Durable(Val),
     /// Another actor gets this state through a cast.
     Cast(Val),
@@ -102,6 +96,7 @@ pub struct Node {
 impl Node {
     pub fn new(me: u8, view: View, settings: Settings) -> Self {
         Self {
+            planted: settings.planted,
             shard: Shard::new(id(me), view, settings),
             actor: None,
             watcher: None,
@@ -113,7 +108,6 @@ impl Node {
             was_damaged: false,
             decoded: None,
             me,
-            planted: settings.planted,
         }
     }
 
@@ -136,14 +130,14 @@ impl Node {
     }
 
     /// A client makes the call with this number.
-    pub fn call(&mut self, op: u8, is_durable: bool) {
-        let call = match is_durable && self.epoch() == 1 {
-            true => self.call_of(
-                Waiter::DurableClient,
-                IN_FIRST_VIEW.mark(actor::request(op)),
-            ),
-            false => self.call_of(Waiter::Client, actor::request(op)),
+    pub fn call(&mut self, op: u8, mode: Option<DurabilityMode>) {
+        let mut request = actor::request(op);
+        request.set_durability(mode.unwrap_or_default());
+        let waiter = match mode {
+            Some(DurabilityMode::Default | DurabilityMode::Durable) => Waiter::DurableClient,
+            Some(DurabilityMode::WriteBehind) | None => Waiter::Client,
         };
+        let call = self.call_of(waiter, request);
         self.handle(call);
     }
 
@@ -196,7 +190,10 @@ impl Node {
         self.was_damaged = self.is_damaged();
         self.wake_watcher();
         let (lease, left) = (Leased::of(&view, self.is_leased), Vec::new());
+        let recorded = view.has_stores().then_some(Input::Recorded(view.epoch));
         self.shard.handle(lease, Input::Install { view, left });
+        // `model/durability/` checks when the disks have recorded a view.
+        recorded.into_iter().for_each(|it| self.handle(it));
     }
 
     /// Offers the actor for passivation. The shard decides.
@@ -372,9 +369,9 @@ impl Node {
                 if let (Waiter::Watcher, Some(watcher)) = (waiter, &mut self.watcher) {
                     watcher.knows = state;
                 }
-                let epoch = self.shard.engine().epoch();
-                let needs_round = IN_FIRST_VIEW.needs_sync_round(epoch, self.planted);
-                Some(match waiter == Waiter::DurableClient && !needs_round {
+                let is_durable = waiter == Waiter::DurableClient
+                    || waiter == Waiter::Watcher && self.shard.engine().view().is_durable();
+                Some(match is_durable {
                     true => Output::Durable(state),
                     false => Output::Reply(state),
                 })

@@ -7,6 +7,7 @@ use super::world::Cfg;
 use super::world::Fate::{Crash, Join, Leave};
 use super::{TWO_WRITES, holds};
 use crate::search::Size::{Medium, Small};
+use statekeeper_protocol::types::DurabilityMode;
 
 /// A large actor is passivated, both holders may offload it, and it is called again.
 const OFFLOADS: Cfg = Cfg {
@@ -126,7 +127,7 @@ fn a_read_leaves_the_state_on_two_disks() {
     holds(DEFERRED, &[DEFERS], Small);
     let durable = Cfg {
         fates: &[],
-        is_durable: true,
+        modes: &[DurabilityMode::Durable; 2],
         ..DEFERRED
     };
     holds(durable, &[LARGE_IS_DURABLE], Small);

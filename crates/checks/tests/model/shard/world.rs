@@ -8,7 +8,7 @@ use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::engine::{Msg, RecoveredRecords};
 use statekeeper_protocol::shard::{Input, Settings};
 use statekeeper_protocol::stub::Stub;
-use statekeeper_protocol::types::{ClusterId, Epoch, Schema, Schemas, StoreId};
+use statekeeper_protocol::types::{ClusterId, DurabilityMode, Epoch, Schema, Schemas, StoreId};
 use statekeeper_protocol::view::View;
 
 use super::actor::{Call, DUE_MS};
@@ -53,8 +53,8 @@ pub struct Cfg {
     /// How many ticks the home gets at arbitrary times. Further ticks come only when nothing is in
     /// flight.
     pub ticks: u8,
-    /// Whether the members have disks, and the calls of the first view are durable by copies.
-    pub is_durable: bool,
+    /// The mode of each call. Unless this is empty, the views are durable.
+    pub modes: &'static [DurabilityMode],
     /// The members whose release can read the schema version of [`Call::Migrate`].
     pub readers: Set,
     /// Whether the members have disks, even if no call is durable.
@@ -71,6 +71,10 @@ pub struct Cfg {
 }
 
 impl Cfg {
+    pub fn is_durable(self) -> bool {
+        !self.modes.is_empty()
+    }
+
     fn view(self, members: Membership, epoch: u8) -> View {
         let mut view = members.view(epoch, 0, 0, 1);
         for member in &mut view.members {
@@ -80,14 +84,16 @@ impl Cfg {
                 calls: 0,
             };
             member.schemas = Schemas::of(vec![schema]);
-            member.store = self.is_durable.then_some(StoreId(index(&member.id).into()));
+            member.store = self
+                .is_durable()
+                .then_some(StoreId(index(&member.id).into()));
         }
         view
     }
 
     fn settings(self) -> Settings {
         Settings {
-            has_disk: self.is_durable || self.has_disks,
+            has_disk: self.is_durable() || self.has_disks,
             offered_from: Some(0),
             planted: self.planted,
             ..Settings::default()
@@ -145,7 +151,7 @@ thread_local! {
 pub struct Ledger {
     /// The changes in replies.
     pub replied: Set,
-    /// The changes in replies that needed no sync round.
+    /// The changes in replies that are not write-behind, in a durable view.
     pub durable: Set,
     /// The changes that the other actor has observed.
     pub heard: Set,
@@ -326,11 +332,10 @@ impl World {
             }
             Action::DeliverAll => self.deliver_all(),
             Action::Call(n) => {
-                let (op, is_durable) = (self.called, self.left.is_durable);
+                let op = self.called;
+                let mode = self.left.modes.get(usize::from(op)).copied();
                 self.called += 1;
-                self.step(n, (action, op, is_durable), |node| {
-                    node.call(op, is_durable)
-                });
+                self.step(n, (action, op, mode), |node| node.call(op, mode));
             }
             Action::Watch(n) => {
                 self.left.watchers -= 1;
@@ -391,7 +396,7 @@ impl World {
                 let Self {
                     left, view, epoch, ..
                 } = *self;
-                let cause = (action, view, epoch, left.readers, left.is_durable);
+                let cause = (action, view, epoch, left.readers, left.is_durable());
                 self.step(n, cause, |node| node.install(left.view(view, epoch)));
             }
         }

@@ -6,7 +6,7 @@ use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::engine::Request;
 use statekeeper_protocol::history::HistoryQuery;
 use statekeeper_protocol::shard::Input;
-use statekeeper_protocol::types::{DurableSince, Epoch, Key};
+use statekeeper_protocol::types::{DurabilityMode, DurableSince, Epoch, Key};
 
 use super::actor::{Actor, Context, Handler, Turn};
 use super::node::{Asker, CALL_TIMEOUT_MS, NodeEvent, Outcome};
@@ -188,6 +188,7 @@ impl Cluster {
                 key,
                 gen_,
                 ver,
+                mode: DurabilityMode::WriteBehind,
             };
             self.shard(p, shard, input);
         }

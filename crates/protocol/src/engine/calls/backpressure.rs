@@ -124,7 +124,7 @@ impl RequestIntake<'_> {
         }
         let deferred = self.unrouted.count(&key);
         let mut outside = deferred;
-        if request.is_durable {
+        if !request.is_write_behind {
             outside += self.durable.slow_count(&key);
         }
         let len_max = key_max(self.pending_requests.pending_max());

@@ -6,6 +6,7 @@ use super::headroom::{Headroom, Lost};
 use super::layout::Layout;
 use super::proof::Proof;
 use crate::defect::Planted;
+use crate::engine::replication::disk_need::TypeModes;
 
 /// The read-only context of a step.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -15,6 +16,7 @@ pub(crate) struct StepContext {
     pub(crate) proof: Proof,
     pub(crate) headroom: Headroom,
     pub(crate) lost: Lost,
+    pub(crate) type_modes: TypeModes,
     /// How many ticks have passed.
     pub(crate) tick: u64,
     pub(crate) planted: Planted,

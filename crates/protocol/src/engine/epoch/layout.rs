@@ -24,6 +24,8 @@ pub(crate) struct Layout {
     me: NodeId,
     backups: usize,
     view: View,
+    /// See [`View::is_durable`]. Each reply reads this.
+    is_durable: bool,
     /// The members of `view`. All records share these ids to name their owners.
     ids: Vec<Arc<NodeId>>,
     placement: Placement,
@@ -57,6 +59,7 @@ impl Layout {
             me,
             backups,
             ids: view.ids().cloned().map(Arc::new).collect(),
+            is_durable: view.is_durable(),
             view,
             lineage: vec![placement.clone()],
             placement,
@@ -90,6 +93,7 @@ impl Layout {
             self.lineage.push(placement.clone());
         }
         self.ids = view.ids().cloned().map(Arc::new).collect();
+        self.is_durable = view.is_durable();
         (self.view, self.placement, self.backups) = (view, placement, backups);
         Some(change)
     }
@@ -114,6 +118,10 @@ impl Layout {
 
     pub(crate) fn view(&self) -> &View {
         &self.view
+    }
+
+    pub(crate) fn is_durable(&self) -> bool {
+        self.is_durable
     }
 
     pub(crate) fn epoch(&self) -> Epoch {

@@ -163,6 +163,8 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
         | Msg::Want { .. }
         | Msg::Sync(_)
         | Msg::Synced(_)
+        | Msg::SyncValue(_)
+        | Msg::HasValue(_)
         | Msg::Fetch(_)
         | Msg::Fetched(..)
         | Msg::RereadFailed(..)

@@ -55,8 +55,16 @@ impl Engine {
         self.offers.clear();
         self.activations.clear();
         self.pending_requests.forget_refused();
-        self.durable
-            .install(&self.cx, &mut self.pending_requests, out);
+        for (key, replies) in self.durable.install() {
+            if self.cx.planted.has(Defect::DurableAcrossViews) {
+                for handled in replies {
+                    self.pending_requests
+                        .send_reply(handled, self.cx.planted, out);
+                }
+            } else {
+                self.slots.requeue(&key, replies, self.cx.tick);
+            }
+        }
         let continues = change.is_same_cluster && recovered.is_none();
         let reply_cache = &mut self.pending_requests.reply_cache;
         reply_cache.install(self.cx.layout.view(), continues);

@@ -37,6 +37,7 @@ use super::queues::parked::Parked;
 use super::queues::pending::{Origin, PendingRequests};
 use super::queues::reply_cache::ReplyCache;
 use super::queues::unrouted::Unrouted;
+use super::replication::disk_need::TypeModes;
 use super::replication::durable::UnsyncedReplies;
 use super::replication::keeper::Keeper;
 use super::replication::leave::LeaveState;
@@ -108,6 +109,7 @@ impl Engine {
                 proof: Proof::default(),
                 headroom: Headroom::default(),
                 lost: Lost::default(),
+                type_modes: TypeModes::default(),
                 tick: 0,
                 planted: Planted::NONE,
             },

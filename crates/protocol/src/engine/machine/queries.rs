@@ -13,7 +13,7 @@ use crate::engine::messages::{Copied, Msg, Patch, Record};
 use crate::engine::replication::patch::LARGE_BYTES;
 use crate::engine::replication::{leave, owner, passivation, refresh};
 use crate::engine::slots::{Holdings, Own};
-use crate::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
+use crate::types::{ActorKind, DurabilityMode, Epoch, Key, KeyRef, NodeId};
 use crate::view::View;
 
 impl Engine {
@@ -151,9 +151,9 @@ impl Engine {
 
     /// The version of `key` from which its actor may answer reads by itself. This is the latest
     /// version, if this node owns the key, all keepers have that version, and no reply waits for
-    /// them.
-    pub fn readable_version(&self, key: &Key) -> Option<u64> {
-        owner::readable_version(&self.cx, self.own(key)?)
+    /// them. It comes with the strongest mode of such a read.
+    pub fn readable_version(&self, key: &Key) -> Option<(u64, DurabilityMode)> {
+        owner::readable_version(&self.cx, key, self.own(key)?)
     }
 
     /// The version of an actor that all its keepers have. None if this node does not own the actor

@@ -1,7 +1,8 @@
 //! Validates each message from a peer, and dispatches it to its rule.
 
 use super::Engine;
-use crate::defect::Defect;
+use crate::engine::replication::disk_need::DiskNeed;
+
 use crate::delta::Delta;
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::validate::{self, RejectReason};
@@ -252,14 +253,10 @@ impl Engine {
                 self.slots.fetched(&self.cx, from, answer, None, out);
                 self.resume(leased, &version.key, out);
             }
-            Msg::Sync(version) => {
-                let rec = self.kept_record(&version.key);
-                let is_kept = rec.is_some_and(|rec| rec.has(version.gen_, version.ver));
-                if is_kept || self.cx.planted.has(Defect::SyncedUnkept) {
-                    self.durable.waiters.add_sync(from.clone(), version, out);
-                }
-            }
-            Msg::Synced(version) => _ = self.synced(from, &version, out),
+            Msg::Sync(version) => self.sync(from, DiskNeed::Version, version, out),
+            Msg::SyncValue(version) => self.sync(from, DiskNeed::Value, version, out),
+            Msg::Synced(version) => self.synced(from, DiskNeed::Version, &version, out),
+            Msg::HasValue(version) => self.synced(from, DiskNeed::Value, &version, out),
             Msg::HoldAck { key, gen_, ver } => {
                 let key = self.touch(&key, out);
                 self.router().hold_ack(from, key, gen_, ver, out);
@@ -375,7 +372,7 @@ impl Engine {
 
     /// The record of `key`. A view change alters neither its version nor its state, so the key need
     /// not be swept.
-    fn kept_record(&self, key: &Key) -> Option<&Rec> {
+    pub(super) fn kept_record(&self, key: &Key) -> Option<&Rec> {
         self.slots.unswept().get(key).and_then(Slot::as_rec)
     }
 

@@ -374,8 +374,7 @@ impl Engine {
         }
         self.router().claim_again(age, out);
         self.forwards.resend(self.cx.tick, age, out);
-        self.durable
-            .resend(&self.cx, age, &mut self.pending_requests, out);
+        self.resend_syncs(age, out);
         self.trials().try_next(out);
         self.locator().ask_again(leased, out);
         self.lister().ask_again(leased, out);

@@ -87,13 +87,13 @@ impl PendingRequest {
 
     /// Makes the reply wait for what `retry` waits for, since it will answer that retry.
     pub(crate) fn adopt_durability(&mut self, retry: &Request) {
-        self.request.is_durable = retry.is_durable;
+        self.request.set_durability(retry.durability());
     }
 
     /// Whether the actor was given this request. It has not learned of an adopted durability.
     pub(crate) fn is(&self, request: &Request) -> bool {
         let mut request = request.clone();
-        request.is_durable = self.request.is_durable;
+        request.set_durability(self.request.durability());
         request == self.request
     }
 
@@ -133,8 +133,8 @@ impl PendingRequest {
     }
 }
 
-/// The kind of request that a held reply answers. A degraded cluster sends only replies to reads
-/// without all keepers.
+/// The kind of request that a held reply answers. Only the reply to a read is sent without a keeper
+/// that lacks memory, or without a failed disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum ReplyCause {
     /// The request has changed nothing but the dedup window.
@@ -167,11 +167,16 @@ impl HeldReply {
         self.cause
     }
 
+    /// Records that no attempt of the request has changed anything.
+    pub(crate) fn mark_as_read(&mut self) {
+        self.cause = ReplyCause::Read;
+    }
+
     pub(crate) fn set_delegated(&mut self, is_delegated: bool) {
         self.is_delegated = is_delegated;
     }
 
-    /// Clears the field that only the rules for full members read, for the model checker.
+    /// Clears the field that only the rules for full members and for disks read, for the model checker.
     pub(crate) fn forget_history(&mut self) {
         self.cause = ReplyCause::Write;
     }

@@ -1,5 +1,5 @@
-//! Durable replies: the owner holds the reply to a durable request until its own disk and those of
-//! its keepers have the version behind that reply. No other disk takes part.
+//! The owner holds an output until its own disk and those of its keepers have what the output
+//! needs: see `disk_need.rs`. No other disk takes part.
 //!
 //! ```text
 //!   owner                            keeper
@@ -12,31 +12,37 @@
 //! Rule: **Durable by copies** (durability).
 //!
 //! - *A disk reports only what it has.* A node answers a `Sync` only if it has the version in
-//!   memory, and when a checkpoint is durable that began after that: see `disk_waiters.rs`.
+//!   memory, and when a checkpoint is durable that began after that: see `disk_waiters.rs`. It
+//!   answers a `SyncValue` at once if an earlier checkpoint has written the value.
 //! - *The other rules come first.* A reply arrives here when the keepers have acknowledged it and
 //!   the node has a lease. The wait only delays it, as the network may. It holds up no other reply.
 //! - *A move does not overtake it.* The actor is not passivated while a reply waits, so no node
 //!   drops its record before the checkpoint. Afterwards a disk forgets last (`durability/gc.rs`).
 //!   The next owner asks its own disks again.
-//! - *It counts in one view only.* A new view releases all replies, and their clients then ask for
-//!   a sync round. `durability/since.rs` has that half of the argument.
-//! - *A failed disk is not awaited.* The owner refuses a durable request while one of these disks
-//!   is marked failed. For the replies that already wait, the outcome is unknown.
+//! - *A cold start knows these disks.* The reports count only once every working disk has recorded
+//!   the view and its members. A cold start then waits for them, or reports a loss. That takes one
+//!   checkpoint after the install, and not the repair.
+//! - *A new view begins the wait again.* Its replies go back to wait for the keepers of that view,
+//!   whose copies are sent ahead of the repair.
+//! - *A failed disk is not awaited.* The owner refuses a request that needs such a disk. For the
+//!   replies that already wait for it, the outcome is unknown.
 //! - *A hung disk starves nobody.* A key whose replies have stalled accepts only its own quota of
-//!   durable requests. If such replies still fill the shard, they end early, with unknown outcomes.
-//!   So do those that wait for a keeper without memory, which cannot get the version.
+//!   requests. If such replies still fill the shard, they end early, with unknown outcomes. So do
+//!   those that wait for a keeper without memory, which cannot get the version.
 //!
 //! [`UnsyncedReplies`] owns the waiting replies, which count against the quota of pending requests.
 
 use smallvec::SmallVec;
 
+use super::disk_need::{self, DiskMarks, DiskNeed};
 use super::disk_waiters::DiskWaiters;
+use super::owner::Owner;
 use crate::defect::Defect;
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::{KeyVersion, Msg};
 use crate::engine::queues::pending::{HeldReply, PendingRequests};
-use crate::engine::request::{CallAnswer, Request};
+use crate::engine::request::CallAnswer;
 use crate::engine::slots::Own;
 use crate::maps::KeyMap;
 use crate::types::{Epoch, Key, NodeId, NodeName};
@@ -47,42 +53,56 @@ const SLOW_TICKS: u64 = 2;
 /// A key's replies may end early when none was released for this many ticks.
 const STALLED_TICKS: u64 = 10;
 
-/// The replies of one shard that wait for disks, in the installed view.
+/// The outputs of one shard that wait for disks, in the installed view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct UnsyncedReplies {
     keys: KeyMap<KeyWait>,
     /// The members whose disks are marked failed.
     failed: Vec<NodeName>,
+    /// Whether a working disk may not have recorded the installed view yet.
+    is_unrecorded: bool,
     /// The owners and the delegated replies that wait for the disk of this node.
     pub(crate) waiters: DiskWaiters,
+}
+
+/// The state of an output that is no reply.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum OutputWait {
+    /// It may leave.
+    Done,
+    /// It waits for the keepers, or for the disks.
+    Pending,
+    /// It needs a disk that is marked failed.
+    DiskFailed,
 }
 
 /// An owned key that waits for its disks.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct KeyWait {
     gen_: Epoch,
-    /// The latest version that the disks were asked for.
-    asked: Option<u64>,
+    /// What the disks were asked for.
+    asked: DiskMarks,
     /// The tick of the last request.
     asked_at: u64,
     /// For how many ticks no reply was released.
     stalled: u64,
-    /// This node and its keepers, each with the latest version that its disk has reported.
-    disks: SmallVec<(NodeId, Option<u64>), 2>,
-    replies: Vec<HeldReply>,
-}
-
-/// Whether the reply to this request waits for disks. It may have come from an earlier view, and
-/// the members of this one may be unable to answer a `Sync`.
-#[inline]
-pub(crate) fn applies(cx: &StepContext, request: &Request) -> bool {
-    request.is_durable && cx.layout.view().has_stores()
+    /// This node and its keepers, each with what its disk has reported.
+    disks: SmallVec<(NodeId, DiskMarks), 2>,
+    replies: Vec<(DiskNeed, HeldReply)>,
+    /// Whether the shard holds other outputs, and must learn when the marks rise.
+    has_outputs: bool,
 }
 
 impl UnsyncedReplies {
     /// Whether this key waits for its disks.
     pub(crate) fn has(&self, key: &Key) -> bool {
         self.keys.get(key).is_some()
+    }
+
+    /// The keys that wait, each with its generation.
+    pub(crate) fn keys(&self) -> Vec<(Key, Epoch)> {
+        let keys = self.keys.iter();
+        keys.map(|(key, wait)| (key.clone(), wait.gen_)).collect()
     }
 
     /// How many replies of this key wait for a slow disk.
@@ -105,180 +125,269 @@ impl UnsyncedReplies {
         nodes.any(|id| self.failed.contains(&id.name))
     }
 
-    /// Asks the disks for a version, unless they were asked for it or a later one.
-    pub(crate) fn ask(
-        &mut self,
-        cx: &StepContext,
-        (key, own): (&Key, &Own),
-        ver: u64,
-        out: &mut dyn Effects,
-    ) {
-        debug_assert!(
-            ver <= own.ver,
-            "disks are asked only for a version that exists"
-        );
-        let wait = self.keys.get_or_insert(key, || {
-            let awaits_keepers = !cx.planted.has(Defect::DurableOnOwner);
-            let keepers = own.keeper_ids().filter(|_| awaits_keepers);
-            let nodes = [cx.layout.me()].into_iter().chain(keepers);
-            KeyWait {
-                gen_: own.gen_,
-                asked: None,
-                asked_at: 0,
-                stalled: 0,
-                disks: nodes.map(|id| (id.clone(), None)).collect(),
-                replies: Vec::new(),
-            }
-        });
-        if wait.asked < Some(ver) {
-            wait.asked = Some(ver);
-            wait.ask(cx, key, &mut self.waiters, out);
-        }
+    /// Whether every working disk has recorded the installed view.
+    pub(crate) fn is_recorded(&self) -> bool {
+        !self.is_unrecorded
     }
 
-    /// Sends a reply as soon as the disks have its version.
-    pub(crate) fn hold(
-        &mut self,
-        cx: &StepContext,
-        (key, own): (&Key, &Own),
-        handled: HeldReply,
-        pending_requests: &mut PendingRequests,
-        out: &mut dyn Effects,
-    ) {
-        self.ask(cx, (key, own), handled.ver(), out);
-        if let Some(wait) = self.keys.get_mut(key) {
-            wait.replies.push(handled);
-        }
-        self.release(cx, key, pending_requests, out);
-    }
-
-    /// Records that the disk of `from` has a version, and sends the replies that waited for it.
-    /// Returns the version that it had reported before.
-    pub(crate) fn synced(
-        &mut self,
-        cx: &StepContext,
-        from: &NodeId,
-        KeyVersion { key, gen_, ver }: &KeyVersion,
-        pending_requests: &mut PendingRequests,
-        out: &mut dyn Effects,
-    ) -> Option<u64> {
-        let is_asked = |it: &&mut KeyWait| it.gen_ == *gen_ && it.asked >= Some(*ver);
-        let wait = self.keys.get_mut(key).filter(is_asked)?;
-        let (_, on_disk) = wait.disks.iter_mut().find(|(id, _)| id == from)?;
-        let before = std::mem::replace(on_disk, Some(*ver).max(*on_disk));
-        self.release(cx, key, pending_requests, out);
-        before
+    pub(crate) fn set_recorded(&mut self) {
+        self.is_unrecorded = false;
     }
 
     /// The request that the keeper `to` write `key` to its disk, unless it has done so.
     pub(crate) fn sync_of(&self, key: Key, to: &NodeId) -> Option<Msg> {
         let wait = self.keys.get(&key)?;
-        let (gen_, ver) = (wait.gen_, wait.asked?);
-        let is_lacking = wait.lacking().any(|id| id == to);
-        is_lacking.then_some(Msg::Sync(KeyVersion { key, gen_, ver }))
+        let (_, reported) = wait.disks.iter().find(|(id, _)| id == to)?;
+        Some(match wait.lacked_by(*reported)? {
+            DiskNeed::Value => Msg::SyncValue(wait.version(key)),
+            DiskNeed::Version => Msg::Sync(wait.version(key)),
+        })
     }
 
-    /// Repeats the requests that are `age` ticks old, and ends the waits for failed disks. Only a
-    /// tick has an `age` above zero.
-    pub(crate) fn resend(
-        &mut self,
-        cx: &StepContext,
-        age: u64,
-        pending_requests: &mut PendingRequests,
-        out: &mut dyn Effects,
-    ) {
-        let waiting = self.keys.iter().map(|(_, wait)| wait.replies.len()).sum();
-        let is_crowded = pending_requests.is_crowded_by(waiting);
-        self.keys.retain(|key, wait| {
-            wait.stalled = STALLED_TICKS.min(wait.stalled + u64::from(age > 0));
-            let is_refusing = |id| cx.headroom.refusing.contains(id);
-            let is_failed = wait.lacking().any(|id| self.failed.contains(&id.name))
-                || wait.stalled == STALLED_TICKS && (is_crowded || wait.lacking().any(is_refusing));
-            if is_failed {
-                for handled in wait.replies.drain(..) {
-                    let pending = pending_requests.drop_reply(handled);
-                    pending_requests.finish(pending, CallAnswer::Unknown, out);
-                }
-            } else if wait.asked_at + age <= cx.tick {
-                wait.ask(cx, key, &mut self.waiters, out);
-            }
-            !is_failed
-        });
-    }
-
-    /// Sends all replies, since a new view was installed.
-    pub(crate) fn install(
-        &mut self,
-        cx: &StepContext,
-        pending_requests: &mut PendingRequests,
-        out: &mut dyn Effects,
-    ) {
+    /// Ends all waits, since a new view is installed. Returns the replies of each key.
+    pub(crate) fn install(&mut self) -> Vec<(Key, Vec<HeldReply>)> {
         self.waiters = DiskWaiters::default();
-        self.keys.retain(|_, wait| {
-            for handled in wait.replies.drain(..) {
-                pending_requests.send_reply(handled, cx.planted, out);
-            }
+        self.is_unrecorded = true;
+        let mut held = Vec::new();
+        self.keys.retain(|key, wait| {
+            let replies = wait.replies.drain(..).map(|(_, handled)| handled);
+            held.push((key.clone(), replies.collect()));
             false
         });
+        held
     }
 
     pub(crate) fn replies(&self) -> impl Iterator<Item = &HeldReply> {
-        self.keys.iter().flat_map(|(_, wait)| &wait.replies)
+        let replies = self.keys.iter().flat_map(|(_, wait)| &wait.replies);
+        replies.map(|(_, handled)| handled)
+    }
+}
+
+impl Owner<'_> {
+    /// What the disks still lack for this reply.
+    #[inline]
+    pub(super) fn unmet_need(&self, handled: &HeldReply) -> Option<DiskNeed> {
+        let need = disk_need::of_reply(self.cx, self.own.key(), handled)?;
+        (!self.own.on_disk.meets(need, handled.ver())).then_some(need)
     }
 
-    /// Sends the replies whose versions all disks of the key have.
-    fn release(
+    /// Asks the disks for a version, unless they were asked for it or a later one.
+    pub(super) fn ask_disks(&mut self, need: DiskNeed, ver: u64, out: &mut dyn Effects) {
+        let (cx, own) = (self.cx, &self.own);
+        debug_assert!(
+            ver <= own.ver,
+            "disks are asked only for a version that exists"
+        );
+        let wait = self.durable.keys.get_or_insert(own.key(), || {
+            let awaits_keepers = !cx.planted.has(Defect::DurableOnOwner);
+            let keepers = own.keeper_ids().filter(|_| awaits_keepers);
+            let nodes = [cx.layout.me()].into_iter().chain(keepers);
+            KeyWait {
+                gen_: own.gen_,
+                asked: own.on_disk,
+                asked_at: 0,
+                stalled: 0,
+                disks: nodes.map(|id| (id.clone(), own.on_disk)).collect(),
+                replies: Vec::new(),
+                has_outputs: false,
+            }
+        });
+        if !wait.asked.meets(need, ver) {
+            wait.asked.raise(need, ver);
+            self.send_syncs(out);
+        }
+    }
+
+    /// Sends a reply as soon as the disks meet its need.
+    pub(super) fn hold(&mut self, need: DiskNeed, handled: HeldReply, out: &mut dyn Effects) {
+        self.ask_disks(need, handled.ver(), out);
+        if let Some(wait) = self.durable.keys.get_mut(self.own.key()) {
+            wait.replies.push((need, handled));
+        }
+        self.release_synced(out);
+    }
+
+    /// Makes the disks meet the need of an output that the shard holds. [`Effect::OnDisk`] says
+    /// when to ask again.
+    pub(crate) fn await_disks(
         &mut self,
-        cx: &StepContext,
-        key: &Key,
-        pending_requests: &mut PendingRequests,
+        need: DiskNeed,
+        ver: u64,
         out: &mut dyn Effects,
-    ) {
-        let Some(wait) = self.keys.get_mut(key) else {
+    ) -> OutputWait {
+        if self.own.on_disk.meets(need, ver) {
+            return OutputWait::Done;
+        }
+        if need == DiskNeed::Version && self.durable.lacks_disk(self.cx, &self.own) {
+            return OutputWait::DiskFailed;
+        }
+        // A copy that only the repair lacks may be minutes away.
+        if self.own.lags() && !self.own.listed.lags {
+            self.own.replicate(self.cx.tick, out);
+        }
+        // The latest version also serves the outputs behind this one.
+        self.ask_disks(need, self.own.ver, out);
+        if let Some(wait) = self.durable.keys.get_mut(self.own.key()) {
+            wait.has_outputs = true;
+        }
+        self.release_synced(out);
+        OutputWait::Pending
+    }
+
+    /// Records that the disk of `from` meets a need, and sends the replies that waited for it.
+    /// Returns the version that it had reported before.
+    pub(crate) fn synced(
+        &mut self,
+        from: &NodeId,
+        need: DiskNeed,
+        ver: u64,
+        out: &mut dyn Effects,
+    ) -> Option<u64> {
+        let wait = self.durable.keys.get_mut(self.own.key());
+        let wait = wait.filter(|wait| wait.asked.value >= ver)?;
+        let (_, reported) = wait.disks.iter_mut().find(|(id, _)| id == from)?;
+        let before = reported.version;
+        reported.raise(need, ver);
+        self.release_synced(out);
+        Some(before)
+    }
+
+    /// Ends the waits that cannot succeed, and repeats the requests that are `age` ticks old. Only
+    /// a tick has an `age` above zero. `is_crowded`: whether waiting replies fill the shard.
+    pub(crate) fn revisit_disks(&mut self, age: u64, is_crowded: bool, out: &mut dyn Effects) {
+        let (cx, failed) = (self.cx, &self.durable.failed);
+        let Some(wait) = self.durable.keys.get_mut(self.own.key()) else {
             return;
         };
-        // `None` sorts first, so that one disk without a report makes the minimum `None`.
-        let durable = wait.disks.iter().map(|(_, ver)| *ver).min().flatten();
-        debug_assert!(
-            durable <= wait.asked,
-            "a disk counts only for what it was asked"
-        );
-        for handled in wait.replies.extract_if(.., |it| Some(it.ver()) <= durable) {
+        wait.stalled = STALLED_TICKS.min(wait.stalled + u64::from(age > 0));
+        let is_stalled = wait.stalled == STALLED_TICKS;
+        let is_failed = |id: &NodeId| failed.contains(&id.name);
+        let is_hopeless = |(id, reported): &(NodeId, DiskMarks)| {
+            reported.version < wait.asked.version
+                && (is_failed(id) || is_stalled && cx.headroom.refusing.contains(id))
+        };
+        let requests = &mut *self.pending_requests;
+        if wait.disks.iter().any(is_hopeless) || is_stalled && is_crowded {
+            wait.end(DiskNeed::Version, &CallAnswer::Unknown, requests, out);
+            wait.asked.version = self.own.on_disk.version;
+            if is_stalled && is_crowded {
+                wait.end(DiskNeed::Value, &CallAnswer::Unknown, requests, out);
+            }
             wait.stalled = 0;
-            pending_requests.send_reply(handled, cx.planted, out);
+        } else if is_stalled && wait.disks.iter().all(|(id, _)| is_failed(id)) {
+            wait.end(DiskNeed::Value, &CallAnswer::DiskFailed, requests, out);
+            return self.durable.keys.remove(self.own.key());
         }
-        if wait.asked <= durable {
+        if wait.asked_at + age <= cx.tick {
+            self.send_syncs(out);
+        }
+        self.release_synced(out);
+    }
+
+    /// Raises the marks of the key by the reports of its disks, and sends the replies that they
+    /// meet.
+    pub(crate) fn release_synced(&mut self, out: &mut dyn Effects) {
+        let (cx, durable) = (self.cx, &mut *self.durable);
+        let counts = durable.is_recorded() && cx.layout.serves();
+        let Some(wait) = durable.keys.get_mut(self.own.key()).filter(|_| counts) else {
+            return;
+        };
+        let before = self.own.on_disk;
+        let on_disk = wait.on_disk(cx, &self.own, &durable.failed);
+        self.own.set_on_disk(on_disk);
+        let is_met = |(need, handled): &mut (_, HeldReply)| on_disk.meets(*need, handled.ver());
+        for (_, handled) in wait.replies.extract_if(.., is_met) {
+            wait.stalled = 0;
+            self.pending_requests.send_reply(handled, cx.planted, out);
+        }
+        if wait.has_outputs && on_disk != before {
+            out.push(Effect::OnDisk(self.own.key().clone()));
+        }
+        if on_disk.covers(wait.asked) {
             debug_assert!(
                 wait.replies.is_empty(),
                 "no reply waits for a version that was not asked for"
             );
-            self.keys.remove(key);
+            durable.keys.remove(self.own.key());
+        }
+    }
+
+    /// Asks each disk that has not reported what it was asked for.
+    fn send_syncs(&mut self, out: &mut dyn Effects) {
+        let (cx, key) = (self.cx, self.own.key().clone());
+        let has_all_disks = !self.durable.has_failed_disks();
+        let Some(wait) = self.durable.keys.get_mut(&key) else {
+            return;
+        };
+        wait.asked_at = cx.tick;
+        for index in 0..wait.disks.len() {
+            let (to, reported) = wait.disks[index].clone();
+            let Some(need) = wait.lacked_by(reported) else {
+                continue;
+            };
+            if to != *cx.layout.me() {
+                let key = key.clone();
+                out.push(Effect::Sync { to, key });
+            } else if need == DiskNeed::Value && self.own.has_value_on_disk(has_all_disks) {
+                wait.disks[index].1.raise(need, wait.asked.value);
+            } else {
+                self.own.end_deferral();
+                let version = wait.version(key.clone());
+                self.durable.waiters.add_sync(to, version, out);
+            }
         }
     }
 }
 
 impl KeyWait {
-    /// The nodes whose disks have not reported the latest version that they were asked for.
-    fn lacking(&self) -> impl Iterator<Item = &NodeId> {
-        let lacking = self.disks.iter().filter(|(_, ver)| *ver < self.asked);
-        lacking.map(|(id, _)| id)
+    /// The latest version that the disks were asked for.
+    fn version(&self, key: Key) -> KeyVersion {
+        let (gen_, ver) = (self.gen_, self.asked.value);
+        KeyVersion { key, gen_, ver }
     }
 
-    fn ask(
+    /// What a disk with this report must still be asked for.
+    fn lacked_by(&self, reported: DiskMarks) -> Option<DiskNeed> {
+        if reported.version < self.asked.version {
+            return Some(DiskNeed::Version);
+        }
+        (reported.value < self.asked.value).then_some(DiskNeed::Value)
+    }
+
+    /// The marks that the reports prove.
+    fn on_disk(&self, cx: &StepContext, own: &Own, failed: &[NodeName]) -> DiskMarks {
+        let lacks_memory = |id: &NodeId| {
+            let lacks_copy = |(keeper, acked): &(_, _)| keeper == id && *acked < Some(own.ver);
+            own.is_under_replicated()
+                && cx.headroom.refusing.contains(id)
+                && own.keepers.iter().any(lacks_copy)
+        };
+        let is_working = |id: &NodeId| !failed.contains(&id.name) && !lacks_memory(id);
+        let disks = || self.disks.iter();
+        let working = disks().filter(|(id, _)| is_working(id));
+        let of_working = working.map(|(_, reported)| reported.value).min();
+        let value = of_working.or_else(|| disks().map(|(_, reported)| reported.value).max());
+        let version = disks().map(|(_, reported)| reported.version).min();
+        let mut on_disk = own.on_disk;
+        on_disk.raise(DiskNeed::Value, value.unwrap_or_default());
+        on_disk.raise(DiskNeed::Version, version.unwrap_or_default());
+        on_disk
+    }
+
+    /// Ends the replies with this need without them.
+    fn end(
         &mut self,
-        cx: &StepContext,
-        key: &Key,
-        waiters: &mut DiskWaiters,
+        need: DiskNeed,
+        answer: &CallAnswer,
+        pending_requests: &mut PendingRequests,
         out: &mut dyn Effects,
     ) {
-        self.asked_at = cx.tick;
-        let (gen_, ver) = (self.gen_, self.asked.unwrap_or_default());
-        for to in self.lacking().cloned() {
-            let key = key.clone();
-            match to == *cx.layout.me() {
-                true => waiters.add_sync(to, KeyVersion { key, gen_, ver }, out),
-                false => out.push(Effect::Sync { to, key }),
-            }
+        for (_, handled) in self
+            .replies
+            .extract_if(.., |(of_reply, _)| *of_reply == need)
+        {
+            let pending = pending_requests.drop_reply(handled);
+            pending_requests.finish(pending, answer.clone(), out);
         }
     }
 }
@@ -288,8 +397,8 @@ mod tests {
     use super::*;
     use crate::defect::breaks;
     use crate::engine::tests::*;
-    use crate::engine::{Engine, Input, Ran, RecordSink, key_max};
-    use crate::types::{ActorKind, StoreId};
+    use crate::engine::{Engine, Input, Ran, RecordSink, Request, key_max};
+    use crate::types::{ActorKind, DurabilityMode, StoreId};
     use crate::view::View;
 
     const NAMES: [&str; 3] = ["a@h", "b@h", "c@h"];
@@ -331,6 +440,10 @@ mod tests {
         }
     }
 
+    fn write_behind(n: u128) -> Request {
+        request(n).write_behind()
+    }
+
     fn version(shard: &Fixture, ver: u64) -> KeyVersion {
         let (key, gen_) = (shard.key.clone(), Epoch(1));
         KeyVersion { key, gen_, ver }
@@ -338,7 +451,7 @@ mod tests {
 
     fn checkpoint(shard: &mut Fixture) -> Vec<Effect> {
         let mut effects = Vec::new();
-        shard.engine.begin_checkpoint((1, 0), None, &[]);
+        shard.begin_checkpoint((1, 0), &[]);
         while shard.engine.copy_next(&mut Discarded).is_none() {}
         shard.engine.written(true, 1, &mut effects);
         effects
@@ -360,7 +473,7 @@ mod tests {
     #[test]
     fn a_durable_reply_waits_for_both_disks_and_holds_up_no_other() {
         let mut shard = owner();
-        shard.ask(2, request(2));
+        shard.ask(2, write_behind(2));
         assert_eq!(answers(&shard.ran("saw 1", None)), [reply(2, "saw 1")]);
         assert_eq!(answers(&checkpoint(&mut shard)), []);
         for (from, ver) in [("c@h", 1), ("b@h", 0), ("b@h", 2)] {
@@ -451,7 +564,7 @@ mod tests {
         (0..SLOW_TICKS).for_each(|_| drop(shard.step(Input::Tick)));
         let refused = [(0, CallAnswer::Overloaded)];
         assert_eq!(answers(&shard.ask(0, durable(0))), refused);
-        assert_eq!(answers(&shard.ask(0, request(0))), []);
+        assert_eq!(answers(&shard.ask(0, write_behind(0))), []);
     }
 
     #[test]
@@ -475,15 +588,37 @@ mod tests {
     }
 
     #[test]
-    fn a_new_view_releases_the_replies() {
-        let effects = owner().step(Input::Install(with_stores(2)));
+    fn a_reply_waits_for_the_disks_of_a_new_view_until_all_have_recorded_it() {
+        let mut shard = owner();
+        assert_eq!(answers(&shard.step(Input::Install(with_stores(2)))), []);
+        assert_eq!(answers(&shard.acked("b@h", 1)), []);
+        checkpoint(&mut shard);
+        let synced = Msg::Synced(version(&shard, 1));
+        assert_eq!(answers(&shard.hear("b@h", synced)), []);
+        let mut effects = Vec::new();
+        shard.engine.recorded(Epoch(2), &mut effects);
         assert_eq!(answers(&effects), [reply(1, "one")]);
+    }
+
+    #[test]
+    fn a_read_of_a_version_that_is_on_the_disks_asks_none_of_them() {
+        let mut shard = owner();
+        checkpoint(&mut shard);
+        shard.hear("b@h", Msg::Synced(version(&shard, 1)));
+        for (token, read) in [(2, request(2)), (3, durable(3))] {
+            shard.ask(token, read);
+            let effects = shard.ran("saw 1", None);
+            assert_eq!(answers(&effects), [reply(token, "saw 1")]);
+            assert_eq!(effects.len(), 1);
+        }
+        let readable = shard.engine.readable_version(&shard.key);
+        assert_eq!(readable, Some((1, DurabilityMode::Durable)));
     }
 
     #[test]
     fn a_durable_retry_does_not_get_the_plain_reply_of_its_first_attempt() {
         let mut shard = node("a@h");
-        shard.ask(1, request(1));
+        shard.ask(1, write_behind(1));
         shard.ran("one", Some("1"));
         let again = true;
         shard.ask(

@@ -3,6 +3,7 @@
 pub(super) mod actor;
 pub(super) mod committed_read;
 pub(super) mod delegation;
+pub(super) mod disk_need;
 pub(super) mod disk_waiters;
 pub(super) mod durable;
 pub(super) mod keeper;

@@ -14,10 +14,10 @@
 use super::actor;
 use super::committed_read;
 use super::delegation;
-use super::durable::{self, UnsyncedReplies};
+use super::disk_need::{self, DiskNeed};
+use super::durable::UnsyncedReplies;
 use crate::blob::Blob;
-use crate::codec;
-use crate::dedup::DedupResult;
+use crate::dedup::{DedupResult, DedupWindow};
 use crate::defect::Defect;
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::context::StepContext;
@@ -27,8 +27,8 @@ use crate::engine::queues::pending::{
 };
 use crate::engine::request::{CallAnswer, Request};
 use crate::engine::slots::{Own, OwnedSlot, PREFETCHED, Slot, Slots, Swept};
-use crate::snapshot::Snapshot;
-use crate::types::{Epoch, Key, NodeId};
+use crate::snapshot;
+use crate::types::{DurabilityMode, Epoch, Key, NodeId};
 
 /// The replication rule for one owned key, with everything that it may touch.
 pub(crate) struct Owner<'a> {
@@ -111,11 +111,14 @@ impl Owner<'_> {
         true
     }
 
-    /// Takes a durable request out of the actor's queue and refuses it, if one of its disks is
-    /// marked failed. Returns whether it did.
+    /// Takes a request out of the actor's queue and refuses it, if it needs a disk that is marked
+    /// failed. Returns whether it did.
     pub(crate) fn refuse_durable(&mut self, request: &Request, out: &mut dyn Effects) -> bool {
+        let (own, is_read) = (&self.own, request.is_read());
+        let need = disk_need::of_request(self.cx, own.key(), request.durability(), is_read);
+        let is_met = is_read && own.on_disk.meets(DiskNeed::Version, own.ver);
         let is_refused =
-            durable::applies(self.cx, request) && self.durable.lacks_disk(self.cx, &self.own);
+            need == Some(DiskNeed::Version) && !is_met && self.durable.lacks_disk(self.cx, own);
         let Some(pending) = is_refused.then(|| self.take_latest(request)).flatten() else {
             return false;
         };
@@ -126,10 +129,15 @@ impl Owner<'_> {
 
     /// Delegates the durable replies whose versions the disk of this node has got now. It had the
     /// version `before`, and has `ver`. The caller ensures that this node has a lease.
-    pub(crate) fn delegate_durable(&self, before: Option<u64>, ver: u64, out: &mut dyn Effects) {
-        for handled in self.own.waiting.iter() {
-            let is_new = before < Some(handled.ver()) && handled.ver() <= ver;
-            if is_new && durable::applies(self.cx, handled.pending().request()) {
+    pub(crate) fn delegate_durable(&self, before: u64, ver: u64, out: &mut dyn Effects) {
+        for handled in self
+            .own
+            .waiting
+            .iter()
+            .filter(|_| self.durable.is_recorded())
+        {
+            let is_new = before < handled.ver() && handled.ver() <= ver;
+            if is_new && self.unmet_need(handled) == Some(DiskNeed::Version) {
                 delegation::send(self.cx, (self.own.key(), &self.own), handled, true, out);
             }
         }
@@ -190,14 +198,16 @@ impl Owner<'_> {
         let mut handled = self
             .pending_requests
             .hold_reply(pending, self.own.ver, cause, reply);
-        if handled.pending().request().is_durable {
-            self.own.end_deferral();
+        let cx = self.cx;
+        if self.unmet_need(&handled).is_some() && is_read(cx, &self.own, &handled) {
+            handled.mark_as_read();
         }
-        let (cx, slot) = (self.cx, (self.own.key(), &*self.own));
-        let awaits_disks = durable::applies(cx, handled.pending().request());
-        if awaits_disks && !planted.has(Defect::DelegatedEarly) {
-            self.durable.ask(cx, slot, handled.ver(), out);
+        let need = self.unmet_need(&handled);
+        let awaits_disks = need.is_some();
+        if let Some(need) = need.filter(|_| !planted.has(Defect::DelegatedEarly)) {
+            self.ask_disks(need, handled.ver(), out);
         } else if changed && leased && self.pending_requests.has_capacity(0) {
+            let slot = (self.own.key(), &*self.own);
             handled.set_delegated(delegation::send(cx, slot, &handled, false, out));
         }
         self.own.waiting_mut().push_back(handled);
@@ -253,13 +263,12 @@ impl Owner<'_> {
             handled.ver() <= self.own.ver,
             "a reply comes from a version that exists"
         );
-        let (cx, pending_requests) = (self.cx, &mut *self.pending_requests);
-        if !durable::applies(cx, handled.pending().request()) {
-            return pending_requests.send_reply(handled, cx.planted, out);
+        match self.unmet_need(&handled) {
+            Some(need) => self.hold(need, handled, out),
+            None => self
+                .pending_requests
+                .send_reply(handled, self.cx.planted, out),
         }
-        self.own.end_deferral();
-        let slot = (self.own.key(), &*self.own);
-        self.durable.hold(cx, slot, handled, pending_requests, out);
     }
 
     /// Sends the replies to reads that wait only for keepers without memory: see `headroom.rs`.
@@ -383,14 +392,16 @@ pub(crate) fn revisit_lagging(
 /// that is still held when a later version stores it waits like a write.
 fn is_read(cx: &StepContext, own: &Own, handled: &HeldReply) -> bool {
     let ids = handled.pending().request().ids();
-    let may_have_it = |it: Snapshot| it.dedup.lookup(ids, cx.planted) != DedupResult::New;
+    let may_have_it = |[_, window, _]: [&[u8]; 3]| {
+        DedupWindow::borrowed(window).lookup(ids, cx.planted) != DedupResult::New
+    };
     match handled.cause() {
         ReplyCause::Read => true,
         ReplyCause::Write => false,
         ReplyCause::ReadOrDuplicate => {
             let is_only_attempt = ids.id.is_none() && !ids.again;
             // An actor without a readable snapshot has no dedup window either.
-            is_only_attempt || !codec::read(&own.data).is_ok_and(may_have_it)
+            is_only_attempt || !snapshot::split_at_window(&own.data).is_some_and(may_have_it)
         }
     }
 }
@@ -409,10 +420,22 @@ fn is_readable(cx: &StepContext, own: &Own, ver: u64) -> bool {
 }
 
 /// The version from which an actor may answer reads by itself: the latest one, if all keepers have
-/// it and no reply waits for them.
-pub(crate) fn readable_version(cx: &StepContext, own: &Own) -> Option<u64> {
+/// it and no reply waits for them. It comes with the strongest mode whose need the disks meet.
+pub(crate) fn readable_version(
+    cx: &StepContext,
+    key: &Key,
+    own: &Own,
+) -> Option<(u64, DurabilityMode)> {
+    let is_met = |mode: &DurabilityMode| {
+        let need = disk_need::of_request(cx, key, *mode, true);
+        need.is_none_or(|need| own.on_disk.meets(need, own.ver))
+    };
+    let mode = [DurabilityMode::Durable, DurabilityMode::Default]
+        .into_iter()
+        .find(is_met);
     let is_replicated = !own.lags() && own.waiting.is_empty() || cx.planted.has(Defect::ReadAhead);
-    (is_replicated && cx.layout.serves()).then_some(own.ver)
+    (is_replicated && cx.layout.serves())
+        .then_some((own.ver, mode.unwrap_or(DurabilityMode::WriteBehind)))
 }
 
 #[cfg(test)]

@@ -21,7 +21,10 @@
 //!   version to another value.
 //! - *An owner that is not among the holders of a key defers its record.* It got the grant under a
 //!   complete barrier, so the `backups + 1` holders have the value without it. A change of the
-//!   value, a durable call or a new view ends that.
+//!   value, a request for the version or a new view ends that.
+//!
+//! The flags also tell whether the disk has the value of a slot. A checkpoint clears a flag before
+//! it is durable, so the changed values that it has copied stay listed until the next one begins.
 //!
 //! [`DirtyRecords`] owns the lists. It reads the table, and clears the dirty flags of the slots
 //! that it has written.
@@ -40,7 +43,7 @@ use crate::defect::{Defect, Planted};
 use crate::engine::containers::table::SlotTable;
 use crate::engine::epoch::context::StepContext;
 use crate::log_patch::LogPatch;
-use crate::stub::{self, Digest};
+use crate::stub::{self, Digest, OFFLOAD_BYTES_MIN};
 use crate::types::{ActorKind, Epoch, Key, Unhashed};
 
 /// The batch size: how many slots one step of a checkpoint visits. Clients are served between two
@@ -155,7 +158,34 @@ pub(super) struct DirtyRecords {
     /// The hashes of the slots that were patched during the walk. The compaction may delete their
     /// bases.
     patched_in_walk: BTreeSet<u64>,
+    unsynced: UnsyncedValues,
     planted: Planted,
+}
+
+/// The hashes of the slots whose changed values were copied since the last checkpoint that is known
+/// to be durable. Lookups are rare, so the list is sorted only for them.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct UnsyncedValues {
+    hashes: Vec<u64>,
+    /// The length of the list when it was last sorted.
+    sorted: usize,
+}
+
+impl UnsyncedValues {
+    fn sort(&mut self) -> &[u64] {
+        if self.sorted != self.hashes.len() {
+            self.hashes.sort_unstable();
+            self.hashes.dedup();
+            self.sorted = self.hashes.len();
+        }
+        &self.hashes
+    }
+
+    fn clear(&mut self) {
+        self.hashes.clear();
+        self.hashes.shrink_to(AT_ONCE);
+        self.sorted = 0;
+    }
 }
 
 /// The remaining work of the current checkpoint.
@@ -249,6 +279,23 @@ impl DirtyRecords {
         }
         for hash in std::mem::take(&mut self.deferred) {
             self.mark_where(table, hash, |it| it == Dirty::Deferred);
+        }
+    }
+
+    /// Whether a durable checkpoint has written the value of the slot with this key hash and flag.
+    pub(super) fn has_value(&mut self, hash: u64, flag: Dirty) -> bool {
+        let is_copied = flag != Dirty::Deferred && !self.is_value_dirty(hash, flag);
+        let is_synced = self.unsynced.sort().binary_search(&hash).is_err();
+        is_copied && (is_synced || self.planted.has(Defect::CopiedIsSynced))
+    }
+
+    /// Records whether all checkpoints so far are durable, before the next one begins.
+    pub(super) fn end_checkpoint(&mut self, is_durable: bool) {
+        if is_durable {
+            self.unsynced.clear();
+        } else {
+            // A disk that keeps failing makes the list no longer than the table.
+            self.unsynced.sort();
         }
     }
 
@@ -389,6 +436,19 @@ impl DirtyRecords {
         None
     }
 
+    /// Whether the next checkpoint has to write another value than the log has.
+    fn is_value_dirty(&self, hash: u64, flag: Dirty) -> bool {
+        flag == Dirty::All || flag == Dirty::Patched && self.patches.changes_value(hash)
+    }
+
+    /// Records that the checkpoint in progress copies a slot.
+    #[inline]
+    fn record_copy(&mut self, hash: u64, flag: Dirty) {
+        if self.is_value_dirty(hash, flag) {
+            self.unsynced.hashes.push(hash);
+        }
+    }
+
     #[inline]
     fn set_flag(&mut self, hash: u64, flag: &mut Dirty, next: Dirty) {
         if next.is_due() && !flag.is_due() {
@@ -437,6 +497,7 @@ impl DirtyRecords {
         slot: &Slot,
         to: &mut impl RecordSink,
     ) -> Dirty {
+        self.record_copy(hash, slot.dirty());
         let pending = self.patches.take(hash, slot.dirty());
         if !self.is_on_disk(key.kind()) {
             return Dirty::No;
@@ -444,7 +505,9 @@ impl DirtyRecords {
         let is_read = pending
             .as_ref()
             .is_some_and(|patch| patch.is_window_update(slot.data()));
-        if (is_read || slot.dirty() == Dirty::Window)
+        // A window update of a small record would save nothing.
+        let is_large = slot.data().len() >= OFFLOAD_BYTES_MIN || stub::is_stub(slot.data());
+        if (is_read || slot.dirty() == Dirty::Window && is_large)
             && let Some(update) = window_update(slot)
         {
             to.put_window(key.kind(), key.name(), update);
@@ -484,6 +547,7 @@ impl DirtyRecords {
         match slot.dirty() {
             Dirty::Patched if self.planted.has(Defect::PatchRepeatedAfterWalk) => {}
             flag @ (Dirty::No | Dirty::Base | Dirty::Patched) => {
+                self.record_copy(hash, flag);
                 self.patches.take(hash, flag);
                 *slot.dirty_mut() = written;
             }

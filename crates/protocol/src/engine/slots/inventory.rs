@@ -24,6 +24,7 @@ use crate::engine::containers::timers::TimerIndex;
 use crate::engine::containers::wake_ups::WakeUpIndex;
 use crate::engine::effect::Effects;
 use crate::engine::queues::pending::{HeldReply, PendingRequest};
+use crate::engine::replication::disk_need::DiskMarks;
 use crate::snapshot;
 use crate::stub::{self, OFFLOAD_BYTES_MIN, Stub};
 use crate::types::{Epoch, Key, KeyRef, NodeId};
@@ -90,7 +91,11 @@ impl Derived {
         match self.dirty.as_mut().filter(|_| *flag != Dirty::All) {
             Some(dirty) if change.new.len() < OFFLOAD_BYTES_MIN && !flag.has_base() => {
                 self.offloaded.set_backing(hash, None);
-                dirty.mark_dirty(hash, flag, false);
+                dirty.mark_dirty(
+                    hash,
+                    flag,
+                    *flag != Dirty::Deferred && stub::has_value_of(change.old, change.new),
+                );
             }
             Some(_) => self.compare(hash, flag, change),
             None => {}
@@ -102,8 +107,8 @@ impl Derived {
     fn compare(&mut self, hash: u64, flag: &mut Dirty, change: RecordChange<'_>) {
         let RecordChange { old, new, .. } = change;
         let is_large = new.len() >= OFFLOAD_BYTES_MIN || stub::is_stub(old);
-        let has_same_value = is_large && stub::has_value_of(old, new);
-        if !has_same_value || stub::is_stub(old) {
+        let has_same_value = (is_large || !stub::is_stub(new)) && stub::has_value_of(old, new);
+        if !has_same_value || !is_large || stub::is_stub(old) {
             let backing = has_same_value.then(|| Stub::read(old)).flatten();
             self.offloaded.set_backing(hash, backing);
         }
@@ -544,6 +549,19 @@ impl OwnedSlot<'_> {
             .mark_changed(self.key.hash(), &mut self.own.dirty, change);
         self.derived.bytes = self.derived.bytes + data.len() - self.own.data.len();
         self.own.data = data;
+    }
+
+    pub(crate) fn set_on_disk(&mut self, on_disk: DiskMarks) {
+        self.own.on_disk = on_disk;
+    }
+
+    /// Whether a durable checkpoint has written the value. If `trusts_holders`, a deferred slot
+    /// counts too, since its holders have the value without this node.
+    pub(crate) fn has_value_on_disk(&mut self, trusts_holders: bool) -> bool {
+        let (hash, flag) = (self.key.hash(), self.own.dirty);
+        let dirty = self.derived.dirty.as_mut();
+        flag == Dirty::Deferred && trusts_holders
+            || dirty.is_some_and(|dirty| dirty.has_value(hash, flag))
     }
 
     /// Makes the next checkpoint write a deferred slot.

@@ -57,9 +57,11 @@ use super::messages::Copied;
 use crate::blob::Blob;
 use crate::defect::{Defect, Planted};
 use crate::delta::Delta;
+use crate::durability::Checkpoint;
+use crate::engine::queues::pending::HeldReply;
 use crate::snapshot::is_tombstone;
 use crate::stub::{self, OFFLOAD_BYTES_MIN};
-use crate::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
+use crate::types::{Epoch, Key, KeyRef, NodeId};
 use changes::ChangeTracker;
 use inventory::Inventory;
 use loads::Loads;
@@ -328,6 +330,20 @@ impl Slots {
         self.inventory.table().get(key).map(Slot::data)
     }
 
+    /// Makes these replies of an owned key wait for its keepers again, just before an install.
+    pub(super) fn requeue(&mut self, key: &Key, mut replies: Vec<HeldReply>, tick: u64) {
+        let mut own = self
+            .inventory
+            .owned(key)
+            .expect("a key that waits for its disks stays owned");
+        replies.extend(std::mem::take(own.waiting_mut()));
+        replies.sort_by_key(HeldReply::ver);
+        for handled in replies {
+            own.waiting_mut().push_back(handled);
+        }
+        own.list_as_lagging(tick);
+    }
+
     /// Replaces the snapshot of an owned actor by one with more requests in its dedup window.
     /// Returns false if the actor has another version.
     pub(super) fn remember(&mut self, key: &Key, gen_: Epoch, ver: u64, data: Blob) -> bool {
@@ -366,16 +382,26 @@ impl Slots {
         self.inventory.dirty()?.patches().last_delta(key.hash())
     }
 
-    /// Begins a checkpoint. `numbers` holds its own number, and the number of the last checkpoint
-    /// whose dropped records may be removed.
+    /// Whether a durable checkpoint has written the value that the slot of `key` has now.
+    pub(super) fn has_value_on_disk(&mut self, key: &Key) -> bool {
+        self.inventory
+            .for_checkpoint()
+            .is_some_and(|(dirty, table)| {
+                table
+                    .get(key)
+                    .is_some_and(|slot| dirty.has_value(key.hash(), slot.dirty()))
+            })
+    }
+
     pub(super) fn begin_checkpoint(
         &mut self,
-        numbers: (u64, u64),
+        checkpoint: &Checkpoint,
         walk: Option<CompactionShare>,
-        off_disk: &[ActorKind],
     ) {
         if let Some((dirty, table)) = self.inventory.for_checkpoint() {
-            dirty.begin(table, numbers, walk, off_disk);
+            dirty.end_checkpoint(!checkpoint.follows_failure);
+            let numbers = (checkpoint.number, checkpoint.released);
+            dirty.begin(table, numbers, walk, &checkpoint.manifest.off_disk);
         }
     }
 
@@ -725,7 +751,10 @@ impl Slots {
         self.repair
             .forget_history(is_under_replicated.then_some(key));
         self.tombstones.forget_history();
-        if !may_lack_memory && let Some(mut own) = self.inventory.owned(key) {
+        if !may_lack_memory
+            && !self.has_disk()
+            && let Some(mut own) = self.inventory.owned(key)
+        {
             own.waiting_mut()
                 .iter_mut()
                 .for_each(|it| it.forget_history());

@@ -146,6 +146,13 @@ impl PendingPatches {
         self.backoffs.remove(&hash);
     }
 
+    /// Whether a delta under this key hash has changed more than the dedup window.
+    pub(super) fn changes_value(&self, hash: u64) -> bool {
+        self.by_hash
+            .get(&hash)
+            .is_some_and(|pending| pending.changes_value)
+    }
+
     /// The latest delta under this key hash.
     pub(super) fn last_delta(&self, hash: u64) -> Option<&Delta> {
         self.by_hash.get(&hash)?.deltas.last()

@@ -12,6 +12,7 @@ use crate::engine::containers::queue::Queue;
 use crate::engine::containers::table::{SlotRole, Tagged};
 use crate::engine::epoch::context::StepContext;
 use crate::engine::queues::pending::{HeldReply, PendingRequest};
+use crate::engine::replication::disk_need::{DiskMarks, DiskNeed};
 use crate::snapshot::{is_stateless, is_tombstone};
 use crate::types::{Epoch, Key, NodeId};
 
@@ -53,6 +54,8 @@ pub(crate) struct Own {
     pub(crate) waiting: Queue<HeldReply>,
     /// The requests that the actor has not handled yet, in order.
     pub(crate) running: Queue<PendingRequest>,
+    /// What the disks of this node and its keepers are known to have.
+    pub(crate) on_disk: DiskMarks,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -130,7 +133,13 @@ impl Own {
         keepers: Keepers,
         under_replicated: bool,
     ) -> Self {
+        let mut on_disk = DiskMarks::default();
+        // A key is absent only when no disk can bring it back.
+        if data.is_empty() {
+            on_disk.raise(DiskNeed::Version, ver);
+        }
         Self {
+            on_disk,
             gen_,
             ver,
             put_at: 0,

@@ -3,6 +3,7 @@
 pub(super) mod admission;
 pub(super) mod bootstrap;
 pub(super) mod discovery;
+pub(super) mod disk_choice;
 pub(super) mod foreign;
 pub(super) mod hello;
 pub(super) mod join;

@@ -7,9 +7,9 @@ use crate::membership::facts::Facts;
 use crate::membership::interface::{CommandFailure, Effect};
 use crate::membership::joining::bootstrap::BootstrapState;
 use crate::membership::joining::foreign::Clusters;
-use crate::membership::joining::hello;
 use crate::membership::joining::join;
 use crate::membership::joining::record;
+use crate::membership::joining::{disk_choice, hello};
 use crate::membership::messages::{Hello, Role};
 use crate::membership::operator::forget;
 use crate::membership::operator::leave::{self, LeaveConditions, PendingLeave};
@@ -31,6 +31,9 @@ impl Members {
             }
         }
         self.follow(out);
+        if self.stopped {
+            return;
+        }
         if let Role::Following(leader) = &self.facts.role
             && self.entry.is_hopeless(&self.facts, &self.hellos, leader)
         {
@@ -218,6 +221,16 @@ impl Members {
         let Some(leader) = self.entry.choose_leader(clusters) else {
             return;
         };
+        if let Some(hello) = self.hellos.of(&leader) {
+            if self.step_out.stays_out(&self.facts, hello) {
+                return;
+            }
+            let mismatch = disk_choice::mismatch(&self.facts.me, &leader, hello);
+            if let Some(mismatch) = mismatch.filter(|_| !self.has_been_member) {
+                self.stop(false, false, out);
+                return out.push(Effect::DiskMismatch(mismatch));
+            }
+        }
         // Persist before sending the join: if this process ends at once, the next one must know
         // which node was asked.
         record::remember(&self.facts, &self.contacts, out);
@@ -243,6 +256,11 @@ impl Members {
         let mut view = join::bootstrap_view(facts, latest, &mut self.rng);
         self.facts.role = Role::Member;
         if has_stores {
+            // The stores record the views, so the epoch need not skip as many as after a loss.
+            let clock = Epoch::from_clock(&self.facts.me.id, self.facts.now);
+            view.epoch = former
+                .unwrap_or_default()
+                .after_stop(clock, self.rng.seed());
             // The waiting view has the restore mode of the stores.
             let restore = self.stores().plan_for(view.cluster).latest_restore();
             let restore = restore.filter(|restore| !restore.fences(view.epoch));
@@ -288,6 +306,8 @@ impl Members {
             connects: std::mem::take(&mut self.connects),
             disks,
             restore: std::mem::take(&mut self.restore),
+            step_out: std::mem::take(&mut self.step_out),
+            has_been_member: self.has_been_member,
             ..Self::alone(facts, self.rng.next_seed())
         };
         out.push(Effect::Rejoin(self.facts.me.clone()));

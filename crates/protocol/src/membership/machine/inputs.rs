@@ -54,6 +54,9 @@ impl Members {
         if !is_heartbeat {
             self.drive_entry(out);
         }
+        if self.stopped {
+            return;
+        }
         // A large view has so many heartbeats that proposals wait for the next tick.
         if !is_heartbeat || !self.facts.has_large_view() {
             self.drive_proposal(out);
@@ -120,6 +123,12 @@ impl Members {
             }
             Input::Neighbours(neighbours) => self.on_neighbours(&neighbours, out),
             Input::Disk(input) => self.disks.handle(facts.now, input),
+            Input::Capacity {
+                epoch,
+                has_capacity,
+                stepped_out,
+            } => self.step_out.set_capacity(epoch, has_capacity, stepped_out),
+            Input::DiskProbed(is_good) => self.step_out.on_probed(facts.now, is_good),
         }
     }
 
@@ -196,6 +205,7 @@ impl Members {
         if !self.looks_around() {
             self.contacts.forget_neighbours();
         }
+        self.step_out.probe(self.facts.now, out);
         self.with_voter(out, |voter| voter.retry_deferred());
         if self.heartbeat.beat(&self.facts) {
             self.pinger().ping_all(out);

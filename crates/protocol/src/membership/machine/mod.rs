@@ -25,6 +25,7 @@ use super::operator::restore::PendingRestore;
 use super::recovery::cold_start::{ColdStart, VisibleStores};
 use super::recovery::loss::Losses;
 use super::recovery::outages::Outages;
+use super::recovery::step_out::StepOut;
 use super::rng::Rng;
 use super::views::desired_view::ViewPlanner;
 use super::views::gossip::Outvoted;
@@ -77,6 +78,9 @@ pub struct Members {
     leave: Option<PendingLeave>,
     disks: Durability,
     restore: ColdStart,
+    step_out: StepOut,
+    /// Whether an incarnation of this process has installed a view with other nodes.
+    has_been_member: bool,
     /// Whether this node has sent its farewell. It handles no input after that.
     stopped: bool,
 }
@@ -211,6 +215,8 @@ impl Members {
             leave: None,
             disks: Durability::new(None, facts.planted),
             restore: ColdStart::default(),
+            step_out: StepOut::default(),
+            has_been_member: false,
             stopped: false,
             facts,
         }

@@ -56,6 +56,7 @@ impl Members {
         } else if self.refuses_loss() || leader_refuses() || self.restore.refuses(self.stores()) {
             Status::Refusing
         } else if self.facts.view.waits()
+            || self.step_out.is_out()
             || looks
                 && (self.facts.role != Role::Looking
                     || self.bootstrap().to_ask().next().is_some()
@@ -128,6 +129,12 @@ impl Members {
         let announced = known.filter(is_unlinked).filter(is_new).map(|it| (it, me));
         let queued = self.admission.missing_links(facts, &self.health);
         queued.chain(announced).collect()
+    }
+
+    /// Whether this node is handing over because its disk has failed, or has done so and is not
+    /// back yet.
+    pub fn has_stepped_out(&self) -> bool {
+        self.step_out.is_out()
     }
 
     /// The checkpoint progress of each member. Empty if no member has a store.

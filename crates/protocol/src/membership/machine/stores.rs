@@ -94,6 +94,17 @@ impl Members {
         out.extend(effects.into_iter().map(Effect::Disk));
     }
 
+    /// Whether this node should be marked as leaving, because its disk has failed.
+    pub(super) fn wants_to_step_out(&self) -> bool {
+        let facts = &self.facts;
+        self.disks.is_failed()
+            && self.leave.is_none()
+            && self.health.is_all_healthy(facts)
+            && self
+                .step_out
+                .wants_to_be_marked(facts, &self.disk_progress(facts.now))
+    }
+
     /// Passes the newly installed view to the durability rules.
     pub(super) fn install_disks(&mut self, out: &mut Vec<Effect>) {
         let (facts, mut effects) = (&self.facts, Vec::new());

@@ -45,6 +45,7 @@ impl Members {
             .outages
             .next_view(facts, self.restore.limits(), is_durable);
         let of_restore = self.restore_mode.next_view(facts, &self.hellos);
+        let steps_out = self.wants_to_step_out();
         let all_follow = self.bootstrap().all_follow();
         self.vote.let_survivors_decide(all_follow);
         let agreement = self.vote.agreement();
@@ -53,7 +54,7 @@ impl Members {
             restored,
             is_commanded: self.outages.has_commands() || of_restore.is_some(),
             recovered: recovered.or(of_restore),
-            leaves: self.leave.is_some() && leave::wants_to_be_marked(facts),
+            leaves: self.leave.is_some() && leave::wants_to_be_marked(facts) || steps_out,
             has_voted: agreement.voted(),
             after_loss: all_follow
                 .then(|| desired_view::epoch_after_loss(facts, &self.hellos, &self.rng)),
@@ -176,7 +177,8 @@ impl Members {
         self.contacts.learn_view(self.facts.now, &view);
         for (id, may_come_back) in self.losses.departures(&self.facts.view, &view) {
             self.contacts.end_membership(id);
-            if may_come_back {
+            // A leaver with a failed disk may have stepped out, and then sends no farewell.
+            if may_come_back || self.disks.has_failed(id) {
                 self.contacts.expect_back(id);
             }
         }
@@ -197,6 +199,8 @@ impl Members {
         self.turn.install();
         self.vote = Vote::new(facts);
         self.outvoted = None;
+        self.step_out.install(facts, self.leave.is_some());
+        self.has_been_member |= facts.view.members.len() > 1;
 
         // Persist before anything is sent: this node's next process must know the members of this
         // view.

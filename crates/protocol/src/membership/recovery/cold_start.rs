@@ -47,7 +47,7 @@ use crate::membership::joining::hello::Hellos;
 use crate::membership::liveness::failure_detector::FailureDetector;
 use crate::membership::messages::{Hello, Role};
 use crate::membership::validate::LINKS_MAX;
-use crate::types::{ClusterId, Millis, NodeId, NodeName, OnPossibleLoss, StoreId};
+use crate::types::{ClusterId, Epoch, Millis, NodeId, NodeName, OnPossibleLoss, StoreId};
 use crate::view::View;
 
 /// The default timeout for a missing member when the other stores have all the data.
@@ -251,7 +251,11 @@ impl ColdStart {
         random: u64,
     ) -> Option<View> {
         let Facts {
-            me, view, planted, ..
+            me,
+            view,
+            planted,
+            now,
+            ..
         } = stores.facts;
         if !view.waits() || stores.reading().next().is_some() {
             return None;
@@ -264,7 +268,17 @@ impl ColdStart {
         if (waits || refuses || is_outdated) && !is_accepted {
             return None;
         }
-        let epoch = plan.last_epoch().max(view.epoch).after_stop(random, &me.id);
+        let clock = Epoch::from_clock(&me.id, *now);
+        let mut last = plan.last_epoch();
+        if !plan.missing().is_empty() {
+            // A missing store may have recorded a start that followed the loss of a majority.
+            last = last.after_any_loss();
+        }
+        let mut epoch = last.max(view.epoch).after_stop(clock, random);
+        if !view.has_level(3) {
+            // An older member takes only the next epoch, or one after a loss.
+            epoch = epoch.max(view.epoch.after_loss(random));
+        }
         let mut next = plan.restore(view, epoch);
         if let Some(recovery) = next.recovery.as_mut().filter(|_| is_accepted) {
             recovery.outages.clear();

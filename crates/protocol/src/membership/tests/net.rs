@@ -27,6 +27,9 @@ pub(crate) struct Sim {
     pub(crate) memory: MembershipRecord,
     /// The node's pending disk effects. A test with disks carries them out.
     pub(crate) disk_orders: VecDeque<durability::Effect>,
+    /// Whether a probe of its disk is under way.
+    pub(crate) is_probing: bool,
+    pub(crate) mismatch: Option<DiskMismatch>,
 }
 
 pub(crate) struct Net {
@@ -110,6 +113,8 @@ impl Net {
             installed: Vec::new(),
             memory: MembershipRecord::default(),
             disk_orders: VecDeque::new(),
+            is_probing: false,
+            mismatch: None,
         }
     }
 
@@ -200,6 +205,8 @@ impl Net {
                 self.sims[place].installed.push(view);
             }
             Effect::Lease { until: _ } | Effect::Bootstrapped { .. } => {}
+            Effect::ProbeDisk => self.sims[place].is_probing = true,
+            Effect::DiskMismatch(mismatch) => self.sims[place].mismatch = Some(mismatch),
             Effect::Disk(order) => self.sims[place].disk_orders.push_back(order),
             Effect::Remember(memory) => self.sims[place].memory = memory,
             Effect::Dial { name: _, addr } => {

@@ -16,6 +16,8 @@ pub(crate) struct Cluster {
     pub(crate) stores: [StoreSummary; 5],
     /// The node whose disk hangs.
     pub(crate) hung: Option<usize>,
+    /// The nodes whose disks fail every write.
+    pub(crate) full: Vec<usize>,
 }
 
 impl Cluster {
@@ -26,6 +28,7 @@ impl Cluster {
             net: Net::new(5),
             stores: Default::default(),
             hung: None,
+            full: Vec::new(),
         };
         for place in 0..5 {
             cluster.give_store(place);
@@ -115,6 +118,11 @@ impl Cluster {
                 {
                     self.carry_out(place, order);
                 }
+                if self.hung != Some(place) && std::mem::take(&mut self.net.sims[place].is_probing)
+                {
+                    let is_good = !self.full.contains(&place);
+                    self.net.input(place, Input::DiskProbed(is_good));
+                }
             }
         }
     }
@@ -135,6 +143,9 @@ impl Cluster {
         let store = &mut self.stores[place];
         let answer = match order {
             durability::Effect::Read => durability::Input::Read(Some(Box::new(store.clone()))),
+            durability::Effect::Checkpoint(_) if self.full.contains(&place) => {
+                durability::Input::NotWritten
+            }
             durability::Effect::Checkpoint(checkpoint) => {
                 let written = checkpoint.written(false, false);
                 store.manifest.clone_from(&written.manifest);

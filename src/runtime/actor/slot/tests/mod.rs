@@ -19,7 +19,7 @@ use crate::protocol::blob::{Blob, Raw};
 use crate::protocol::shard::requests;
 use crate::protocol::snapshot::{SnapshotContent, StoredTimer, due};
 use crate::protocol::types::{
-    ActorKind, ClusterId, Epoch, Key, Member, Millis, NodeId, NodeName, RequestId,
+    ActorKind, ClusterId, DurabilityMode, Epoch, Key, Member, Millis, NodeId, NodeName, RequestId,
 };
 use crate::protocol::view::View;
 use crate::util::clock;
@@ -412,7 +412,7 @@ async fn a_read_of_what_is_backed_up_waits_for_nobody() {
         let member = Member::new(NodeId::new("a@h", 1), "h:1");
         let view = View::alone(ClusterId(7), member);
         bench.shard.lease.set(&view, Millis(u64::MAX));
-        actor.set_backed_up(&view, 1);
+        actor.set_backed_up(&view, 1, DurabilityMode::Default);
         let waits = || (bench.shard.load.bytes(), bench.shard.load.clients());
         let before = waits();
         let CallReply::Now(CallAnswer::Reply(reply)) = again() else {

@@ -211,6 +211,8 @@ impl Content {
             | Msg::Patch(_)
             | Msg::Sync(_)
             | Msg::Synced(_)
+            | Msg::SyncValue(_)
+            | Msg::HasValue(_)
             | Msg::Fetch(_)
             | Msg::Reread(..)
             | Msg::RereadFailed(..)

@@ -6,7 +6,7 @@ use statekeeper_protocol::attempts::{AttemptLog, Candidate, Evidence, NODES_MAX,
 use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::engine::{Ran, Request};
 use statekeeper_protocol::shard::Input;
-use statekeeper_protocol::types::Epoch;
+use statekeeper_protocol::types::{DurabilityMode, Epoch};
 
 use super::net::*;
 use super::node::{Given, Node};
@@ -41,6 +41,7 @@ impl Cfg {
                     key,
                     gen_,
                     ver: u64::from(at.ver) + 1,
+                    mode: DurabilityMode::WriteBehind,
                 };
                 self.step(w, n, announce);
                 self.step(w, n, wait);

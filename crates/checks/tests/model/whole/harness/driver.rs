@@ -110,7 +110,9 @@ impl Cfg {
                 membership::Effect::Remember(memory) => {
                     w.files[at] = Some(Shared::new(memory));
                 }
-                membership::Effect::Refused { .. } => {
+                membership::Effect::Refused { .. }
+                | membership::Effect::ProbeDisk
+                | membership::Effect::DiskMismatch(_) => {
                     w.ledger.violated.insert(checks::UNBROKEN);
                 }
                 membership::Effect::Left => {

@@ -116,9 +116,7 @@ impl ReplayedLog {
     /// Runs a checkpoint, and returns its entries.
     fn checkpoint(&mut self, shard: &mut Fixture, off_disk: &[ActorKind]) -> Vec<LoggedAs> {
         self.checkpoints += 1;
-        shard
-            .engine
-            .begin_checkpoint((self.checkpoints, 0), None, off_disk);
+        shard.begin_checkpoint((self.checkpoints, 0), off_disk);
         while shard.engine.copy_next(self).is_none() {}
         shard.engine.audit().expect("the audit passes");
         std::mem::take(&mut self.entries)

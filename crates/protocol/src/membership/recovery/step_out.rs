@@ -1,0 +1,255 @@
+//! A member whose disk has failed steps out of a durable view, so that its actors can be written
+//! again. It returns once its disk works.
+//!
+//! ```text
+//!   member ── disk marked failed ──▶ leaving ── barrier, next view ──▶ outside
+//!     ▲                                                                  │
+//!     └────────────── joins, when its probes have been good for a while ─┘
+//! ```
+//!
+//! Rule: **Step out** (durability).
+//!
+//! - *It loses nothing.* The node is marked as leaving, and hands over as in a graceful stop. It
+//!   keeps its store, and begins a new incarnation as after any eviction.
+//! - *It does not spread the trouble.* Equal disks fill together. So the node goes only if the
+//!   others have capacity for its copies and host its types, and two of their disks keep up. They
+//!   must be a majority of the members and of the nodes that have stepped out.
+//! - *One node goes at a time.* The view must have no other leaver, and only one view follows it.
+//! - *It does not flap.* Its probes must have been good for a time that doubles with each step out
+//!   that soon follows a return.
+//! - *It keeps no cluster from serving.* If the members cannot serve without it, the node joins
+//!   them with its failed disk.
+//!
+//! [`StepOut`] owns the probes and their backoff, which outlive an incarnation. It reads the facts,
+//! the failure detector and the statuses of the disks.
+
+use crate::defect::Defect;
+use crate::durability::DiskStatus;
+use crate::membership::facts::Facts;
+use crate::membership::interface::Effect;
+use crate::membership::messages::Hello;
+use crate::types::{ActorKind, Epoch, Member, Millis};
+use crate::view::View;
+
+/// A cluster with fewer members serves no request.
+const SERVING_MIN: usize = 2;
+
+/// A disk with more lag may be about to fail too.
+const LAG_MAX: Millis = Millis(3_000);
+
+/// The pause between two probes.
+const PROBE_INTERVAL: Millis = Millis(1_000);
+
+/// For how long the probes must be good before the first return.
+const GOOD_MIN: Millis = Millis(5_000);
+
+/// The most times that this doubles.
+const STREAK_MAX: u32 = 6;
+
+/// The backoff resets once the node has been back for this long.
+const STREAK_ENDS_AFTER: Millis = Millis(10 * 60 * 1_000);
+
+/// Whether this node is out, and what lets it go or return.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct StepOut {
+    /// The epoch in which the others have capacity, and how many nodes have stepped out.
+    capacity: Option<(Epoch, usize)>,
+    /// Set from the view that marks this node until it is a member again.
+    probes: Option<Probes>,
+    streak: u32,
+    returned_at: Option<Millis>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct Probes {
+    /// When the next one is due. None while one is under way, which may hang.
+    due: Option<Millis>,
+    /// Since when all of them have been good.
+    good_since: Option<Millis>,
+}
+
+impl StepOut {
+    /// Whether this node is stepping out, or has done so.
+    pub(crate) fn is_out(&self) -> bool {
+        self.probes.is_some()
+    }
+
+    /// See [`Input::Capacity`](crate::membership::Input::Capacity).
+    pub(crate) fn set_capacity(&mut self, epoch: Epoch, has_capacity: bool, out: usize) {
+        self.capacity = has_capacity.then_some((epoch, out));
+    }
+
+    /// Whether this node, whose disk is marked failed, should propose to be marked as leaving.
+    pub(crate) fn wants_to_be_marked(&self, facts: &Facts, disks: &[DiskStatus]) -> bool {
+        let (view, me) = (&facts.view, &facts.me);
+        let is_settled = view.leaving.is_empty() && !view.waits() && view.outages().is_empty();
+        let Some((_, out)) = self.capacity.filter(|(epoch, _)| *epoch == view.epoch) else {
+            return false;
+        };
+        let keeps_up = |disk: &&DiskStatus| !disk.is_failed && disk.behind < Some(LAG_MAX);
+        let remaining = view.members.len() - 1;
+        let is_safe = disks.iter().filter(keeps_up).count() >= SERVING_MIN
+            && 2 * remaining > view.members.len() + out
+            && others_host_its_types(view, me);
+        view.is_durable() && is_settled && (is_safe || facts.planted.has(Defect::StepsOutAnyway))
+    }
+
+    /// Records a view of which this node is a member. `is_stopping`: whether it was told to leave.
+    pub(crate) fn install(&mut self, facts: &Facts, is_stopping: bool) {
+        let (now, is_marked) = (facts.now, facts.view.leaving.contains(&facts.me.id));
+        if is_marked && !is_stopping && self.probes.is_none() {
+            let is_soon = self
+                .returned_at
+                .is_some_and(|at| now - at < STREAK_ENDS_AFTER);
+            self.streak = if is_soon {
+                STREAK_MAX.min(self.streak + 1)
+            } else {
+                0
+            };
+            self.probes = Some(Probes {
+                due: Some(now),
+                good_since: None,
+            });
+        } else if !is_marked && self.probes.take().is_some() {
+            self.returned_at = Some(now);
+        }
+    }
+
+    /// Asks for the next probe, if it is due.
+    pub(crate) fn probe(&mut self, now: Millis, out: &mut Vec<Effect>) {
+        if let Some(probes) = &mut self.probes
+            && probes.due.take_if(|due| *due <= now).is_some()
+        {
+            out.push(Effect::ProbeDisk);
+        }
+    }
+
+    pub(crate) fn on_probed(&mut self, now: Millis, is_good: bool) {
+        if let Some(probes) = &mut self.probes {
+            probes.due = Some(now + PROBE_INTERVAL);
+            probes.good_since = is_good.then(|| probes.good_since.unwrap_or(now));
+        }
+    }
+
+    /// Whether this node must not yet ask the sender of that hello to admit it.
+    pub(crate) fn stays_out(&self, facts: &Facts, leader: &Hello) -> bool {
+        let Some(probes) = &self.probes else {
+            return false;
+        };
+        let serves = |view: &View| {
+            view.is_durable() && !view.waits() && view.active().count() >= SERVING_MIN
+        };
+        // A probe that is under way proves nothing about the time since the last one.
+        let is_good =
+            |since| probes.due.is_some() && facts.now - since >= Millis(GOOD_MIN.0 << self.streak);
+        let works =
+            probes.good_since.is_some_and(is_good) || facts.planted.has(Defect::ReturnsUnprobed);
+        !works && !leader.leads && leader.view.as_ref().is_some_and(serves)
+    }
+}
+
+fn others_host_its_types(view: &View, me: &Member) -> bool {
+    let others = || view.members.iter().filter(|member| member.id != me.id);
+    let mut kinds = me.hosts.names().map(ActorKind::of);
+    kinds.all(|kind| others().any(|member| member.hosts.has(kind)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::durability;
+    use crate::membership::tests::stores::Cluster;
+    use crate::membership::tests::*;
+
+    /// Lets time pass, while the shards want checkpoints and each driver reports capacity.
+    fn run(cluster: &mut Cluster, ms: u64) {
+        for _ in 0..ms / 100 {
+            let sims = cluster.net.sims.iter();
+            let stepped_out = sims.filter(|sim| sim.node.has_stepped_out()).count();
+            for place in 0..5 {
+                let capacity = Input::Capacity {
+                    epoch: cluster.net.sims[place].node.view().epoch,
+                    has_capacity: true,
+                    stepped_out,
+                };
+                cluster.net.input(place, capacity);
+                cluster
+                    .net
+                    .input(place, Input::Disk(durability::Input::Expedite));
+            }
+            cluster.run(100);
+        }
+    }
+
+    /// The members that node 1 sees, some time after these disks have filled up.
+    fn members_with_full_disks(nodes: usize, full: &[usize], planted: Planted) -> usize {
+        let mut cluster = Cluster::planted(nodes, planted);
+        cluster.full = full.to_vec();
+        run(&mut cluster, 20_000);
+        cluster.net.seen_by(1).len()
+    }
+
+    #[test]
+    fn a_node_with_a_failed_disk_stays_out_until_the_disk_works() {
+        breaks(Defect::ReturnsUnprobed, |planted| {
+            let mut cluster = Cluster::planted(3, planted);
+            cluster.hung = Some(0);
+            run(&mut cluster, 15_000);
+            let without = cluster.net.sims[1].node.view().clone();
+            run(&mut cluster, 20_000);
+            let stays_out =
+                without.members.len() == 2 && *cluster.net.sims[1].node.view() == without;
+            cluster.hung = None;
+            run(&mut cluster, 10_000);
+            stays_out && cluster.is_whole(&[0, 1, 2])
+        });
+    }
+
+    #[test]
+    fn a_node_stays_unless_a_majority_and_two_working_disks_remain() {
+        breaks(Defect::StepsOutAnyway, |planted| {
+            members_with_full_disks(3, &[0, 2], planted) == 3
+        });
+        assert_eq!(members_with_full_disks(2, &[0], Planted::NONE), 2);
+        assert_eq!(members_with_full_disks(3, &[0, 1, 2], Planted::NONE), 3);
+        assert_eq!(members_with_full_disks(4, &[0, 2], Planted::NONE), 3);
+        assert_eq!(members_with_full_disks(5, &[0, 2, 3], Planted::NONE), 3);
+    }
+
+    #[test]
+    fn a_disk_that_fails_again_must_work_for_twice_as_long() {
+        let mut cluster = Cluster::planted(3, Planted::NONE);
+        let mut seconds_to_return = || {
+            cluster.full = vec![2];
+            run(&mut cluster, 15_000);
+            cluster.full.clear();
+            let mut seconds = 0;
+            while !cluster.is_whole(&[0, 1, 2]) && seconds < 60 {
+                run(&mut cluster, 1_000);
+                seconds += 1;
+            }
+            seconds
+        };
+        for good in [5, 10, 20] {
+            let seconds = seconds_to_return();
+            assert!((good..good + 4).contains(&seconds), "{seconds} s");
+        }
+    }
+
+    #[test]
+    fn a_node_returns_with_its_failed_disk_if_the_others_cannot_serve() {
+        let mut cluster = Cluster::planted(3, Planted::NONE);
+        cluster.full = vec![2];
+        run(&mut cluster, 15_000);
+        assert_eq!(cluster.net.seen_by(0), [0, 1]);
+        cluster.net.input(
+            1,
+            Input::Leave {
+                for_good: false,
+                token: 7,
+            },
+        );
+        run(&mut cluster, 15_000);
+        assert!(cluster.net.serving(&[0, 2]), "{:#?}", cluster.view());
+    }
+}
