@@ -1,4 +1,4 @@
-//! Durable calls, whose replies wait for fsync.
+//! Durable calls, whose replies wait for fsync also on nodes with write-behind.
 
 use std::time::{Duration, Instant};
 
@@ -6,13 +6,13 @@ use futures_util::future::try_join_all;
 use statekeeper::testing::Cluster;
 use statekeeper::{CallError, Outcome};
 
-use super::{ACTORS, Account, add_to_all, with_disk, without_disk};
+use super::{ACTORS, Account, add_to_all, with_disk, with_write_behind, without_disk};
 use crate::actors::counter::{Counter, add};
 use crate::actors::{Res, actor, locate, number_of, power_cycle};
 
 #[tokio::test]
 async fn a_durable_call_and_a_durable_deletion_survive_an_immediate_power_loss() -> Res {
-    let cluster = Cluster::start(3, with_disk).await?;
+    let cluster = Cluster::start(3, with_write_behind).await?;
     let counter = |node| actor::<Counter>(&cluster.node(node), "visits");
     for node in 0..3 {
         assert_eq!(add(&counter(node).durable(), 1).await?, node as u64 + 1);
@@ -28,7 +28,7 @@ async fn a_durable_call_and_a_durable_deletion_survive_an_immediate_power_loss()
 #[tokio::test]
 #[ignore = "slow"]
 async fn all_replies_of_a_durable_type_survive_an_immediate_power_loss() -> Res {
-    let cluster = Cluster::start(3, |config| with_disk(config).register(Account)).await?;
+    let cluster = Cluster::start(3, |config| with_write_behind(config).register(Account)).await?;
     add_to_all::<Account>(&cluster.node(0), 4, 4).await?;
     power_cycle(&cluster).await?;
     add_to_all::<Account>(&cluster.node(1), 0, 4).await?;
@@ -72,8 +72,8 @@ async fn concurrent_durable_calls_share_their_fsyncs() -> Res {
 #[ignore = "slow"]
 async fn a_durable_call_is_not_carried_out_if_a_member_has_no_disk_and_names_it() -> Res {
     let cluster = Cluster::start(3, |config| match number_of(&config.name) {
-        2 => without_disk(config).register(Account),
-        _ => with_disk(config).register(Account),
+        2 => without_disk(config).write_behind().register(Account),
+        _ => with_write_behind(config).register(Account),
     });
     let cluster = cluster.await?;
     for node in (0..3).map(|node| cluster.node(node)) {

@@ -1,11 +1,12 @@
-//! One disk of three hangs. Only builds with debug assertions can inject that.
+//! One disk of three nodes with write-behind hangs. Only builds with debug assertions can inject
+//! that.
 
 use std::fs;
 
 use statekeeper::{CallError, Node};
 use statekeeper_harness::until;
 
-use super::{flush, three_with_data, with_disk};
+use super::{flush, three_with_data, with_write_behind};
 use crate::actors::counter::Step::{Add, SendTo};
 use crate::actors::counter::{Counter, add, run};
 use crate::actors::{Res, actor, locate, power_cycle};
@@ -27,7 +28,7 @@ async fn kept_by(owner: &Node, keeper: &Node) -> Res<[String; 2]> {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_hung_disk_delays_only_the_actors_with_a_copy_on_it() -> Res {
-    let (cluster, data) = three_with_data(with_disk).await?;
+    let (cluster, data) = three_with_data(with_write_behind).await?;
     let [node, other, hung] = [0, 1, 2].map(|at| cluster.node(at));
     let [free, free_receiver] = kept_by(&node, &other).await?;
     let [held, held_receiver] = kept_by(&node, &hung).await?;

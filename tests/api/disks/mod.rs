@@ -1,5 +1,7 @@
 //! Durability, as a user of the library sees it: what survives a power loss, and a full shutdown.
 
+#[cfg(debug_assertions)]
+mod by_default;
 mod durable;
 mod erasure;
 #[cfg(debug_assertions)]
@@ -59,6 +61,7 @@ macro_rules! counter {
 }
 
 counter!(Account, "account", DURABLE = true);
+counter!(Score, "score", WRITE_BEHIND = true);
 counter!(Cache, "cache", ON_DISK = false);
 // The same type, in a release that persists it.
 counter!(CacheOnDisk, "cache");
@@ -71,6 +74,11 @@ fn without_disk(config: Config) -> NodeBuilder {
 /// A node with a disk and counters.
 fn with_disk(config: Config) -> NodeBuilder {
     without_disk(config).disk()
+}
+
+/// The same, but its calls wait for no disk.
+fn with_write_behind(config: Config) -> NodeBuilder {
+    with_disk(config).write_behind()
 }
 
 /// Starts three nodes. Returns their data directory, too.
@@ -153,7 +161,7 @@ fn offsets_of(text: &str, bytes: &[u8]) -> Vec<usize> {
 
 #[tokio::test]
 async fn a_change_that_is_older_than_the_disk_lag_survives_a_power_loss() -> Res {
-    let cluster = Cluster::start(3, with_disk).await?;
+    let cluster = Cluster::start(3, with_write_behind).await?;
     for total in 1..=3 {
         let node = cluster.node(total as usize - 1);
         add_to_all::<Counter>(&node, 1, total).await?;

@@ -1,8 +1,8 @@
 //! The acknowledged operations of each account, and the exact states that follow from them.
 //!
 //! An account has one operation under way at a time, and replies with its number. So a reply shows
-//! a repeated operation at once, and also how many of the latest ones are lost. Only a power loss
-//! or a restore may take operations back, and only those that they have put in doubt.
+//! a repeated operation at once, and also how many of the latest ones are lost. Only a restore
+//! may take operations back, and only those that it has put in doubt.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Mutex;
@@ -37,19 +37,16 @@ pub(super) enum Kind {
 struct Operation {
     kind: Kind,
     euros: i64,
-    is_durable: bool,
+
     acknowledged: Instant,
     is_in_doubt: bool,
 }
 
 pub(super) struct Ledger {
     accounts: Vec<Mutex<Vec<Operation>>>,
-    /// The periods in which a power loss has put the operations in doubt that were not durable.
-    outages: Mutex<Vec<(Instant, Instant)>>,
+
     /// The acknowledged calls of the hot actor.
     passes: AtomicU64,
-    /// How many operations have been taken back.
-    pub(super) taken_back: AtomicU64,
 }
 
 impl Ledger {
@@ -61,9 +58,8 @@ impl Ledger {
         });
         Self {
             accounts: (0..accounts).map(|_| Mutex::default()).collect(),
-            outages: Mutex::default(),
+
             passes: AtomicU64::new(0),
-            taken_back: AtomicU64::new(0),
         }
     }
 
@@ -78,7 +74,7 @@ impl Ledger {
             .sum()
     }
 
-    /// Carries out an operation, with an amount and a durability by chance.
+    /// Carries out an operation, with an amount and an API by chance.
     pub(super) fn operate(&self, client: &Client, account: usize, kind: Kind, rng: &mut Rng) {
         let (method, mut arguments) = match kind {
             Kind::Deposit => ("deposit", json!({})),
@@ -93,17 +89,15 @@ impl Ledger {
         let book = (account % BOOKS).to_string();
         arguments["ticket"] =
             json!({"id": client.new_id(), "euros": euros, "book": book, "note": NOTE});
-        let is_durable = rng.percent(10);
-        let api = if is_durable { "durable" } else { "actors" };
+        let api = if rng.percent(10) { "durable" } else { "actors" };
 
         let mut operations = lock(&self.accounts[account]);
         let reply = client.post(&format!("/{api}/account/{account}/{method}"), &arguments);
         let number = reply.as_u64().expect("an account keeps its latest reply");
-        self.reconcile(account, &mut operations, number as usize - 1);
+        Self::reconcile(account, &mut operations, number as usize - 1);
         operations.push(Operation {
             kind,
             euros,
-            is_durable,
             acknowledged: Instant::now(),
             is_in_doubt: false,
         });
@@ -112,11 +106,6 @@ impl Ledger {
     pub(super) fn call_hot_actor(&self, client: &Client) {
         client.post("/actors/turnstile/gate/pass", &json!({}));
         self.passes.fetch_add(1, Relaxed);
-    }
-
-    /// Records a power loss that has just happened. The disks had all changes before `on_disk`.
-    pub(super) fn record_power_loss(&self, on_disk: Instant) {
-        lock(&self.outages).push((on_disk, Instant::now()));
     }
 
     /// The ledger of a restore point that has all operations before this time, and some later ones.
@@ -130,29 +119,22 @@ impl Ledger {
         };
         Self {
             accounts: self.accounts.iter().map(copy).collect(),
-            outages: Mutex::default(),
+
             passes: self.passes.load(Relaxed).into(),
-            taken_back: AtomicU64::new(0),
         }
     }
 
-    fn may_be_lost(&self, operation: &Operation) -> bool {
-        let covers = |(from, to): &_| (from..=to).contains(&&operation.acknowledged);
-        operation.is_in_doubt || !operation.is_durable && lock(&self.outages).iter().any(covers)
-    }
-
     /// Checks an account that says it has so many operations, and drops those that it lacks.
-    fn reconcile(&self, account: usize, operations: &mut Vec<Operation>, count: usize) {
+    fn reconcile(account: usize, operations: &mut Vec<Operation>, count: usize) {
         assert!(
             count <= operations.len(),
             "account {account} has applied an operation twice"
         );
         for operation in operations.drain(count..) {
             assert!(
-                self.may_be_lost(&operation),
+                operation.is_in_doubt,
                 "account {account} has lost {operation:?}"
             );
-            self.taken_back.fetch_add(1, Relaxed);
         }
     }
 
@@ -162,9 +144,9 @@ impl Ledger {
         let statement = |account| client.get(&format!("/actors/account/{account}/statement"));
         for_each(self.accounts(), |account| {
             let mut operations = lock(&self.accounts[account]);
-            if operations.last().is_some_and(|last| self.may_be_lost(last)) {
+            if operations.last().is_some_and(|last| last.is_in_doubt) {
                 let count = statement(account)["count"].as_u64().expect("a number");
-                self.reconcile(account, &mut operations, count as usize);
+                Self::reconcile(account, &mut operations, count as usize);
             }
         });
         let (balances, books) = self.expected();

@@ -28,7 +28,7 @@ mod reader;
 mod site;
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant, SystemTime};
 use std::{env, mem, thread};
 
@@ -93,8 +93,7 @@ struct Soak {
     ledger: Ledger,
     clients: ClientLoop,
     readers: Vec<Reader>,
-    /// From a power loss until the end of its calm period.
-    may_go_back: AtomicBool,
+
     /// Those of the ordinary clients, with their retries.
     latencies: Mutex<Vec<Duration>>,
     began: Instant,
@@ -132,10 +131,7 @@ fn all_features_at_once_keep_an_exact_ledger_through_all_faults() {
     } = &soak;
     ledger.audit(client);
     soak.wait_until_healthy();
-    let (operations, taken_back) = (ledger.operations(), ledger.taken_back.load(Relaxed));
-    soak.say(&format!(
-        "{operations} operations are exact; power losses took back {taken_back}"
-    ));
+    soak.say(&format!("{} operations are exact", ledger.operations()));
 
     let last_point = soak.next_point();
     site.command("a", "backup verify repository");
@@ -187,7 +183,7 @@ impl Soak {
             client,
             ledger,
             clients: ClientLoop::default(),
-            may_go_back: AtomicBool::new(false),
+
             latencies: Mutex::default(),
             began,
         })
@@ -199,7 +195,7 @@ impl Soak {
         let seeds = [(); CLIENTS].map(|()| rng.next_u64());
         thread::scope(|scope| {
             for reader in &self.readers {
-                scope.spawn(|| reader.run(&self.clients, &self.client, &self.may_go_back));
+                scope.spawn(|| reader.run(&self.clients, &self.client));
             }
             let clients = seeds.map(|seed| move || self.run_client(Rng::new(seed)));
             self.clients.run(clients, || {
@@ -325,11 +321,8 @@ impl Soak {
                 site.wait_ready(node);
             }
             Fault::PowerLoss => {
-                let asked = Instant::now();
-                let on_disk = asked - Duration::from_secs_f64(site.highest("disk_behind_seconds"));
-                self.may_go_back.store(true, Relaxed);
                 site.power_off();
-                self.ledger.record_power_loss(on_disk);
+
                 site.power_on();
                 site.start_backup(self.form.backup_interval);
             }
@@ -357,7 +350,7 @@ impl Soak {
     /// Measures a period without faults.
     fn calm(&self) -> Sample {
         thread::sleep(self.form.calm);
-        self.may_go_back.store(false, Relaxed);
+
         let sample = Sample::take(&self.site, &mem::take(&mut *lock(&self.latencies)));
         let failures = self.client.take_failures();
         self.say(&format!("calm: {sample}; retries {failures:?}"));

@@ -1,8 +1,7 @@
 //! Clients that follow an actor over server-sent events, and reconnect to any node as a browser
 //! does.
 
-use std::mem;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -47,8 +46,8 @@ impl Reader {
         }
     }
 
-    /// Reads until the clients stop. Only a power loss may take the stream back.
-    pub(super) fn run(&self, clients: &ClientLoop, client: &Client, may_go_back: &AtomicBool) {
+    /// Reads until the clients stop. No fault may take the stream back.
+    pub(super) fn run(&self, clients: &ClientLoop, client: &Client) {
         let mut progress = Progress::default();
         let mut response = None;
         clients.repeat(|| {
@@ -67,8 +66,11 @@ impl Reader {
             for frame in frames.split("\n\n") {
                 self.take(frame, &mut progress);
             }
-            let is_sound = !mem::take(&mut progress.has_gone_back) || may_go_back.load(Relaxed);
-            assert!(is_sound, "{} has lost changes: {frames}", self.stream);
+            assert!(
+                !progress.has_gone_back,
+                "{} has lost changes: {frames}",
+                self.stream
+            );
             Duration::ZERO
         });
     }

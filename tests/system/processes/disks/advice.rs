@@ -13,7 +13,7 @@ use super::stage::{ABC, Stage, copy, files};
 
 /// Gives a player 5 points in a cluster with disks that then ends. Returns the total, or the error.
 fn reward(sandbox: &Sandbox) -> Result<String, String> {
-    let ended = sandbox.run(&["--cluster", "2", "--keep"], "reward_player ann 5\n");
+    let ended = sandbox.run(&["--cluster", "2"], "reward_player ann 5\n");
     match ended.code {
         Some(0) => Ok(ended.stdout.trim_end().to_owned()),
         _ => Err(ended.stderr),

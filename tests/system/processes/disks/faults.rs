@@ -1,4 +1,4 @@
-//! A disk is full or hangs while its node runs.
+//! A disk is full or hangs while its node runs with write-behind.
 
 use std::fs;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use super::stage::{ABC, Stage, awaited_by, disk_line};
 #[test]
 #[ignore = "slow"]
 fn answers_go_on_while_a_disk_is_full_and_its_old_records_do_not_count_after_a_power_loss() {
-    let stage = Stage::new();
+    let stage = Stage::write_behind();
     stage.wait_safe("a");
     stage.wait_on_disk();
     stage.break_disk("a", "full");
@@ -42,7 +42,7 @@ fn answers_go_on_while_a_disk_is_full_and_its_old_records_do_not_count_after_a_p
 #[test]
 #[ignore = "slow"]
 fn a_failed_disk_counts_again_when_it_has_caught_up() {
-    let stage = Stage::new();
+    let stage = Stage::write_behind();
     stage.break_disk("a", "slow");
     stage.wait_logged("b", "has accepted no writes for 10 s");
     stage.work();
@@ -60,8 +60,10 @@ fn a_failed_disk_counts_again_when_it_has_caught_up() {
 fn at_the_limit_of_its_store_a_node_goes_on_and_says_so() {
     const LIMIT: u64 = 1 << 20;
     let stage = Stage::with(&["a", "b"], |spec| match spec.short() {
-        "a" => spec.option("--disk-max", &LIMIT.to_string()),
-        _ => spec,
+        "a" => spec
+            .flag("--write-behind")
+            .option("--disk-max", &LIMIT.to_string()),
+        _ => spec.flag("--write-behind"),
     });
     // Each of the two nodes has all players, and their names alone exceed the limit.
     stage.fill(&"long".repeat(50), 5_500);
@@ -89,7 +91,7 @@ fn at_the_limit_of_its_store_a_node_goes_on_and_says_so() {
 #[test]
 #[ignore = "slow"]
 fn a_full_disk_and_a_former_member_know_that_the_cluster_may_have_gone_on() {
-    let stage = Stage::new();
+    let stage = Stage::write_behind();
     stage.wait_safe("a");
     stage.break_disk("a", "full");
     stage.wait_logged("a", "the disk of this node accepts no writes");
@@ -107,7 +109,7 @@ fn a_full_disk_and_a_former_member_know_that_the_cluster_may_have_gone_on() {
 #[test]
 #[ignore = "slow"]
 fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
-    let stage = Stage::new();
+    let stage = Stage::write_behind();
     stage.wait_safe("a");
     stage.break_disk("a", "slow");
     stage.wait_logged("b", "has accepted no writes for 10 s");
@@ -127,7 +129,9 @@ fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
 }
 
 fn with_short_lease(spec: Spec) -> Spec {
-    spec.option("--lease", "2000").option("--suspicion", "3000")
+    spec.flag("--write-behind")
+        .option("--lease", "2000")
+        .option("--suspicion", "3000")
 }
 
 /// Makes the disk of a hang, freezes the node until it is evicted, and lets it rejoin. Returns the
@@ -182,7 +186,7 @@ fn a_disk_that_hangs_across_an_eviction_is_marked_failed_and_blocks_no_newcomer(
 #[test]
 #[ignore = "slow"]
 fn two_full_disks_wait_for_a_later_store_that_is_in_sight_and_report_a_loss_without_it() {
-    let stage = Stage::new();
+    let stage = Stage::write_behind();
     assert!(stage.terminate(&["c"]));
     stage.wait_safe("a");
     for name in ["a", "b"] {

@@ -22,5 +22,6 @@ mod power_losses;
 mod random;
 mod releases;
 mod restores;
+mod stepping_out;
 mod stops;
 mod stores;

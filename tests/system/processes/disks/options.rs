@@ -1,5 +1,6 @@
-//! Which nodes have a disk: `--no-disk`, `--cluster`, `--keep`.
+//! Which nodes have a disk: `--no-disk`, `--cluster`, `--fresh`.
 
+use statekeeper_harness::node::Spec;
 use statekeeper_harness::sandbox::Sandbox;
 
 use super::stage::{ABC, Stage, disk_line};
@@ -15,24 +16,28 @@ fn total_in_cluster(sandbox: &Sandbox, options: &[&str]) -> String {
 
 #[test]
 #[ignore = "slow"]
-fn a_cluster_of_one_command_begins_empty_unless_it_is_told_to_keep_its_players() {
+fn a_cluster_of_one_command_keeps_its_players_unless_it_is_told_to_begin_empty() {
     let sandbox = Sandbox::new();
     assert_eq!(total_in_cluster(&sandbox, &[]), "5");
-    assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "5");
-    assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "10");
-    assert_eq!(total_in_cluster(&sandbox, &[]), "5");
+    assert_eq!(total_in_cluster(&sandbox, &[]), "10");
+    assert_eq!(total_in_cluster(&sandbox, &["--no-disk"]), "5");
     // The run in between has not touched the stores.
     assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "15");
+    assert_eq!(total_in_cluster(&sandbox, &["--fresh"]), "5");
+    assert_eq!(total_in_cluster(&sandbox, &[]), "10");
 }
 
 #[test]
 #[ignore = "slow"]
-fn a_kept_cluster_that_is_started_with_fewer_nodes_says_how_many_it_had() {
+fn a_cluster_that_is_started_with_fewer_nodes_says_how_many_it_had() {
     let sandbox = Sandbox::new();
-    assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "5");
-    let ended = sandbox.run(&["--cluster", "2", "--keep"], "");
-    assert!(ended.stderr.contains("--cluster 3 --keep"), "{ended:?}");
-    assert_eq!(total_in_cluster(&sandbox, &["--keep"]), "10");
+    assert_eq!(total_in_cluster(&sandbox, &[]), "5");
+    let ended = sandbox.run(&["--cluster", "2"], "");
+    assert!(
+        ended.stderr.contains("--cluster 3, or add --fresh"),
+        "{ended:?}"
+    );
+    assert_eq!(total_in_cluster(&sandbox, &[]), "10");
 }
 
 #[test]
@@ -57,10 +62,36 @@ fn durable_replies_need_a_disk() {
 
 #[test]
 #[ignore = "slow"]
+fn a_node_joins_a_cluster_with_another_choice_of_disks_only_with_write_behind() {
+    for (ours, theirs) in [(None, Some("--no-disk")), (Some("--no-disk"), None)] {
+        let with = |spec: Spec, flag: Option<&str>| flag.into_iter().fold(spec, Spec::flag);
+        let stage = Stage::with(&["a", "b"], move |spec| match spec.short() {
+            "c" => with(spec, theirs),
+            _ => with(spec, ours),
+        });
+        let (a, joiner) = (stage.cluster.node("a"), stage.spec_among("c", &ABC));
+        let epoch = a.view().epoch;
+        stage.start_as(vec![joiner.clone()]);
+        assert!(!stage.cluster.take("c").wait_for_end().success());
+        stage.wait_logged("c", "--write-behind");
+        assert_eq!(a.view().epoch, epoch);
+
+        stage.start_as(vec![joiner.flag("--write-behind")]);
+        stage.check_all();
+        let status = a.lines("cluster status").join("\n");
+        assert!(
+            status.contains("writes are not durable: there is no disk on"),
+            "{status}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn stop_all_stops_nobody_while_a_member_has_no_disk() {
     let stage = Stage::with(&ABC, |spec| match spec.short() {
-        "c" => spec.flag("--no-disk"),
-        _ => spec,
+        "c" => spec.flag("--no-disk").flag("--write-behind"),
+        _ => spec.flag("--write-behind"),
     });
     assert!(disk_line(&stage.cluster.node("a"), "c").ends_with(": none"));
     for node in stage.cluster.nodes() {

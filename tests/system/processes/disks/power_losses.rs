@@ -82,7 +82,7 @@ fn a_second_power_loss_right_after_the_first_answer_loses_nothing_older() {
 #[test]
 #[ignore = "slow"]
 fn players_that_have_moved_to_a_new_node_stay_on_the_old_disks_until_its_disk_has_them() {
-    let stage = Stage::new();
+    let stage = Stage::write_behind();
     stage.fill("resting", at_depth(1_000, 5_000, 100_000));
     stage.wait_safe("a");
     stage.wait_on_disk();
@@ -113,8 +113,8 @@ fn players_that_have_moved_to_a_new_node_stay_on_the_old_disks_until_its_disk_ha
 
 #[test]
 #[ignore = "slow"]
-fn durable_replies_survive_a_power_loss_and_the_loss_of_a_store() {
-    let stage = Stage::with(&ABC, |spec| spec.flag("--durable"));
+fn acknowledged_writes_survive_a_power_loss_and_the_loss_of_a_store() {
+    let stage = Stage::new();
     stage.wait_safe("a");
     stage.work();
     stage.kill(&ABC);
@@ -188,7 +188,7 @@ impl Row {
 #[test]
 #[ignore = "slow"]
 fn a_database_that_takes_only_greater_versions_never_refuses_a_state_after_a_power_loss() {
-    let (stage, mut row) = (Stage::new(), Row::default());
+    let (stage, mut row) = (Stage::write_behind(), Row::default());
     stage.without_client(|| {
         row.follow(&stage);
         stage.wait_safe("a");

@@ -19,7 +19,7 @@ enum Stop {
 
 #[test]
 #[ignore = "slow"]
-fn whatever_stops_and_whichever_disk_fails_nothing_is_lost_that_the_disks_had() {
+fn whatever_stops_and_whichever_disk_fails_no_acknowledged_write_is_lost() {
     let (stage, mut rng) = (Stage::new(), seeded_rng());
     let end = Instant::now() + Duration::from_secs(at_depth(6, 50, 240));
     while Instant::now() < end {
@@ -53,10 +53,12 @@ fn round(stage: &Stage, rng: &mut Rng) {
     if let Some((fault, name)) = fault {
         stage.break_disk(name, fault);
     }
-    stage.wait_acknowledged(rng.between(0, 60) as usize);
+    // A bad disk holds most writes up.
+    let writes_max = if fault.is_some() { 4 } else { 60 };
+    stage.wait_acknowledged(rng.between(0, writes_max) as usize);
     match stop {
         Stop::Kill if names.len() == 1 => stage.kill(&names),
-        Stop::Kill => stage.lose_power_of(&names),
+        Stop::Kill => stage.lose_power_after_durable_calls(&names),
         Stop::Terminate => assert!(stage.terminate(&names) || fault.is_some()),
         Stop::Command => stage.stop_all(),
     }

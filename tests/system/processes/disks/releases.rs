@@ -25,7 +25,7 @@ fn no_durable_call_is_lost_in_a_power_loss_halfway_through_an_upgrade() {
         stage.wait_acknowledged(60);
 
         let nodes = stage.cluster.nodes();
-        stage.lose_power_after_durable_calls();
+        stage.lose_power_after_durable_calls(&ABC);
         stage.start_as(nodes.iter().map(|node| node.spec.clone()).collect());
         stage.check_all();
     }

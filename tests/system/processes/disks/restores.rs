@@ -224,7 +224,7 @@ fn restarts_on_full_disks_leave_the_old_records_for_the_next_cold_start() {
 #[test]
 #[ignore = "slow"]
 fn changes_that_are_lost_behind_hanging_disks_are_reported() {
-    with_players(Stage::new(), |stage| {
+    with_players(Stage::write_behind(), |stage| {
         ABC.iter().for_each(|name| stage.break_disk(name, "slow"));
         let is_marked = |name: &&str| stage.store_dir(name).join("records/refused").exists();
         wait_until("the stores are marked", || ABC.iter().all(is_marked));

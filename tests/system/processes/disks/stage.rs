@@ -58,6 +58,11 @@ impl Stage {
         Self::with(&ABC, |spec| spec)
     }
 
+    /// Three nodes that answer before their disks have a change, and never step out.
+    pub(super) fn write_behind() -> Self {
+        Self::with(&ABC, |spec| spec.flag("--write-behind"))
+    }
+
     /// Five nodes whose disks have `count` imported players.
     pub(super) fn five(count: usize, options: impl Fn(Spec) -> Spec + 'static) -> Self {
         let stage = Self::with(&FIVE, options);
@@ -184,9 +189,10 @@ impl Stage {
         self.lose_power_of(&nodes.iter().map(|node| node.name()).collect::<Vec<_>>());
     }
 
-    /// The same for nodes with `--durable`. The ledger allows the loss of no acknowledged call.
-    pub(super) fn lose_power_after_durable_calls(&self) {
-        self.kill(&self.names);
+    /// The same for these nodes, if all calls were durable. The ledger allows the loss of no
+    /// acknowledged call.
+    pub(super) fn lose_power_after_durable_calls(&self, names: &[&str]) {
+        self.kill(names);
         let mut ledger = lock(&self.ledger);
         ledger.record_power_loss(Instant::now());
     }

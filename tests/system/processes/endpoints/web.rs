@@ -104,7 +104,7 @@ fn a_service_logs_only_the_file_of_its_token() {
     );
     write_token(&file);
     fs::write(&file, "AAAA+BBBB/CCCC+DDDD=").expect("a file");
-    let shown = sandbox.run(&["--cluster=2", "--keep", "--http", &addr], "nodes\n");
+    let shown = sandbox.run(&["--cluster=2", "--http", &addr], "nodes\n");
     shown.assert_stderr(0, "/?token=AAAA%2BBBBB%2FCCCC%2BDDDD%3D\n");
     let piped = sandbox.run(&["a", "--http", &addr], "nodes\n");
     assert!(piped.stderr.contains("?token=TOKEN") && !piped.stderr.contains("AAAA"));

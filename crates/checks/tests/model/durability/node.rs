@@ -5,7 +5,7 @@ use statekeeper_protocol::durability::{
     Checkpoint, DiskProgress, Durability, Effect, FAILED_AFTER, Input, Manifest, StoreInfo,
     StoreSummary,
 };
-use statekeeper_protocol::types::{DurableSince, Epoch, Member, Millis, NodeId, StoreId};
+use statekeeper_protocol::types::{Epoch, Member, Millis, NodeId, StoreId};
 use statekeeper_protocol::view::View;
 
 /// The index of a node: 0 for a, and so on.

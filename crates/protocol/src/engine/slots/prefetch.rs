@@ -73,8 +73,8 @@ mod tests {
 
     #[test]
     fn an_owned_key_begins_with_a_line_and_so_does_the_first_request_that_waits_for_it() {
-        // mimalloc has blocks of 384 and 448 bytes, and adds 7 for the alignment.
-        assert_eq!((size_of::<Own>() + 7).next_multiple_of(64), 448);
+        // mimalloc has blocks of 448 and 512 bytes, and adds 7 for the alignment.
+        assert_eq!((size_of::<Own>() + 7).next_multiple_of(64), 512);
         assert_eq!(offset_of!(Own, waiting), 2 * 64);
     }
 }

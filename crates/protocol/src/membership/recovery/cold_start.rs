@@ -254,7 +254,7 @@ impl ColdStart {
             me,
             view,
             planted,
-            now,
+            installed,
             ..
         } = stores.facts;
         if !view.waits() || stores.reading().next().is_some() {
@@ -268,7 +268,8 @@ impl ColdStart {
         if (waits || refuses || is_outdated) && !is_accepted {
             return None;
         }
-        let clock = Epoch::from_clock(&me.id, *now);
+        // With the present time, the desired view would change while it is proposed.
+        let clock = Epoch::from_clock(&me.id, *installed);
         let mut last = plan.last_epoch();
         if !plan.missing().is_empty() {
             // A missing store may have recorded a start that followed the loss of a majority.

@@ -249,7 +249,10 @@ mod tests {
                 token: 7,
             },
         );
-        run(&mut cluster, 15_000);
+        run(&mut cluster, 1_000);
+        let (epoch, complete) = (cluster.view().epoch, true);
+        cluster.net.input(0, Input::Synced { epoch, complete });
+        run(&mut cluster, 5_000);
         assert!(cluster.net.serving(&[0, 2]), "{:#?}", cluster.view());
     }
 }
