@@ -9,10 +9,15 @@
 //! With `--transfers`, the filled nodes are exported, imported into and stopped, and their stores
 //! are exported, in place of all else.
 //!
-//! `cargo bench -- offload [--backups N] [--memory MIB] [--times N] [--state BYTES] [--overwrites
-//! N] [--containers] [--transfers] [--verbose]`
+//! With `--stalls`, the waits of durable calls are measured instead: see `stalls.rs`. `--throttle`
+//! limits each container to 125 MB/s on that block device.
+//!
+//! `cargo bench -- offload [--backups N] [--memory MIB] [--times N | --keys N] [--state BYTES]
+//! [--overwrites N] [--containers [--throttle DEVICE]] [--transfers] [--stalls] [--verbose]`
 
 pub(crate) mod node;
+mod probes;
+mod stalls;
 
 use std::ops::Range;
 use std::process::{Command, Stdio};
@@ -54,8 +59,8 @@ struct Run {
 
 pub(crate) fn run() -> Res<()> {
     let options = Options::parse(
-        "--backups --memory --times --state --overwrites",
-        "--containers --transfers --verbose",
+        "--backups --memory --times --keys --state --overwrites --throttle",
+        "--containers --transfers --stalls --verbose",
     )?;
     let budget = options.value("--memory", 256_u64)? << 20;
     let settings = Settings {
@@ -66,11 +71,12 @@ pub(crate) fn run() -> Res<()> {
     };
     let mut role = Role::new("offload", json(&settings)?);
     if options.has("--containers") {
-        role.launcher = container(budget)?;
+        role.launcher = container(budget, options.text("--throttle"))?;
     }
     let copies = settings.backups + 1;
     let keys =
         options.value("--times", 10)? * budget as usize * NODES / copies / settings.state_bytes;
+    let keys = options.value("--keys", keys)?;
     let mut run = Run {
         fleet: Fleet::start(role, 0)?,
         keys,
@@ -87,6 +93,9 @@ pub(crate) fn run() -> Res<()> {
     run.print_sizes(budget)?;
     if options.has("--transfers") {
         return run.transfer(budget);
+    }
+    if options.has("--stalls") {
+        return run.measure_stalls();
     }
     run.time_first_calls(settings.state_bytes)?;
     run.restart_each(copies)?;
@@ -135,10 +144,10 @@ impl Run {
         Ok(self.fleet[node].ask("pid")?.parse()?)
     }
 
-    /// Kills the node that has run longest, and returns its name.
-    fn kill_first(&mut self) -> Res<String> {
-        kill(Pid::from_raw(self.pid(0)?.try_into()?), Signal::SIGKILL)?;
-        let mut node = self.fleet.nodes.remove(0);
+    /// Kills a node, and returns its name. The first one has run longest.
+    fn kill(&mut self, node: usize) -> Res<String> {
+        kill(Pid::from_raw(self.pid(node)?.try_into()?), Signal::SIGKILL)?;
+        let mut node = self.fleet.nodes.remove(node);
         node.process.child.0.wait()?;
         Ok(node.name)
     }
@@ -243,7 +252,7 @@ impl Run {
                 self.fleet[node].order(&format!("start {keys}"), "done")?;
             }
             self.fleet[0].ask("depart")?;
-            let name = self.kill_first()?;
+            let name = self.kill(0)?;
             self.start(&name)?;
             self.wait_safe()?;
             calls += self.fleet.total("stop")?;
@@ -295,7 +304,7 @@ impl Run {
         }
         self.wait_safe()?;
         for _ in 0..NODES {
-            self.kill_first()?;
+            self.kill(0)?;
         }
         let (began, mut peak) = (Instant::now(), 0);
         let mut program = Command::new(env!("CARGO_BIN_EXE_statekeeper"));
@@ -314,7 +323,7 @@ impl Run {
     }
 
     fn kill_one(&mut self) -> Res<()> {
-        let (name, began) = (self.kill_first()?, Instant::now());
+        let (name, began) = (self.kill(0)?, Instant::now());
         self.check(0..self.keys, READERS)?;
         self.fleet.wait()?;
         println!(
@@ -351,16 +360,20 @@ impl Run {
     }
 }
 
-/// The command that runs a program in a container with this memory limit.
-fn container(limit: u64) -> Res<Vec<String>> {
+/// The command that runs a program in a container with this memory limit, and perhaps a
+/// throttled device.
+fn container(limit: u64, device: Option<&str>) -> Res<Vec<String>> {
     let import = format!("tar -c -T /dev/null | docker import - {IMAGE} >/dev/null");
     if !Command::new("sh").args(["-c", &import]).status()?.success() {
         return Err("--containers needs Docker".into());
     }
     let (temp, program) = (std::env::temp_dir(), std::env::current_exe()?);
     let (temp, program) = (temp.display(), program.display());
+    let throttle = device.map_or_default(|it| {
+        format!("--device-read-bps {it}:125000000 --device-write-bps {it}:125000000")
+    });
     let command = format!(
-        "docker run --rm --interactive --network host --pid host --uts host --memory {limit} --memory-swap {limit} \
+        "docker run {throttle} --rm --interactive --network host --pid host --uts host --memory {limit} --memory-swap {limit} \
          -v /usr:/usr:ro -v /lib:/lib:ro -v /lib64:/lib64:ro -v /etc:/etc:ro -v {temp}:{temp} -v {program}:{program}:ro \
          -e HOME -e STATEKEEPER_DATA -e STATEKEEPER_BENCH_ROLE -e MIMALLOC_PAGE_RECLAIM_ON_FREE {IMAGE}"
     );

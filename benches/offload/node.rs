@@ -7,7 +7,10 @@
 //!   start KEYS                 ->  done          a few clients begin to call
 //!   stop                       ->  CALLS         fails if one of their calls has failed
 //!   export FILE, import FILE   ->  COUNT
-//!   wait-safe                  ->  done
+//!   probe NODE NODE            ->  done          callers begin, on actors that only these have
+//!   write KEYS                 ->  done          one caller begins to overwrite these states
+//!   waits                      ->  [[MS,…],…]    ends them: the durable and the write-behind calls
+//!   wait-safe                   ->  done
 //!   pid                        ->  PID
 //! ```
 
@@ -30,6 +33,8 @@ use tokio::fs::File;
 use tokio::time::sleep;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::probes::Probes;
+
 /// How many writes each node has in flight.
 const WRITERS: usize = 16;
 
@@ -49,10 +54,10 @@ pub(super) struct Settings {
     pub(super) is_verbose: bool,
 }
 
-struct Document;
+pub(super) struct Document;
 
 #[derive(Serialize, Deserialize)]
-enum Call {
+pub(super) enum Call {
     Put(Bytes, ReplyTo<()>),
     Count(ReplyTo<()>),
     Digest(ReplyTo<u64>),
@@ -104,6 +109,7 @@ pub(crate) async fn run(name: &str, settings: &str) -> Res<()> {
         tokio::spawn(crate::capacity::node::print_vitals(node.clone()));
     }
     let (mut clients, calls) = (Clients::default(), Arc::new(AtomicU64::new(0)));
+    let mut probes = Probes::default();
     let range = |from: &str, to: &str| -> Res<Range<usize>> { Ok(from.parse()?..to.parse()?) };
     serve(&node, async |words| {
         match *words {
@@ -141,6 +147,10 @@ pub(crate) async fn run(name: &str, settings: &str) -> Res<()> {
                 let counts = node.import_replacing(File::open(file).await?).await?;
                 return json(&counts.existed);
             }
+            ["probe", one, other] => probes = Probes::between(&node, [one, other]).await?,
+            ["write", keys] => probes = Probes::lone_writer(&node, settings, keys.parse()?),
+            ["waits"] => return json(&probes.stop().await?),
+
             ["wait-safe"] => node.wait_safe(SAFE_WITHIN).await?,
             ["pid"] => return json(&std::process::id()),
             _ => return Err(unknown(words)),
@@ -154,6 +164,7 @@ pub(crate) async fn run(name: &str, settings: &str) -> Res<()> {
 async fn put(node: &Node, key: usize, content: Bytes) -> Res<u64> {
     for retries in 0.. {
         match actor(node, key)
+            .write_behind()
             .call(|to| Call::Put(content.clone(), to))
             .await
         {
@@ -192,12 +203,12 @@ async fn call_until(stop: Stop, node: Node, keys: usize, calls: Arc<AtomicU64>) 
     Ok(())
 }
 
-fn actor(node: &Node, key: usize) -> Server<Document> {
+pub(super) fn actor(node: &Node, key: usize) -> Server<Document> {
     node.actor::<Document>(&name("document", key))
 }
 
 /// Incompressible bytes.
-fn content(settings: Settings, key: usize, round: u64) -> Bytes {
+pub(super) fn content(settings: Settings, key: usize, round: u64) -> Bytes {
     let mut bytes = vec![0; settings.state_bytes];
     SmallRng::seed_from_u64(round << 40 | key as u64).fill_bytes(&mut bytes);
     bytes.into()

@@ -8,8 +8,8 @@
 //!
 //! | case | request | statekeeper replies after | PostgreSQL |
 //! | --- | --- | --- | --- |
-//! | write | adds to a number in one of 10,000 states of 2 KB | replication | `remote_write` |
-//! | durable write | the same | an fsync on two nodes | `synchronous_commit = on` |
+//! | write-behind | adds to a number in one of 10,000 states of 2 KB | replication | `remote_write` |
+//! | write | the same | an fsync on two nodes | `synchronous_commit = on` |
 //! | read | returns such a state | | from the primary |
 //! | page | returns 50 of 100,000 rows of 100 bytes, by an index, from a random start | | the same |
 //!
@@ -210,8 +210,8 @@ fn report(rounds: &Rounds) {
         let ours = ours.filter(|_| handler != Handler::Actor);
         let ratio = ours.map(|ours| format!("{:.2}", rate(ours) / rate(own)));
         let case = match case {
-            Case::Write => "write",
-            Case::DurableWrite => "durable write",
+            Case::Write => "write-behind",
+            Case::DurableWrite => "write",
             Case::Read => "read",
             Case::Page => "page",
         };

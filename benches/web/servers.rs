@@ -71,6 +71,7 @@ impl Servers {
                 Some(database) => command.args([address.to_string(), database.port.to_string()]),
                 None => command
                     .args([name, "--connect", &NAMES.join(",")])
+                    .arg("--write-behind")
                     .args(["--http", &address.to_string(), "--data"])
                     .arg(dir.path().join("data")),
             };

@@ -36,8 +36,16 @@ use open_loop::OpenLoop;
 
 /// The workloads of `node.rs`, each with its title and its target for the median.
 const WORKLOADS: [(&str, &str, Option<f64>); 5] = [
-    ("plain owner", "on the owner's node", Some(1.2)),
-    ("plain other", "through another node", Some(1.7)),
+    (
+        "plain owner",
+        "write-behind, on the owner's node",
+        Some(1.2),
+    ),
+    (
+        "plain other",
+        "write-behind, through another node",
+        Some(1.7),
+    ),
     ("durable owner", "durable, on the owner's node", Some(1.3)),
     ("durable other", "durable, through another node", Some(2.1)),
     ("send owner", "a send, until its effect", None),

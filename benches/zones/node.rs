@@ -96,7 +96,7 @@ pub(crate) async fn run(own_name: &str, idle_ms: u64, ports: &str) -> Res<()> {
     config.listen = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
     config.connect = ports.iter().enumerate().map(seed).collect();
     config.idle = Duration::from_millis(idle_ms);
-    let builder = Node::builder(config).no_disk();
+    let builder = Node::builder(config).write_behind();
     let builder = builder.advertise(format!("127.0.0.1:{proxy}"));
     let builder = builder.disk().never_rebalance().register_shared(Text);
     let (node, mut clients) = (&builder.start().await?, Clients::default());

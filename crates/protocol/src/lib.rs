@@ -181,6 +181,8 @@
 //!   which dials the others itself.
 //! - **Hello** (`membership/joining/hello.rs`). Nodes without a common view exchange *hellos*. A
 //!   node resends its whole hello when it changes, and at intervals.
+//! - **Disk choice** (`membership/joining/disk_choice.rs`). A starting node joins only nodes that
+//!   agree with it on having a disk, unless it has chosen write-behind.
 //! - **Bootstrap** (`membership/joining/bootstrap.rs`). A leader asks all nodes that it knows
 //!   twice. First each reports that it is in no cluster; then each follows the leader, still in the
 //!   same incarnation. The first view after a loss has a later epoch than any that the dead members
@@ -316,7 +318,7 @@
 //!
 //! # Durability
 //!
-//! A node may persist its records to a *store* on disk, behind its memory (write-behind).
+//! A node may persist its records to a *store* on disk.
 //! [`durability::Durability`] has the rules of one store, and the membership drives it.
 //!
 //! - **Dirty records** (`engine/slots/dirty.rs`). A shard marks each record that changes as dirty,
@@ -334,12 +336,16 @@
 //!   older copy.
 //! - **Compaction** (`durability/compaction.rs`). Old files are deleted when all records have been
 //!   written again, and everything that the disk had to keep may be removed.
-//! - **Durable by copies** (`engine/replication/durable.rs`). An owner holds a durable reply until
-//!   its disk and those of its keepers have the version.
-//! - **Durable calls** (`durability/since.rs`). That suffices if the view was the base when the
-//!   call began, and has not changed since.
+//! - **Durable outputs** (`engine/replication/disk_need.rs`). A write needs its version on the
+//!   disks, and any other output the value that it shows. Write-behind needs neither.
+//! - **Durable by copies** (`engine/replication/durable.rs`). An owner holds an output until its
+//!   disk and those of its keepers meet that need.
+//! - **Durable calls** (`durability/since.rs`). That suffices, unless an older member may have
+//!   released the reply early.
 //! - **Durable replies** (`durability/durable_replies.rs`). Any other reply is durable when a sync
 //!   round that began after the reply is answered.
+//! - **Step out** (`membership/recovery/step_out.rs`). A member with a failed disk hands over, if
+//!   the others can do without it, and returns once its disk works.
 //! - **Full shutdown** (`durability/full_shutdown.rs`). If all members are told to stop, they hand
 //!   nothing over, and write their final checkpoints.
 //! - **Drain** (`durability/drain.rs`). Before a full shutdown, the members wait for their

@@ -412,6 +412,21 @@ mod tests {
     }
 
     #[test]
+    fn a_stopped_member_is_listed_until_it_returns_is_replaced_or_is_forgotten() {
+        for (history, expected) in [
+            ("abc abC ab ...", "c"),
+            ("abc abC ab abc", ""),
+            ("abc abC ab abd", ""),
+            ("abc abC ab -c", ""),
+            ("abcd abcD abc ab abe", "d"),
+        ] {
+            let stopped = after(history).shortfall().stopped;
+            let names = String::from_iter(stopped.iter().map(|member| member.node.as_str()));
+            assert_eq!(names, expected, "{history}");
+        }
+    }
+
+    #[test]
     fn concurrent_forgets_both_count_until_the_node_is_heard_again() {
         let mut a = after("abcdef abc -d");
         let mut b = after("abcdef abc -e");

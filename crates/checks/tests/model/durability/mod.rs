@@ -391,7 +391,7 @@ fn a_reply_that_is_durable_by_copies_survives_a_lost_store_or_a_hung_disk() {
 fn a_reply_that_is_durable_by_copies_is_not_lost_in_silence_with_a_newcomer() {
     check(
         BY_COPIES_OF_A_NEWCOMER,
-        &[DURABLE_BY_COPIES, DURABLE_BY_ROUND, LACKS_STORE],
+        &[DURABLE_BY_COPIES, LACKS_STORE],
         Large,
     );
 }
