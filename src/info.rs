@@ -128,10 +128,10 @@ impl ViewInfo {
     /// What a joining or suspended node waits for, and what to do about it.
     pub(crate) fn describe_wait(&self) -> String {
         match self.status {
-Status::Joining if self.has_stepped_out => {
-"it has stepped out, since its disk accepted no writes; it returns by itself once the disk works".to_owned()
-}
-Status::Joining if self.waiting_for.is_empty() => {
+            Status::Joining if self.has_stepped_out => {
+                "it has stepped out, since its disk accepted no writes; it returns by itself once the disk works".to_owned()
+            }
+            Status::Joining if self.waiting_for.is_empty() => {
                 "waiting to be admitted, perhaps until a repair of replicas ends; run 'cluster status' on a member".to_owned()
             }
             _ => unlinked::waits_for(self.waiting_for.iter().map(NodeName::as_str)),

@@ -9,7 +9,7 @@
 //!   export FILE, import FILE   ->  COUNT
 //!   probe NODE NODE            ->  done          callers begin, on actors that only these have
 //!   write KEYS                 ->  done          one caller begins to overwrite these states
-//!   waits                      ->  [[MS,…],…]    ends them: the durable and the write-behind calls
+//!   waits                      ->  [[MS,…],…]    ends them: durable, and write-behind
 //!   wait-safe                   ->  done
 //!   pid                        ->  PID
 //! ```

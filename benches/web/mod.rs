@@ -8,7 +8,7 @@
 //!
 //! | case | request | statekeeper replies after | PostgreSQL |
 //! | --- | --- | --- | --- |
-//! | write-behind | adds to a number in one of 10,000 states of 2 KB | replication | `remote_write` |
+//! | write-behind | changes one of 10,000 states of 2 KB | replication | `remote_write` |
 //! | write | the same | an fsync on two nodes | `synchronous_commit = on` |
 //! | read | returns such a state | | from the primary |
 //! | page | returns 50 of 100,000 rows of 100 bytes, by an index, from a random start | | the same |

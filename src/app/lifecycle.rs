@@ -125,9 +125,9 @@ pub(crate) async fn run(app: App, line: &CommandLine, log: &Log, has_shell: bool
     };
     tokio::select! {
         left = shut_down => match node.departed().now_or_never() {
-            Some(failed @ (Stopped::Failed(_) | Stopped::TooLittleMemory(_) | Stopped::DiskMismatch(_))) => Err(failed.into()),
             // None if the leave timed out, which `shut_down` has reported.
             Some(Stopped::Left(_)) | None => Ok(left && !ended.failed),
+            Some(failed) => Err(failed.into()),
         },
         signal = signals.forced_exit() => {
             if let Some(children) = &children {
@@ -230,7 +230,7 @@ async fn shut_down(
             result = leaving => result,
             why = node.departed() => match why {
                 Stopped::Left(result) => result,
-                Stopped::Failed(_) | Stopped::TooLittleMemory(_) | Stopped::DiskMismatch(_) => Err(Failure::NotHandedOver),
+                _ => Err(Failure::NotHandedOver),
             },
         }
     };

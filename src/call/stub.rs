@@ -78,11 +78,14 @@ impl Commits for StubTransport {
         &self,
         _: KeyRef<'_>,
         version: Version,
-        _: DurabilityMode,
+        mode: DurabilityMode,
         _: Option<Duration>,
     ) -> Confirmation {
         *lock(&self.awaited) = Some(version);
-        Box::pin(ready(Ok(())))
+        Box::pin(ready(match mode {
+            DurabilityMode::Durable => self.on_disk.clone(),
+            DurabilityMode::Default | DurabilityMode::WriteBehind => Ok(()),
+        }))
     }
 
     fn begin_durable(&self) -> Result<DurableSince, CallError> {

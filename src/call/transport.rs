@@ -19,7 +19,6 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
-
 use crate::protocol::types::{ActorKind, DurabilityMode, DurableSince, Epoch, Key, KeyRef};
 
 /// The interval at which a long wait checks the conditions of the cluster.

@@ -186,7 +186,8 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     const DURABLE: bool = false;
 
     /// Whether nothing that leaves these actors waits for a disk, except sends and jobs. That is
-    /// faster, but the end of all nodes [loses acknowledged writes](crate::guide::disks#write-behind).
+    /// faster, but the end of all nodes [loses acknowledged
+    /// writes](crate::guide::disks#write-behind).
     const WRITE_BEHIND: bool = false;
 
     /// Whether the keys are secrets, such as session tokens. If so, logs, spans, alarms, errors,

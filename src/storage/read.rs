@@ -248,8 +248,8 @@ fn one(
     Ok((len, read))
 }
 
-/// Verifies the header of a file, and about a window of the durable `frames`. Returns where the next
-/// frame begins, or else the bytes that cannot be verified.
+/// Verifies the header of a file, and about a window of the durable `frames`. Returns where the
+/// next frame begins, or else the bytes that cannot be verified.
 pub(super) fn verify(
     path: &Path,
     number: u64,

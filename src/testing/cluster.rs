@@ -15,10 +15,12 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{fmt, io};
 
+use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::config::{Config, Millis, PORTS, Timings};
+use crate::error::Stopped;
 use crate::gen_server::BoxError;
 use crate::info::ViewInfo;
 use crate::net::Partitions;
@@ -125,7 +127,8 @@ impl Cluster {
     /// to notice it.
     ///
     /// # Errors
-    /// That takes more than a minute. The error shows each node's view.
+    /// That takes more than a minute, and the error then shows each node's view. Or only some nodes
+    /// have a disk, without write-behind.
     pub async fn ready(&self) -> Result<(), BoxError> {
         let ready = async {
             while !self.is_ready() {
@@ -133,7 +136,7 @@ impl Cluster {
             }
         };
         if timeout(READY_MAX, ready).await.is_ok() {
-            return Ok(());
+            return self.check_disks();
         }
         let mut text = format!(
             "the nodes are not one cluster after {READY_MAX:?}; 'heal' ends the partitions of a test. What they see:"
@@ -304,6 +307,16 @@ impl Cluster {
         let nodes = incarnations.iter().map(|incarnation| &incarnation.node);
         let running = nodes.filter(|node| node.view().status != Status::Leaving);
         running.cloned().collect()
+    }
+
+    /// Fails if a node has refused to join, since the others have another choice of a disk.
+    fn check_disks(&self) -> Result<(), BoxError> {
+        for TestNode { node, .. } in lock(&self.incarnations).iter() {
+            if let Some(why @ Stopped::DiskMismatch(_)) = node.departed().now_or_never() {
+                return Err(format!("{}: {why}", node.name()).into());
+            }
+        }
+        Ok(())
     }
 
     fn is_ready(&self) -> bool {

@@ -59,7 +59,9 @@ async fn start(name: &str) -> Node {
 /// Starts another process, which keeps the backups of this node's actors.
 async fn with_keeper(node: &Node) -> KillOnDrop {
     let mut keeper = Command::new(binary());
-    keeper.args(["keeper", "--no-shell"]).stdin(Stdio::null());
+    keeper
+        .args(["keeper", "--no-shell", "--no-disk"])
+        .stdin(Stdio::null());
     let keeper = KillOnDrop::spawn(&mut keeper);
     until("it connects", async || node.connect("keeper").await.is_ok()).await;
     node.wait_for(|view| view.status == Status::Serving).await;

@@ -411,19 +411,19 @@ defects! {
     /// An owner delegates a durable reply like any other, before a disk has its version.
     DelegatedEarly,
     /// An owner releases the replies that wait for disks when it installs a view.
-DurableAcrossViews,
-/// The disks of an actor count although other disks have not recorded the view.
-DurableBeforeRecorded,
-/// A read in the default mode waits for no disk.
-ReadBeforeDisks,
-/// A cast, a timer and a handler's call in the default mode wait for no disk.
-CastBeforeDisks,
-/// A value counts as on disk as soon as a checkpoint has copied it.
-CopiedIsSynced,
-/// A node with a failed disk steps out although too few working members remain.
-StepsOutAnyway,
-/// A node that has stepped out joins again before its disk works.
-ReturnsUnprobed,
+    DurableAcrossViews,
+    /// The disks of an actor count although other disks have not recorded the view.
+    DurableBeforeRecorded,
+    /// A read in the default mode waits for no disk.
+    ReadBeforeDisks,
+    /// A cast, a timer and a handler's call in the default mode wait for no disk.
+    CastBeforeDisks,
+    /// A value counts as on disk as soon as a checkpoint has copied it.
+    CopiedIsSynced,
+    /// A node with a failed disk steps out although too few working members remain.
+    StepsOutAnyway,
+    /// A node that has stepped out joins again before its disk works.
+    ReturnsUnprobed,
     /// After a cold start, a cluster serves before the disks have recorded the new view.
     AnswersFirst,
     /// Survivors without a majority continue without the stores of the others.

@@ -34,15 +34,15 @@ pub(super) fn lags(shared: &Shared, view: &ViewInfo) -> Option<String> {
         .members(|disk| disk.behind > Some(BEHIND_MAX))
         .contains(&shared.name);
     (is_behind || is_hung).then(|| {
-format!("the disk of this node has been more than 5 s behind; {}; see whether it is full, slow or hangs", consequence(shared, view))
-})
+        format!("the disk of this node has been more than 5 s behind; {}; see whether it is full, slow or hangs", consequence(shared, view))
+    })
 }
 
 pub(super) fn damage(shared: &Shared) -> Option<String> {
     let (at, damage) = shared.disk.writer()?.last_damage()?;
     (at.elapsed() < DAMAGE_ALARM).then(|| {
-format!("{damage}; this node writes its records again, from its memory or from the other nodes; check this disk, and replace it if that recurs")
-})
+        format!("{damage}; this node writes its records again, from its memory or from the other nodes; check this disk, and replace it if that recurs")
+    })
 }
 
 /// What follows while the disk of this node takes no checkpoints.

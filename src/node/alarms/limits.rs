@@ -77,12 +77,12 @@ pub(super) fn no_failover_log_space(shared: &Shared, members: usize) -> Option<S
     let free = writer.capacity().saturating_sub(writer.bytes());
     let needed = shared.memory().usage().stored / (members as u64 - 1);
     (needed > free).then(|| {
-format!(
-"after the loss of another node this one would store {} more, and its disk has space for {}, so writes would be refused; free disk space, raise the limit (--disk-max), add a node, or delete actors",
-Mib(needed),
-Mib(free)
-)
-})
+        format!(
+            "after the loss of another node this one would store {} more, and its disk has space for {}, so writes would be refused; free disk space, raise the limit (--disk-max), add a node, or delete actors",
+            Mib(needed),
+            Mib(free)
+        )
+    })
 }
 
 pub(super) fn no_headroom_for_copies(shared: &Shared) -> Option<String> {

@@ -22,7 +22,6 @@ use crate::error::CallError;
 use crate::info::{self, ViewInfo};
 use crate::log::{info, warn};
 use crate::protocol::membership::Status;
-
 use crate::runtime::shared::Shared;
 use crate::util::clock;
 use crate::util::sync::lock;

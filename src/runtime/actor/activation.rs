@@ -44,6 +44,9 @@ pub(crate) struct Instance {
     /// Whether the actor drops its deserialized state after each call, because the active actors
     /// took too much memory when it started.
     drops_state: AtomicBool,
+    /// The strongest [`DurabilityMode`] of a read of the version in `backed_up`, whose lock guards
+    /// it. Next to the flags, it takes no space.
+    readable_mode: AtomicU8,
     /// How many outcomes and casts of direct calls are still in the shard's inbox.
     unseen: AtomicU32,
     /// The size of the serialized state.
@@ -53,8 +56,6 @@ pub(crate) struct Instance {
     pub(crate) usage: ActorUsage,
     /// The version that all keepers have, and the view in which they are the keepers.
     backed_up: Mutex<(ClusterId, Epoch, u64)>,
-    /// The strongest [`DurabilityMode`] of a read of that version. The lock of `backed_up` guards it.
-    readable_mode: AtomicU8,
     /// Only the driver uses this.
     pub(crate) traffic: Mutex<Traffic>,
 }

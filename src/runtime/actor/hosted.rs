@@ -49,7 +49,6 @@ pub(crate) trait HostedType: Send + Sync {
     fn is_on_disk(&self) -> bool;
     /// What the outputs of its actors wait for.
     fn durability(&self) -> DurabilityMode;
-
     /// Whether its actors may have tables.
     fn has_tables(&self) -> bool;
     /// The memory of each active actor of this type, without its state.

@@ -18,6 +18,7 @@ pub(crate) mod pending_replies;
 pub(crate) mod subscriptions;
 
 use std::borrow::Cow;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -167,7 +168,7 @@ impl Shared {
     /// The error for a key that is unavailable. Only an outage and damage cause that.
     fn unavailable(&self) -> CallError {
         let view = self.members.info();
-        if view.serves_all() {
+        if view.serves_all() && !self.members.was_in_outage.load(Relaxed) {
             CallError::Damaged
         } else {
             CallError::PossibleLoss(view.missing_nodes())

@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::Receiver;
 
 use crate::log::warn;
-
 use crate::protocol::engine::{FileUses, Offloaded};
 use crate::protocol::memory::Usage;
 use crate::protocol::stub::Stub;

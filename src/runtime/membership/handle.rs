@@ -1,5 +1,6 @@
 //! The handle of a node's membership: its inbox, and what it publishes for the other tasks.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -24,6 +25,9 @@ pub(crate) struct MembershipHandle {
     pub(super) info: watch::Sender<ViewInfo>,
     conditions: Mutex<Arc<ClusterConditions>>,
     shortfall: Mutex<MemberShortfall>,
+    /// Whether a shard's view had an outage when it last found a key unavailable. The outage may
+    /// have ended when the client gets that answer.
+    pub(crate) was_in_outage: AtomicBool,
     me: RwLock<NodeId>,
 }
 
@@ -37,6 +41,7 @@ impl MembershipHandle {
             info: watch::Sender::new(ViewInfo::of(&view)),
             conditions: Mutex::default(),
             shortfall: Mutex::default(),
+            was_in_outage: AtomicBool::new(false),
             me: RwLock::new(me),
         }
     }

@@ -52,7 +52,7 @@ async fn send_spread(this_node: Arc<ThisNode>, casts: Vec<Cast>) {
     }
 }
 
-/// Logs that a shard dropped an actor's casts that it could not hold. Rate-limited to once a second.
+/// Logs that a shard dropped an actor's casts that it could not hold. At most once a second.
 pub(crate) fn report_dropped(shard: &ShardHandle, key: &Key) {
     if let Some(suppressed) = shard.this_node.throttles.casts.pass() {
         let (node, key) = (

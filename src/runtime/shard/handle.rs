@@ -81,7 +81,6 @@ pub(crate) struct ShardHandle {
     /// not lag behind the resident size.
     pub(crate) stored_bytes: AtomicUsize,
     pub(crate) active_bytes: AtomicUsize,
-
     /// Whether the disk of any member is marked failed.
     pub(crate) has_failed_disks: AtomicBool,
     /// See [`call_timeout_ms`](Self::call_timeout_ms). 0 stands for None.
@@ -111,7 +110,6 @@ impl ShardHandle {
             top: Mutex::default(),
             stored_bytes: AtomicUsize::new(0),
             active_bytes: AtomicUsize::new(0),
-
             has_failed_disks: AtomicBool::new(false),
             call_timeout_ms: AtomicU32::new(0),
             runtime: Handle::current(),

@@ -10,7 +10,7 @@ use crate::export::{
 };
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
-use crate::protocol::engine::Request;
+use crate::protocol::engine::{Request, RequestKind};
 use crate::protocol::shard::requests;
 use crate::protocol::types::{NodeName, RequestId};
 use crate::trace::Trace;
@@ -24,6 +24,11 @@ fn what_a_call_asks_is_read_and_written_as_recorded() {
     };
     let mut quarantined = call::without_id(b"\x01");
     quarantined.payload = Blob::from(b"\xff\x03a@h\x00\x01");
+    let plain = |request| Request {
+        kind: RequestKind::Call,
+        is_write_behind: false,
+        ..request
+    };
     let samples = [
         ("a call", call::without_id(b"\x01")),
         (
@@ -33,7 +38,7 @@ fn what_a_call_asks_is_read_and_written_as_recorded() {
         ("delete", call::delete()),
         ("the call of a timer", requests::timer(1_700_000_000_000, 0)),
         ("say which version", requests::watch(&node)),
-        ("for whom do you wait", question.request()),
+        ("for whom do you wait", plain(question.request())),
         ("a call of which nodes died", quarantined),
         (
             "a call with its time",
@@ -42,8 +47,8 @@ fn what_a_call_asks_is_read_and_written_as_recorded() {
                 ..call::without_id(b"\x01")
             },
         ),
-        ("list the timers", call::timers()),
-        ("tell the state", call::state()),
+        ("list the timers", plain(call::timers())),
+        ("tell the state", plain(call::state())),
         ("take an import", call::import(true, b"a content")),
         (
             "a call with the spans of its caller",
@@ -55,6 +60,10 @@ fn what_a_call_asks_is_read_and_written_as_recorded() {
                 .encode(),
                 ..call::without_id(b"\x01")
             },
+        ),
+        (
+            "a write-behind call",
+            call::without_id(b"\x01").write_behind(),
         ),
     ];
     for (name, request) in &samples[..5] {

@@ -317,6 +317,8 @@ struct UrgentRequest {
     #[serde(default, skip_serializing_if = "is_default")]
     timeout_ms: u32,
     #[serde(default, skip_serializing_if = "is_default")]
+    is_write_behind: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
     is_urgent: bool,
 }
 
@@ -369,6 +371,7 @@ fn a_call_may_be_urgent() {
             class: Default::default(),
             kind: Default::default(),
             timeout_ms: 0,
+            is_write_behind: false,
             is_urgent,
         },
     };

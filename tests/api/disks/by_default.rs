@@ -2,6 +2,7 @@
 //! hang.
 
 use std::fs;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -14,9 +15,9 @@ use super::{
     ACTORS, Account, Score, add_to_all, flush, offsets_of, records_in, start_with_data,
     three_with_data, with_disk,
 };
-use crate::actors::counter::Step::{Add, After, CallTo, CastTo};
+use crate::actors::counter::Step::{Add, After, Arrive, CallTo, CastTo};
 use crate::actors::counter::{Counter, add, run};
-use crate::actors::{Res, actor, power_cycle};
+use crate::actors::{Res, actor, number_of, power_cycle, steady};
 
 /// For how long a test watches that nothing happens. A busy machine cannot make it fail.
 const QUIET: Duration = Duration::from_millis(500);
@@ -42,9 +43,24 @@ async fn a_builder_does_not_start_until_it_knows_whether_it_has_a_disk() {
 }
 
 #[tokio::test]
+async fn a_test_cluster_does_not_start_if_only_some_nodes_have_disks() {
+    let cluster = Cluster::start(3, |config| match number_of(&config.name) {
+        2 => steady(config),
+        _ => with_disk(config),
+    });
+    let error = cluster.await.expect_err("a node does not join").to_string();
+    assert!(error.contains("no write would be durable"), "{error}");
+}
+
+#[tokio::test]
 #[ignore = "slow"]
 async fn only_write_behind_leaves_an_actor_while_a_disk_hangs() -> Res {
-    let builder = |config| with_disk(config).register(Score).register(Account);
+    let counters = Counter::default();
+    let gate = Arc::clone(&counters.gate);
+    let builder = move |config| {
+        let builder = steady(config).disk().register(counters.clone());
+        builder.register(Score).register(Account)
+    };
     let (cluster, data) = start_with_data(2, builder).await?;
     let node = cluster.node(0);
     let counter = |key: &str| actor::<Counter>(&node, key);
@@ -58,15 +74,15 @@ async fn only_write_behind_leaves_an_actor_while_a_disk_hangs() -> Res {
     assert_eq!(add(&counter("untouched"), 0).await?, 0);
     assert_eq!(add(&actor::<Score>(&node, "ann"), 1).await?, 1);
     assert_eq!(add(&counter("changed").write_behind(), 1).await?, 1);
-    let cast = [Add(1), CastTo("receiver".to_owned(), vec![Add(1)])];
+    let cast = [Add(1), CastTo("receiver".to_owned(), vec![Arrive])];
     run(&counter("caster").write_behind(), cast).await?;
-    let timer = [After(Duration::ZERO, vec![Add(1)])];
+    let timer = [After(Duration::ZERO, vec![Arrive])];
     run(&counter("clock").write_behind(), timer).await?;
 
     let mut held = Box::pin(async {
         let account = actor::<Account>(&node, "ann").write_behind();
         let (read, written) = (counter("changed"), counter("written"));
-        let call = [CallTo("receiver".to_owned(), vec![Add(10)])];
+        let call = [CallTo("receiver".to_owned(), vec![Arrive])];
         tokio::select! {
             _ = add(&account, 1) => "a durable type",
             _ = add(&read, 0) => "a read",
@@ -75,21 +91,11 @@ async fn only_write_behind_leaves_an_actor_while_a_disk_hangs() -> Res {
         }
     });
     assert_eq!(timeout(QUIET, &mut held).await.ok(), None);
-    for key in ["receiver", "clock"] {
-        assert_eq!(add(&counter(key).write_behind(), 0).await?, 0, "{key}");
-    }
+    assert_eq!(gate.arrivals(), 0, "no cast, timer or call has left");
 
     fs::remove_file(fault)?;
     held.await;
-    until("the cast arrives, and the timer fires", async || {
-        let has_one = async |key| {
-            add(&counter(key), 0)
-                .await
-                .is_ok_and(|total| total % 10 == 1)
-        };
-        has_one("receiver").await && has_one("clock").await
-    })
-    .await;
+    gate.has(2).await;
     Ok(())
 }
 

@@ -34,8 +34,15 @@ fn limited(config: Config) -> NodeBuilder {
     steady(config).register(Text).memory_max(BUDGET).disk()
 }
 
+/// Such a node stays a member whatever its disk does.
+#[cfg(debug_assertions)]
+fn with_write_behind(config: Config) -> NodeBuilder {
+    limited(config).write_behind()
+}
+
+/// Write-behind fills the nodes sooner.
 fn text(node: &Node, number: usize) -> Server<Text> {
-    actor(node, &number.to_string())
+    actor(node, &number.to_string()).write_behind()
 }
 
 /// Calls each of these texts, some at a time, and checks that the node stays within its budget.
@@ -201,7 +208,7 @@ async fn actors_that_a_third_node_has_read_survive_a_power_loss_and_the_damage_o
 #[ignore = "slow"]
 async fn beside_a_hung_disk_active_actors_go_on_and_peers_supply_the_others() -> Res {
     let _turn = TURN.lock().await;
-    let (cluster, data) = three_with_data(limited).await?;
+    let (cluster, data) = three_with_data(with_write_behind).await?;
     let node = cluster.node(0);
     write(&node, 0..2 * FILLING, 'a').await?;
     write(&node, 0..10, 'b').await?;
@@ -218,6 +225,28 @@ async fn beside_a_hung_disk_active_actors_go_on_and_peers_supply_the_others() ->
     fs::remove_file(fault)?;
     until("the disk reads again", async || loads() > before + 8).await;
     check(&node, 0..10, Some('c')).await
+}
+
+#[cfg(debug_assertions)]
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_node_steps_out_although_its_hung_disk_has_offloaded_actors() -> Res {
+    const ALL: usize = 2 * FILLING;
+    let _turn = TURN.lock().await;
+    let (cluster, data) = three_with_data(limited).await?;
+    let node = cluster.node(0);
+    write(&node, 0..ALL, 'a').await?;
+    flush(&node).await?;
+    assert!(cluster.node(2).vitals().offloaded > 0);
+    let fault = data.join("node2.disk/fault");
+    fs::write(&fault, "slow")?;
+    let set =
+        async |it: Server<Text>| Ok(it.durable().call(|to| Call::Set('b', BYTES, to)).await?);
+    for_each(&node, 0..30, set).await?;
+    until("the node is out", async || node.view().members.len() == 2).await;
+    check(&node, 0..30, Some('b')).await?;
+    check(&node, 30..ALL, Some('a')).await?;
+    Ok(fs::remove_file(fault)?)
 }
 
 #[cfg(debug_assertions)]
@@ -296,7 +325,7 @@ async fn at_the_limit_of_the_disk_the_memory_fills_and_deleting_frees_both() -> 
     let alarms = [AlarmKind::DiskNearLimit, AlarmKind::MemoryFull];
     let (mut count, mut is_full) = (0, false);
     while !is_full {
-        let text = node.actor::<Text>(&count.to_string());
+        let text = node.actor::<Text>(&count.to_string()).write_behind();
         // A compaction or a passivation may end the first refusals.
         until("a write succeeds, or the alarms rise", async || {
             let Some(is_stored) = try_set(&text, 'a', BYTES).await else {
@@ -329,7 +358,7 @@ async fn at_the_limit_of_the_disk_the_memory_fills_and_deleting_frees_both() -> 
 async fn beside_one_full_disk_overwrites_end_with_full_and_reads_go_on() -> Res {
     const ALL: usize = 2 * FILLING;
     let _turn = TURN.lock().await;
-    let (cluster, data) = three_with_data(limited).await?;
+    let (cluster, data) = three_with_data(with_write_behind).await?;
     let (node, full) = (cluster.node(0), cluster.node(2));
     write(&node, 0..ALL, 'a').await?;
     let fault = data.join("node2.disk/fault");

@@ -46,8 +46,8 @@ async fn stores_that_are_removed_while_their_nodes_run_are_written_again() -> Re
 #[ignore = "slow"]
 async fn stop_all_stops_nobody_if_a_member_has_no_disk_and_names_it() -> Res {
     let cluster = Cluster::start(3, |config| match number_of(&config.name) {
-        2 => without_disk(config),
-        _ => with_disk(config),
+        2 => without_disk(config).write_behind(),
+        _ => with_disk(config).write_behind(),
     });
     let cluster = cluster.await?;
     let without = vec![cluster.node(2).name().clone()];

@@ -72,7 +72,7 @@ async fn the_readers_of_a_node_share_each_fetch() -> Res {
 
 #[tokio::test]
 async fn a_power_loss_keeps_what_a_durable_reader_saw_and_tells_the_others() -> Res {
-    let cluster = cluster(3, &Room::<ALL>, |it| steady(it).disk()).await?;
+    let cluster = cluster(3, &Room::<ALL>, |it| steady(it).disk().write_behind()).await?;
     let room = || room::<ALL>(&cluster.node(0));
     let mut has_diverged = false;
     // The last events must be lost, which the disks may prevent by chance.

@@ -334,7 +334,7 @@ async fn alarms_rise_before_the_limits_of_a_state_of_actors_and_of_the_disk() ->
     let builder = |mut config: Config| {
         (config.actors_max, config.timings) = (400, STEADY);
         let builder = Node::builder(config).register(Text);
-        builder.disk().disk_max(4 << 20)
+        builder.disk().disk_max(4 << 20).write_behind()
     };
     let cluster = Cluster::start(2, builder).await?;
     let (node, keeper) = (cluster.node(0), cluster.node(1));

@@ -17,7 +17,6 @@
 
 use super::interface::DiskStatus;
 use crate::conditions::ClusterConditions;
-
 use crate::engine::Request;
 use crate::types::{DurabilityMode, DurableSince, Epoch};
 

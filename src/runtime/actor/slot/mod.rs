@@ -43,7 +43,6 @@ use crate::runtime::client::pending_replies::{CallReply, ClientInfo, ReplyReceiv
 use crate::runtime::inbox::local_message;
 use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::shard::backpressure::Queued;
-
 use crate::runtime::shard::handle::ShardHandle;
 use crate::runtime::shard::residents::{NotIdle, Resident};
 
@@ -56,7 +55,6 @@ pub(super) struct ActorSlot {
     instance: Arc<Instance>,
     shard: Arc<ShardHandle>,
     serve: ServeFn,
-
     ractor_actor: Option<ActorRef<Crashed>>,
     /// The queue holds the calls from the shard. The shard matches outcomes to these calls by their
     /// order.
@@ -117,7 +115,6 @@ impl ActorSlot {
             instance,
             shard,
             serve,
-
             ractor_actor,
             turns: Turns::new(actor),
             direct_id: AtomicU64::new(0),

@@ -603,7 +603,13 @@ impl Driver {
     fn effect(&mut self, effect: Effect) {
         let (shared, shard) = (&self.shared, self.handle.index);
         match effect {
-            Effect::Answer { token, answer } => self.round.answers.push((token, answer)),
+            Effect::Answer { token, answer } => {
+                if matches!(answer, CallAnswer::Unavailable) {
+                    let has_outage = !self.shard.engine().view().outages().is_empty();
+                    shared.members.was_in_outage.store(has_outage, Relaxed);
+                }
+                self.round.answers.push((token, answer));
+            }
             Effect::Found { token, found } => {
                 if let Some(ReplySender::Locate(reply_tx)) = self.pending.take(token) {
                     let _ = reply_tx.send(Ok(found));

@@ -192,7 +192,7 @@ fn a_denial_activates_nothing_and_does_not_reveal_whether_the_actor_exists() {
     let mut config = Config::from("solo");
     config.idle = Duration::from_millis(100);
     let api = everything().authorize(only_own);
-    let site = Site::with(Node::builder(config), api, |_, it| it);
+    let site = Site::with(Node::builder(config).no_disk(), api, |_, it| it);
     site.ask(r#"POST /wallet/ann/deposit {"cents":5}"#);
     let is_passivated = || {
         let place = site.runtime.block_on(site.node.whereis::<Wallet>("ann"));
@@ -251,7 +251,7 @@ fn another_site_can_change_nothing_unless_a_cors_layer_admits_it() {
         .allow_headers([CONTENT_TYPE])
         .allow_credentials(true);
     let api = everything().authorize(only_own);
-    let site = Site::with(Node::builder("solo"), api, |_, it| it.layer(cors));
+    let site = Site::with(Node::builder("solo").no_disk(), api, |_, it| it.layer(cors));
     let deposit = request(Some("ann"), r#"POST /wallet/ann/deposit {"cents":5}"#);
     // A browser sends these with the user's cookies, and without asking first.
     let foreign = deposit.clone().header("origin", "https://foe.example");
@@ -315,7 +315,7 @@ impl Card {
 }
 
 fn site_with_cards(api: TypedApi) -> Site {
-    let builder = Node::builder("solo").register(Card::actor());
+    let builder = Node::builder("solo").no_disk().register(Card::actor());
     Site::with(builder, api.expose::<Card>(), |_, router| router)
 }
 

@@ -183,7 +183,11 @@ impl HasInterface for Lock {
 fn an_err_that_keeps_its_changes_has_the_outcome_done() {
     let api = TypedApi::new("/actors").expose::<Lock>().allow_all();
     assert!(api.openapi()["paths"]["/actors/a%20lock/{key}/try_open"].is_object());
-    let site = Site::with(Node::builder("solo").register(Lock), api, |_, it| it);
+    let site = Site::with(
+        Node::builder("solo").no_disk().register(Lock),
+        api,
+        |_, it| it,
+    );
     for tries in 1..=2 {
         let answer = site.ask("POST /a%20lock/a/try_open {}");
         assert_eq!(answer.1["refusal"], tries);
@@ -227,7 +231,9 @@ impl BrokenGauge {
 #[test]
 fn only_a_failure_that_is_remembered_under_its_key_advises_a_new_one() {
     let api = everything().expose::<BrokenGauge>().authorize(any_user);
-    let builder = Node::builder("solo").register(BrokenGauge::actor());
+    let builder = Node::builder("solo")
+        .no_disk()
+        .register(BrokenGauge::actor());
     let site = Site::with(builder, api, |_, router| router);
     let advises = |request: Request| {
         problem(site.answer(&request), (500, "failed", "not_done")).contains("new Idempotency-Key")
@@ -401,11 +407,15 @@ fn an_own_route_returns_a_call_error_and_extracts_the_idempotency_key() {
             _ => Ok(wallet.deposit(1, 0).await?.to_string()),
         }
     }
-    let site = Site::with(Node::builder("solo"), everything(), |node, router| {
-        let tip = async move |Path(user): Path<String>, key| tip(&node, &user, key).await;
-        let router = router.route("/tip/nobody", post(async || Denial::Unauthenticated));
-        router.route("/tip/{user}", post(tip))
-    });
+    let site = Site::with(
+        Node::builder("solo").no_disk(),
+        everything(),
+        |node, router| {
+            let tip = async move |Path(user): Path<String>, key| tip(&node, &user, key).await;
+            let router = router.route("/tip/nobody", post(async || Denial::Unauthenticated));
+            router.route("/tip/{user}", post(tip))
+        },
+    );
     let tip = |user: &str, key: Option<&str>| {
         let request = Request::new(&format!("POST /tip/{user}"));
         site.answer(
@@ -435,7 +445,7 @@ fn an_own_route_returns_a_refusal_as_the_typed_api_does() {
         Ok(reply.map_err(RefusalResponse)?.to_string())
     }
     let api = everything().allow_all();
-    let site = Site::with(Node::builder("solo"), api, |node, router| {
+    let site = Site::with(Node::builder("solo").no_disk(), api, |node, router| {
         router.route("/pay", post(async move || pay(&node).await))
     });
     let own = site.answer(&Request::new("POST /pay"));
@@ -480,7 +490,7 @@ fn head_has_the_status_and_the_headers_of_get() {
 
 #[tokio::test]
 async fn head_holds_no_stream_even_if_the_web_server_keeps_the_body() -> Res {
-    let node = register(Node::builder("solo"))
+    let node = register(Node::builder("solo").no_disk())
         .solo()
         .no_disk()
         .start()

@@ -222,11 +222,11 @@ struct Site {
 
 impl Site {
     fn start(api: TypedApi) -> Self {
-        Self::with(Node::builder("solo"), api, |_, router| router)
+        Self::with(Node::builder("solo").no_disk(), api, |_, router| router)
     }
 
     fn with(builder: NodeBuilder, api: TypedApi, own: impl FnOnce(Node, Router) -> Router) -> Self {
-        let (runtime, node) = start_solo(register(builder).no_disk());
+        let (runtime, node) = start_solo(register(builder));
         let router = Router::new().nest_service("/actors", api.service(&node));
         let addr = serve(&runtime, own(node.clone(), router));
         Self {

@@ -93,7 +93,7 @@ fn a_user_is_online_until_their_last_stream_closes() {
         .expose::<Lobby>()
         .authorize(with_presence);
     let site = Site::with(
-        Node::builder("solo").register(Lobby::actor()),
+        Node::builder("solo").no_disk().register(Lobby::actor()),
         api,
         |_, router| router,
     );

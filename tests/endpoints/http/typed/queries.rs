@@ -102,7 +102,7 @@ fn without_nulls(mut object: Value) -> Value {
 fn start() -> Site {
     let api = TypedApi::new("/actors").expose::<Shop>().allow_all();
     Site::with(
-        Node::builder("solo").register(Shop::actor()),
+        Node::builder("solo").no_disk().register(Shop::actor()),
         api,
         |_, router| router,
     )

@@ -69,7 +69,7 @@ fn profiles(builder: NodeBuilder) -> Site {
 /// value shall survive, and returns whether it has succeeded.
 #[track_caller]
 fn warns_once(log: &Log, type_name: &str, call: impl AsyncFn(ProfileClient, bool) -> bool) {
-    let site = profiles(Node::builder("solo"));
+    let site = profiles(Node::builder("solo").no_disk());
     for (key, survives, count) in [("a", true, 0), ("a", false, 1), ("b", false, 1)] {
         assert!(
             site.runtime
@@ -104,7 +104,7 @@ fn a_debug_build_warns_once_of_a_reply_that_changes() {
 
 #[test]
 fn a_debug_build_refuses_an_event_that_changes() {
-    let site = profiles(Node::builder("solo"));
+    let site = profiles(Node::builder("solo").no_disk());
     let profile = site.node.actor::<Profile>("a");
     let announce = |age| site.runtime.block_on(profile.announce(age).into_future());
     assert!(announce(Some(1)).is_ok());
@@ -127,7 +127,7 @@ fn a_debug_build_warns_once_of_the_call_of_a_timer_that_changes() {
 #[test]
 fn a_typed_http_call_makes_no_round_trip_and_causes_no_warning() {
     with_warnings(|log| {
-        let site = profiles(Node::builder("solo"));
+        let site = profiles(Node::builder("solo").no_disk());
         for line in ["POST /profile/a/edit {}", "POST /profile/a/age {}"] {
             assert_eq!(site.ask(line), (200, json!(null)));
             let with_key = request(None, line).header("idempotency-key", line);

@@ -31,7 +31,9 @@ fn the_waiting_calls_of_one_user_or_for_one_actor_leave_requests_to_the_others()
         let api = everything().expose::<Turnstile>().authorize(any_user);
         let mut config = statekeeper::config::Config::from("solo");
         config.call_timeout = WAIT_TIMEOUT;
-        let builder = Node::builder(config).register(Turnstile::actor(Arc::clone(&gate)));
+        let builder = Node::builder(config)
+            .no_disk()
+            .register(Turnstile::actor(Arc::clone(&gate)));
         let site = Site::with(builder, api.requests_max(8), |_, router| router);
         let (answered, statuses) = std::sync::mpsc::channel();
         for number in 0..10 {
@@ -87,7 +89,9 @@ fn one_user_gets_half_of_the_streams_of_all_kinds() {
 fn bounded_site(connections: usize, gate: &Arc<Gate>) -> Site {
     let mut config = statekeeper::config::Config::from("solo");
     config.call_timeout = WAIT_TIMEOUT;
-    let builder = Node::builder(config).register(Turnstile::actor(Arc::clone(gate)));
+    let builder = Node::builder(config)
+        .no_disk()
+        .register(Turnstile::actor(Arc::clone(gate)));
     let (runtime, node) = start_solo(register(builder).no_disk());
     let anybody = async |access: Access| Ok(user_of(&access).map_or(Grant::anonymous(), Grant::to));
     let api = everything()

@@ -127,7 +127,7 @@ fn a_stream_ends_when_its_grant_expires_and_resumes_only_with_a_new_one() {
 #[test]
 fn an_own_route_can_map_events_to_another_type() {
     let api = everything().authorize(any_user);
-    let site = Site::with(Node::builder("solo"), api, |node, router| {
+    let site = Site::with(Node::builder("solo").no_disk(), api, |node, router| {
         let large = async move |request: Parts| {
             let events = node.actor::<Wallet>("joint").as_ref().events();
             let amount = |it: Deposited| Some(it.cents).filter(|cents| *cents >= 100);

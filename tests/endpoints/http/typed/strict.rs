@@ -82,6 +82,7 @@ fn start(mode: fn(TypedApi) -> TypedApi) -> Site {
     let api = table::api().expose::<Shop>().expose::<Deck>();
     let api = api.expose_keys::<Deck>().expose_deletion::<Deck>();
     let builder = Node::builder("solo")
+        .no_disk()
         .register(Mirror::actor())
         .register(Reminder);
     let builder = builder.register(Shop::actor()).register(Deck::actor());

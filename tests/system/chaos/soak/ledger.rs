@@ -37,14 +37,12 @@ pub(super) enum Kind {
 struct Operation {
     kind: Kind,
     euros: i64,
-
     acknowledged: Instant,
     is_in_doubt: bool,
 }
 
 pub(super) struct Ledger {
     accounts: Vec<Mutex<Vec<Operation>>>,
-
     /// The acknowledged calls of the hot actor.
     passes: AtomicU64,
 }
@@ -58,7 +56,6 @@ impl Ledger {
         });
         Self {
             accounts: (0..accounts).map(|_| Mutex::default()).collect(),
-
             passes: AtomicU64::new(0),
         }
     }
@@ -119,7 +116,6 @@ impl Ledger {
         };
         Self {
             accounts: self.accounts.iter().map(copy).collect(),
-
             passes: self.passes.load(Relaxed).into(),
         }
     }

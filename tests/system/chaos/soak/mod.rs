@@ -93,7 +93,6 @@ struct Soak {
     ledger: Ledger,
     clients: ClientLoop,
     readers: Vec<Reader>,
-
     /// Those of the ordinary clients, with their retries.
     latencies: Mutex<Vec<Duration>>,
     began: Instant,
@@ -183,7 +182,6 @@ impl Soak {
             client,
             ledger,
             clients: ClientLoop::default(),
-
             latencies: Mutex::default(),
             began,
         })
@@ -322,7 +320,6 @@ impl Soak {
             }
             Fault::PowerLoss => {
                 site.power_off();
-
                 site.power_on();
                 site.start_backup(self.form.backup_interval);
             }
@@ -350,7 +347,6 @@ impl Soak {
     /// Measures a period without faults.
     fn calm(&self) -> Sample {
         thread::sleep(self.form.calm);
-
         let sample = Sample::take(&self.site, &mem::take(&mut *lock(&self.latencies)));
         let failures = self.client.take_failures();
         self.say(&format!("calm: {sample}; retries {failures:?}"));

@@ -24,7 +24,7 @@ fn a_node_without_players_passes_requests_on_and_keeps_backups() {
     cluster.kill9("b");
     cluster.wait_members(&["a", "c"]);
     let c = cluster.node("c");
-    assert_eq!(c.ask_to_exit("leave"), "left");
+    assert_eq!(c.ask_to_exit("leave --force"), "left");
     cluster.take("c");
     let refused = a.ask("reward_player player0 1");
     assert!(

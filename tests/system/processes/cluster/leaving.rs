@@ -128,7 +128,10 @@ fn one_of_two_leaves_and_the_other_goes_on_with_any_new_node() {
     let cluster = Cluster::start(2);
     let players = load::players("player", 20);
     cluster.node("b").create_players(&players, 5);
-    cluster.leave("b");
+    let b = cluster.take("b");
+    assert!(b.ask("leave").contains("nothing was done"));
+    assert_eq!(b.ask_to_exit("leave --force"), "left");
+    assert!(b.wait_for_end().success());
     let refused = cluster.node("a").reward("player0", 1);
     assert!(refused.starts_with("error: "), "{refused}");
 

@@ -69,7 +69,7 @@ fn at_the_limit_of_its_store_a_node_goes_on_and_says_so() {
     stage.fill(&"long".repeat(50), 5_500);
     let line = stage.wait_logged("a", "reached their limit");
     assert!(
-        line.contains("--disk-max") && line.contains("calls are still answered"),
+        line.contains("--disk-max") && line.contains("restart this node"),
         "{line}"
     );
     stage.work();

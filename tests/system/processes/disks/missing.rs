@@ -66,8 +66,8 @@ fn a_lost_member_stays_missing_through_restarts_until_it_is_forgotten() {
 #[ignore = "slow"]
 fn only_the_nodes_that_the_alarm_asks_for_replace_a_host() {
     let cluster = Cluster::start_with(Sandbox::new(), 4, |spec| match spec.short() {
-        "a" => spec,
-        _ => spec.flag("--no-disk"),
+        "a" => spec.flag("--write-behind"),
+        _ => spec.flag("--no-disk").flag("--write-behind"),
     });
     let a = cluster.node("a");
     wait_until("the last disk may not stop", || {
@@ -77,6 +77,7 @@ fn only_the_nodes_that_the_alarm_asks_for_replace_a_host() {
         cluster
             .spec(name)
             .flag("--no-disk")
+            .flag("--write-behind")
             .option("--connect", "a")
     };
     let wait_alarm = |size: &str, advice: &str| {

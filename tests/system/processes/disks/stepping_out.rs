@@ -1,6 +1,5 @@
 //! A disk is full or hangs under the defaults, and nodes stop.
 
-use serde_json::Value;
 use statekeeper_harness::load::players;
 use statekeeper_harness::node::Node;
 use statekeeper_harness::wait_until;
@@ -41,8 +40,7 @@ fn wait_until_failed(node: &Node, names: &[&str]) {
 fn read_all(node: &Node, players: &[String], points: i64) {
     for player in players {
         wait_until(&format!("{player} is read"), || {
-            let state = node.ask(&format!("actor read player {player}"));
-            serde_json::from_str(&state).is_ok_and(|it: Value| it["points"] == points)
+            node.ask(&format!("points {player}")) == points.to_string()
         });
     }
 }
@@ -57,12 +55,12 @@ fn reward_all(node: &Node, players: &[String], points: i64) {
 
 #[track_caller]
 fn assert_refused(node: &Node, player: &str) {
-    wait_until("a write is refused", || {
-        let answer = node.reward(player, 0);
-        answer.starts_with("error: refused, ") && answer.contains("disk")
-    });
-    let answer = node.reward(player, 1);
-    assert!(answer.starts_with("error: refused, "), "{answer}");
+    let is_refused = |amount| {
+        let answer = node.reward(player, amount);
+        answer.starts_with("error: suspended: ") && answer.contains("a disk accepts no writes")
+    };
+    wait_until("a write is refused", || is_refused(0));
+    assert!(is_refused(1));
 }
 
 #[test]
@@ -104,6 +102,7 @@ fn one_of_two_nodes_stays_and_they_refuse_writes_and_answer_reads() {
         read_all(node, &players, 1);
     }
     assert_eq!(b.view().members, ["a", "b"]);
+    assert!(stage.export("b").len() >= COUNT);
 
     stage.fix_disk("a");
     stage.wait_logged("b", "counts again");

@@ -158,7 +158,7 @@ fn stop_all_is_refused_if_a_disk_has_failed_a_moment_ago() {
         refused.starts_with("error: the disk accepts no writes on b"),
         "{refused}"
     );
-    stage.check("b");
+    stage.check("a");
 }
 
 #[test]

@@ -59,7 +59,8 @@ fn a_member_starts_with_a_damaged_store_in_place_and_names_the_damage() {
     stage.start(&["b", "c"]);
     stage.go_on_without("a");
     stage.check_all();
-    assert_eq!(stage.log("a").matches("is damaged between").count(), 1);
+    stage.wait_logged("a", "alarm store_damaged");
+    assert_eq!(stage.log("a").matches("is damaged between").count(), 2);
     stage.wait_safe("a");
     wait_until("the damaged file is rewritten", || {
         fs::read(&file).ok().as_ref() != Some(&bytes)

@@ -10,6 +10,7 @@ use std::{fs, thread};
 use serde_json::{Value, json};
 use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::http::{Request, http_addr, sample, with_http};
+use statekeeper_harness::node::Spec;
 use statekeeper_harness::process::KillOnDrop;
 use statekeeper_harness::sandbox::Sandbox;
 use statekeeper_harness::{memory, programs, wait_until};
@@ -40,9 +41,13 @@ pub(super) struct Dossiers {
 impl Dossiers {
     /// Starts the nodes, and creates the actors.
     pub(super) fn start() -> Self {
+        Self::start_with(|spec| spec)
+    }
+
+    pub(super) fn start_with(options: impl Fn(Spec) -> Spec) -> Self {
         let cluster = Cluster::empty(Sandbox::new());
         cluster.add_all(NODES.map(|name| {
-            with_http(&cluster.sandbox, cluster.spec_among(name, &NODES))
+            with_http(&cluster.sandbox, options(cluster.spec_among(name, &NODES)))
                 .program(programs::dossiers())
                 .option("--memory-max", &BUDGET.to_string())
                 .option("--http-drain", "0")

@@ -244,7 +244,8 @@ fn work_stays_within_the_budget_beside_a_slow_disk() {
 #[test]
 #[ignore = "slow"]
 fn timers_that_wait_for_a_hung_disk_raise_an_alarm_until_they_have_fired() {
-    let nodes = Dossiers::start();
+    // Otherwise the node would step out, and its timers would fire elsewhere.
+    let nodes = Dossiers::start_with(|spec| spec.flag("--write-behind"));
     let is_alarm_on = || nodes.metric(r#"statekeeper_alarm{alarm="work_behind"}"#) > 0.0;
     // If the machine slows down, the timers fire while they are set, and none waits for the disk.
     let is_set_in_time = |work: &u8| {

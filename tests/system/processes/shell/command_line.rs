@@ -162,7 +162,7 @@ fn a_retired_variable_lets_no_node_start_and_names_the_new_one() {
         typed("a", "1", "").assert_stderr(65, &refusal);
         typed("--cluster 2", "1", "").assert_stderr(65, &refusal);
         // The new variable is read: its value is not valid here.
-        typed("--cluster 2", "", "1").assert_stderr(65, error_of_new);
+        typed("--cluster 2 --no-disk", "", "1").assert_stderr(65, error_of_new);
         typed("job list", "1", "").assert_stderr(1, "no node runs here");
     }
 }

@@ -331,7 +331,8 @@ fn applied(w: &World, call: Call) -> usize {
 
 /// Whether the world is quiet, and the state has a change whose cast was not sent.
 fn lacks_casts(w: &World) -> bool {
-    w.is_quiet() && w.ledger.casts.len() < applied(w, Call::AddAndCast)
+    let is_writing = any_active(w, |node| node.disk.is_busy());
+    w.is_quiet() && !is_writing && w.ledger.casts.len() < applied(w, Call::AddAndCast)
 }
 
 /// The members that own the actor.

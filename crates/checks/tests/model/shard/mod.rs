@@ -43,6 +43,7 @@ const NO_FAULTS: Cfg = Cfg {
     lapses: 0,
     ticks: 0,
     modes: &[],
+    checkpoints: 0,
     readers: 0,
     has_disks: false,
     offloads: 0,
@@ -103,9 +104,9 @@ const READ_OF_UNWRITTEN: Cfg = Cfg {
     ..NO_FAULTS
 };
 
-/// A read while the checkpoint of a write is in progress.
+/// The same, while a periodic checkpoint may be in progress.
 const READ_DURING_A_CHECKPOINT: Cfg = Cfg {
-    modes: &[DurabilityMode::Default; 2],
+    checkpoints: 1,
     ..READ_OF_UNWRITTEN
 };
 

@@ -55,6 +55,8 @@ pub struct Cfg {
     pub ticks: u8,
     /// The mode of each call. Unless this is empty, the views are durable.
     pub modes: &'static [DurabilityMode],
+    /// How many checkpoints begin that no shard has asked for.
+    pub checkpoints: u8,
     /// The members whose release can read the schema version of [`Call::Migrate`].
     pub readers: Set,
     /// Whether the members have disks, even if no call is durable.
@@ -118,7 +120,7 @@ pub enum Action {
     Lapse(u8),
     Lease(u8),
     Tick(u8),
-    /// A checkpoint that the shard wants begins, or the one in progress becomes durable.
+    /// A checkpoint begins, or the one in progress becomes durable.
     Write(u8),
     /// The shard chooses its record for a value file.
     Offload(u8),
@@ -304,7 +306,10 @@ impl World {
                 (Action::Lapse(n), has_actor && left.lapses > 0),
                 (Action::Lease(n), is_member && !node.is_leased),
                 (Action::Tick(n), is_home && left.ticks > 0),
-                (Action::Write(n), node.disk.is_busy()),
+                (
+                    Action::Write(n),
+                    node.disk.is_busy() || left.checkpoints > 0,
+                ),
                 (Action::Install(n), is_member && node.epoch() < self.epoch),
             ];
             acts.extend(
@@ -364,6 +369,7 @@ impl World {
                 self.tick(bit(n));
             }
             Action::Write(n) => {
+                self.left.checkpoints -= u8::from(!self.nodes[&n].disk.is_busy());
                 let written = self.nodes.get(&n).and_then(|node| node.disk.pending());
                 self.step(n, action, Node::write);
                 let disk = &mut self.disks[usize::from(n)];

@@ -133,8 +133,9 @@ impl OnDisk {
             false => self.acknowledged.insert(*key, vec![now.clone()]),
         };
         let floor = self.floors.get(key);
-        let lost =
-            floor.and_then(|it| Some((it.at, self.lacks(now, it, log.starts_with(&it.log))?)));
+        // The floor is a whole state, or the one operation of a durable write.
+        let has = |ops: &[OpId]| log.starts_with(ops) || matches!(ops, [op] if log.contains(op));
+        let lost = floor.and_then(|it| Some((it.at, self.lacks(now, it, has(&it.log))?)));
         match lost {
             Some((_, what)) if !may_lose => {
                 return Err(format!("disks: {what}, which was on disk"));

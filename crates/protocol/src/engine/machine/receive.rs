@@ -1,14 +1,13 @@
 //! Validates each message from a peer, and dispatches it to its rule.
 
 use super::Engine;
-use crate::engine::replication::disk_need::DiskNeed;
-
 use crate::delta::Delta;
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::validate::{self, RejectReason};
 use crate::engine::home::key_recovery;
 use crate::engine::messages::{Copied, DelegatedReply, Msg, Patch};
 use crate::engine::queues::pending::Origin;
+use crate::engine::replication::disk_need::DiskNeed;
 use crate::engine::replication::{delegation, offers};
 use crate::engine::request::CallAnswer;
 use crate::engine::slots::{PREFETCHED, Rec, Slot};

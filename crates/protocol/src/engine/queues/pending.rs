@@ -176,7 +176,8 @@ impl HeldReply {
         self.is_delegated = is_delegated;
     }
 
-    /// Clears the field that only the rules for full members and for disks read, for the model checker.
+    /// Clears the field that only the rules for full members and for disks read, for the model
+    /// checker.
     pub(crate) fn forget_history(&mut self) {
         self.cause = ReplyCause::Write;
     }
