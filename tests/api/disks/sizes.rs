@@ -11,7 +11,7 @@ use statekeeper::{
 };
 use statekeeper_harness::{WAIT_TIMEOUT, until};
 
-use super::{add_to_all, flush, log_bytes, three_with_data, with_disk};
+use super::{add_to_all, flush, log_bytes, three_with_data, with_disk, with_write_behind};
 use crate::actors::counter::{Counter, add};
 use crate::actors::{Res, actor, power_cycle};
 
@@ -115,7 +115,7 @@ async fn the_files_stay_below_their_limit_under_many_changes_and_nothing_is_lost
 #[tokio::test]
 #[ignore = "slow"]
 async fn at_the_limit_answers_go_on_and_the_node_says_so_and_restarts_fix_it() -> Res {
-    let builder = |config| with_disk(config).register(Shelf).disk_max(LIMIT);
+    let builder = |config| with_write_behind(config).register(Shelf).disk_max(LIMIT);
     let cluster = Cluster::start(2, builder).await?;
     let node = cluster.node(0);
     put(&node, "large", &noise(1, 2 * LIMIT as usize)).await?;

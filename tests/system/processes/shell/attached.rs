@@ -164,9 +164,7 @@ async fn commands(node: Node, question: Question) -> Answer {
 fn run_application() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
-        let builder = Node::builder(Config::new("own"))
-            .no_disk()
-            .register(Counter);
+        let builder = Node::builder(Config::new("own")).disk().register(Counter);
         let node = builder.commands(commands).start().await.expect("a node");
         node.connect("a").await.expect("a cluster");
         node.stopped().await;
