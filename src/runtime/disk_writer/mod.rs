@@ -10,7 +10,7 @@
 //! has one batch. `checkpoint_job.rs` fills it, and `load.rs` reads the stores for a cold start.
 //! `offload.rs` writes value files, and `reader.rs` reads them. `state.rs` has what the other tasks
 //! know about disks, and `faults.rs` the faults of tests. `rewrites.rs` serves erasures.
-//! `sync_times.rs` measures the fsyncs, and `checks.rs` scrubs and probes the disk.
+//! `sync_times.rs` measures the fsyncs, `checks.rs` checks the disk, and `scrub.rs` paces that.
 
 pub(crate) mod checkpoint_job;
 mod checks;
@@ -20,6 +20,7 @@ mod offload;
 pub(crate) mod read_stats;
 mod reader;
 pub(crate) mod rewrites;
+mod scrub;
 pub(crate) mod state;
 pub(crate) mod sync_times;
 #[cfg(test)]
@@ -214,7 +215,8 @@ impl DiskWriter {
             rewrites: Rewrites::default(),
             lacks_records: false,
             changed_bytes: 0,
-            scrub: checks::Scrub::default(),
+            scrub: scrub::Scrub::default(),
+            is_damaged: false,
         };
         let named = std::thread::Builder::new().name("statekeeper-disk".to_owned());
         named.spawn(move || thread.run(&received))?;
@@ -358,7 +360,9 @@ struct WriterThread {
     lacks_records: bool,
     /// About how many bytes the last checkpoint had, without those of a compaction.
     changed_bytes: u64,
-    scrub: checks::Scrub,
+    scrub: scrub::Scrub,
+    /// Whether the scrub has found damage, and no compaction has begun since.
+    is_damaged: bool,
     /// The damage that was already logged.
     logged: Vec<Damage>,
     reader: Arc<ValueReader>,
@@ -492,7 +496,7 @@ impl WriterThread {
             self.store.begin_compaction()?;
             self.value_gc.begin_compaction();
             self.rewrites.for_each(Rewrite::begin_compaction);
-            self.scrub.wants_compaction = false;
+            self.is_damaged = false;
             let is_urgent = std::mem::take(&mut self.lacks_records);
             self.compaction = Some(Compaction::begin(checkpoint.number, is_urgent));
             self.manifest
@@ -520,7 +524,7 @@ impl WriterThread {
 
     fn wants_compaction(&mut self) -> bool {
         self.store.wants_compaction(self.live_bytes)
-            || self.scrub.wants_compaction
+            || self.is_damaged
             || self.has_garbage()
             || self.rewrites.want_compaction()
             || self.has_cleaned_for_rewrites()

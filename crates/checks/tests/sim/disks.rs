@@ -248,15 +248,17 @@ impl Cluster {
         }
     }
 
-    /// Lets a node with a failed disk step out, in a run without memory budgets.
+    /// Lets a node with a failed disk step out, in a run without memory budgets. The workflows need a
+    /// hung disk to stay, since they check that it keeps no node from joining.
     pub(super) fn report_capacity(&mut self, p: u64) {
         let Some(process) = self.processes.get(&p).filter(|_| self.plan.has_disks) else {
             return;
         };
+        let must_stay = self.plan.has_workflows && process.writer.hangs_until > self.now;
         let processes = self.processes.values();
         let capacity = membership::Input::Capacity {
             epoch: process.members.view().epoch,
-            has_capacity: !self.plan.has_budgets,
+            has_capacity: !self.plan.has_budgets && !must_stay,
             stepped_out: processes.filter(|it| it.members.has_stepped_out()).count(),
         };
         self.members(p, capacity);

@@ -128,6 +128,18 @@ impl Members {
         }
     }
 
+    /// Begins the next incarnation of a node that steps out, if its handover does not end.
+    pub(super) fn drive_step_out(&mut self, out: &mut Vec<Effect>) {
+        if self.step_out.abandons_handover(&self.facts)
+            && self.leave.is_none()
+            && self.health.is_all_healthy(&self.facts)
+        {
+            // The others treat this incarnation as dead when they meet the next one.
+            self.serving.stop(out);
+            self.begin_next_incarnation(0, out);
+        }
+    }
+
     fn start_over(&mut self, view: &View, out: &mut Vec<Effect>) {
         self.contacts.learn_view(self.facts.now, view);
         self.entry.on_evicted(&self.facts);

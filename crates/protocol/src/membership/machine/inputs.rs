@@ -205,6 +205,7 @@ impl Members {
         if !self.looks_around() {
             self.contacts.forget_neighbours();
         }
+        self.drive_step_out(out);
         self.step_out.probe(self.facts.now, out);
         self.with_voter(out, |voter| voter.retry_deferred());
         if self.heartbeat.beat(&self.facts) {

@@ -11,6 +11,8 @@
 //!
 //! - *It loses nothing.* The node is marked as leaving, and hands over as in a graceful stop. It
 //!   keeps its store, and begins a new incarnation as after any eviction.
+//! - *A failed disk does not hold the handover up,* although it may have offloaded records. After a
+//!   while the node goes as in a crash, if all copies were in place and no other view has followed.
 //! - *It does not spread the trouble.* Equal disks fill together. So the node goes only if the
 //!   others have capacity for its copies and host its types, and two of their disks keep up. They
 //!   must be a majority of the members and of the nodes that have stepped out.
@@ -37,6 +39,9 @@ const SERVING_MIN: usize = 2;
 /// A disk with more lag may be about to fail too.
 const LAG_MAX: Millis = Millis(3_000);
 
+/// The timeout of the handover.
+const HANDOVER_MAX: Millis = Millis(10_000);
+
 /// The pause between two probes.
 const PROBE_INTERVAL: Millis = Millis(1_000);
 
@@ -54,6 +59,8 @@ const STREAK_ENDS_AFTER: Millis = Millis(10 * 60 * 1_000);
 pub(crate) struct StepOut {
     /// The epoch in which the others have capacity, and how many nodes have stepped out.
     capacity: Option<(Epoch, usize)>,
+    /// The last epoch in which all copies were in place.
+    synced_in: Option<Epoch>,
     /// Set from the view that marks this node until it is a member again.
     probes: Option<Probes>,
     streak: u32,
@@ -77,6 +84,18 @@ impl StepOut {
     /// See [`Input::Capacity`](crate::membership::Input::Capacity).
     pub(crate) fn set_capacity(&mut self, epoch: Epoch, has_capacity: bool, out: usize) {
         self.capacity = has_capacity.then_some((epoch, out));
+    }
+
+    /// Whether this incarnation should end, since the handover takes too long. Due at each tick.
+    pub(crate) fn abandons_handover(&mut self, facts: &Facts) -> bool {
+        let view = &facts.view;
+        if facts.synced && view.leaving.is_empty() {
+            self.synced_in = Some(view.epoch);
+        }
+        self.is_out()
+            && view.leaving.contains(&facts.me.id)
+            && self.synced_in.map(Epoch::next) == Some(view.epoch)
+            && facts.now - facts.installed >= HANDOVER_MAX
     }
 
     /// Whether this node, whose disk is marked failed, should propose to be marked as leaving.
@@ -214,6 +233,17 @@ mod tests {
         assert_eq!(members_with_full_disks(3, &[0, 1, 2], Planted::NONE), 3);
         assert_eq!(members_with_full_disks(4, &[0, 2], Planted::NONE), 3);
         assert_eq!(members_with_full_disks(5, &[0, 2, 3], Planted::NONE), 3);
+    }
+
+    #[test]
+    fn a_node_goes_although_its_handover_does_not_end() {
+        let mut cluster = Cluster::planted(3, Planted::NONE);
+        (cluster.hung, cluster.net.sync) = (Some(2), false);
+        run(&mut cluster, 15_000);
+        assert_eq!(cluster.view().leaving.len(), 1);
+        run(&mut cluster, 15_000);
+        assert_eq!(cluster.net.seen_by(0), [0, 1]);
+        assert!(cluster.net.sims[2].node.has_stepped_out() && !cluster.has_outage());
     }
 
     #[test]
