@@ -15,6 +15,7 @@
 //! `cargo bench -- offload [--backups N] [--memory MIB] [--times N | --keys N] [--state BYTES]
 //! [--overwrites N] [--containers [--throttle DEVICE]] [--transfers] [--stalls] [--verbose]`
 
+mod document;
 pub(crate) mod node;
 mod probes;
 mod stalls;

@@ -21,18 +21,16 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
-use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Server};
+use statekeeper::{CallError, Node};
 use statekeeper_harness::bench::load::{BACKOFF, Clients, Stop};
 use statekeeper_harness::bench::node::{config, serve, unknown};
-use statekeeper_harness::bench::player::name;
 use statekeeper_harness::bench::{Res, json};
 use tokio::fs::File;
 use tokio::time::sleep;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::document::{Call, Document, actor, content};
 use super::probes::Probes;
 
 /// How many writes each node has in flight.
@@ -52,44 +50,6 @@ pub(super) struct Settings {
     pub(super) memory_max: Option<u64>,
     pub(super) backups: usize,
     pub(super) is_verbose: bool,
-}
-
-pub(super) struct Document;
-
-#[derive(Serialize, Deserialize)]
-pub(super) enum Call {
-    Put(Bytes, ReplyTo<()>),
-    Count(ReplyTo<()>),
-    Digest(ReplyTo<u64>),
-}
-
-impl GenServer for Document {
-    const NAME: &'static str = "document";
-    type State = (Bytes, u64);
-    type Call = Call;
-
-    async fn init(&self, _: &Context<Self>) -> Result<Self::State, BoxError> {
-        Ok(Default::default())
-    }
-
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        call: Call,
-        (content, count): &mut Self::State,
-    ) -> Result<Answer, BoxError> {
-        match call {
-            Call::Put(bytes, to) => {
-                *content = bytes;
-                to.reply(&())
-            }
-            Call::Count(to) => {
-                *count += 1;
-                to.reply(&())
-            }
-            Call::Digest(to) => Ok(to.reply(&xxh3_64(content))?.unchanged()),
-        }
-    }
 }
 
 pub(crate) async fn run(name: &str, settings: &str) -> Res<()> {
@@ -115,7 +75,7 @@ pub(crate) async fn run(name: &str, settings: &str) -> Res<()> {
         match *words {
             ["put", from, to, round] => {
                 let round = round.parse()?;
-                let put = |key| put(&node, key, content(settings, key, round));
+                let put = |key| put(&node, key, content(settings.state_bytes, key, round));
                 let retries = stream::iter(range(from, to)?)
                     .map(put)
                     .buffer_unordered(WRITERS);
@@ -123,7 +83,7 @@ pub(crate) async fn run(name: &str, settings: &str) -> Res<()> {
             }
             ["check", from, to, round, clients] => {
                 let round = round.parse()?;
-                let check = |key| check(&node, key, content(settings, key, round));
+                let check = |key| check(&node, key, content(settings.state_bytes, key, round));
                 let ms = stream::iter(range(from, to)?).map(check);
                 return json(
                     &ms.buffer_unordered(clients.parse()?)
@@ -148,7 +108,9 @@ pub(crate) async fn run(name: &str, settings: &str) -> Res<()> {
                 return json(&counts.existed);
             }
             ["probe", one, other] => probes = Probes::between(&node, [one, other]).await?,
-            ["write", keys] => probes = Probes::lone_writer(&node, settings, keys.parse()?),
+            ["write", keys] => {
+                probes = Probes::lone_writer(&node, settings.state_bytes, keys.parse()?)
+            }
             ["waits"] => return json(&probes.stop().await?),
 
             ["wait-safe"] => node.wait_safe(SAFE_WITHIN).await?,
@@ -201,15 +163,4 @@ async fn call_until(stop: Stop, node: Node, keys: usize, calls: Arc<AtomicU64>) 
         sleep(CLIENTS.1).await;
     }
     Ok(())
-}
-
-pub(super) fn actor(node: &Node, key: usize) -> Server<Document> {
-    node.actor::<Document>(&name("document", key))
-}
-
-/// Incompressible bytes.
-pub(super) fn content(settings: Settings, key: usize, round: u64) -> Bytes {
-    let mut bytes = vec![0; settings.state_bytes];
-    SmallRng::seed_from_u64(round << 40 | key as u64).fill_bytes(&mut bytes);
-    bytes.into()
 }

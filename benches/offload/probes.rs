@@ -9,7 +9,7 @@ use statekeeper_harness::bench::load::{Clients, Stop};
 use statekeeper_harness::lock;
 use tokio::time::sleep;
 
-use super::node::{Call, Document, Settings, actor, content};
+use super::document::{Call, Document, actor, content};
 
 /// So many callers are durable, and so many write-behind. Each has its own actor.
 const CALLERS: usize = 4;
@@ -50,9 +50,9 @@ impl Probes {
     }
 
     /// Starts one caller that overwrites random states, without a pause.
-    pub(super) fn lone_writer(node: &Node, settings: Settings, keys: usize) -> Self {
+    pub(super) fn lone_writer(node: &Node, state_bytes: usize, keys: usize) -> Self {
         let waits = Arc::default();
-        let writer = |_, stop| overwrite(stop, node.clone(), settings, keys, Arc::clone(&waits));
+        let writer = |_, stop| overwrite(stop, node.clone(), state_bytes, keys, Arc::clone(&waits));
         let clients = Clients::start(1, writer);
         Self { clients, waits }
     }
@@ -87,13 +87,13 @@ async fn count(
 async fn overwrite(
     stop: Stop,
     node: Node,
-    settings: Settings,
+    state_bytes: usize,
     keys: usize,
     waits: Arc<Mutex<Waits>>,
 ) -> Res<()> {
     while !stop.is_set() {
         let key = rand::random_range(0..keys);
-        let (state, began) = (content(settings, key, 1), Instant::now());
+        let (state, began) = (content(state_bytes, key, 1), Instant::now());
         let actor = actor(&node, key).retry_for(RETRY_FOR);
         actor.call(|to| Call::Put(state.clone(), to)).await?;
         lock(&waits)[0].push(began.elapsed().as_secs_f64() * 1e3);

@@ -248,8 +248,8 @@ impl Cluster {
         }
     }
 
-    /// Lets a node with a failed disk step out, in a run without memory budgets. The workflows need a
-    /// hung disk to stay, since they check that it keeps no node from joining.
+    /// Lets a node with a failed disk step out, in a run without memory budgets. The workflows need
+    /// a hung disk to stay, since they check that it keeps no node from joining.
     pub(super) fn report_capacity(&mut self, p: u64) {
         let Some(process) = self.processes.get(&p).filter(|_| self.plan.has_disks) else {
             return;

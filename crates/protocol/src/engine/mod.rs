@@ -66,7 +66,6 @@ pub use queues::activations::WorkLag;
 pub use queues::mailboxes::{MailboxReport, SLOW_HANDLER, time_limit};
 pub use queues::pending::Origin;
 pub use replication::committed_read::{COMMITTED_READ, HISTORY_READ, history_reply};
-pub use replication::disk_need::TypeModes;
 pub(super) use replication::durable::OutputWait;
 pub(super) use replication::patch::LARGE_BYTES;
 pub use replication::refresh::RefreshedRecord;

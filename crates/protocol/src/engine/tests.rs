@@ -7,7 +7,6 @@ use super::{
     Request,
 };
 use crate::blob::Blob;
-use crate::durability::{Checkpoint, Manifest};
 use crate::placement::Placement;
 use crate::stub::{self, Stub};
 use crate::types::{ActorKind, ClusterId, Epoch, Hosts, Key, Member, NodeId, RequestId};
@@ -178,26 +177,6 @@ impl Fixture {
             key,
             leased: true,
         }
-    }
-
-    /// Begins the checkpoint with the first number, which releases the records of the second.
-    pub(super) fn begin_checkpoint(
-        &mut self,
-        (number, released): (u64, u64),
-        off_disk: &[ActorKind],
-    ) {
-        let manifest = Manifest {
-            off_disk: off_disk.to_vec(),
-            ..Manifest::default()
-        };
-        let checkpoint = Checkpoint {
-            number,
-            incarnation: 1,
-            released,
-            follows_failure: false,
-            manifest,
-        };
-        self.engine.begin_checkpoint(&checkpoint, None);
     }
 
     pub(super) fn step(&mut self, input: Input) -> Vec<Effect> {

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use super::joining::disk_choice::DiskMismatch;
 use super::messages::Msg;
 use crate::durability::{self, Absence};
 use crate::restore_mode::RestoreModeCommand;
@@ -120,6 +119,15 @@ pub enum Input {
     },
     /// The response to [`Effect::ProbeDisk`]: whether the disk works.
     DiskProbed(bool),
+}
+
+/// Why a node does not join.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum DiskMismatch {
+    /// It has a disk, and these nodes have none.
+    OthersLackDisks(Vec<NodeName>),
+    /// It has no disk, and these nodes have one.
+    OthersHaveDisks(Vec<NodeName>),
 }
 
 /// An action for the driver to carry out.

@@ -49,9 +49,8 @@
 pub use super::types::{ClusterConfig, OnPossibleLoss};
 pub use cluster_config::Timings;
 pub use interface::{
-    CommandFailure, Effect, Input, MembershipRecord, Neighbour, Status, StoreWait,
+    CommandFailure, DiskMismatch, Effect, Input, MembershipRecord, Neighbour, Status, StoreWait,
 };
-pub use joining::disk_choice::DiskMismatch;
 pub use machine::Members;
 pub use messages::{Hello, JoinRefusal, Msg, Pong, Role};
 pub use recovery::outages::open as open_outage;

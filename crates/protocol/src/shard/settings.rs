@@ -1,8 +1,8 @@
 //! The configuration of a shard: its limits, its timeouts and the tick interval.
 
 use super::super::defect::Planted;
-use super::super::engine::{Engine, TypeModes};
-use super::super::types::NodeId;
+use super::super::engine::Engine;
+use super::super::types::{NodeId, TypeModes};
 use super::super::view::View;
 
 /// The tick interval of a shard. A shard counts all its timeouts in ticks, so that a paused process

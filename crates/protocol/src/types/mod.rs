@@ -9,7 +9,7 @@ mod request_id;
 mod schema;
 mod time;
 
-pub use durability_mode::DurabilityMode;
+pub use durability_mode::{DurabilityMode, TypeModes};
 pub(crate) use key::Unhashed;
 pub use key::{ActorKind, KEY_BYTES_MAX, Key, KeyHasher, KeyRef};
 pub use key::{FixedTables, set_table_secret, spread};

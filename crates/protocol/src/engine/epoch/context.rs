@@ -6,7 +6,7 @@ use super::headroom::{Headroom, Lost};
 use super::layout::Layout;
 use super::proof::Proof;
 use crate::defect::Planted;
-use crate::engine::replication::disk_need::TypeModes;
+use crate::types::TypeModes;
 
 /// The read-only context of a step.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

@@ -240,7 +240,7 @@ mod tests {
     #[test]
     fn a_former_owner_takes_a_record_back_that_the_missing_disks_may_lack() {
         let mut shard = former_owner();
-        shard.begin_checkpoint((1, 0), &[]);
+        shard.engine.begin_checkpoint((1, 0), None, &[]);
         shard.step(Input::Install(outage()));
         assert_eq!(version(&shard), Some((Epoch(1), 2)));
     }
@@ -248,8 +248,8 @@ mod tests {
     #[test]
     fn a_former_owner_forgets_the_record_when_the_other_disks_have_it() {
         let mut shard = former_owner();
-        shard.begin_checkpoint((1, 0), &[]);
-        shard.begin_checkpoint((2, 1), &[]);
+        shard.engine.begin_checkpoint((1, 0), None, &[]);
+        shard.engine.begin_checkpoint((2, 1), None, &[]);
         shard.step(Input::Install(outage()));
         assert_eq!(version(&shard), None);
     }

@@ -168,7 +168,7 @@ mod tests {
 
     fn checkpoint(shard: &mut Fixture, number: u64) -> Vec<Effect> {
         let mut effects = Vec::new();
-        shard.begin_checkpoint((number, 0), &[]);
+        shard.engine.begin_checkpoint((number, 0), None, &[]);
         shard.engine.written(true, number, &mut effects);
         effects
     }
@@ -195,7 +195,7 @@ mod tests {
         breaks(Defect::ResidentDoneUnwritten, |planted| {
             let mut shard = Fixture::holder_of_stubs(1).0;
             shard.engine.plant(planted);
-            shard.begin_checkpoint((1, 0), &[]);
+            shard.engine.begin_checkpoint((1, 0), None, &[]);
             let mut effects = shard.step(Input::Install(survivors(2)));
             shard.engine.written(true, 1, &mut effects);
             !reports(&effects) && reports(&checkpoint(&mut shard, 2))

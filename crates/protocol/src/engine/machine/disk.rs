@@ -3,15 +3,16 @@
 
 use super::Engine;
 use crate::defect::Defect;
-use crate::durability::Checkpoint;
 use crate::engine::effect::Effects;
 use crate::engine::messages::{KeyVersion, Msg};
-use crate::engine::replication::disk_need::{self, DiskNeed, TypeModes};
+use crate::engine::replication::disk_need;
 use crate::engine::replication::durable::OutputWait;
 use crate::engine::replication::owner::Owner;
 use crate::engine::request::Request;
-use crate::engine::slots::{CheckpointEnd, CompactionShare, RecordSink, RecoveredRecords};
-use crate::types::{DurabilityMode, Epoch, Key, NodeId, NodeName};
+use crate::engine::slots::{
+    CheckpointEnd, CompactionShare, DiskNeed, RecordSink, RecoveredRecords,
+};
+use crate::types::{ActorKind, DurabilityMode, Epoch, Key, NodeId, NodeName, TypeModes};
 use crate::view::View;
 
 impl Engine {
@@ -27,16 +28,25 @@ impl Engine {
         self.slots.is_checkpointing(number)
     }
 
+    /// Records that all checkpoints so far are durable, or that the last one has failed. Due before
+    /// the next one begins.
+    pub(crate) fn end_checkpoint(&mut self, is_durable: bool) {
+        self.slots.end_checkpoint(is_durable);
+    }
+
+    /// Begins a checkpoint. `numbers` holds its own number, and the number of the last checkpoint
+    /// whose dropped records may be removed.
     pub(crate) fn begin_checkpoint(
         &mut self,
-        checkpoint: &Checkpoint,
+        numbers: (u64, u64),
         walk: Option<CompactionShare>,
+        off_disk: &[ActorKind],
     ) {
         let patched_from = self.patches.logged_from();
         self.slots.allow_patches(patched_from, self.cx.planted);
-        self.slots.begin_checkpoint(checkpoint, walk);
-        self.durable.waiters.begin(checkpoint.number);
-        self.cx.barrier.resident.begin_checkpoint(checkpoint.number);
+        self.slots.begin_checkpoint(numbers, walk, off_disk);
+        self.durable.waiters.begin(numbers.0);
+        self.cx.barrier.resident.begin_checkpoint(numbers.0);
     }
 
     /// Copies the next records of the checkpoint. Returns the result once the checkpoint is

@@ -37,19 +37,18 @@ use super::queues::parked::Parked;
 use super::queues::pending::{Origin, PendingRequests};
 use super::queues::reply_cache::ReplyCache;
 use super::queues::unrouted::Unrouted;
-use super::replication::disk_need::TypeModes;
-use super::replication::durable::UnsyncedReplies;
 use super::replication::keeper::Keeper;
 use super::replication::leave::LeaveState;
 use super::replication::offers::{OFFERED_BYTES, Offers};
 use super::replication::owner::Owner;
 use super::replication::passivation::Passivations;
 use super::replication::patch::{LARGE_BYTES, Patches};
+use super::replication::unsynced::UnsyncedReplies;
 use super::request::Request;
 use super::slots::{Slots, Swept};
 use crate::dedup::Issuer;
 use crate::defect::Planted;
-use crate::types::{Epoch, Key, NodeId};
+use crate::types::{Epoch, Key, NodeId, TypeModes};
 use crate::view::View;
 
 /// The state machine of one shard on one node.

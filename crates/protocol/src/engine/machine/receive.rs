@@ -7,10 +7,9 @@ use crate::engine::epoch::validate::{self, RejectReason};
 use crate::engine::home::key_recovery;
 use crate::engine::messages::{Copied, DelegatedReply, Msg, Patch};
 use crate::engine::queues::pending::Origin;
-use crate::engine::replication::disk_need::DiskNeed;
 use crate::engine::replication::{delegation, offers};
 use crate::engine::request::CallAnswer;
-use crate::engine::slots::{PREFETCHED, Rec, Slot};
+use crate::engine::slots::{DiskNeed, PREFETCHED, Rec, Slot};
 use crate::stub;
 use crate::types::{Epoch, Key, KeyRef, NodeId};
 

@@ -21,73 +21,12 @@
 //!   keeper that has no memory for the copy is left out in the same way.
 //! - *What the disks had once, they keep* until a later view has become the base: see
 //!   `durability/gc.rs`. So the owner's [`DiskMarks`] hold in later views too.
-//!
-//! This file has no state but the modes of the actor types.
-
-use std::sync::Arc;
 
 use crate::defect::Defect;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::queues::pending::{HeldReply, ReplyCause};
-use crate::types::{ActorKind, DurabilityMode, Key};
-
-/// What the disks of an actor must have of a version.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum DiskNeed {
-    /// The working disks have its value, or a later one. If none works, a failed one has that.
-    Value,
-    /// All disks have the version, or a later one.
-    Version,
-}
-
-/// The latest version that meets each need. Version 0 is an absent actor, which needs no disk.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) struct DiskMarks {
-    pub(crate) value: u64,
-    /// Never later than `value`.
-    pub(crate) version: u64,
-}
-
-/// The actor types of this node whose mode is not the default.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct TypeModes(Arc<[(ActorKind, DurabilityMode)]>);
-
-impl DiskMarks {
-    #[inline]
-    pub(crate) fn meets(self, need: DiskNeed, ver: u64) -> bool {
-        match need {
-            DiskNeed::Value => self.value >= ver,
-            DiskNeed::Version => self.version >= ver,
-        }
-    }
-
-    pub(crate) fn raise(&mut self, need: DiskNeed, ver: u64) {
-        self.value = self.value.max(ver);
-        if need == DiskNeed::Version {
-            self.version = self.version.max(ver);
-        }
-    }
-
-    /// Whether these marks meet every need that `asked` meets.
-    pub(crate) fn covers(self, asked: Self) -> bool {
-        self.value >= asked.value && self.version >= asked.version
-    }
-}
-
-impl TypeModes {
-    fn get(&self, kind: ActorKind) -> DurabilityMode {
-        let found = self.0.iter().find(|(listed, _)| *listed == kind);
-        found.map_or(DurabilityMode::Default, |(_, mode)| *mode)
-    }
-}
-
-impl FromIterator<(ActorKind, DurabilityMode)> for TypeModes {
-    fn from_iter<T: IntoIterator<Item = (ActorKind, DurabilityMode)>>(types: T) -> Self {
-        let types = types.into_iter();
-        let chosen = types.filter(|(_, mode)| *mode != DurabilityMode::Default);
-        Self(chosen.collect())
-    }
-}
+use crate::engine::slots::DiskNeed;
+use crate::types::{DurabilityMode, Key};
 
 /// The need of a request in this mode. Its caller has applied the mode of a durable type.
 #[inline]

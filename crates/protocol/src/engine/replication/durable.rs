@@ -30,40 +30,20 @@
 //!   requests. If such replies still fill the shard, they end early, with unknown outcomes. So do
 //!   those that wait for a keeper without memory, which cannot get the version.
 //!
-//! [`UnsyncedReplies`] owns the waiting replies, which count against the quota of pending requests.
+//! `unsynced.rs` has the state.
 
-use smallvec::SmallVec;
-
-use super::disk_need::{self, DiskMarks, DiskNeed};
-use super::disk_waiters::DiskWaiters;
+use super::disk_need;
 use super::owner::Owner;
+use super::unsynced::KeyWait;
 use crate::defect::Defect;
 use crate::engine::effect::{Effect, Effects};
-use crate::engine::epoch::context::StepContext;
-use crate::engine::messages::{KeyVersion, Msg};
-use crate::engine::queues::pending::{HeldReply, PendingRequests};
+use crate::engine::queues::pending::HeldReply;
 use crate::engine::request::CallAnswer;
-use crate::engine::slots::Own;
-use crate::maps::KeyMap;
-use crate::types::{Epoch, Key, NodeId, NodeName};
-
-/// A key's replies count against its own quota when none was released for this many ticks.
-const SLOW_TICKS: u64 = 2;
+use crate::engine::slots::{DiskMarks, DiskNeed};
+use crate::types::NodeId;
 
 /// A key's replies may end early when none was released for this many ticks.
 const STALLED_TICKS: u64 = 10;
-
-/// The outputs of one shard that wait for disks, in the installed view.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) struct UnsyncedReplies {
-    keys: KeyMap<KeyWait>,
-    /// The members whose disks are marked failed.
-    failed: Vec<NodeName>,
-    /// Whether a working disk may not have recorded the installed view yet.
-    is_unrecorded: bool,
-    /// The owners and the delegated replies that wait for the disk of this node.
-    pub(crate) waiters: DiskWaiters,
-}
 
 /// The state of an output that is no reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -74,93 +54,6 @@ pub(crate) enum OutputWait {
     Pending,
     /// It needs a disk that is marked failed.
     DiskFailed,
-}
-
-/// An owned key that waits for its disks.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct KeyWait {
-    gen_: Epoch,
-    /// What the disks were asked for.
-    asked: DiskMarks,
-    /// The tick of the last request.
-    asked_at: u64,
-    /// For how many ticks no reply was released.
-    stalled: u64,
-    /// This node and its keepers, each with what its disk has reported.
-    disks: SmallVec<(NodeId, DiskMarks), 2>,
-    replies: Vec<(DiskNeed, HeldReply)>,
-    /// Whether the shard holds other outputs, and must learn when the marks rise.
-    has_outputs: bool,
-}
-
-impl UnsyncedReplies {
-    /// Whether this key waits for its disks.
-    pub(crate) fn has(&self, key: &Key) -> bool {
-        self.keys.get(key).is_some()
-    }
-
-    /// The keys that wait, each with its generation.
-    pub(crate) fn keys(&self) -> Vec<(Key, Epoch)> {
-        let keys = self.keys.iter();
-        keys.map(|(key, wait)| (key.clone(), wait.gen_)).collect()
-    }
-
-    /// How many replies of this key wait for a slow disk.
-    pub(crate) fn slow_count(&self, key: &Key) -> usize {
-        let slow = self.keys.get(key).filter(|it| it.stalled >= SLOW_TICKS);
-        slow.map_or(0, |it| it.replies.len())
-    }
-
-    pub(crate) fn set_failed(&mut self, nodes: Vec<NodeName>) {
-        self.failed = nodes;
-    }
-
-    pub(crate) fn has_failed_disks(&self) -> bool {
-        !self.failed.is_empty()
-    }
-
-    /// Whether the disk of this node or of a keeper of `own` is marked failed.
-    pub(crate) fn lacks_disk(&self, cx: &StepContext, own: &Own) -> bool {
-        let mut nodes = own.keeper_ids().chain([cx.layout.me()]);
-        nodes.any(|id| self.failed.contains(&id.name))
-    }
-
-    /// Whether every working disk has recorded the installed view.
-    pub(crate) fn is_recorded(&self) -> bool {
-        !self.is_unrecorded
-    }
-
-    pub(crate) fn set_recorded(&mut self) {
-        self.is_unrecorded = false;
-    }
-
-    /// The request that the keeper `to` write `key` to its disk, unless it has done so.
-    pub(crate) fn sync_of(&self, key: Key, to: &NodeId) -> Option<Msg> {
-        let wait = self.keys.get(&key)?;
-        let (_, reported) = wait.disks.iter().find(|(id, _)| id == to)?;
-        Some(match wait.lacked_by(*reported)? {
-            DiskNeed::Value => Msg::SyncValue(wait.version(key)),
-            DiskNeed::Version => Msg::Sync(wait.version(key)),
-        })
-    }
-
-    /// Ends all waits, since a new view is installed. Returns the replies of each key.
-    pub(crate) fn install(&mut self) -> Vec<(Key, Vec<HeldReply>)> {
-        self.waiters = DiskWaiters::default();
-        self.is_unrecorded = true;
-        let mut held = Vec::new();
-        self.keys.retain(|key, wait| {
-            let replies = wait.replies.drain(..).map(|(_, handled)| handled);
-            held.push((key.clone(), replies.collect()));
-            false
-        });
-        held
-    }
-
-    pub(crate) fn replies(&self) -> impl Iterator<Item = &HeldReply> {
-        let replies = self.keys.iter().flat_map(|(_, wait)| &wait.replies);
-        replies.map(|(_, handled)| handled)
-    }
 }
 
 impl Owner<'_> {
@@ -339,66 +232,15 @@ impl Owner<'_> {
     }
 }
 
-impl KeyWait {
-    /// The latest version that the disks were asked for.
-    fn version(&self, key: Key) -> KeyVersion {
-        let (gen_, ver) = (self.gen_, self.asked.value);
-        KeyVersion { key, gen_, ver }
-    }
-
-    /// What a disk with this report must still be asked for.
-    fn lacked_by(&self, reported: DiskMarks) -> Option<DiskNeed> {
-        if reported.version < self.asked.version {
-            return Some(DiskNeed::Version);
-        }
-        (reported.value < self.asked.value).then_some(DiskNeed::Value)
-    }
-
-    /// The marks that the reports prove.
-    fn on_disk(&self, cx: &StepContext, own: &Own, failed: &[NodeName]) -> DiskMarks {
-        let lacks_memory = |id: &NodeId| {
-            let lacks_copy = |(keeper, acked): &(_, _)| keeper == id && *acked < Some(own.ver);
-            own.is_under_replicated()
-                && cx.headroom.refusing.contains(id)
-                && own.keepers.iter().any(lacks_copy)
-        };
-        let is_working = |id: &NodeId| !failed.contains(&id.name) && !lacks_memory(id);
-        let disks = || self.disks.iter();
-        let working = disks().filter(|(id, _)| is_working(id));
-        let of_working = working.map(|(_, reported)| reported.value).min();
-        let value = of_working.or_else(|| disks().map(|(_, reported)| reported.value).max());
-        let version = disks().map(|(_, reported)| reported.version).min();
-        let mut on_disk = own.on_disk;
-        on_disk.raise(DiskNeed::Value, value.unwrap_or_default());
-        on_disk.raise(DiskNeed::Version, version.unwrap_or_default());
-        on_disk
-    }
-
-    /// Ends the replies with this need without them.
-    fn end(
-        &mut self,
-        need: DiskNeed,
-        answer: &CallAnswer,
-        pending_requests: &mut PendingRequests,
-        out: &mut dyn Effects,
-    ) {
-        for (_, handled) in self
-            .replies
-            .extract_if(.., |(of_reply, _)| *of_reply == need)
-        {
-            let pending = pending_requests.drop_reply(handled);
-            pending_requests.finish(pending, answer.clone(), out);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::defect::breaks;
+    use crate::engine::messages::{KeyVersion, Msg};
+    use crate::engine::replication::unsynced::SLOW_TICKS;
     use crate::engine::tests::*;
     use crate::engine::{Engine, Input, Ran, RecordSink, Request, key_max};
-    use crate::types::{ActorKind, DurabilityMode, StoreId};
+    use crate::types::{ActorKind, DurabilityMode, Epoch, StoreId};
     use crate::view::View;
 
     const NAMES: [&str; 3] = ["a@h", "b@h", "c@h"];
@@ -451,7 +293,7 @@ mod tests {
 
     fn checkpoint(shard: &mut Fixture) -> Vec<Effect> {
         let mut effects = Vec::new();
-        shard.begin_checkpoint((1, 0), &[]);
+        shard.engine.begin_checkpoint((1, 0), None, &[]);
         while shard.engine.copy_next(&mut Discarded).is_none() {}
         shard.engine.written(true, 1, &mut effects);
         effects

@@ -13,3 +13,4 @@ pub(super) mod owner;
 pub(super) mod passivation;
 pub(super) mod patch;
 pub(super) mod refresh;
+pub(super) mod unsynced;

@@ -14,8 +14,8 @@
 use super::actor;
 use super::committed_read;
 use super::delegation;
-use super::disk_need::{self, DiskNeed};
-use super::durable::UnsyncedReplies;
+use super::disk_need;
+use super::unsynced::UnsyncedReplies;
 use crate::blob::Blob;
 use crate::dedup::{DedupResult, DedupWindow};
 use crate::defect::Defect;
@@ -26,7 +26,7 @@ use crate::engine::queues::pending::{
     HeldReply, Origin, PendingRequest, PendingRequests, ReplyCause,
 };
 use crate::engine::request::{CallAnswer, Request};
-use crate::engine::slots::{Own, OwnedSlot, PREFETCHED, Slot, Slots, Swept};
+use crate::engine::slots::{DiskNeed, Own, OwnedSlot, PREFETCHED, Slot, Slots, Swept};
 use crate::snapshot;
 use crate::types::{DurabilityMode, Epoch, Key, NodeId};
 

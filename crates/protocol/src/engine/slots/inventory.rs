@@ -9,6 +9,7 @@ use std::ops::Deref;
 
 use super::changes::ChangeTracker;
 use super::dirty::DirtyRecords;
+use super::disk_marks::DiskMarks;
 use super::pending_patches::RecordChange;
 use super::retained::Retained;
 use super::slot::{Acks, ActorStatus, Dirty, InstallStamp, Own, Rec, RecordState, Slot};
@@ -24,7 +25,6 @@ use crate::engine::containers::timers::TimerIndex;
 use crate::engine::containers::wake_ups::WakeUpIndex;
 use crate::engine::effect::Effects;
 use crate::engine::queues::pending::{HeldReply, PendingRequest};
-use crate::engine::replication::disk_need::DiskMarks;
 use crate::snapshot;
 use crate::stub::{self, OFFLOAD_BYTES_MIN, Stub};
 use crate::types::{Epoch, Key, KeyRef, NodeId};

@@ -14,6 +14,7 @@
 //!   file_order (lists stubs by their places) replay (applies the entries of a log)
 //!   rereads (before a lost key is discarded) pending_patches (the changes that the log lacks)
 //!   stub_repair (when repair offers stubs)   changes (the hashes that a backup must read again)
+//!   disk_marks (the versions that the disks of an owned key have)
 //! ```
 //!
 //! After an install, a slot may still reflect the old view. So a rule names a slot by a [`Swept`]
@@ -21,6 +22,7 @@
 
 mod changes;
 mod dirty;
+mod disk_marks;
 mod file_order;
 mod inventory;
 mod loads;
@@ -57,11 +59,10 @@ use super::messages::Copied;
 use crate::blob::Blob;
 use crate::defect::{Defect, Planted};
 use crate::delta::Delta;
-use crate::durability::Checkpoint;
 use crate::engine::queues::pending::HeldReply;
 use crate::snapshot::is_tombstone;
 use crate::stub::{self, OFFLOAD_BYTES_MIN};
-use crate::types::{Epoch, Key, KeyRef, NodeId};
+use crate::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
 use changes::ChangeTracker;
 use inventory::Inventory;
 use loads::Loads;
@@ -72,6 +73,7 @@ use sweep::{ReleaseActor, Sweep, Sweeper};
 use tombstones::Tombstones;
 
 pub use dirty::{CheckpointEnd, CompactionShare, RecordSink, WindowUpdate};
+pub(super) use disk_marks::{DiskMarks, DiskNeed};
 pub use inventory::SLOT_BYTES;
 pub(super) use inventory::{OwnedSlot, Stored};
 pub(super) use loads::{LoadFor, NotLoaded};
@@ -393,15 +395,20 @@ impl Slots {
             })
     }
 
+    pub(super) fn end_checkpoint(&mut self, is_durable: bool) {
+        if let Some((dirty, _)) = self.inventory.for_checkpoint() {
+            dirty.end_checkpoint(is_durable);
+        }
+    }
+
     pub(super) fn begin_checkpoint(
         &mut self,
-        checkpoint: &Checkpoint,
+        numbers: (u64, u64),
         walk: Option<CompactionShare>,
+        off_disk: &[ActorKind],
     ) {
         if let Some((dirty, table)) = self.inventory.for_checkpoint() {
-            dirty.end_checkpoint(!checkpoint.follows_failure);
-            let numbers = (checkpoint.number, checkpoint.released);
-            dirty.begin(table, numbers, walk, &checkpoint.manifest.off_disk);
+            dirty.begin(table, numbers, walk, off_disk);
         }
     }
 

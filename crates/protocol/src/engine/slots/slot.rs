@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::disk_marks::{DiskMarks, DiskNeed};
 use crate::blob::Blob;
 use crate::defect::Defect;
 use crate::engine::containers::lagging::Listed;
@@ -12,7 +13,6 @@ use crate::engine::containers::queue::Queue;
 use crate::engine::containers::table::{SlotRole, Tagged};
 use crate::engine::epoch::context::StepContext;
 use crate::engine::queues::pending::{HeldReply, PendingRequest};
-use crate::engine::replication::disk_need::{DiskMarks, DiskNeed};
 use crate::snapshot::{is_stateless, is_tombstone};
 use crate::types::{Epoch, Key, NodeId};
 

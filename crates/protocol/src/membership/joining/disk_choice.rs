@@ -8,17 +8,9 @@
 //! expects no durability, and is exempt. So is a process that has been a member, since an eviction
 //! must not stop it. The rule owns no state.
 
+use crate::membership::interface::DiskMismatch;
 use crate::membership::messages::Hello;
 use crate::types::{Member, NodeId, NodeName};
-
-/// Why a node does not join.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum DiskMismatch {
-    /// It has a disk, and these nodes have none.
-    OthersLackDisks(Vec<NodeName>),
-    /// It has no disk, and these nodes have one.
-    OthersHaveDisks(Vec<NodeName>),
-}
 
 /// Compares `me` with the cluster of the leader that it would follow, or else with that leader.
 pub(crate) fn mismatch(me: &Member, leader: &NodeId, hello: &Hello) -> Option<DiskMismatch> {

@@ -93,7 +93,7 @@ impl RecordSink for Written {
 
 fn checkpoint(shard: &mut Fixture, number: u64, off_disk: &[ActorKind]) -> Vec<Blob> {
     let mut written = Written::default();
-    shard.begin_checkpoint((number, 0), off_disk);
+    shard.engine.begin_checkpoint((number, 0), None, off_disk);
     while shard.engine.copy_next(&mut written).is_none() {}
     written.0
 }

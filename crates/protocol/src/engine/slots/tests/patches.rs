@@ -116,7 +116,9 @@ impl ReplayedLog {
     /// Runs a checkpoint, and returns its entries.
     fn checkpoint(&mut self, shard: &mut Fixture, off_disk: &[ActorKind]) -> Vec<LoggedAs> {
         self.checkpoints += 1;
-        shard.begin_checkpoint((self.checkpoints, 0), off_disk);
+        shard
+            .engine
+            .begin_checkpoint((self.checkpoints, 0), None, off_disk);
         while shard.engine.copy_next(self).is_none() {}
         shard.engine.audit().expect("the audit passes");
         std::mem::take(&mut self.entries)
