@@ -369,6 +369,8 @@ impl World {
             && let Some(written) = node.disk.step(&mut node.shard, node.id.incarnation)
         {
             self.step(n, written);
+            let epoch = self.nodes[n].shard.engine().view().epoch;
+            self.step(n, Input::Recorded(epoch));
         }
     }
 

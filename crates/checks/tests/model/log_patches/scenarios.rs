@@ -34,6 +34,15 @@ const DROPPED_IN_WALK: &[Action] = &[
     Complete,
     Complete,
 ];
+const PATCHED_AND_DROPPED_IN_WALK: &[Action] = &[
+    Hold(Delete),
+    BeginCompaction,
+    BEGIN,
+    CopyNext,
+    Drop,
+    Complete,
+    Complete,
+];
 
 fn check(opening: &'static [Action], situations: &[&str]) {
     let planted = Planted::NONE;
@@ -55,6 +64,7 @@ fn a_reloaded_record_gets_a_new_base() {
 fn a_compaction_deletes_no_base_that_is_needed() {
     check(WALKING, &[BASE_DELETED]);
     check(DROPPED_IN_WALK, &[]);
+    check(PATCHED_AND_DROPPED_IN_WALK, &[]);
 }
 
 #[test]
@@ -91,7 +101,11 @@ mod defects {
 
     #[test]
     fn a_drop_during_the_walk_leaves_a_patch_without_its_base() {
-        assert_found(Defect::PatchOutlivesBase, DROPPED_IN_WALK, EXACT);
+        assert_found(
+            Defect::PatchOutlivesBase,
+            PATCHED_AND_DROPPED_IN_WALK,
+            EXACT,
+        );
     }
 
     #[test]

@@ -369,7 +369,8 @@ impl World {
                 self.tick(bit(n));
             }
             Action::Write(n) => {
-                self.left.checkpoints -= u8::from(!self.nodes[&n].disk.is_busy());
+                let is_unasked = self.nodes.get(&n).is_some_and(|node| !node.disk.is_busy());
+                self.left.checkpoints = self.left.checkpoints.saturating_sub(is_unasked.into());
                 let written = self.nodes.get(&n).and_then(|node| node.disk.pending());
                 self.step(n, action, Node::write);
                 let disk = &mut self.disks[usize::from(n)];
