@@ -53,6 +53,10 @@ impl GenServer for Player {
             Call::Total(to) => to.reply(&points.0),
         }
     }
+
+    fn is_read(call: &Call) -> bool {
+        matches!(call, Call::Total(_))
+    }
 }
 
 #[tokio::main]

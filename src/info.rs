@@ -13,6 +13,9 @@ use crate::protocol::types::{ClusterId, Epoch, Member, NodeId, NodeName, PAGE_TY
 use crate::protocol::view::View;
 use crate::util::clock::{self, Utc};
 
+/// The state of a node that has stepped out, in all reports.
+pub(crate) const STEPPED_OUT: &str = "stepped out";
+
 /// The cluster as one node sees it. Its `Display` output also explains why this node has no link to
 /// others, as of the moment of formatting.
 #[doc(alias = "membership")]
@@ -52,9 +55,9 @@ pub struct ViewInfo {
 #[serde(tag = "mode", content = "nodes", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ClusterDurability {
-    /// They are.
+    /// Each write is on the disks before its reply, unless its request or its type is write-behind.
     Durable,
-    /// They are, except for the clients of these members, which have chosen write-behind.
+    /// Writes are durable, except through these members, which have chosen write-behind.
     PartlyWriteBehind(Vec<NodeName>),
     /// All members have chosen write-behind.
     WriteBehind,
@@ -175,8 +178,8 @@ pub struct DiskInfo {
     pub behind: Option<Duration>,
     /// Whether the disk has all copies that the last view change brought to its node.
     pub has_all_copies: bool,
-    /// Whether the disk has accepted no writes for ten seconds. Nothing waits for it until it has
-    /// caught up.
+    /// Whether the disk has accepted no writes for ten seconds. Writes that need it are refused
+    /// until it has caught up.
     pub is_given_up: bool,
     /// How many bytes the records take. A node knows this only for its own disk.
     pub bytes: Option<u64>,
@@ -257,7 +260,7 @@ impl ViewInfo {
             writeln!(f, "{actor_type}: only on {}", list(hosts))?;
         }
         let state = if self.has_stepped_out {
-            "stepped out"
+            STEPPED_OUT
         } else {
             word(self.status)
         };

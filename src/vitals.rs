@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
+use crate::info::STEPPED_OUT;
 use crate::protocol::load::StoppedNode;
 use crate::protocol::types::NodeName;
 use crate::util::clock::{self, Utc};
@@ -206,7 +207,7 @@ impl StoppedMember {
     /// Its state in `cluster status`.
     pub(crate) fn state(&self) -> &'static str {
         if self.has_stepped_out {
-            "stepped out"
+            STEPPED_OUT
         } else {
             "stopped"
         }

@@ -14,8 +14,7 @@
 //! cargo run --example todo -- todo2 --http 127.0.0.1:5555 --connect todo1
 //! cargo run --example todo -- todo3 --http 127.0.0.1:5656 --connect todo1
 //! ```
-//! These nodes persist their state. To start empty, set `STATEKEEPER_DATA` to the same new
-//! directory in every terminal.
+//! To start empty, set `STATEKEEPER_DATA` to the same new directory in every terminal.
 //!
 //! `add_entry` returns the entry's number, which `change_entry` and `delete_entry` take as `id`.
 

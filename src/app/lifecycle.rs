@@ -242,10 +242,8 @@ async fn shut_down(
         ))),
     };
     // After a failure, its reason is printed later and is more specific.
-    let has_failed = matches!(
-        node.departed().now_or_never(),
-        Some(Stopped::Failed(_) | Stopped::TooLittleMemory(_) | Stopped::DiskMismatch(_))
-    );
+    let stopped = node.departed().now_or_never();
+    let has_failed = !matches!(stopped, None | Some(Stopped::Left(_)));
     if ended.asked || left.is_err() && !has_failed {
         // This fails if the reader is gone.
         let _ = shell::print_answer(&left.clone().map(|line| vec![line]));

@@ -183,7 +183,7 @@ impl Erlang {
     ///         let points = player.call(Call::Points).await?;
     ///         return Ok(Term::tuple([Term::atom("score"), Term::of(&points)?]));
     ///     }
-    ///     erlang::call(player.durable(), call).await
+    ///     erlang::call(player, call).await
     /// }
     ///
     /// # async fn run(node: Node) -> Result<(), BoxError> {

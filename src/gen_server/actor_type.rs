@@ -47,12 +47,12 @@ impl<G: GenServer> Context<G> {
     /// A handle to another actor, of any type. A client's [request](crate::ActorRequest) that is
     /// awaited, cast or sent follows the rules of `call`, `cast` and `send` below.
     ///
-    /// A [`call`](Server::call) is sent once the state that this handler began with is replicated,
-    /// without waiting for the handler to end. If the handler then fails, the call has still been
-    /// carried out. So use [`send`](Self::send) for an effect that must happen in both actors or
-    /// in neither. A call that would deadlock, because it returns to an actor that waits for it,
-    /// fails with [`Loop`](crate::CallError::Loop). A [`cast`](Server::cast) is sent once the state
-    /// after this call is replicated, and is not sent if the handler fails.
+    /// A [`call`](Server::call) is sent once the state that this handler began with is replicated
+    /// and on disk, without waiting for the handler to end. If the handler then fails, the call has
+    /// still been carried out. So use [`send`](Self::send) for an effect that must happen in both
+    /// actors or in neither. A call that would deadlock, because it returns to an actor that waits
+    /// for it, fails with [`Loop`](crate::CallError::Loop). A [`cast`](Server::cast) waits in the
+    /// same way for the state after this call, and is not sent if the handler fails.
     pub fn actor<A: ActorType>(&self, key: &str) -> A::Client {
         let mut actor = Server::new(self.transport(), key);
         actor.raw.handler = Some(Arc::clone(self.handler()));

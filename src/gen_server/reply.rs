@@ -23,7 +23,7 @@ impl<T> ReplyTo<T> {
 }
 
 impl<T: Serialize> ReplyTo<T> {
-    /// Answers the caller, once the handler has returned and the state is replicated.
+    /// Answers the caller, once the handler has returned and the state is replicated and on disk.
     ///
     /// # Errors
     /// The answer cannot be serialized, or is too large.

@@ -27,7 +27,8 @@ use super::{Accepts, Context, GenServer};
 ///
 /// Delays and periods are rounded up to whole milliseconds. If a timer was set while the clock was
 /// ahead, its delay restarts after the clock is corrected, once it is next in line or another timer
-/// fires. A timer of a [durable](GenServer::DURABLE) type waits until its change is on disk.
+/// fires. A timer waits until its change is on the [disks](crate::guide::disks), unless its type
+/// is [write-behind](GenServer::WRITE_BEHIND).
 ///
 /// A one-shot timer whose handler fails does not fire again, with two exceptions. It is retried
 /// every second for five minutes if the handler returns a temporary error of another actor, or

@@ -174,8 +174,8 @@ impl Http {
         self
     }
 
-    /// Like [`expose`](Self::expose), but each call is [durable](crate::Server::durable): its
-    /// reply waits for the fsync.
+    /// Like [`expose`](Self::expose), but each call must be [durable](crate::Server::durable), even
+    /// with write-behind.
     #[doc(alias = "fsync")]
     #[must_use]
     pub fn expose_durable<G: ActorType>(mut self) -> Self {

@@ -128,10 +128,7 @@ impl Node {
         self.shared.members.push(order);
         match self.shutdown.departed().await {
             Stopped::Left(Ok(())) => Ok(()),
-            Stopped::Left(Err(_))
-            | Stopped::Failed(_)
-            | Stopped::TooLittleMemory(_)
-            | Stopped::DiskMismatch(_) => Err(DiskError::NotWritten),
+            _ => Err(DiskError::NotWritten),
         }
     }
 

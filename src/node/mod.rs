@@ -198,8 +198,9 @@ impl Node {
     /// The members that have stopped gracefully or [stepped
     /// out](crate::guide::disks#a-full-or-hung-disk), the oldest first. They do not count towards
     /// the majority. A node leaves the list when it returns or is [forgotten](Self::forget). A
-    /// stopped one also does when a node with a new name joins. One that has
-    /// [left for good](Self::leave_for_good) is not listed.
+    /// stopped one also does when a node with a new name joins. A node is not listed if it has
+    /// [left for good](Self::leave_for_good), or stops while the cluster keeps its [expected
+    /// size](NodeBuilder::begin_with).
     pub fn stopped_members(&self) -> Vec<StoppedMember> {
         self.shared.members.shortfall().stopped
     }
@@ -467,9 +468,7 @@ impl Node {
     async fn left(&self) -> Result<(), Failure> {
         match self.shutdown.stopped().await {
             Stopped::Left(result) => result,
-            Stopped::Failed(_) | Stopped::TooLittleMemory(_) | Stopped::DiskMismatch(_) => {
-                Err(Failure::NotHandedOver)
-            }
+            _ => Err(Failure::NotHandedOver),
         }
     }
 

@@ -164,7 +164,7 @@ impl Node {
             if let Some(limit) = platform.give_up_after {
                 machine = machine.with_abandon_after(Millis(crate::util::clock::ms_of(limit)));
             }
-            Box::pin(node.begin(machine, runners, address_book, (claim, platform.begin_with))).await
+            Box::pin(node.begin(machine, runners, address_book, claim, platform.begin_with)).await
         };
         if let Err(error) = begun.await {
             // The node is alone, and has nothing to hand over.
@@ -302,7 +302,8 @@ impl Node {
         mut machine: Members,
         runners: Vec<Arc<Runner>>,
         address_book: AddressBook,
-        (claim, begin_with): (Arc<NameClaim>, usize),
+        claim: Arc<NameClaim>,
+        begin_with: usize,
     ) -> Result<(), StartError> {
         let shared = &self.shared;
         let config = &shared.config;

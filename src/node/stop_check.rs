@@ -11,6 +11,7 @@ use crate::info::ViewInfo;
 use crate::inspect::UnansweredNode;
 use crate::log::one_line;
 use crate::protocol::types::{Epoch, NodeName};
+use crate::protocol::view::SERVING_MIN;
 use crate::vitals::{AlarmKind, Vitals};
 
 /// The timeout for a member's vitals.
@@ -21,9 +22,6 @@ const FLUSH_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 
 /// The pause between two checks.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-
-/// A cluster with fewer members serves no call.
-const SERVING_MIN: usize = 2;
 
 /// The alarms of a member that cannot take over the share of another.
 const NO_HEADROOM: [AlarmKind; 3] = [

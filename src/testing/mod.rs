@@ -54,7 +54,7 @@ pub use sleep::sleep;
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), statekeeper::BoxError> {
 /// let node = statekeeper::testing::solo().register(Counter::actor()).start().await?;
-/// assert_eq!(node.actor::<Counter>("visits").add(1).durable().await?, 1);
+/// assert_eq!(node.actor::<Counter>("visits").add(1).await?, 1);
 /// # Ok(())
 /// # }
 /// ```

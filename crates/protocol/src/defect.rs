@@ -424,6 +424,10 @@ defects! {
     StepsOutAnyway,
     /// A node that has stepped out joins again before its disk works.
     ReturnsUnprobed,
+    /// A cold start skips a random number of epochs, whatever the time.
+    StartEpochAtRandom,
+    /// A cold start skips no more epochs when a store is missing.
+    MissingStoreNotSkipped,
     /// After a cold start, a cluster serves before the disks have recorded the new view.
     AnswersFirst,
     /// Survivors without a majority continue without the stores of the others.

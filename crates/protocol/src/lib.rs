@@ -354,7 +354,9 @@
 //!   stores are restored, who is missing, and whether data may be lost.
 //! - **Cold start** (`membership/recovery/cold_start.rs`). After a full shutdown or a power loss,
 //!   and instead of a possible loss, a view *waits* for the stores. The next view restores from all
-//!   of them at once, in an epoch beyond any that a client can have seen.
+//!   of them at once.
+//! - **Start epoch** (`durability/start_epoch.rs`). That view has a later epoch than each earlier
+//!   start, even one that only a missing store has recorded.
 //! - **Outages** (`membership/recovery/outages.rs`). If more disks are missing than the backups
 //!   cover, a majority continues in an *outage*. It ends only when the stores return, or when an
 //!   operator or a configured timeout abandons them.

@@ -9,6 +9,9 @@ use super::restore_mode::LatestRestore;
 use super::site::Site;
 use super::types::{ClusterConfig, ClusterId, Epoch, Member, NodeId, NodeName, StoreId, ViewId};
 
+/// A cluster with fewer active members has no backup, and serves no request.
+pub const SERVING_MIN: usize = 2;
+
 /// The most possible losses that are reported. Beyond that, the oldest is dropped.
 pub(crate) const LOSSES_MAX: usize = 16;
 

@@ -150,15 +150,18 @@ fn contradiction(options: &Options) -> Option<(ErrorKind, &'static str)> {
         || options.eval.is_some()
         || options.print_openapi
         || !options.export_stores.is_empty();
-    let needs_disk = options.keep || options.is_durable;
+    let has_no_disk = options.starts_node() && options.node.no_disk;
     if options.task.is_some() && has_other_job {
         let why = "a command such as 'status' comes first, and starts no node";
         Some((ErrorKind::ArgumentConflict, why))
     } else if options.eval.is_some() && options.remsh.is_none() {
         let why = "--eval needs --remsh NODE_NAME: it runs a command on a running node";
         Some((ErrorKind::MissingRequiredArgument, why))
-    } else if needs_disk && options.starts_node() && options.node.no_disk {
-        let why = "--keep and --durable need a disk: leave out --no-disk";
+    } else if has_no_disk && options.is_durable {
+        let why = "--durable needs a disk: leave out --no-disk";
+        Some((ErrorKind::ArgumentConflict, why))
+    } else if has_no_disk && options.keep {
+        let why = "--keep needs a disk: leave out --no-disk";
         Some((ErrorKind::ArgumentConflict, why))
     } else if options.is_fresh && !options.is_of_local_cluster() {
         let why = "--fresh needs --cluster N; to start another node empty, give it a new data directory (--data)";

@@ -40,8 +40,8 @@ pub enum HistoryError {
         /// The position after which events are stored again.
         resume: Position,
     },
-    /// The position is not in the actor's history. A power loss, an accepted loss, a deletion or an
-    /// import has taken that event back, and perhaps earlier ones. Or it is another actor's.
+    /// The position is not in the actor's history. A loss of data, a deletion or an import has
+    /// taken that event back, and perhaps earlier ones. Or it is another actor's.
     ///
     /// Such a position can give [`Dropped`](Self::Dropped) instead, once retention has passed its
     /// number. That happens after a power loss, and in a history that was imported after all its

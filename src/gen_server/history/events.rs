@@ -50,8 +50,8 @@ pub struct Events<E> {
 
 impl<G: History> Server<G> {
     /// A handle to the actor's history. It has the [retries](Self::retry_for) and the
-    /// [timeout](Self::timeout) of this handle, for each record that it reads. Through a
-    /// [durable](Self::durable) handle it returns only events that survive a power loss.
+    /// [timeout](Self::timeout) of this handle, for each record that it reads. It returns only
+    /// events that are on the disks, unless it is [write-behind](Self::write_behind).
     pub fn events(&self) -> Events<G::Event> {
         let (version, migrate) = (G::EVENT_VERSION, G::migrate_event);
         Events {

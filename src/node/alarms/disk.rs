@@ -41,7 +41,7 @@ pub(super) fn lags(shared: &Shared, view: &ViewInfo) -> Option<String> {
 pub(super) fn damage(shared: &Shared) -> Option<String> {
     let (at, damage) = shared.disk.writer()?.last_damage()?;
     (at.elapsed() < DAMAGE_ALARM).then(|| {
-        format!("{damage}; this node writes its records again, from its memory or from the other nodes; check this disk, and replace it if that recurs")
+        format!("{damage}; this node writes its records again, from its memory or from the other nodes; replace this disk")
     })
 }
 

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
+use crate::info::STEPPED_OUT;
 use crate::inspect::{
     ClusterActivity, ClusterStatus, Diagnosis, Listing, NodeFigures, NodeSummary, OnNode,
     status_name,
@@ -25,7 +26,7 @@ pub(super) struct InspectedNode {
 pub(super) fn identity(node: &Node) -> InspectedNode {
     let view = node.view();
     let state = if view.has_stepped_out {
-        "stepped out"
+        STEPPED_OUT
     } else {
         status_name(view.status)
     };

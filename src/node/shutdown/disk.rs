@@ -67,11 +67,9 @@ pub(super) async fn close(
     let has_stepped_out = shared.members.info().has_stepped_out;
     let is_handed_over = (has_successors || has_stepped_out) && why == Stopped::Left(Ok(()));
     let last = match why {
-        Stopped::Failed(_) | Stopped::TooLittleMemory(_) | Stopped::DiskMismatch(_) => {
-            FinalAction::Nothing
-        }
         Stopped::Left(_) if for_good => FinalAction::SetAside,
         Stopped::Left(_) => FinalAction::Close,
+        _ => FinalAction::Nothing,
     };
     let (reply_tx, ended) = oneshot::channel();
     writer.send(WriterCommand::End(last, reply_tx));

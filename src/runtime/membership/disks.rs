@@ -35,6 +35,7 @@ impl MembersActor {
         }
     }
 
+    /// Ends this node, which has not joined.
     pub(super) fn refuse_to_start(&self, mismatch: &DiskMismatch) {
         let (cause, remedy) = match mismatch {
             DiskMismatch::OthersLackDisks(nodes) => (

@@ -9,10 +9,10 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::info::ViewInfo;
 use crate::protocol::SHARDS;
-use crate::protocol::durability::{self, Durability, Effect, StoreInfo};
+use crate::protocol::durability::{self, Durability, Effect, StartEpoch, StoreInfo};
 use crate::protocol::engine::BarrierProgress;
 use crate::protocol::membership::Status;
-use crate::protocol::types::{Epoch, Millis};
+use crate::protocol::types::Millis;
 use crate::protocol::view::{Restored, View};
 
 use super::storage_driver::{self, StorageDriver};
@@ -119,8 +119,9 @@ impl SoloActor {
         match s.durability.store().filter(|_| s.view.waits()) {
             Some(store) if store.is_read == Some(true) => {
                 let last = store.manifest().epoch.max(store.summary.generation);
+                let start = StartEpoch::new(&shared.me(), now, rand::random(), shared.planted);
                 let restored = Restored {
-                    epoch: last.after_stop(Epoch::from_clock(&shared.me(), now), rand::random()),
+                    epoch: start.after(last),
                     disks: vec![shared.me()],
                     ..Restored::default()
                 };

@@ -49,7 +49,9 @@ impl MembersActor {
         match status {
             Status::Refusing | Status::Suspended => true,
             Status::Alone => config.connect.is_empty() || waited(),
-            Status::Joining => s.machine.has_stepped_out() || waited(),
+            // A node that steps out forwards requests while it is a leaver.
+            Status::Joining if s.machine.has_stepped_out() => s.machine.view().leaving.is_empty(),
+            Status::Joining => waited(),
             Status::Serving | Status::Syncing | Status::Leaving => false,
         }
     }

@@ -252,7 +252,9 @@ fn log_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, h
             true if restored.is_lossy => {
                 "this node has not stopped, but has only some of the actors"
             }
-            true => "this node has not stopped; of those that have, the last second may be missing",
+            true => {
+                "this node has not stopped; of those that have, write-behind changes may be missing"
+            }
             false => "this node brings nothing",
         };
         return warn!(target: TARGET, node = %shared.name, "{text}; {own}");
@@ -264,7 +266,7 @@ fn log_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, h
             info!(target: TARGET, node = %shared.name, "{text}, and had written everything when it stopped")
         }
         Some(ms) => {
-            warn!(target: TARGET, node = %shared.name, "{text}, and did not shut down cleanly: its disk was last written at {}, and later changes may be missing; if the disk kept up, they are those of the last second", Utc(ms))
+            warn!(target: TARGET, node = %shared.name, "{text}, and did not shut down cleanly: its disk was last written at {}, and later write-behind changes may be missing", Utc(ms))
         }
     }
 }

@@ -144,7 +144,7 @@ fn change(before: &ViewInfo, now: &ViewInfo) -> Option<LogLine> {
         return begins.then(|| LogLine::Info("this node answers requests".to_owned()));
     }
     if now.has_stepped_out {
-        let text = "this node steps out, since its disk accepts no writes: it hands its actors over, answers nobody, and returns once the disk works";
+        let text = "this node steps out, since its disk accepts no writes: it hands its actors over, stops answering, and returns once the disk works";
         return (!before.has_stepped_out).then(|| LogLine::Warning(text.to_owned()));
     }
     if answers(before) && now.status == Status::Joining && now.members.len() > 1 {

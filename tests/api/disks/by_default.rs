@@ -110,7 +110,14 @@ async fn no_call_with_retries_fails_while_a_node_steps_out_and_returns() -> Res 
     let fault = data.join("node2.disk/fault");
     fs::write(&fault, "slow")?;
 
-    add_to_all::<Counter>(&node, 1, 2).await?;
+    // These calls begin on the node that steps out, and end after it has handed over.
+    let own = async |key: u64| add(&actor::<Counter>(&hung, &format!("own {key}")), 1).await;
+    let (others, own) = tokio::join!(
+        add_to_all::<Counter>(&node, 1, 2),
+        try_join_all((0..ACTORS).map(own))
+    );
+    others?;
+    assert_eq!(own?, [1; ACTORS as usize]);
     until("the node is listed", async || {
         node.stopped_members().iter().any(|it| it.has_stepped_out)
     })

@@ -28,6 +28,7 @@ mod roster;
 mod search;
 mod sends;
 mod shard;
+mod start_epoch;
 mod tables;
 mod ticks;
 mod trail;

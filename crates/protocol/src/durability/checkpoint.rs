@@ -13,10 +13,12 @@
 //!   view that waits for stores, a node that still has its memory writes one more checkpoint. Then
 //!   it reads its store, and writes nothing until the recovery: the shards assume that the disk has
 //!   exactly what was read.
-//! - *A disk that completes no checkpoint for [`FAILED_AFTER`] is marked failed.* Nobody waits for
-//!   it, and the other members' manifests record that it is behind. It counts again when it has
-//!   caught up. The timeout belongs to the disk, not to the incarnation: while a checkpoint hangs,
-//!   no other can be requested, so nothing would start the timeout again.
+//! - *A disk that completes no checkpoint for [`FAILED_AFTER`] is marked failed.* Writes that need
+//!   it are refused, and the other members' manifests record that it is behind. It counts again
+//!   when it has caught up. The timeout belongs to the disk, not to the incarnation: while a
+//!   checkpoint hangs, no other can be requested, so nothing would start the timeout again.
+//! - *The probes of a node that has stepped out run the same timeout.* So nobody waits for its disk
+//!   if it has to join before that works.
 //! - *A stalled checkpoint leaves a marker in the store*, so that a cold start knows that more than
 //!   the last second is missing.
 //! - *A pause of the process does not count against its disk.* The node has changed nothing
@@ -268,6 +270,18 @@ impl Checkpoints {
         (self.is_under_way, self.has_failed) = (false, true);
         // The disk has answered, and gets no chance to catch up until this node is a member again.
         if !self.is_attached() {
+            self.cancel_timeout();
+        }
+    }
+
+    /// Records that a probe of the disk begins.
+    pub(super) fn on_probe(&mut self, now: Millis) {
+        self.tried_at.get_or_insert(now);
+    }
+
+    /// Records that the disk has passed a probe. That counts only in place of checkpoints.
+    pub(super) fn on_good_probe(&mut self) {
+        if !self.is_attached() && !self.is_under_way {
             self.cancel_timeout();
         }
     }

@@ -28,6 +28,7 @@
 //! | When does a stop become a full shutdown? | `full_shutdown.rs` |
 //! | When are the last casts drained? | `drain.rs` |
 //! | Which stores are restored, who is missing, and is data lost? | `recovery_plan.rs` |
+//! | Which epoch does a cold start get? | `start_epoch.rs` |
 //! | What does a ping report about a disk? | `progress.rs` |
 //! | Which inputs and effects does the driver see? | `interface.rs` |
 
@@ -43,6 +44,7 @@ mod progress;
 mod recovery_plan;
 mod rewrite;
 mod since;
+mod start_epoch;
 mod sync_rounds;
 #[cfg(test)]
 mod tests;
@@ -66,6 +68,7 @@ pub use manifest::{Manifest, MemberEntry, StoreInfo, StoreLastWrite, StoreSummar
 pub use progress::DiskProgress;
 pub use recovery_plan::{Absence, RecoveryPlan};
 pub use rewrite::Rewrite;
+pub use start_epoch::StartEpoch;
 pub use value_files::ValueGc;
 
 /// The tick interval: the longest time between two calls of [`Durability::drive`] on a node with a
@@ -143,6 +146,20 @@ impl Durability {
         self.checkpoints
             .iter_mut()
             .for_each(|checkpoints| checkpoints.on_pause(pause));
+    }
+
+    /// Records that a probe of this node's disk begins.
+    pub(crate) fn on_probe(&mut self, now: Millis) {
+        if let Some(checkpoints) = &mut self.checkpoints {
+            checkpoints.on_probe(now);
+        }
+    }
+
+    /// Records that this node's disk has passed a probe.
+    pub(crate) fn on_good_probe(&mut self) {
+        if let Some(checkpoints) = &mut self.checkpoints {
+            checkpoints.on_good_probe();
+        }
     }
 
     /// Handles the progress that a member has sent in a ping of the installed view.

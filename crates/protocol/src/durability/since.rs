@@ -40,7 +40,7 @@ impl DurableSince {
         }
     }
 
-    /// Makes a request one of this call.
+    /// Makes a request one of this call. A sync round replaces the owner's wait for the disks.
     pub fn mark(self, mut request: Request) -> Request {
         request.set_durability(if self.is_by_copies {
             DurabilityMode::Durable

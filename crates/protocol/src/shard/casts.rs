@@ -56,8 +56,10 @@ impl Casts {
             return;
         }
         if self.waiting.len() < HANDLERS_MAX {
-            // The disks need not wait for the earlier outputs.
-            engine.await_output((&key, unbacked.gen_), unbacked.ver, unbacked.mode, out);
+            if last.is_some() {
+                // The disks need not wait for the earlier outputs.
+                engine.await_output((&key, unbacked.gen_), unbacked.ver, unbacked.mode, out);
+            }
             let place = last.map_or(0, |last| last + 1);
             self.waiting.insert((key, place), unbacked);
         } else {
@@ -68,11 +70,16 @@ impl Casts {
 
     /// Releases all output that is safe now.
     pub(super) fn release(&mut self, engine: &mut Engine, leased: bool, out: &mut Out) {
-        let mut keys: Vec<Key> = self.waiting.keys().map(|(key, _)| key.clone()).collect();
-        keys.dedup();
-        for key in &keys {
-            self.release_of(key, engine, leased, out);
-        }
+        // The first output of an actor that must wait holds up its later ones.
+        let mut blocked = None;
+        self.waiting.retain(|(key, _), unbacked| {
+            if blocked.as_ref() == Some(key) {
+                return true;
+            }
+            let waits = !unbacked.try_to_end(key, engine, leased, out);
+            blocked = waits.then(|| key.clone());
+            waits
+        });
     }
 
     /// Releases the output of one actor that is safe now.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::node::{ClusterId, NodeId};
+use super::node::ClusterId;
 
 /// The sequence number of a view within its cluster. Only one view is decided for each epoch.
 #[derive(
@@ -15,16 +15,6 @@ pub struct Epoch(pub u64);
 /// The fewest epochs that the first view after a loss skips. The dead nodes cannot have decided a
 /// million views that no live node has learnt of.
 const LOSS_STEP: u64 = 1 << 20;
-
-/// The fewest epochs that a cold start skips.
-const STOP_STEP: u64 = 1 << 12;
-
-/// While the epochs are at most this far ahead of the clock, which is 14 minutes, the clock orders
-/// two cold starts.
-const LEAD_MAX: u64 = 1 << 23;
-
-/// So many epochs of the clock add one to a cold start that is ahead of it: a tenth of a second.
-const LEAD_STEP: u64 = 1 << 10;
 
 impl Epoch {
     /// The epoch after this one.
@@ -41,33 +31,10 @@ impl Epoch {
         Self(self.0 + LOSS_STEP + random % LOSS_STEP)
     }
 
-    /// The wall clock as an epoch, in tenths of a millisecond. It is `now` by the clock of the
-    /// process with the incarnation `by`. It stays below the epoch limit for four hundred years.
-    pub fn from_clock(by: &NodeId, now: Millis) -> Self {
-        Self(by.incarnation / 100 + now.0 * 10)
-    }
-
     /// The latest epoch that [`after_loss`](Self::after_loss) can give.
     #[must_use]
     pub fn after_any_loss(self) -> Self {
         Self(self.0 + 2 * LOSS_STEP)
-    }
-
-    /// The epoch of a view in a cold start. `self` is the latest epoch that the stores record.
-    ///
-    /// Later epochs may have been used: the stores may be old copies, or the power failed again
-    /// before all disks had recorded the last start. So a later start must get a later epoch, even
-    /// from the same stores, and without a wait. The result therefore grows with `clock`, also
-    /// while the epochs are ahead of it. A start gains only about a second on the clock, which is
-    /// less than it takes to start again. If the clock was set back, the result is random.
-    #[must_use]
-    pub fn after_stop(self, clock: Self, random: u64) -> Self {
-        let lead = self.0.saturating_sub(clock.0);
-        let step = match LEAD_MAX.checked_sub(lead) {
-            Some(slack) => slack / LEAD_STEP,
-            None => random % LOSS_STEP,
-        };
-        Self(self.0 + STOP_STEP + step).max(clock)
     }
 
     /// Whether a loss lies between the view of the epoch `before` and the view of this epoch.
@@ -123,35 +90,4 @@ pub struct DurableSince {
     pub epoch: Epoch,
     /// Whether the owner is asked to hold the reply.
     pub is_by_copies: bool,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_start_one_second_later_gets_a_later_epoch_from_the_same_stores() {
-        let clock = 1 << 44;
-        let start = |last: u64, clock: u64, random| {
-            let waiting = Epoch(last).after_stop(Epoch(clock), random);
-            waiting.after_stop(Epoch(clock), random)
-        };
-        for last in [
-            7,
-            clock - 1,
-            clock,
-            clock + 2 * LOSS_STEP,
-            clock + LEAD_MAX / 2,
-        ] {
-            let first = start(last, clock, u64::MAX);
-            assert!(first > Epoch(last) && first < start(last, clock + 10_000, 0));
-        }
-    }
-
-    #[test]
-    fn a_start_from_old_copies_overtakes_the_last_start_within_seconds() {
-        let clock = Epoch(1 << 44);
-        let last = Epoch(7).after_stop(clock, 0).after_stop(clock, 0);
-        assert!(last < Epoch(7).after_stop(Epoch(clock.0 + 20_000), 0));
-    }
 }

@@ -1,8 +1,8 @@
 //! The text of `cluster status`: the verdict, the nodes, and each problem with what to do next.
 
-use crate::Alarm;
+use crate::info::STEPPED_OUT;
 use crate::inspect::{ClusterProblem, ClusterStatus, NodeFigures, NodeSummary};
-use crate::vitals::StoppedMember;
+use crate::vitals::{Alarm, AlarmKind, StoppedMember};
 use serde_json::Value;
 
 use super::format::unanswered;
@@ -51,11 +51,7 @@ pub(super) fn text(status: &ClusterStatus) -> Vec<String> {
     }
     let mut problems = alarms(status);
     problems.extend(status.nodes.iter().filter_map(node_problem));
-    for advice in status.stopped.iter().map(StoppedMember::advice) {
-        if !status.alarms.iter().any(|alarm| alarm.item.text == advice) {
-            problems.push(format!("- {advice}"));
-        }
-    }
+    problems.extend(stopped_without_alarm(status).map(|member| format!("- {}", member.advice())));
     if problems.is_empty() && status.serving < count {
         problems.push("- a node is shutting down, or has just been lost; ask again".to_owned());
     }
@@ -79,10 +75,20 @@ pub(crate) fn shows_outage(lines: &[String]) -> bool {
             .is_ok_and(|status: Value| status["serving"] == 0)
 }
 
+/// The stopped members that no alarm describes. While no node is missing, the alarm `member_missing`
+/// is about the oldest one.
+fn stopped_without_alarm(status: &ClusterStatus) -> impl Iterator<Item = &StoppedMember> {
+    let mut kinds = status.alarms.iter().map(|row| row.item.kind);
+    let has_alarm = kinds.any(|kind| kind == AlarmKind::MemberMissing);
+    let is_any_missing = status.nodes.iter().any(|row| row.state == "missing");
+    let described = usize::from(has_alarm && !is_any_missing);
+    status.stopped.iter().skip(described)
+}
+
 /// The line for a node that does not serve. A missing or a stopped one has its own advice.
 fn node_problem(NodeSummary { node, state, .. }: &NodeSummary) -> Option<String> {
     let advice = match state.as_str() {
-        "serving" | "syncing" | "missing" | "stopped" | "stepped out" => return None,
+        "serving" | "syncing" | "missing" | "stopped" | STEPPED_OUT => return None,
         "unreachable" => "see whether it runs and can be reached".to_owned(),
         "leaving" => "wait until it has stopped".to_owned(),
         _ => format!("'--remsh {node} --eval view' shows what it waits for"),

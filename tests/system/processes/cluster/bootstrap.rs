@@ -100,8 +100,7 @@ fn restart_two_of_three(cluster: &Cluster, end: impl Fn(&Node) + Sync) {
 fn two_of_three_that_are_killed_and_restarted_find_the_node_that_has_the_data() {
     let names = ["a", "b", "c"];
     let cluster = Cluster::empty(Sandbox::new());
-    // With disks, the player would move at each cold start, and could lose its last second of
-    // writes with b and c.
+    // With disks, the player would move at each cold start.
     cluster.add_all(names.map(|name| cluster.spec_among(name, &names).flag("--no-disk")));
     restart_two_of_three(&cluster, Node::kill9);
 }

@@ -162,7 +162,7 @@ fn lose_stores_beside_a_spare_one(survivors: usize) {
     wait_until("the alarm names the store", || has_warning("possible_loss"));
     let log = sandbox.log("app");
     assert!(log.contains(&format!(": {warning}")), "{log}");
-    assert!(!log.contains("the last second may be missing"), "{log}");
+    assert!(!log.contains("of those that have, write-behind"), "{log}");
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn nodes_without_disks_have_no_stores_and_begin_empty() {
 #[ignore = "slow"]
 fn durable_replies_need_a_disk() {
     let ended = Sandbox::new().run(&["a", "--no-disk", "--durable"], "");
-    ended.assert_stderr(65, "need a disk");
+    ended.assert_stderr(65, "needs a disk");
 }
 
 #[test]

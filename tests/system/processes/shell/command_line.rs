@@ -145,7 +145,7 @@ fn a_single_word_starts_a_node_and_first_names_the_command_that_it_resembles() {
 fn a_retired_variable_lets_no_node_start_and_names_the_new_one() {
     let sandbox = Sandbox::new();
     for (names, error_of_new) in [
-        (["SURE", "DURABLE"], "--durable need a disk"),
+        (["SURE", "DURABLE"], "--durable needs a disk"),
         (["NO_PLAYERS", "NO_ACTORS"], "'--no-actors'"),
         (["PLAYERS_MAX", "ACTORS_MAX"], "'--actors-max"),
         (["AWAKE_MAX", "ACTIVE_MAX"], "'--active-max"),

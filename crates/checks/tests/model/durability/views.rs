@@ -152,14 +152,13 @@ impl World {
         if waits || (config.refuses && plan.is_lossy() || has_outdated) && !is_accepted {
             return None;
         }
-
         let epoch = plan.last_epoch().max(waiting.epoch);
         let next = plan.restore(waiting, epoch.after_loss(self.random_jump(config)));
         Some((next, has_timed_out || !plan.outdated().is_empty()))
     }
 
     /// The random number for an epoch jump. Without a clock it is the worst case: a later jump is
-    /// shorter than an earlier one.
+    /// shorter than an earlier one. `model/start_epoch.rs` checks that the shipped rule does better.
     fn random_jump(&self, config: &Config) -> u64 {
         let happened = config.faults - self.faults;
         1_000

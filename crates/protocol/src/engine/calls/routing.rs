@@ -10,6 +10,9 @@
 //!
 //! Rule: **Claim** (directory).
 //!
+//! A node that steps out still has clients, but must own nothing. It claims no key, and forwards the
+//! request to the home instead. That treats it like one with a wrong hint.
+//!
 //! The state of the rule is the [`Unrouted`] requests. [`Router`] passes them to an actor or to
 //! [`Forwards`], or ends them in [`PendingRequests`]. If this node is the home, the router calls
 //! the directory instead of sending a message.
@@ -62,7 +65,7 @@ impl Router<'_> {
         hint: Option<NodeId>,
     ) -> Option<NodeId> {
         let layout = &self.cx.layout;
-        if !self.may_go(&key, pending) || !layout.serves() {
+        if !self.may_go(&key, pending) || !self.may_forward() {
             return None;
         }
         let is_active = |id: &_| layout.can_serve(id) || self.cx.planted.has(Defect::HintUnchecked);
@@ -102,7 +105,7 @@ impl Router<'_> {
     ) {
         let layout = &self.cx.layout;
         if layout.can_serve(&to)
-            && layout.serves()
+            && self.may_forward()
             && to != *layout.me()
             && !self.cx.planted.has(Defect::RetransmittedElsewhere)
         {
@@ -295,6 +298,11 @@ impl Router<'_> {
     /// Finds the owner of `key` for the requests that wait for it, or makes this node the owner.
     pub(crate) fn claim(&mut self, key: Swept<'_>, out: &mut dyn Effects) {
         let (cx, layout) = (self.cx, &self.cx.layout);
+        if self.is_stepping_out()
+            && let Some(home) = layout.placement().home(&key)
+        {
+            return self.forward(&key, home, out);
+        }
         // A leaving node may own the key and still have requests of peers that wait for it. It must
         // not claim the key: the home may not know the owner yet, and would grant the key again,
         // with a later generation than that of the owner's copies.
@@ -377,6 +385,20 @@ impl Router<'_> {
         for pending in self.unrouted.take(key) {
             self.pass_on(key.clone(), owner.clone(), pending, out);
         }
+    }
+
+    /// Whether this node forwards the requests of its clients.
+    fn may_forward(&self) -> bool {
+        self.cx.layout.serves() || self.is_stepping_out()
+    }
+
+    /// Whether this node is leaving a view that serves, although it was not told to stop.
+    fn is_stepping_out(&self) -> bool {
+        let layout = &self.cx.layout;
+        !layout.is_active(layout.me())
+            && layout.is_durable()
+            && layout.has_enough_members()
+            && !self.leave.is_quiescing()
     }
 
     /// Whether a request may be routed now. It must not overtake the waiting requests for its key.

@@ -11,7 +11,7 @@
 //!
 //! - *A write needs its version on the disks of the owner and of all keepers.* The version has the
 //!   dedup window, so a retry after a power loss finds its reply. The reply to a duplicate counts
-//!   as that of a write.
+//!   as that of a write, unless its caller has declared it a read.
 //! - *Any other output needs only the value,* which is the snapshot without its dedup window. A
 //!   grant, a passivation and a read with an id make versions of the same value, so they cost no
 //!   fsync. A cold start takes the latest version of any disk, and that has this value or a later
@@ -53,8 +53,9 @@ pub(crate) fn of_request(
 /// The need of a reply.
 #[inline]
 pub(crate) fn of_reply(cx: &StepContext, key: &Key, handled: &HeldReply) -> Option<DiskNeed> {
-    let mode = handled.pending().request().durability();
-    of_request(cx, key, mode, handled.cause() == ReplyCause::Read)
+    let request = handled.pending().request();
+    let is_read = handled.cause() == ReplyCause::Read || request.is_read();
+    of_request(cx, key, request.durability(), is_read)
 }
 
 /// The need of a cast, a timer or a handler's call. The default is the mode of the actor's type.

@@ -163,6 +163,10 @@ impl Owner<'_> {
         if wait.disks.iter().any(is_hopeless) || is_stalled && is_crowded {
             wait.end(DiskNeed::Version, &CallAnswer::Unknown, requests, out);
             wait.asked.version = self.own.on_disk.version;
+            if !cx.layout.is_durable() {
+                // Nothing needs only the value, and an older keeper would not know that request.
+                wait.asked = self.own.on_disk;
+            }
             if is_stalled && is_crowded {
                 wait.end(DiskNeed::Value, &CallAnswer::Unknown, requests, out);
             }

@@ -73,8 +73,8 @@ pub(crate) fn successor(
     peers.chain(placement.ranked(key)).find(can_take).cloned()
 }
 
-/// Stops the actor of a key that this node has released. The requests of local clients wait without
-/// a claim, since a leaving node does not serve. `passivations`: the shard's count of passivations.
+/// Stops the actor of a key that this node has released. The requests of local clients become
+/// unrouted. `passivations`: the shard's count of passivations.
 pub(crate) fn release(
     pending_requests: &mut PendingRequests,
     unrouted: &mut Unrouted,
@@ -118,7 +118,7 @@ mod tests {
 
     use crate::engine::tests::*;
     use crate::engine::{CallAnswer, Input, Msg, Request};
-    use crate::types::Epoch;
+    use crate::types::{Epoch, StoreId};
 
     #[test]
     fn what_a_leaver_applied_without_an_id_is_unknown() {
@@ -127,6 +127,26 @@ mod tests {
         shard.ran("one", Some("1"));
         let effects = shard.step(Input::Install(leaving(2, &["a@h", "b@h", "c@h"], &["a@h"])));
         assert_eq!(answers(&effects), [(1, CallAnswer::Unknown)]);
+    }
+
+    #[test]
+    fn a_node_that_steps_out_forwards_to_the_home_and_one_that_stops_does_not() {
+        for (is_stopping, forwards) in [(false, 1), (true, 0)] {
+            let mut shard = Fixture::owner_of_an_unacked_version();
+            if is_stopping {
+                shard.step(Input::Quiesce);
+            }
+            let mut view = leaving(2, &["a@h", "b@h", "c@h"], &["a@h"]);
+            for (number, member) in (0..).zip(&mut view.members) {
+                member.store = Some(StoreId(number));
+            }
+            let effects = shard.step(Input::Install(view));
+            let sent = sent_to("b@h", &effects).into_iter();
+            let is_retry =
+                |msg: &&Msg| matches!(msg, Msg::Forward { request, .. } if request.again);
+            assert_eq!(sent.filter(is_retry).count(), forwards);
+            assert_eq!(claims_to("b@h", &effects), 0);
+        }
     }
 
     #[test]

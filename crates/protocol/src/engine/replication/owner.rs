@@ -426,6 +426,10 @@ pub(crate) fn readable_version(
     key: &Key,
     own: &Own,
 ) -> Option<(u64, DurabilityMode)> {
+    let is_replicated = !own.lags() && own.waiting.is_empty() || cx.planted.has(Defect::ReadAhead);
+    if !is_replicated || !cx.layout.serves() {
+        return None;
+    }
     let is_met = |mode: &DurabilityMode| {
         let need = disk_need::of_request(cx, key, *mode, true);
         need.is_none_or(|need| own.on_disk.meets(need, own.ver))
@@ -433,9 +437,7 @@ pub(crate) fn readable_version(
     let mode = [DurabilityMode::Durable, DurabilityMode::Default]
         .into_iter()
         .find(is_met);
-    let is_replicated = !own.lags() && own.waiting.is_empty() || cx.planted.has(Defect::ReadAhead);
-    (is_replicated && cx.layout.serves())
-        .then_some((own.ver, mode.unwrap_or(DurabilityMode::WriteBehind)))
+    Some((own.ver, mode.unwrap_or(DurabilityMode::WriteBehind)))
 }
 
 #[cfg(test)]

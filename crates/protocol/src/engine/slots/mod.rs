@@ -395,12 +395,15 @@ impl Slots {
             })
     }
 
+    /// Records whether all checkpoints so far are durable.
     pub(super) fn end_checkpoint(&mut self, is_durable: bool) {
         if let Some((dirty, _)) = self.inventory.for_checkpoint() {
             dirty.end_checkpoint(is_durable);
         }
     }
 
+    /// Begins a checkpoint. `numbers` holds its own number, and the number of the last checkpoint
+    /// whose dropped records may be removed.
     pub(super) fn begin_checkpoint(
         &mut self,
         numbers: (u64, u64),

@@ -3,6 +3,7 @@
 
 use super::{Evicted, Members};
 use crate::defect::Defect;
+use crate::durability::StartEpoch;
 use crate::membership::facts::Facts;
 use crate::membership::interface::{CommandFailure, Effect};
 use crate::membership::joining::bootstrap::BootstrapState;
@@ -128,8 +129,14 @@ impl Members {
         }
     }
 
-    /// Begins the next incarnation of a node that steps out, if its handover does not end.
+    /// Probes the disk of a node that steps out. Begins its next incarnation if its handover does
+    /// not end.
     pub(super) fn drive_step_out(&mut self, out: &mut Vec<Effect>) {
+        if self.step_out.begin_probe(self.facts.now) {
+            self.disks.on_probe(self.facts.now);
+            out.push(Effect::ProbeDisk);
+        }
+        self.step_out.record_barrier(&self.facts);
         if self.step_out.abandons_handover(&self.facts)
             && self.leave.is_none()
             && self.health.is_all_healthy(&self.facts)
@@ -269,10 +276,9 @@ impl Members {
         self.facts.role = Role::Member;
         if has_stores {
             // The stores record the views, so the epoch need not skip as many as after a loss.
-            let clock = Epoch::from_clock(&self.facts.me.id, self.facts.now);
-            view.epoch = former
-                .unwrap_or_default()
-                .after_stop(clock, self.rng.seed());
+            let facts = &self.facts;
+            let start = StartEpoch::new(&facts.me.id, facts.now, self.rng.seed(), facts.planted);
+            view.epoch = start.after(former.unwrap_or_default());
             // The waiting view has the restore mode of the stores.
             let restore = self.stores().plan_for(view.cluster).latest_restore();
             let restore = restore.filter(|restore| !restore.fences(view.epoch));

@@ -128,7 +128,12 @@ impl Members {
                 has_capacity,
                 stepped_out,
             } => self.step_out.set_capacity(epoch, has_capacity, stepped_out),
-            Input::DiskProbed(is_good) => self.step_out.on_probed(facts.now, is_good),
+            Input::DiskProbed(is_good) => {
+                self.step_out.on_probed(facts.now, is_good);
+                if is_good {
+                    self.disks.on_good_probe();
+                }
+            }
         }
     }
 
@@ -206,7 +211,6 @@ impl Members {
             self.contacts.forget_neighbours();
         }
         self.drive_step_out(out);
-        self.step_out.probe(self.facts.now, out);
         self.with_voter(out, |voter| voter.retry_deferred());
         if self.heartbeat.beat(&self.facts) {
             self.pinger().ping_all(out);

@@ -55,6 +55,7 @@ impl Members {
             is_commanded: self.outages.has_commands() || of_restore.is_some(),
             recovered: recovered.or(of_restore),
             leaves: self.leave.is_some() && leave::wants_to_be_marked(facts) || steps_out,
+            keeps_leavers: self.has_draining_leaver(),
             has_voted: agreement.voted(),
             after_loss: all_follow
                 .then(|| desired_view::epoch_after_loss(facts, &self.hellos, &self.rng)),

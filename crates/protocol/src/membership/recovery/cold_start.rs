@@ -40,14 +40,14 @@
 use std::collections::BTreeSet;
 
 use crate::defect::Defect;
-use crate::durability::{Absence, RecoveryPlan, StoreInfo};
+use crate::durability::{Absence, RecoveryPlan, StartEpoch, StoreInfo};
 use crate::membership::facts::Facts;
 use crate::membership::joining::discovery::Contacts;
 use crate::membership::joining::hello::Hellos;
 use crate::membership::liveness::failure_detector::FailureDetector;
 use crate::membership::messages::{Hello, Role};
 use crate::membership::validate::LINKS_MAX;
-use crate::types::{ClusterId, Epoch, Millis, NodeId, NodeName, OnPossibleLoss, StoreId};
+use crate::types::{ClusterId, Millis, NodeId, NodeName, OnPossibleLoss, StoreId};
 use crate::view::View;
 
 /// The default timeout for a missing member when the other stores have all the data.
@@ -269,13 +269,9 @@ impl ColdStart {
             return None;
         }
         // With the present time, the desired view would change while it is proposed.
-        let clock = Epoch::from_clock(&me.id, *installed);
-        let mut last = plan.last_epoch();
-        if !plan.missing().is_empty() {
-            // A missing store may have recorded a start that followed the loss of a majority.
-            last = last.after_any_loss();
-        }
-        let mut epoch = last.max(view.epoch).after_stop(clock, random);
+        let start = StartEpoch::new(&me.id, *installed, random, *planted);
+        let lacks_store = !plan.missing().is_empty();
+        let mut epoch = start.restored(plan.last_epoch(), lacks_store, view.epoch);
         if !view.has_level(3) {
             // An older member takes only the next epoch, or one after a loss.
             epoch = epoch.max(view.epoch.after_loss(random));

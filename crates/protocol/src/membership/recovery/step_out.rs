@@ -11,8 +11,10 @@
 //!
 //! - *It loses nothing.* The node is marked as leaving, and hands over as in a graceful stop. It
 //!   keeps its store, and begins a new incarnation as after any eviction.
+//! - *It fails no client.* The node is no longer ready, but stays a leaver until its load balancer
+//!   has noticed that. Meanwhile it forwards the requests of its clients.
 //! - *A failed disk does not hold the handover up,* although it may have offloaded records. After a
-//!   while the node goes as in a crash, if all copies were in place and no other view has followed.
+//!   while the node goes as in a crash, if no member has gone since all copies were in place.
 //! - *It does not spread the trouble.* Equal disks fill together. So the node goes only if the
 //!   others have capacity for its copies and host its types, and two of their disks keep up. They
 //!   must be a majority of the members and of the nodes that have stepped out.
@@ -28,16 +30,15 @@
 use crate::defect::Defect;
 use crate::durability::DiskStatus;
 use crate::membership::facts::Facts;
-use crate::membership::interface::Effect;
 use crate::membership::messages::Hello;
-use crate::types::{ActorKind, Epoch, Member, Millis};
-use crate::view::View;
-
-/// A cluster with fewer members serves no request.
-const SERVING_MIN: usize = 2;
+use crate::types::{ActorKind, Epoch, Member, Millis, NodeId};
+use crate::view::{SERVING_MIN, View};
 
 /// A disk with more lag may be about to fail too.
 const LAG_MAX: Millis = Millis(3_000);
+
+/// For how long a node that steps out stays a leaver, even if it has handed over.
+const DRAIN: Millis = Millis(5_000);
 
 /// The timeout of the handover.
 const HANDOVER_MAX: Millis = Millis(10_000);
@@ -57,10 +58,12 @@ const STREAK_ENDS_AFTER: Millis = Millis(10 * 60 * 1_000);
 /// Whether this node is out, and what lets it go or return.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct StepOut {
-    /// The epoch in which the others have capacity, and how many nodes have stepped out.
-    capacity: Option<(Epoch, usize)>,
-    /// The last epoch in which all copies were in place.
-    synced_in: Option<Epoch>,
+    /// The epoch in which the others have capacity.
+    capacity_in: Option<Epoch>,
+    /// How many other nodes had stepped out then.
+    stepped_out: usize,
+    /// All members since the last complete barrier. Empty once one of them has gone.
+    holders: Vec<NodeId>,
     /// Set from the view that marks this node until it is a member again.
     probes: Option<Probes>,
     streak: u32,
@@ -82,19 +85,25 @@ impl StepOut {
     }
 
     /// See [`Input::Capacity`](crate::membership::Input::Capacity).
-    pub(crate) fn set_capacity(&mut self, epoch: Epoch, has_capacity: bool, out: usize) {
-        self.capacity = has_capacity.then_some((epoch, out));
+    pub(crate) fn set_capacity(&mut self, epoch: Epoch, has_capacity: bool, stepped_out: usize) {
+        self.capacity_in = has_capacity.then_some(epoch);
+        self.stepped_out = stepped_out;
     }
 
-    /// Whether this incarnation should end, since the handover takes too long. Due at each tick.
-    pub(crate) fn abandons_handover(&mut self, facts: &Facts) -> bool {
-        let view = &facts.view;
-        if facts.synced && view.leaving.is_empty() {
-            self.synced_in = Some(view.epoch);
+    /// Records whether all copies are in place. Due at each tick.
+    pub(crate) fn record_barrier(&mut self, facts: &Facts) {
+        if facts.synced && self.holders.is_empty() {
+            self.holders.extend(facts.view.ids().cloned());
         }
+    }
+
+    /// Whether this incarnation should end, since the handover takes too long.
+    pub(crate) fn abandons_handover(&self, facts: &Facts) -> bool {
+        let view = &facts.view;
         self.is_out()
             && view.leaving.contains(&facts.me.id)
-            && self.synced_in.map(Epoch::next) == Some(view.epoch)
+            && self.holders.contains(&facts.me.id)
+            && facts.config.backups() > 0
             && facts.now - facts.installed >= HANDOVER_MAX
     }
 
@@ -102,20 +111,24 @@ impl StepOut {
     pub(crate) fn wants_to_be_marked(&self, facts: &Facts, disks: &[DiskStatus]) -> bool {
         let (view, me) = (&facts.view, &facts.me);
         let is_settled = view.leaving.is_empty() && !view.waits() && view.outages().is_empty();
-        let Some((_, out)) = self.capacity.filter(|(epoch, _)| *epoch == view.epoch) else {
+        if self.capacity_in != Some(view.epoch) {
             return false;
-        };
+        }
         let keeps_up = |disk: &&DiskStatus| !disk.is_failed && disk.behind < Some(LAG_MAX);
         let remaining = view.members.len() - 1;
         let is_safe = disks.iter().filter(keeps_up).count() >= SERVING_MIN
-            && 2 * remaining > view.members.len() + out
+            && 2 * remaining > view.members.len() + self.stepped_out
             && others_host_its_types(view, me);
         view.is_durable() && is_settled && (is_safe || facts.planted.has(Defect::StepsOutAnyway))
     }
 
     /// Records a view of which this node is a member. `is_stopping`: whether it was told to leave.
     pub(crate) fn install(&mut self, facts: &Facts, is_stopping: bool) {
-        let (now, is_marked) = (facts.now, facts.view.leaving.contains(&facts.me.id));
+        let (now, view) = (facts.now, &facts.view);
+        let has_holders =
+            !self.holders.is_empty() && self.holders.iter().all(|id| view.contains(id));
+        self.holders = view.ids().filter(|_| has_holders).cloned().collect();
+        let is_marked = view.leaving.contains(&facts.me.id);
         if is_marked && !is_stopping && self.probes.is_none() {
             let is_soon = self
                 .returned_at
@@ -134,13 +147,10 @@ impl StepOut {
         }
     }
 
-    /// Asks for the next probe, if it is due.
-    pub(crate) fn probe(&mut self, now: Millis, out: &mut Vec<Effect>) {
-        if let Some(probes) = &mut self.probes
-            && probes.due.take_if(|due| *due <= now).is_some()
-        {
-            out.push(Effect::ProbeDisk);
-        }
+    /// Begins the next probe if it is due, and returns whether it is.
+    pub(crate) fn begin_probe(&mut self, now: Millis) -> bool {
+        let probes = self.probes.as_mut();
+        probes.is_some_and(|probes| probes.due.take_if(|due| *due <= now).is_some())
     }
 
     pub(crate) fn on_probed(&mut self, now: Millis, is_good: bool) {
@@ -165,6 +175,13 @@ impl StepOut {
             probes.good_since.is_some_and(is_good) || facts.planted.has(Defect::ReturnsUnprobed);
         !works && !leader.leads && leader.view.as_ref().is_some_and(serves)
     }
+}
+
+/// Whether a leaver that steps out must stay in the view, since it may still get requests.
+pub(crate) fn is_draining(facts: &Facts, has_failed_disk: impl Fn(&NodeId) -> bool) -> bool {
+    facts.view.leaving.iter().any(has_failed_disk)
+        && facts.view.is_durable()
+        && facts.now - facts.installed < DRAIN
 }
 
 fn others_host_its_types(view: &View, me: &Member) -> bool {
@@ -204,7 +221,7 @@ mod tests {
     fn members_with_full_disks(nodes: usize, full: &[usize], planted: Planted) -> usize {
         let mut cluster = Cluster::planted(nodes, planted);
         cluster.full = full.to_vec();
-        run(&mut cluster, 20_000);
+        run(&mut cluster, 30_000);
         cluster.net.seen_by(1).len()
     }
 
@@ -213,7 +230,7 @@ mod tests {
         breaks(Defect::ReturnsUnprobed, |planted| {
             let mut cluster = Cluster::planted(3, planted);
             cluster.hung = Some(0);
-            run(&mut cluster, 15_000);
+            run(&mut cluster, 20_000);
             let without = cluster.net.sims[1].node.view().clone();
             run(&mut cluster, 20_000);
             let stays_out =
@@ -236,6 +253,19 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_has_handed_over_stays_until_it_has_drained() {
+        let mut cluster = Cluster::planted(3, Planted::NONE);
+        cluster.full = vec![2];
+        while cluster.view().leaving.is_empty() {
+            run(&mut cluster, 100);
+        }
+        run(&mut cluster, DRAIN.0 - 500);
+        assert_eq!(cluster.net.seen_by(0), [0, 1, 2]);
+        run(&mut cluster, 1_500);
+        assert_eq!(cluster.net.seen_by(0), [0, 1]);
+    }
+
+    #[test]
     fn a_node_goes_although_its_handover_does_not_end() {
         let mut cluster = Cluster::planted(3, Planted::NONE);
         (cluster.hung, cluster.net.sync) = (Some(2), false);
@@ -247,11 +277,38 @@ mod tests {
     }
 
     #[test]
+    fn a_join_during_the_handover_does_not_keep_the_node() {
+        let mut cluster = Cluster::planted(3, Planted::NONE);
+        (cluster.hung, cluster.net.sync) = (Some(2), false);
+        run(&mut cluster, 5_000);
+        cluster.net.connect(3, 0, 99);
+        run(&mut cluster, 40_000);
+        assert_eq!(cluster.net.seen_by(0), [0, 1, 3]);
+    }
+
+    #[test]
+    fn a_probe_that_hangs_does_not_hold_up_a_cold_start() {
+        let mut cluster = Cluster::planted(3, Planted::NONE);
+        cluster.full = vec![2];
+        run(&mut cluster, 20_000);
+        cluster.hung = Some(2);
+        run(&mut cluster, 15_000);
+        for place in [0, 1] {
+            cluster.net.kill(place);
+            cluster.net.sims[place].disk_orders.clear();
+        }
+        cluster.start(0);
+        cluster.start(1);
+        run(&mut cluster, 90_000);
+        assert!(cluster.net.serving(&[0, 1]), "{:#?}", cluster.view());
+    }
+
+    #[test]
     fn a_disk_that_fails_again_must_work_for_twice_as_long() {
         let mut cluster = Cluster::planted(3, Planted::NONE);
         let mut seconds_to_return = || {
             cluster.full = vec![2];
-            run(&mut cluster, 15_000);
+            run(&mut cluster, 20_000);
             cluster.full.clear();
             let mut seconds = 0;
             while !cluster.is_whole(&[0, 1, 2]) && seconds < 60 {
@@ -270,7 +327,7 @@ mod tests {
     fn a_node_returns_with_its_failed_disk_if_the_others_cannot_serve() {
         let mut cluster = Cluster::planted(3, Planted::NONE);
         cluster.full = vec![2];
-        run(&mut cluster, 15_000);
+        run(&mut cluster, 20_000);
         assert_eq!(cluster.net.seen_by(0), [0, 1]);
         cluster.net.input(
             1,

@@ -30,6 +30,8 @@ pub(crate) struct Needs<'a> {
     pub(crate) joiner: Option<&'a Member>,
     /// Whether this node wants to be marked as leaving.
     pub(crate) leaves: bool,
+    /// Whether the leavers stay, although they may have handed over.
+    pub(crate) keeps_leavers: bool,
     /// Whether this node has voted. Without a decision it can neither pong nor serve, so it forces
     /// one.
     pub(crate) has_voted: bool,
@@ -89,7 +91,7 @@ impl ViewPlanner {
             .collect();
         if !out.is_empty() {
             in_turn(self.eviction(facts, &out, needs.joiner)?)
-        } else if facts.synced && !view.leaving.is_empty() {
+        } else if facts.synced && !view.leaving.is_empty() && !needs.keeps_leavers {
             in_turn(view.next(&view.leaving, None, &[]))
         } else if let Some(next) = cluster_config::next_view(view, facts.synced) {
             in_turn(next)
