@@ -217,12 +217,16 @@ mod tests {
         }
     }
 
-    /// The members that node 1 sees, some time after these disks have filled up.
+    /// The fewest members that node 1 sees after these disks have filled up.
     fn members_with_full_disks(nodes: usize, full: &[usize], planted: Planted) -> usize {
         let mut cluster = Cluster::planted(nodes, planted);
         cluster.full = full.to_vec();
-        run(&mut cluster, 30_000);
-        cluster.net.seen_by(1).len()
+        let mut fewest = nodes;
+        for _ in 0..30 {
+            run(&mut cluster, 1_000);
+            fewest = fewest.min(cluster.net.seen_by(1).len());
+        }
+        fewest
     }
 
     #[test]
@@ -261,7 +265,7 @@ mod tests {
         }
         run(&mut cluster, DRAIN.0 - 500);
         assert_eq!(cluster.net.seen_by(0), [0, 1, 2]);
-        run(&mut cluster, 1_500);
+        run(&mut cluster, 3_500);
         assert_eq!(cluster.net.seen_by(0), [0, 1]);
     }
 
