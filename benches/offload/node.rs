@@ -112,7 +112,6 @@ pub(crate) async fn run(name: &str, settings: &str) -> Res<()> {
                 probes = Probes::lone_writer(&node, settings.state_bytes, keys.parse()?)
             }
             ["waits"] => return json(&probes.stop().await?),
-
             ["wait-safe"] => node.wait_safe(SAFE_WITHIN).await?,
             ["pid"] => return json(&std::process::id()),
             _ => return Err(unknown(words)),

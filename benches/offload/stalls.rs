@@ -1,33 +1,30 @@
 //! Measures for how long other work holds durable calls up, on the filled nodes.
 //!
-//! First a lone writer overwrites random states, which makes the nodes offload. It does so beside
-//! nothing else, beside an erasure, which compacts each store whole, and beside a backup. Then
-//! durable and write-behind calls between two nodes go on through a join, a graceful stop and a
-//! crash of other nodes, each until the repair has ended.
+//! First a lone writer overwrites random states, until each node has compacted its whole log. It
+//! then goes on beside a backup. This part is left out if no state is offloaded, since small
+//! writes need hours to cause a compaction.
+//!
+//! Then durable and write-behind calls between two nodes go on through a join, a graceful stop and
+//! a crash of other nodes, each until the repair has ended.
 
-use std::process::{Command, Stdio};
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use statekeeper_harness::bench::Res;
 use statekeeper_harness::bench::report::{median, quantile, verdict};
 
-use super::Run;
 use super::probes::Waits;
+use super::{ANSWER_WITHIN, Run};
 
 impl Run {
     pub(super) fn measure_stalls(mut self) -> Res<()> {
-        self.write_beside("nothing else", |_| {
-            sleep(Duration::from_secs(20));
-            Ok(())
-        })?;
-        self.write_beside("compactions", |run| {
-            run.command(&["cluster", "erase", "--wait"])
-        })?;
-        self.write_beside("a backup", |run| {
-            run.command(&["backup", "create", "points"])
-        })?;
-
+        if self.fleet.vitals()?[0].offloaded > 0 {
+            self.write_beside("offloading and compactions", |run| run.await_compactions())?;
+            self.write_beside("a backup", |run| run.back_up())?;
+        }
         self.probe_through("a join", |run| {
             run.start("n3")?;
             run.fleet.join()
@@ -81,17 +78,37 @@ impl Run {
         Ok((serde_json::from_str(&self.fleet[0].ask("waits")?)?, seconds))
     }
 
-    /// Runs a command of the binary on the second node.
-    fn command(&self, words: &[&str]) -> Res<()> {
-        let dir = self.fleet.dir();
-        let mut program = Command::new(env!("CARGO_BIN_EXE_statekeeper"));
-        program.args(words).args(["--node", "n1"]).current_dir(dir);
-        program
-            .env("STATEKEEPER_DATA", dir.join("run"))
-            .stdout(Stdio::null());
-        match program.status()?.success() {
-            true => Ok(()),
-            false => Err(format!("{words:?} has failed").into()),
+    /// Waits until the files that the logs have now are gone.
+    fn await_compactions(&self) -> Res<()> {
+        let mut files: Vec<PathBuf> = Vec::new();
+        for node in &self.fleet.nodes {
+            let store = format!("run/{}.disk/records", node.name);
+            for entry in fs::read_dir(self.fleet.dir().join(store))? {
+                files.push(entry?.path());
+            }
         }
+        files.retain(|file| file.extension().is_some_and(|end| end == "records"));
+        let began = Instant::now();
+        while files.iter().any(|file| file.exists()) {
+            if began.elapsed() > ANSWER_WITHIN {
+                return Err("a node has not compacted its log".into());
+            }
+            sleep(Duration::from_millis(100));
+        }
+        Ok(())
+    }
+
+    /// Makes a full restore point through the second node.
+    fn back_up(&self) -> Res<()> {
+        let dir = self.fleet.dir();
+        let backup = Command::new(env!("CARGO_BIN_EXE_statekeeper"))
+            .args(["backup", "create", "points", "--node", "n1"])
+            .current_dir(dir)
+            .env("STATEKEEPER_DATA", dir.join("run"))
+            .output()?;
+        if !backup.status.success() {
+            return Err(String::from_utf8_lossy(&backup.stderr).into());
+        }
+        Ok(())
     }
 }
