@@ -20,8 +20,9 @@ const STARTS: u8 = 3;
 /// The wall clock before the first start.
 const FIRST_MS: u64 = 1_800_000_000_000;
 
-/// The shortest time from one start to the next, and a time after which the clock is ahead again.
-const PAUSES_MS: [u64; 2] = [1_000, 3_600_000];
+/// The shortest time from one start to the next, one in which the clock just catches up with the
+/// longest skip, and one after which it is far ahead.
+const PAUSES_MS: [u64; 3] = [1_000, 210_000, 3_600_000];
 
 const LATEST: &str = "D1: a start has a later epoch than each store, even a missing one";
 

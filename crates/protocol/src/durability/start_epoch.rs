@@ -68,7 +68,8 @@ impl StartEpoch {
         } else {
             recorded
         };
-        self.after(last.max(waiting))
+        // A waiting view that follows a loss may be behind the clock.
+        self.after(last.max(waiting).max(self.clock))
     }
 }
 

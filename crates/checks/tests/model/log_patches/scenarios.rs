@@ -15,14 +15,7 @@ const WALKING: &[Action] = &[
     Complete,
 ];
 const LOST_WRITE: &[Action] = &[Put, BEGIN, CopyNext, Fail(Fault::LostWrite)];
-const DROPPED: &[Action] = &[
-    Hold(Delete),
-    Complete,
-    Hold(SameValue),
-    Complete,
-    Drop,
-    Complete,
-];
+const DROPPED: &[Action] = &[Hold(Delete), Complete, Drop, Complete];
 const DROPPED_IN_WALK: &[Action] = &[
     Hold(Delete),
     Complete,

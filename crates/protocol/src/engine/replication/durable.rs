@@ -243,7 +243,7 @@ mod tests {
     use crate::engine::messages::{KeyVersion, Msg};
     use crate::engine::replication::unsynced::SLOW_TICKS;
     use crate::engine::tests::*;
-    use crate::engine::{Engine, Input, Ran, RecordSink, Request, key_max};
+    use crate::engine::{Engine, Input, Ran, RecordSink, Request, RequestKind, key_max};
     use crate::types::{ActorKind, DurabilityMode, Epoch, StoreId};
     use crate::view::View;
 
@@ -370,6 +370,39 @@ mod tests {
                 .refuse_durable(actor, &durable(2), &mut effects);
             assert_eq!(answers(&effects), expected(2, CallAnswer::DiskFailed));
         }
+    }
+
+    #[test]
+    fn a_read_whose_refusal_is_stored_does_without_a_failed_disk() {
+        let mut shard = owner();
+        checkpoint(&mut shard);
+        shard.hear("b@h", Msg::Synced(version(&shard, 1)));
+        shard.engine.set_failed_disks(vec![id("b@h").name]);
+        let kind = RequestKind::Read;
+        shard.ask(2, Request { kind, ..request(2) });
+        shard.ran("refused", Some("1, and the refusal"));
+        assert_eq!(answers(&shard.acked("b@h", 2)), []);
+        let mut effects = Vec::new();
+        shard.engine.begin_checkpoint((2, 0), None, &[]);
+        while shard.engine.copy_next(&mut Discarded).is_none() {}
+        shard.engine.written(true, 2, &mut effects);
+        assert_eq!(answers(&effects), [reply(2, "refused")]);
+    }
+
+    #[test]
+    fn an_older_keeper_is_not_asked_for_a_value_when_a_wait_has_ended() {
+        let mut view = with_stores(1);
+        view.members[1].level = 2;
+        let mut shard = Fixture::in_view("a@h", view, ranked(&NAMES));
+        shard.engine = shard.engine.with_disk();
+        shard.ask(1, durable(1));
+        shard.ran("one", Some("1"));
+        shard.acked("b@h", 1);
+        shard.engine.set_failed_disks(vec![id("b@h").name]);
+        let effects = shard.step(Input::Tick);
+        assert_eq!(answers(&effects), [(1, CallAnswer::Unknown)]);
+        let mut later = (0..STALLED_TICKS).flat_map(|_| shard.step(Input::Tick));
+        assert!(!later.any(|effect| matches!(effect, Effect::Sync { .. })));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use crate::durability::{self, Absence, Manifest, ShutdownMode, StoreInfo, StoreL
 use crate::membership::interface::{Effect, StoreWait, send};
 use crate::membership::joining::admission::twin_of;
 use crate::membership::messages::{Msg, Role};
-use crate::membership::recovery::{cold_start, outages, step_out};
+use crate::membership::recovery::{cold_start, outages};
 use crate::restore_mode::RestoreModeCommand;
 use crate::types::{Member, NodeId, NodeName};
 use crate::view::View;
@@ -103,17 +103,6 @@ impl Members {
             && self
                 .step_out
                 .wants_to_be_marked(facts, &self.disk_progress(facts.now))
-    }
-
-    /// Whether a member that steps out still forwards the requests of its clients.
-    pub(super) fn has_draining_leaver(&self) -> bool {
-        step_out::is_draining(&self.facts, |id| {
-            if *id == self.facts.me.id {
-                self.step_out.is_out()
-            } else {
-                self.disks.has_failed(id)
-            }
-        })
     }
 
     /// Passes the newly installed view to the durability rules.

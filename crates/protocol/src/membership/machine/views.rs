@@ -55,7 +55,8 @@ impl Members {
             is_commanded: self.outages.has_commands() || of_restore.is_some(),
             recovered: recovered.or(of_restore),
             leaves: self.leave.is_some() && leave::wants_to_be_marked(facts) || steps_out,
-            keeps_leavers: self.has_draining_leaver(),
+            // The vote may be for their removal, which another view would only put off.
+            keeps_leavers: self.step_out.is_draining(facts.now) && !agreement.voted(),
             has_voted: agreement.voted(),
             after_loss: all_follow
                 .then(|| desired_view::epoch_after_loss(facts, &self.hellos, &self.rng)),
@@ -200,7 +201,8 @@ impl Members {
         self.turn.install();
         self.vote = Vote::new(facts);
         self.outvoted = None;
-        self.step_out.install(facts, self.leave.is_some());
+        self.step_out
+            .install(facts, &self.disks, self.leave.is_some());
         self.has_been_member |= facts.view.members.len() > 1;
 
         // Persist before anything is sent: this node's next process must know the members of this

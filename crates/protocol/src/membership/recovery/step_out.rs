@@ -28,7 +28,7 @@
 //! the failure detector and the statuses of the disks.
 
 use crate::defect::Defect;
-use crate::durability::DiskStatus;
+use crate::durability::{DiskStatus, Durability};
 use crate::membership::facts::Facts;
 use crate::membership::messages::Hello;
 use crate::types::{ActorKind, Epoch, Member, Millis, NodeId};
@@ -64,6 +64,8 @@ pub(crate) struct StepOut {
     stepped_out: usize,
     /// All members since the last complete barrier. Empty once one of them has gone.
     holders: Vec<NodeId>,
+    /// Until when the member that steps out stays a leaver. It may be another one.
+    drains_until: Option<Millis>,
     /// Set from the view that marks this node until it is a member again.
     probes: Option<Probes>,
     streak: u32,
@@ -122,8 +124,13 @@ impl StepOut {
         view.is_durable() && is_settled && (is_safe || facts.planted.has(Defect::StepsOutAnyway))
     }
 
+    /// Whether a leaver that steps out must stay in the view, since it may still get requests.
+    pub(crate) fn is_draining(&self, now: Millis) -> bool {
+        self.drains_until.is_some_and(|until| now < until)
+    }
+
     /// Records a view of which this node is a member. `is_stopping`: whether it was told to leave.
-    pub(crate) fn install(&mut self, facts: &Facts, is_stopping: bool) {
+    pub(crate) fn install(&mut self, facts: &Facts, disks: &Durability, is_stopping: bool) {
         let (now, view) = (facts.now, &facts.view);
         let has_holders =
             !self.holders.is_empty() && self.holders.iter().all(|id| view.contains(id));
@@ -144,6 +151,12 @@ impl StepOut {
             });
         } else if !is_marked && self.probes.take().is_some() {
             self.returned_at = Some(now);
+        }
+        let steps_out = self.is_out() || view.leaving.iter().any(|id| disks.has_failed(id));
+        if view.leaving.is_empty() {
+            self.drains_until = None;
+        } else if steps_out && view.is_durable() {
+            self.drains_until.get_or_insert(now + DRAIN);
         }
     }
 
@@ -175,13 +188,6 @@ impl StepOut {
             probes.good_since.is_some_and(is_good) || facts.planted.has(Defect::ReturnsUnprobed);
         !works && !leader.leads && leader.view.as_ref().is_some_and(serves)
     }
-}
-
-/// Whether a leaver that steps out must stay in the view, since it may still get requests.
-pub(crate) fn is_draining(facts: &Facts, has_failed_disk: impl Fn(&NodeId) -> bool) -> bool {
-    facts.view.leaving.iter().any(has_failed_disk)
-        && facts.view.is_durable()
-        && facts.now - facts.installed < DRAIN
 }
 
 fn others_host_its_types(view: &View, me: &Member) -> bool {
@@ -267,6 +273,18 @@ mod tests {
         assert_eq!(cluster.net.seen_by(0), [0, 1, 2]);
         run(&mut cluster, 3_500);
         assert_eq!(cluster.net.seen_by(0), [0, 1]);
+    }
+
+    #[test]
+    fn a_disk_that_recovers_during_the_drain_does_not_keep_its_node_a_leaver() {
+        let mut cluster = Cluster::planted(3, Planted::NONE);
+        cluster.full = vec![2];
+        while cluster.view().leaving.is_empty() {
+            run(&mut cluster, 100);
+        }
+        cluster.full.clear();
+        run(&mut cluster, 20_000);
+        assert!(cluster.is_whole(&[0, 1, 2]), "{:#?}", cluster.view());
     }
 
     #[test]
