@@ -319,8 +319,10 @@ mod tests {
             cluster.net.kill(place);
             cluster.net.sims[place].disk_orders.clear();
         }
-        cluster.start(0);
-        cluster.start(1);
+        for place in [0, 1] {
+            cluster.net.start_again(place, &[0, 1, 2], Planted::NONE);
+            cluster.give_store(place);
+        }
         run(&mut cluster, 90_000);
         assert!(cluster.net.serving(&[0, 1]), "{:#?}", cluster.view());
     }
