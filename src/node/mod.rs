@@ -200,7 +200,7 @@ impl Node {
     /// the majority. A node leaves the list when it returns or is [forgotten](Self::forget). A
     /// stopped one also does when a node with a new name joins. A node is not listed if it has
     /// [left for good](Self::leave_for_good), or stops while the cluster keeps its [expected
-    /// size](NodeBuilder::begin_with).
+    /// size](crate::NodeBuilder::begin_with).
     pub fn stopped_members(&self) -> Vec<StoppedMember> {
         self.shared.members.shortfall().stopped
     }
