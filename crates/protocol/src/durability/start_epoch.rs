@@ -1,5 +1,5 @@
-//! Chooses the epoch of a cold start. Epochs order the stores and the copies of an actor, so a later
-//! start needs a later one, and nobody may have to wait for that.
+//! Chooses the epoch of a cold start. Epochs order the stores and the copies of an actor, so a
+//! later start needs a later one, and nobody may have to wait for that.
 //!
 //! Rule: **Start epoch** (durability).
 //!

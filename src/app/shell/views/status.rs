@@ -75,8 +75,8 @@ pub(crate) fn shows_outage(lines: &[String]) -> bool {
             .is_ok_and(|status: Value| status["serving"] == 0)
 }
 
-/// The stopped members that no alarm describes. While no node is missing, the alarm `member_missing`
-/// is about the oldest one.
+/// The stopped members that no alarm describes. While no node is missing, the alarm
+/// `member_missing` is about the oldest one.
 fn stopped_without_alarm(status: &ClusterStatus) -> impl Iterator<Item = &StoppedMember> {
     let mut kinds = status.alarms.iter().map(|row| row.item.kind);
     let has_alarm = kinds.any(|kind| kind == AlarmKind::MemberMissing);

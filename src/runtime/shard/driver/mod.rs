@@ -477,8 +477,8 @@ impl Driver {
         if view.leaving.contains(&me) && self.is_drained() {
             self.actors.retire();
         }
-        // Only the engine refuses calls in restore mode, and forwards those of a leaver. So none may
-        // go directly to an actor.
+        // Only the engine refuses calls in restore mode, and forwards those of a leaver. So none
+        // may go directly to an actor.
         let is_closed = |view: &View| view.is_restoring() || view.leaving.contains(&me);
         if is_closed(&view) {
             self.handle.residents.set_open(false);

@@ -158,7 +158,7 @@ impl World {
     }
 
     /// The random number for an epoch jump. Without a clock it is the worst case: a later jump is
-    /// shorter than an earlier one. `model/start_epoch.rs` checks that the shipped rule does better.
+    /// shorter than an earlier one. `model/start_epoch.rs` checks the shipped rule.
     fn random_jump(&self, config: &Config) -> u64 {
         let happened = config.faults - self.faults;
         1_000

@@ -10,8 +10,8 @@
 //!
 //! Rule: **Claim** (directory).
 //!
-//! A node that steps out still has clients, but must own nothing. It claims no key, and forwards the
-//! request to the home instead. That treats it like one with a wrong hint.
+//! A node that steps out still has clients, but must own nothing. It claims no key, and forwards
+//! the request to the home instead. That treats it like one with a wrong hint.
 //!
 //! The state of the rule is the [`Unrouted`] requests. [`Router`] passes them to an actor or to
 //! [`Forwards`], or ends them in [`PendingRequests`]. If this node is the home, the router calls
