@@ -106,11 +106,13 @@ impl Node {
         }
     }
 
-    /// Checks that enough members would serve after this node has left for good.
+    /// Checks that enough members would serve writes after this node has left for good.
     pub(crate) fn check_leave(&self) -> Result<(), String> {
         let view = self.view();
-        let is_absent =
-            |name: &NodeName| view.leaving.contains(name) || view.waiting_for.contains(name);
+        let failed = self.shared.disk.failed();
+        let is_absent = |name: &NodeName| {
+            view.leaving.contains(name) || view.waiting_for.contains(name) || failed.contains(name)
+        };
         let others = view.members.iter().filter(|name| *name != self.name());
         let remaining = others.filter(|name| !is_absent(name)).count();
         // A node that is in no cluster has a view of its own, with the first epoch.
@@ -118,7 +120,7 @@ impl Node {
             return Ok(());
         }
         Err(format!(
-            "the cluster needs {SERVING_MIN} nodes to serve, and this would leave {remaining}; nothing was done; first add a node, or type 'leave --force'"
+            "the cluster needs {SERVING_MIN} nodes to serve, and this would leave {remaining} that can take writes; nothing was done; first solve the problems in 'cluster status' or add a node, or type 'leave --force'"
         ))
     }
 

@@ -139,7 +139,9 @@ impl ShutdownHandle {
             }
             if let Some(claim) = &claim {
                 ends::log_end(&shared, &why, &silent);
-                if matches!(why, Stopped::Left(_)) {
+                // A node that has refused to join leaves the record of the previous end as it was.
+                let has_refused = matches!(why, Stopped::DiskMismatch(_));
+                if matches!(why, Stopped::Left(_)) || has_refused && !claim.ended_uncleanly() {
                     claim.leave();
                 }
             }

@@ -50,7 +50,10 @@ pub(super) fn text(status: &ClusterStatus) -> Vec<String> {
         lines.push(format!("last restore point: {age} ago"));
     }
     let mut problems = alarms(status);
-    problems.extend(status.nodes.iter().filter_map(node_problem));
+    let is_stopped =
+        |row: &&NodeSummary| status.stopped.iter().any(|member| member.node == row.node);
+    let others = status.nodes.iter().filter(|row| !is_stopped(row));
+    problems.extend(others.filter_map(node_problem));
     problems.extend(stopped_without_alarm(status).map(|member| format!("- {}", member.advice())));
     if problems.is_empty() && status.serving < count {
         problems.push("- a node is shutting down, or has just been lost; ask again".to_owned());
@@ -85,10 +88,11 @@ fn stopped_without_alarm(status: &ClusterStatus) -> impl Iterator<Item = &Stoppe
     status.stopped.iter().skip(described)
 }
 
-/// The line for a node that does not serve. A missing or a stopped one has its own advice.
+/// The line for a node that does not serve. A missing one has its alarm instead.
 fn node_problem(NodeSummary { node, state, .. }: &NodeSummary) -> Option<String> {
     let advice = match state.as_str() {
-        "serving" | "syncing" | "missing" | "stopped" | STEPPED_OUT => return None,
+        "serving" | "syncing" | "missing" => return None,
+        STEPPED_OUT => "it returns by itself once its disk works".to_owned(),
         "unreachable" => "see whether it runs and can be reached".to_owned(),
         "leaving" => "wait until it has stopped".to_owned(),
         _ => format!("'--remsh {node} --eval view' shows what it waits for"),

@@ -78,6 +78,7 @@ fn a_node_joins_a_cluster_with_another_choice_of_disks_only_with_write_behind() 
 
         stage.start_as(vec![joiner.flag("--write-behind")]);
         stage.check_all();
+        assert!(!stage.log("c").contains("it did not leave"));
         let status = a.lines("cluster status").join("\n");
         assert!(
             status.contains("writes are not durable: there is no disk on"),

@@ -120,6 +120,8 @@ fn all_nodes_stay_if_all_disks_are_full_and_reads_go_on_after_a_restart() {
     assert_refused(&b, &players[0]);
     read_all(&b, &players, 1);
     assert_eq!(b.view().members, ABC);
+    let refusal = b.ask("node leave");
+    assert!(refusal.contains("leave --force"), "{refusal}");
 
     stage.kill(&["a"]);
     stage.start_serving(&["a"]);
