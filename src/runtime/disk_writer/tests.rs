@@ -68,7 +68,6 @@ fn checkpoint() -> WriterCommand {
         number: 1,
         incarnation: 1,
         released: 0,
-        follows_failure: false,
         manifest: Manifest::default(),
     }))
 }

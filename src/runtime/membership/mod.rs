@@ -276,9 +276,10 @@ impl MembersActor {
                             dead, handed_over, ..
                         } => {
                             for who in &*dead {
-                                match handed_over.contains(who) {
-                                    true => ended(s, who, Departure::Left),
-                                    false => ended(s, who, Departure::Died),
+                                if !handed_over.contains(who) {
+                                    ended(s, who, Departure::Died);
+                                } else if s.ends.get(who) != Some(&Departure::SteppedOut) {
+                                    ended(s, who, Departure::Left);
                                 }
                             }
                         }

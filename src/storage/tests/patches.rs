@@ -133,7 +133,6 @@ impl PatchingKeeper {
             number: self.checkpoints,
             incarnation: 1,
             released: self.checkpoints.saturating_sub(RELEASE_LAG),
-            follows_failure: false,
             manifest: Manifest::default(),
         };
         self.shard.begin_checkpoint(&checkpoint, walk);

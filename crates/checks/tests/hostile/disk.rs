@@ -25,7 +25,6 @@ impl Disk {
             number: self.number,
             incarnation,
             released: self.number - 1,
-            follows_failure: false,
             manifest: Manifest::default(),
         };
         shard.begin_checkpoint(&checkpoint, None);

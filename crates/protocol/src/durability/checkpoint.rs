@@ -246,7 +246,6 @@ impl Checkpoints {
             number: number + 1,
             incarnation: self.incarnation,
             released: self.released,
-            follows_failure: self.has_failed,
             manifest: self.manifest().clone(),
         })));
         true

@@ -97,8 +97,6 @@ pub struct Checkpoint {
     pub incarnation: u64,
     /// The disk removes the records that were dropped before the checkpoint of this number began.
     pub released: u64,
-    /// Whether the checkpoint before it has failed.
-    pub follows_failure: bool,
     /// The manifest that ends the checkpoint.
     pub manifest: Manifest,
 }

@@ -330,7 +330,6 @@ impl Shard {
     /// [`Engine::is_checkpointing`] reports whether it began.
     pub fn begin_checkpoint(&mut self, checkpoint: &Checkpoint, walk: Option<CompactionShare>) {
         if checkpoint.incarnation == self.me.incarnation {
-            self.engine.end_checkpoint(!checkpoint.follows_failure);
             let numbers = (checkpoint.number, checkpoint.released);
             self.engine
                 .begin_checkpoint(numbers, walk, &checkpoint.manifest.off_disk);

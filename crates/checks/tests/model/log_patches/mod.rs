@@ -282,7 +282,6 @@ impl State {
             number: self.checkpoint,
             incarnation: id(1).incarnation,
             released: self.released,
-            follows_failure: false,
             manifest: Manifest::default(),
         };
         let walk = self.compaction.map(|(compaction, _)| match share {

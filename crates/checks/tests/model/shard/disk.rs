@@ -70,7 +70,6 @@ impl Disk {
             number: NUMBER,
             incarnation,
             released: 0,
-            follows_failure: false,
             manifest: Manifest::default(),
         };
         shard.begin_checkpoint(&checkpoint, None);

@@ -28,12 +28,6 @@ impl Engine {
         self.slots.is_checkpointing(number)
     }
 
-    /// Records that all checkpoints so far are durable, or that the last one has failed. Due before
-    /// the next one begins.
-    pub(crate) fn end_checkpoint(&mut self, is_durable: bool) {
-        self.slots.end_checkpoint(is_durable);
-    }
-
     /// Begins a checkpoint. `numbers` holds its own number, and the number of the last checkpoint
     /// whose dropped records may be removed.
     pub(crate) fn begin_checkpoint(
@@ -55,11 +49,13 @@ impl Engine {
         let is_awaited = self.durable.waiters.is_awaited()
             || self.cx.barrier.resident.awaits_checkpoint() && !self.done_sent();
         let end = self.slots.copy_next(to)?;
+        let is_awaited = is_awaited || end.is_awaited;
         Some(CheckpointEnd { is_awaited, ..end })
     }
 
     /// Answers those who have waited for a checkpoint, which is durable now.
     pub(crate) fn written(&mut self, leased: bool, number: u64, out: &mut dyn Effects) {
+        self.slots.written(number);
         let waiters = self.durable.waiters.written(number, self.cx.planted);
         for (from, version) in waiters.syncs {
             if from != *self.cx.layout.me() {

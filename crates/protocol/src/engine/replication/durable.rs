@@ -390,6 +390,21 @@ mod tests {
     }
 
     #[test]
+    fn a_keeper_has_a_value_once_its_checkpoint_is_durable_though_no_other_begins() {
+        let mut shard = node("b@h");
+        shard.put("a@h", 1, 1, "1");
+        shard.engine.begin_checkpoint((1, 0), None, &[]);
+        let end = std::iter::repeat_with(|| shard.engine.copy_next(&mut Discarded));
+        assert!(end.flatten().next().is_some_and(|end| end.is_awaited));
+        shard.engine.written(true, 1, &mut Vec::new());
+        let effects = shard.hear("a@h", Msg::SyncValue(version(&shard, 1)));
+        assert_eq!(
+            sent_to("a@h", &effects),
+            [&Msg::HasValue(version(&shard, 1))]
+        );
+    }
+
+    #[test]
     fn an_older_keeper_is_not_asked_for_a_value_when_a_wait_has_ended() {
         let mut view = with_stores(1);
         view.members[1].level = 2;

@@ -24,7 +24,7 @@
 //!   value, a request for the version or a new view ends that.
 //!
 //! The flags also tell whether the disk has the value of a slot. A checkpoint clears a flag before
-//! it is durable, so the changed values that it has copied stay listed until the next one begins.
+//! it is durable, so the changed values that it has copied stay listed until then.
 //!
 //! [`DirtyRecords`] owns the lists. It reads the table, and clears the dirty flags of the slots
 //! that it has written.
@@ -129,8 +129,8 @@ pub struct CheckpointEnd {
     /// Whether the shard has forgotten which records it dropped. Only a compaction removes those
     /// from the disk.
     pub has_lost_track: bool,
-    /// Whether durable replies wait for this checkpoint. The shard must then be told when it is
-    /// durable.
+    /// Whether outputs wait for this checkpoint, or it has changed values. The shard must then be
+    /// told when it is durable.
     pub is_awaited: bool,
 }
 
@@ -289,13 +289,10 @@ impl DirtyRecords {
         is_copied && (is_synced || self.planted.has(Defect::CopiedIsSynced))
     }
 
-    /// Records whether all checkpoints so far are durable, before the next one begins.
-    pub(super) fn end_checkpoint(&mut self, is_durable: bool) {
-        if is_durable {
+    /// Records that the checkpoint of this number is durable.
+    pub(super) fn written(&mut self, number: u64) {
+        if number == self.checkpoint.number {
             self.unsynced.clear();
-        } else {
-            // A disk that keeps failing makes the list no longer than the table.
-            self.unsynced.sort();
         }
     }
 
@@ -359,6 +356,8 @@ impl DirtyRecords {
         off_disk: &[ActorKind],
     ) {
         self.retained.begin_checkpoint((number, released));
+        // A disk that keeps failing makes the list no longer than the table.
+        self.unsynced.sort();
         let checkpoint = &mut self.checkpoint;
         checkpoint.dirty.append(&mut self.dirty);
         if checkpoint.dirty.len() > 2 * table.len() + AT_ONCE {
@@ -430,7 +429,7 @@ impl DirtyRecords {
                     .map(|(checkpoint, _)| *checkpoint)
                     .or(next),
                 has_lost_track: std::mem::take(&mut self.has_lost_track),
-                is_awaited: false,
+                is_awaited: !self.unsynced.hashes.is_empty(),
             });
         }
         None

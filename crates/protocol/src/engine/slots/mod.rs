@@ -395,10 +395,10 @@ impl Slots {
             })
     }
 
-    /// Records whether all checkpoints so far are durable.
-    pub(super) fn end_checkpoint(&mut self, is_durable: bool) {
+    /// Records that the checkpoint of this number is durable.
+    pub(super) fn written(&mut self, number: u64) {
         if let Some((dirty, _)) = self.inventory.for_checkpoint() {
-            dirty.end_checkpoint(is_durable);
+            dirty.written(number);
         }
     }
 
