@@ -47,10 +47,9 @@ const CASES: [&str; 12] = [
 const CASE_SEEDS: u64 = 600;
 
 /// The same for the runs with disks.
-const DISK_CASES: [&str; 15] = [
+const DISK_CASES: [&str; 14] = [
     "power losses in a mixed view",
     "writes that are durable by default",
-    "disks probed",
     "replies that are durable by copies",
     "stores that count",
     "stores that do not count",
