@@ -175,7 +175,7 @@ pub use gen_server::timer::Timer;
 pub use gen_server::{Accepts, Answer, BoxError, CallFilter, Context, GenServer, JobType, ReplyTo};
 pub use info::{ClusterDurability, DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};
 #[doc(inline)]
-pub use inspect::work::{JobInfo, SlowHandler, WaitingSends};
+pub use inspect::work::{DeadLetter, DeadLetterKind, JobInfo, SlowHandler, WaitingSends};
 pub use net::Counters;
 pub use node::Node;
 pub use node::builder::NodeBuilder;

@@ -98,7 +98,8 @@ pub struct Vitals {
     pub sends_delivered: u64,
     /// How many were refused, or failed for good.
     pub sends_refused: u64,
-    /// How many of the refused ones had no `or_else` call.
+    /// How many of the refused ones had no `or_else` call, and so became dead letters or were
+    /// ignored.
     pub sends_dropped: u64,
     /// How many were under way at a loss of data, so that they may be lost or repeated. The
     /// receiver's node may count them too.
@@ -126,7 +127,7 @@ pub struct Vitals {
     pub jobs_completed: u64,
     /// How many have ended with the call of [`Job::failed`](crate::Job::failed).
     pub jobs_failed: u64,
-    /// How many were dropped, because that call has failed too.
+    /// How many became dead letters, because their last call has failed.
     pub jobs_dropped: u64,
     /// How many items [`Node::unreadable`](crate::Node::unreadable) lists.
     pub unreadable: u64,
@@ -161,6 +162,8 @@ pub struct Vitals {
     pub memory_tables: u64,
     /// How many loads of tables it has begun.
     pub table_loads: u64,
+    /// How many [dead letters](crate::Node::dead_letters) the actors have whose home it is.
+    pub dead_letters: u64,
 }
 
 /// A former member that the cluster lacks: see
@@ -391,7 +394,8 @@ pub enum AlarmKind {
     /// [call timeout](crate::config::Config::call_timeout).
     SlowHandler,
     /// Within the last hour, this node has dropped a send or a timer as a
-    /// [poison message](crate::guide::errors#poison-messages).
+    /// [poison message](crate::guide::errors#poison-messages), since a member knows no dead
+    /// letters.
     PoisonMessage,
     /// This node is the home of actors whose timers, sends and jobs a failed import has paused.
     ImportPaused,
@@ -416,6 +420,8 @@ pub enum AlarmKind {
     RestoreMode,
     /// Within the last hour, this node has found damage in the log of its store.
     StoreDamaged,
+    /// This node is the home of actors with [dead letters](crate::Node::dead_letters).
+    DeadLetters,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -444,6 +450,7 @@ impl AlarmKind {
         Self::PoisonMessage,
         Self::ImportPaused,
         Self::Unreadable,
+        Self::DeadLetters,
         Self::WorkBehind,
         Self::Overloaded,
         Self::LoadsSlow,
@@ -484,6 +491,7 @@ impl AlarmKind {
             Self::DiskSlow => "disk_slow",
             Self::RestoreMode => "restore_mode",
             Self::StoreDamaged => "store_damaged",
+            Self::DeadLetters => "dead_letters",
             Self::Other => "other",
         }
     }

@@ -199,6 +199,10 @@ pub(crate) enum Maintenance {
     RewriteTable(String, u64),
     /// Answer whether a table has the page with this key.
     HasTablePage(Key),
+    /// Retry the dead letters with these ids, and answer how many there were.
+    RetryDeadLetters(Vec<u64>),
+    /// Discard them, and answer in the same way.
+    DiscardDeadLetters(Vec<u64>),
 }
 
 impl Maintenance {

@@ -98,8 +98,9 @@ pub enum CallError {
     )]
     Lost,
     /// Too many requests are already waiting ([backpressure](crate::guide::overload)), or the
-    /// actor's outbox has no capacity for the handler's [sends](crate::Context::send). This try was
-    /// not carried out.
+    /// actor's outbox has no capacity for the handler's [sends](crate::Context::send), perhaps
+    /// because of its [dead letters](crate::guide::errors#dead-letters). This try was not carried
+    /// out.
     ///
     /// An actor refuses a call that would time out in its mailbox, and estimates that wait from its
     /// recent handlers. So a burst that fits is admitted, and a single handler that hangs causes
@@ -235,6 +236,24 @@ impl CallError {
             | Self::NotHosted
             | Self::OtherRelease => true,
         }
+    }
+
+    /// Whether the cluster asks the caller to wait: for memory, a queue, a disk, its members or a
+    /// restore. Timers, sends and jobs do so without a time limit.
+    pub(crate) fn is_back_pressure(&self) -> bool {
+        matches!(
+            self,
+            Self::Overloaded
+                | Self::Full
+                | Self::DiskFailed(_)
+                | Self::Restoring
+                | Self::Repairing
+                | Self::Suspended(_)
+                | Self::PossibleLoss(_)
+                | Self::OtherCookie(_)
+                | Self::Alone
+                | Self::Leaving
+        )
     }
 
     /// The HTTP status that a web server should return for this error.

@@ -41,6 +41,9 @@ pub enum BackupRequest {
         shard: u32,
         /// At most [`FETCH_HASHES_MAX`], in strictly ascending order.
         hashes: Vec<u64>,
+        /// As in [`TransferRequest::Export`](super::TransferRequest::Export).
+        #[serde(default, skip_serializing_if = "crate::protocol::codec::is_default")]
+        knows_failed_work: bool,
     },
     /// Pauses all sends under this new, random id, and waits until all members have paused. The
     /// pause lapses unless it is renewed.

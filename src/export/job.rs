@@ -29,6 +29,9 @@ pub struct SavedJob {
     /// The [id](crate::JobContext::id) of the job that it retries.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub retry_of: Option<String>,
+    /// Its last call in MessagePack, once it has succeeded.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub result: Option<Blob>,
 }
 
 impl SavedJob {
@@ -43,6 +46,7 @@ impl SavedJob {
             error: job.error,
             input: job.input,
             retry_of: job.retry_of.map(|it| it.to_string()),
+            result: job.result,
         }
     }
 
@@ -55,6 +59,7 @@ impl SavedJob {
             id: self.id.parse()?,
             retry_of: self.retry_of.map(|it| it.parse()).transpose()?,
             input: self.input,
+            result: self.result,
             started_ms: self.started_ms,
             attempt: self.attempt,
             failures: self.failures,
@@ -67,6 +72,6 @@ impl SavedJob {
     /// The approximate size in bytes.
     pub(super) fn approx_bytes(&self) -> usize {
         let texts = self.name.len() + self.kind.len() + self.id.len() + self.error.len();
-        texts + self.input.len() + 32
+        texts + self.input.len() + self.result.as_ref().map_or(0, |call| call.len()) + 32
     }
 }

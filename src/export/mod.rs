@@ -9,17 +9,19 @@
 //!
 //! Shells and nodes of adjacent releases are compatible: `tests/wire` pins these bytes.
 //!
-//! `saved.rs` has the exported form of an actor, `sends.rs` that of its sends, `job.rs` that of its
-//! jobs, `history.rs` that of its events, and `table.rs` that of its tables. `stores.rs` has the
-//! offline export, and `backup.rs` the requests of the `backup` commands.
+//! `saved.rs` has the exported form of an actor. Those of its parts are in `timer.rs`, `sends.rs`,
+//! `job.rs`, `dead_letter.rs`, `history.rs` and `table.rs`. `stores.rs` has the offline export, and
+//! `backup.rs` the requests of the `backup` commands.
 
 pub mod backup;
+mod dead_letter;
 mod history;
 mod job;
 mod saved;
 mod sends;
 pub mod stores;
 mod table;
+mod timer;
 mod type_names;
 
 use base64::Engine;
@@ -31,11 +33,13 @@ use crate::protocol::codec;
 use crate::protocol::snapshot::BACKUP_BYTES_MAX;
 
 pub use crate::protocol::types::PAGE_TYPES;
+pub use dead_letter::{SavedDeadLetter, SavedWork};
 pub use history::{SavedEvent, SavedHistory, SavedSegment};
 pub use job::SavedJob;
-pub use saved::{FENCED, Saved, SavedContent, SavedState, SavedTimer};
+pub use saved::{FENCED, Saved, SavedContent, SavedState};
 pub use sends::{SavedHighWaterMark, SavedSend, SavedSendState};
 pub use table::SavedTable;
+pub use timer::SavedTimer;
 pub(crate) use type_names::{kind_of, name_of};
 
 /// The first word of a line with a [`TransferRequest`].
@@ -68,6 +72,10 @@ pub enum TransferRequest {
         /// All true. A node of 0.2.19 requires that. An earlier shell sends fewer flags, so it is
         /// not understood, and writes no file that lacks tables.
         flags: [bool; 6],
+        /// True. A shell of 0.2.19 omits it, and gets no actor [with failed
+        /// work](SavedContent::has_failed_work).
+        #[serde(default, skip_serializing_if = "codec::is_default")]
+        knows_failed_work: bool,
     },
     /// Imports these actors.
     Import {
@@ -99,13 +107,33 @@ pub enum TransferRequest {
     CheckStates(Vec<SavedState>),
     /// Keeps a later variant out of this position.
     Retired10(RetiredRequest),
+    /// Like `Import`, for actors [with failed work](SavedContent::has_failed_work). A node of
+    /// 0.2.19 does not understand it, and so drops nothing.
+    ImportFailedWork {
+        /// As in `Import`.
+        actors: Vec<Saved>,
+        /// As in `Import`.
+        replaces: bool,
+    },
 }
 
 impl TransferRequest {
     /// The request for the page of an export that begins at this cursor.
     pub fn export(from: Option<ExportCursor>) -> Self {
-        let flags = [true; 6];
-        Self::Export { from, flags }
+        Self::Export {
+            from,
+            flags: [true; 6],
+            knows_failed_work: true,
+        }
+    }
+
+    /// The request that imports these actors.
+    pub fn import(actors: Vec<Saved>, replaces: bool) -> Self {
+        if actors.iter().any(|actor| actor.content.has_failed_work()) {
+            Self::ImportFailedWork { actors, replaces }
+        } else {
+            Self::Import { actors, replaces }
+        }
     }
 }
 

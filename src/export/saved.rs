@@ -1,13 +1,15 @@
 //! An exported actor, and how it is decoded from a backup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::dead_letter::SavedDeadLetter;
 use super::history::SavedHistory;
 use super::job::SavedJob;
 use super::sends::SavedSendState;
 use super::table::SavedTable;
+use super::timer::SavedTimer;
 use super::type_names::name_of;
 use crate::call::Version;
 use crate::encoding;
@@ -30,7 +32,7 @@ pub struct Saved {
     pub key: String,
     /// The version that it had. An import ignores this.
     pub version: Version,
-    /// Its state, timers, sends, jobs, events and tables.
+    /// Its state, timers, sends, jobs, events, tables and dead letters.
     pub content: SavedContent,
 }
 
@@ -43,7 +45,7 @@ pub struct SavedContent {
     pub state: Blob,
     /// Sorted by due time.
     pub timers: Vec<SavedTimer>,
-    /// None unless the actor has sends or high-water marks.
+    /// None unless the actor has sends or high-water marks, or is deleted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub send_state: Option<Box<SavedSendState>>,
     /// Its jobs.
@@ -70,6 +72,9 @@ pub struct SavedContent {
     /// Its tables that have rows.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tables: Vec<SavedTable>,
+    /// Its dead letters, the oldest first.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub dead_letters: Vec<SavedDeadLetter>,
 }
 
 /// The state of a [`Saved`], for a check whether its type can read it.
@@ -83,22 +88,9 @@ pub struct SavedState {
     pub state: Blob,
 }
 
-/// A timer of a [`SavedContent`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct SavedTimer {
-    /// Empty for the timer of `send_after`.
-    pub name: String,
-    /// The time when the timer fires next, in milliseconds since 1970.
-    pub due_ms: u64,
-    /// The interval of a repeating timer. 0 if it fires once.
-    pub every_ms: u64,
-    /// Its call, in MessagePack.
-    pub call: Blob,
-}
-
 impl Saved {
-    /// Decodes the backup of an actor that has a state, sends or high-water marks. `types` has the
-    /// names of the known types. Also returns whether the actor has ever sent or received a send.
+    /// Decodes the backup of an actor that is no tombstone. `types` has the names of the known
+    /// types. Also returns whether the actor has ever sent or received a send.
     pub(crate) fn of_backup(
         key: &Key,
         version: Version,
@@ -138,15 +130,26 @@ impl SavedContent {
             jobs,
             history,
             tables,
+            dead_letters,
             ..
         } = snapshot;
-        let send_state = send_state.filter(|it| it.is_pending());
+        let dead_letters = dead_letters.0.into_iter();
+        let dead_letters: Vec<_> = dead_letters
+            .map(|letter| SavedDeadLetter::of(letter, types))
+            .collect();
         let is_deleted = content.state().is_none();
+        // Only the send state can say that an actor is deleted.
+        let send_state = if is_deleted && !dead_letters.is_empty() {
+            Some(send_state.unwrap_or_default())
+        } else {
+            send_state.filter(|it| it.is_pending())
+        };
         let send_state = send_state.map(|it| Box::new(SavedSendState::of(*it, is_deleted, types)));
         let (unnamed, state) = match content {
             snapshot::SnapshotContent::Nothing if send_state.is_some() => {
                 return Ok(Self {
                     send_state,
+                    dead_letters,
                     ..Self::default()
                 });
             }
@@ -154,16 +157,13 @@ impl SavedContent {
             snapshot::SnapshotContent::State(state) => (None, state),
             snapshot::SnapshotContent::Timed(timer, state) => (Some(timer), state),
         };
-        let saved = |timer: snapshot::StoredTimer| SavedTimer {
-            name: timer.name.to_string(),
-            due_ms: timer.time(),
-            every_ms: timer.every,
-            call: timer.call,
-        };
         // An import sets this timer again.
         named_timers.retain(|it| it.name != EXPIRY_TIMER);
-        let mut timers: Vec<SavedTimer> =
-            named_timers.into_iter().chain(unnamed).map(saved).collect();
+        let mut timers: Vec<SavedTimer> = named_timers
+            .into_iter()
+            .chain(unnamed)
+            .map(SavedTimer::of)
+            .collect();
         timers.sort_by_key(|timer| timer.due_ms);
         let (state_version, state) = encoding::split_state(&state)?;
         Ok(Self {
@@ -171,6 +171,7 @@ impl SavedContent {
             state: state.into(),
             timers,
             send_state,
+            dead_letters,
             jobs: jobs.0.into_iter().map(SavedJob::of).collect(),
             history: history
                 .map(|it| SavedHistory::of(&it, key).map(Box::new))
@@ -191,10 +192,36 @@ impl SavedContent {
         }
     }
 
-    /// Whether the actor has no state, but only sends or high-water marks.
+    /// Whether the actor has no state, but only sends, high-water marks or dead letters.
     pub fn is_deleted(&self) -> bool {
         let send_state = self.send_state.as_ref();
         send_state.is_some_and(|send_state| send_state.is_deleted)
+    }
+
+    /// Whether it has what release 0.2.19 does not know: dead letters, the result of a job, or a job
+    /// that waits for another of its name.
+    pub fn has_failed_work(&self) -> bool {
+        let names: BTreeSet<_> = self.jobs.iter().map(|job| &job.name).collect();
+        !self.dead_letters.is_empty()
+            || self.jobs.iter().any(|job| job.result.is_some())
+            || names.len() < self.jobs.len()
+    }
+
+    /// Checks that the jobs can be told apart, with those in dead letters.
+    ///
+    /// # Errors
+    /// A text for the user.
+    pub fn check_jobs(&self) -> Result<(), String> {
+        let failed = self.dead_letters.iter().flat_map(SavedDeadLetter::jobs);
+        let (mut ids, mut counts) = (BTreeSet::new(), BTreeMap::new());
+        for job in self.jobs.iter().chain(failed) {
+            let count = counts.entry(&job.name).or_insert(0);
+            *count += 1;
+            if !ids.insert(&job.id) || *count > 2 || *count == 2 && job.attempt > 0 {
+                return Err("two jobs have one id, or one name although the second has begun; give each its own".to_owned());
+            }
+        }
+        Ok(())
     }
 
     /// Whether an import sets a timer: one of the actor, or the one that drops its old events.
@@ -211,15 +238,13 @@ impl SavedContent {
 
     /// The approximate size in bytes.
     pub fn approx_bytes(&self) -> usize {
-        let of_timers = self
-            .timers
-            .iter()
-            .map(|it| it.name.len() + it.call.len() + 32);
+        let of_timers = self.timers.iter().map(SavedTimer::approx_bytes);
+        let of_dead_letters = self.dead_letters.iter().map(SavedDeadLetter::approx_bytes);
         let of_sends = self.send_state.as_ref().map_or(0, |it| it.approx_bytes());
         let of_jobs = self.jobs.iter().map(SavedJob::approx_bytes);
         let of_histories = self.histories().map(SavedHistory::approx_bytes);
         let of_names = self.tables.iter().map(|table| table.name.len());
         let of_lists = of_timers.chain(of_jobs).chain(of_histories).chain(of_names);
-        self.state.len() + of_sends + of_lists.sum::<usize>()
+        self.state.len() + of_sends + of_lists.chain(of_dead_letters).sum::<usize>()
     }
 }

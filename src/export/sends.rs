@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use super::type_names::{kind_of, name_of};
 use crate::protocol::blob::Blob;
@@ -48,6 +49,9 @@ pub struct SavedSend {
     /// Whether that call takes the result of the send, whatever its outcome.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub wants_result: bool,
+    /// Whether a failure leaves no dead letter.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub ignores_failure: bool,
 }
 
 /// A high-water mark of a [`SavedSendState`]: the latest send received from one stream.
@@ -75,15 +79,6 @@ impl SavedSendState {
         is_deleted: bool,
         types: &BTreeMap<ActorKind, String>,
     ) -> Self {
-        let send = |it: QueuedSend| SavedSend {
-            actor_type: name_of(it.to.kind(), types),
-            key: it.to.name().to_owned(),
-            number: it.number,
-            made_ms: it.made_ms,
-            call: it.call,
-            or_else: it.or_else,
-            wants_result: it.result_at.is_some(),
-        };
         let mark = |it: HighWaterMark| SavedHighWaterMark {
             actor_type: name_of(it.from.kind(), types),
             key: it.from.name().to_owned(),
@@ -96,7 +91,11 @@ impl SavedSendState {
             is_deleted,
             stream: send_state.stream,
             last: send_state.last,
-            sends: send_state.outbox.into_iter().map(send).collect(),
+            sends: send_state
+                .outbox
+                .into_iter()
+                .map(|send| SavedSend::of(send, types))
+                .collect(),
             marks: send_state.marks.into_iter().map(mark).collect(),
         }
     }
@@ -118,23 +117,14 @@ impl SavedSendState {
         };
         let mut latest = BTreeMap::new();
         for send in self.sends {
-            let to = key_of(&send.actor_type, &send.key)?;
-            if latest.insert(to.clone(), send.number).unwrap_or(0) >= send.number {
+            let send = send.into_stored(epoch, placeholder_in)?;
+            if latest.insert(send.to.clone(), send.number).unwrap_or(0) >= send.number {
                 return Err(format!(
                     "the numbers of its sends to '{}' must rise, from at least 1",
-                    send.key
+                    send.to.name()
                 ));
             }
-            let or_else = send.or_else.as_deref().filter(|_| send.wants_result);
-            send_state.outbox.push(QueuedSend {
-                result_at: or_else.map(placeholder_in).transpose()?,
-                to,
-                number: send.number,
-                made_ms: send.made_ms,
-                epoch,
-                call: send.call,
-                or_else: send.or_else,
-            });
+            send_state.outbox.push(send);
         }
         let mut streams = BTreeSet::new();
         for mark in self.marks {
@@ -153,6 +143,7 @@ impl SavedSendState {
                 epoch,
                 outcome: outcome_of(&mark.outcome)?,
                 result: mark.result,
+                error: SmolStr::default(),
             });
         }
         Ok(send_state)
@@ -160,14 +151,51 @@ impl SavedSendState {
 
     /// The approximate size in bytes.
     pub(super) fn approx_bytes(&self) -> usize {
-        let of_sends = self.sends.iter().map(|it| {
-            let or_else = it.or_else.as_ref().map_or(0, |call| call.len());
-            it.actor_type.len() + it.key.len() + it.call.len() + or_else
-        });
+        let of_sends = self.sends.iter().map(SavedSend::approx_bytes);
         let marks = self.marks.iter();
         let of_marks =
             marks.map(|it| it.actor_type.len() + it.key.len() + it.outcome.len() + it.result.len());
-        of_sends.chain(of_marks).map(|bytes| bytes + 32).sum()
+        of_sends.chain(of_marks.map(|bytes| bytes + 32)).sum()
+    }
+}
+
+impl SavedSend {
+    pub(super) fn of(send: QueuedSend, types: &BTreeMap<ActorKind, String>) -> Self {
+        Self {
+            actor_type: name_of(send.to.kind(), types),
+            key: send.to.name().to_owned(),
+            number: send.number,
+            made_ms: send.made_ms,
+            call: send.call,
+            or_else: send.or_else,
+            wants_result: send.result_at.is_some(),
+            ignores_failure: send.ignores_failure,
+        }
+    }
+
+    /// As [`SavedSendState::into_stored`].
+    pub(crate) fn into_stored(
+        self,
+        epoch: Epoch,
+        placeholder_in: fn(&[u8]) -> Result<ByteRange, String>,
+    ) -> Result<QueuedSend, String> {
+        let or_else = self.or_else.as_deref().filter(|_| self.wants_result);
+        Ok(QueuedSend {
+            result_at: or_else.map(placeholder_in).transpose()?,
+            to: key_of(&self.actor_type, &self.key)?,
+            number: self.number,
+            made_ms: self.made_ms,
+            epoch,
+            call: self.call,
+            or_else: self.or_else,
+            ignores_failure: self.ignores_failure,
+        })
+    }
+
+    /// The approximate size in bytes.
+    pub(super) fn approx_bytes(&self) -> usize {
+        let or_else = self.or_else.as_ref().map_or(0, |call| call.len());
+        self.actor_type.len() + self.key.len() + self.call.len() + or_else + 32
     }
 }
 

@@ -15,8 +15,9 @@ use crate::call::CallTransport;
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::jobs::{
-    AttemptId, FAILURES_OF_DISCARDED_JOB, JobChange, JobId, JobTable, LOST_NODES_MAX, StoredJob,
+    AttemptId, FAILURES_OF_DISCARDED_JOB, JobChange, JobId, LOST_NODES_MAX, StoredJob,
 };
+use crate::protocol::shard::Backup;
 use crate::protocol::types::Key;
 use crate::round_trip;
 use crate::util::clock;
@@ -122,8 +123,9 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     type Actor: GenServer;
 
     /// Runs one attempt, and returns the job's last call to its actor. That call and the end of the
-    /// job take effect together, exactly once. If its handler refuses or fails, the attempt has
-    /// failed.
+    /// job take effect together, exactly once. The call is stored first, so the job does not run
+    /// again if its handler refuses or fails. The handler gets five tries, and then the job is a
+    /// [dead letter](crate::guide::errors#dead-letters).
     ///
     /// An attempt can be dropped at any `await`, and may overlap with the next one for a moment. So
     /// its external effects must be idempotent: see [`JobContext::id`]. It has no timeout, unless
@@ -134,8 +136,7 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
         cx: &JobContext<Self::Actor>,
     ) -> impl Future<Output = Result<<Self::Actor as GenServer>::Call, BoxError>> + Send;
 
-    /// The last call of a job that has failed. Its handler must not refuse or fail: the job would
-    /// then be dropped, and only logged.
+    /// The last call of a job that has failed. It is retried like that of [`run`](Self::run).
     fn failed(self, failure: JobFailure) -> <Self::Actor as GenServer>::Call;
 }
 
@@ -176,17 +177,17 @@ pub struct JobContext<G> {
 
 impl<G: GenServer> Context<G> {
     /// The [`Job`] with this name. Starting or cancelling it takes effect if the handler succeeds,
-    /// and ends the previous job of that name: the actor gets no further call from it.
+    /// and discards the [dead letter](crate::guide::errors#dead-letters) of that name.
     pub fn job(&self, name: impl AsRef<str>) -> NamedJob<'_, G> {
         let name = SmolStr::new(name);
         NamedJob { cx: self, name }
     }
 
     /// Tells the handler which jobs its actor has. One that `end` removes does not count.
-    pub(crate) fn set_jobs(&mut self, jobs: &JobTable, end: Option<&JobChange>) {
-        let stays = |name: &SmolStr| !matches!(end, Some(JobChange::Remove(it)) if it == name);
-        let names = jobs.0.iter().map(|it| it.name.clone());
-        self.job_names = names.filter(stays).collect();
+    pub(crate) fn set_jobs(&mut self, backup: &Backup, end: Option<&JobChange>) {
+        let jobs = backup.jobs().0.iter().chain(backup.dead_letters().jobs());
+        let staying = jobs.filter(|job| end != Some(&JobChange::End(job.id)));
+        self.job_names = staying.map(|job| job.name.clone()).collect();
     }
 
     /// Takes the changes that the handler has made to the jobs.
@@ -198,6 +199,10 @@ impl<G: GenServer> Context<G> {
 impl<G: GenServer> NamedJob<'_, G> {
     /// Starts the job, once this handler's change is replicated and, with disks, durable. Returns
     /// its [id](JobContext::id).
+    ///
+    /// If a job of this name has begun, the new one waits until the actor has its last call. A job
+    /// that has not begun is replaced. To end a running job instead, [cancel](Self::cancel) it
+    /// first.
     ///
     /// A call that would leave more than [`JOBS_MAX`](crate::JOBS_MAX) jobs, or more than 1 MiB of
     /// inputs, fails and changes nothing.
@@ -211,7 +216,8 @@ impl<G: GenServer> NamedJob<'_, G> {
 
     /// Like [`start`](Self::start), but the job keeps the [id](JobContext::id) of an earlier one,
     /// such as [`JobFailure::id`]. So a service that has already seen this idempotency key does not
-    /// repeat its effect. The attempts, the failures and the lost nodes are counted anew.
+    /// repeat its effect. The attempts, the failures and the lost nodes are counted anew. It runs
+    /// before another job of this name that has not begun.
     ///
     /// # Errors
     /// As for `start`, or `id` does not have 32 hexadecimal digits.
@@ -247,21 +253,27 @@ impl<G: GenServer> NamedJob<'_, G> {
             ..StoredJob::default()
         };
         let id = job.id.to_string();
-        lock(&cx.jobs).push(JobChange::Put(Box::new(job)));
+        let mut changes = lock(&cx.jobs);
+        // A member of an earlier release would run two jobs of one name.
+        if !cx.transport().conditions().keeps_failed_work() {
+            changes.push(JobChange::Cancel(job.name.clone()));
+        }
+        changes.push(JobChange::Start(Box::new(job)));
         Ok(id)
     }
 
-    /// Whether the actor had this job when the handler began: the job runs, or waits for an
-    /// attempt. False in the handler of the job's last call, and in a
+    /// Whether the actor had this job when the handler began: the job runs, waits, or is a dead
+    /// letter. In the handler of its last call, only a job that waits for it counts. False in a
     /// [replay](crate::testing::replay).
     #[doc(alias = "is_running")]
     pub fn exists(&self) -> bool {
         self.cx.job_names.contains(&self.name)
     }
 
-    /// Cancels the job, if there is one. Its running attempt is dropped.
+    /// Cancels the job, if there is one, and the job that waits for it. Its running attempt is
+    /// dropped, and the actor gets no further call from it.
     pub fn cancel(self) {
-        lock(&self.cx.jobs).push(JobChange::Remove(self.name));
+        lock(&self.cx.jobs).push(JobChange::Cancel(self.name));
     }
 }
 
@@ -302,11 +314,11 @@ impl<G: GenServer> JobContext<G> {
     }
 
     /// Calls the job's actor, to store or to read progress. The call is deduplicated, and retried
-    /// for up to four minutes.
+    /// for up to four minutes. It waits for back pressure, such as full memory, without a limit.
     ///
     /// # Errors
-    /// As for [`Server::call`]. If the job was cancelled or replaced, or a later attempt has begun,
-    /// no handler runs, and the error is [`CallError::Superseded`].
+    /// As for [`Server::call`]. If the job was cancelled, or a later attempt has begun, no handler
+    /// runs, and the error is [`CallError::Superseded`].
     pub async fn call<T: DeserializeOwned>(
         &self,
         ask: impl FnOnce(ReplyTo<T>) -> G::Call,

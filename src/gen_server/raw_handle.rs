@@ -326,7 +326,8 @@ impl RawHandle {
         let tries = self.once.as_deref().unwrap_or(&own);
         let (mut over, mut pauses) = (self.transport.sleep(time), 0);
         let mut refusals = 0;
-        let end_ms = self.transport.now_ms() + clock::ms_of(time);
+        let mut end_ms = self.transport.now_ms() + clock::ms_of(time);
+        let waits_for_back_pressure = self.attempt.is_some() && time == retry::RETRIES_MAX;
         loop {
             let mut request = self.stamped(request.clone(), Some(tries));
             let time_left = Duration::from_millis(end_ms.saturating_sub(self.transport.now_ms()));
@@ -342,6 +343,11 @@ impl RawHandle {
                     return Err(tries.failed(CallError::Unknown { timeout_ms }, false, made_ms));
                 }
             };
+            // No try has been carried out, so the id cannot expire.
+            if waits_for_back_pressure && error.is_back_pressure() {
+                over = self.transport.sleep(time);
+                end_ms = self.transport.now_ms() + clock::ms_of(time);
+            }
             let random = self.transport.random();
             let pause = if error == CallError::Overloaded {
                 refusals += 1;

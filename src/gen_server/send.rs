@@ -104,8 +104,8 @@ impl<G: GenServer> Context<G> {
     /// ```
     ///
     /// Both closures run at once. So `on_result` gets a placeholder, which it must only move into
-    /// its call. The handler of that call must not refuse or fail: the result would then be
-    /// dropped, and only logged.
+    /// its call. If the handler of that call refuses or fails, the result is a
+    /// [dead letter](crate::guide::errors#dead-letters).
     ///
     /// A send from the receiver to this actor usually overtakes the result, even if a later call
     /// has made it. If their order matters, let the receiver answer with a send too.
@@ -120,7 +120,7 @@ impl<G: GenServer> Context<G> {
     ///
     /// The reply is stored, so its type must stay [compatible](crate::guide::migrations). An
     /// unreadable result waits for another release, and so do the actor's later results. If an
-    /// operator discards it, the sender never learns the outcome.
+    /// operator discards it, it is a dead letter.
     ///
     /// # Errors
     /// As for [`send`](Self::send) and [`Sent::or_else`], or the placeholder is not in the call.
@@ -151,6 +151,7 @@ impl<G: GenServer> Context<G> {
             call: self.serialized(call, 0)?,
             or_else: None,
             result_at: None,
+            ignores_failure: false,
         })
     }
 
@@ -178,7 +179,8 @@ impl<G: GenServer> Context<G> {
 
 impl<G: GenServer> Sent<'_, G> {
     /// Gives this actor `call`, exactly once, if the receiver refuses the send, returns an error or
-    /// panics. Without it, such a send is dropped and logged. A temporary error is retried instead.
+    /// panics. Without it, such a send is a [dead letter](crate::guide::errors#dead-letters). A
+    /// temporary error is retried instead.
     ///
     /// # Errors
     /// The call cannot be serialized and read back, or both calls together have more than 512 KiB.
@@ -193,6 +195,13 @@ impl<G: GenServer> Sent<'_, G> {
         let call = self.cx.serialized(&call, taken)?;
         lock(&self.cx.sends)[self.index].or_else = Some(call);
         Ok(())
+    }
+
+    /// Says that a failure of this send does not matter, so that it leaves no
+    /// [dead letter](crate::guide::errors#dead-letters). A temporary error is still retried.
+    #[doc(alias = "fire and forget")]
+    pub fn ignore_failure(self) {
+        lock(&self.cx.sends)[self.index].ignores_failure = true;
     }
 }
 

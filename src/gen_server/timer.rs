@@ -30,9 +30,10 @@ use super::{Accepts, Context, GenServer};
 /// fires. A timer waits until its change is on the [disks](crate::guide::disks), unless its type
 /// is [write-behind](GenServer::WRITE_BEHIND).
 ///
-/// A one-shot timer whose handler fails does not fire again, with two exceptions. It is retried
-/// every second for five minutes if the handler returns a temporary error of another actor, or
-/// sends while its outbox is full. It is also retried if there is no memory for its change.
+/// A timer waits for back pressure without a limit: for memory, a table, a full outbox, a disk or a
+/// restore. After another temporary error it is retried every second, for five minutes from its
+/// first attempt. If its handler refuses, panics or fails otherwise, the timer is a
+/// [dead letter](crate::guide::errors#dead-letters). Setting or cancelling it discards that.
 ///
 /// When a node is lost, the timers of the actors that are active on other nodes go on. Any other
 /// timer that was due by then waits until the actors in memory have their replicas again.
@@ -129,8 +130,9 @@ impl<G: GenServer> Timer<'_, G> {
     /// The actor gets `call` periodically, starting one `period` after [`Context::now`]. The period
     /// must not be zero. Setting the timer again postpones its next tick, even a due one.
     ///
-    /// The timer keeps firing if a handler fails or panics. It does not drift: after a late firing,
-    /// the next one is on schedule, and those missed in between are skipped.
+    /// The timer keeps firing if a handler fails or panics. Its last failed tick is a dead letter
+    /// until a tick succeeds. It does not drift: after a late firing, the next one is on schedule,
+    /// and those missed in between are skipped.
     pub fn every<C>(self, period: Duration, call: C) -> Result<(), CallError>
     where
         G: Accepts<C>,
@@ -150,7 +152,7 @@ impl<G: GenServer> Timer<'_, G> {
     /// cancelled before. So a handler that cancels the timer first drops its due tick. In any
     /// timer's handler, a `first` in the past skips the tick at `cx.now()`.
     ///
-    /// Set the timer again whenever your program starts. That restores it if it was dropped as a
+    /// Set the timer again whenever your program starts. That restores it if it was quarantined as a
     /// [poison message](crate::guide::errors#poison-messages).
     pub fn every_from<C>(
         self,

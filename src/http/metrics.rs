@@ -146,6 +146,11 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             "Stored items that this release or the disks cannot read.",
             count(it.unreadable),
         ),
+        (
+            "dead_letters",
+            "Failed timers, sends and jobs that wait for an operator.",
+            count(it.dead_letters),
+        ),
         ("jobs_running", "Jobs that run.", count(it.jobs_running)),
         (
             "jobs_waiting",
@@ -376,7 +381,7 @@ fn counters(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
         ),
         (
             "jobs_dropped",
-            "Failed jobs whose actors could not be told.",
+            "Jobs that became dead letters.",
             it.jobs_dropped,
         ),
         ("table_loads", "Loads of tables.", it.table_loads),

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::types::NodeName;
 
 use super::listing::UnansweredNode;
-use super::work::{JobInfo, WaitingSends};
+use super::work::{DeadLetter, JobInfo, WaitingSends};
 
 /// The latest version of an actor on the nodes that have answered. It may not be backed up yet.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -36,6 +36,10 @@ pub struct ActorDetails {
     pub sends: Vec<WaitingSends>,
     /// How many further receivers its sends have.
     pub sends_omitted: usize,
+    /// Its dead letters, the oldest first.
+    pub dead_letters: Vec<DeadLetter>,
+    /// How many further ones it has.
+    pub dead_letters_omitted: usize,
     /// Its tables that have rows.
     pub tables: Vec<ActorTable>,
     /// The nodes that may have a later version.

@@ -11,7 +11,7 @@
 //! | `problems.rs` | the problems that may have no alarm, and the rules that find them |
 //! | `methods.rs` | the figures of methods, and the top actors |
 //! | `actors.rs` | one actor, and the actor types |
-//! | `work.rs` | jobs, waiting sends and slow handlers |
+//! | `work.rs` | jobs, waiting sends, dead letters and slow handlers |
 
 mod actors;
 mod listing;

@@ -1,4 +1,4 @@
-//! The jobs, the waiting sends and the slow handlers, as they are listed.
+//! The jobs, the waiting sends, the dead letters and the slow handlers, as they are listed.
 
 use std::fmt;
 use std::time::SystemTime;
@@ -48,6 +48,76 @@ impl fmt::Display for JobInfo {
             Some(reason) => write!(f, "waits: {}", one_line(reason)),
             None => f.write_str("runs"),
         }
+    }
+}
+
+/// A timer, a send or a job that has failed with nobody to tell: see
+/// [`Node::dead_letters`](crate::Node::dead_letters).
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DeadLetter {
+    /// Identifies it in the cluster. Work that fails again gets a new id.
+    pub id: String,
+    /// The kind of the work.
+    pub kind: DeadLetterKind,
+    /// The type of the actor whose handler has failed. For a send, that is the receiver.
+    pub actor_type: String,
+    /// The key of that actor.
+    pub key: String,
+    /// The method of a timer or a send, or the [`NAME`](crate::Job::NAME) of a job's type. Empty if
+    /// the call has no name.
+    pub method: String,
+    /// The name of the timer or the job. Empty if it has none.
+    pub name: String,
+    /// The type of the sender of a send. That actor holds the dead letter.
+    pub sender_type: Option<String>,
+    /// The key of the sender.
+    pub sender: Option<String>,
+    /// When the work failed.
+    #[serde(rename = "since_ms", with = "clock::unix_ms")]
+    pub since: SystemTime,
+    /// The beginning of its error. The text is for people.
+    pub error: String,
+}
+
+/// The kind of a [`DeadLetter`].
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum DeadLetterKind {
+    /// A timer, or the last failed tick of a periodic timer.
+    Timer,
+    /// A send. The result of a send and an `or_else` call are sends of an actor to itself.
+    Send,
+    /// A job whose last call has failed.
+    Job,
+}
+
+impl DeadLetter {
+    /// The work in a few words, as in `timer 'expiry'` or `send from order '7'`.
+    pub(crate) fn work(&self) -> String {
+        match (self.kind, &self.sender_type, &self.sender) {
+            (_, Some(sender_type), Some(sender)) => format!("send from {sender_type} '{sender}'"),
+            (DeadLetterKind::Job, ..) => format!("job '{}'", self.name),
+            _ => format!("timer '{}'", self.name),
+        }
+    }
+}
+
+/// One line, as shells show it.
+impl fmt::Display for DeadLetter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            id,
+            actor_type,
+            key,
+            method,
+            error,
+            ..
+        } = self;
+        let (work, since) = (self.work(), Utc(clock::to_ms(self.since)));
+        let line = format!("{id} {actor_type} '{key}' {method}, {work}: since {since}: {error}");
+        f.write_str(&one_line(&line))
     }
 }
 

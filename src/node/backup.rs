@@ -48,7 +48,11 @@ impl Node {
             BackupRequest::Changes { shard, from, since } => {
                 self.list_changes(shard, from, since).await
             }
-            BackupRequest::Fetch { shard, hashes } => self.fetch_hashes(shard, hashes).await,
+            BackupRequest::Fetch {
+                shard,
+                hashes,
+                knows_failed_work,
+            } => self.fetch_hashes(shard, hashes, knows_failed_work).await,
             BackupRequest::Pause(id) => self.pause_for_backup(id).await,
             BackupRequest::Renew(id) => Ok(self.renew_pause(id)),
             BackupRequest::Resume(id) => {
@@ -108,7 +112,12 @@ impl Node {
         })
     }
 
-    async fn fetch_hashes(&self, shard: u32, hashes: Vec<u64>) -> BackupResult {
+    async fn fetch_hashes(
+        &self,
+        shard: u32,
+        hashes: Vec<u64>,
+        knows_failed_work: bool,
+    ) -> BackupResult {
         if hashes.iter().any(|hash| shard_of_hash(*hash) != shard) {
             return Err(invalid("a hash of another shard"));
         }
@@ -119,7 +128,11 @@ impl Node {
         for backup in range.backups {
             match *backup.data == *DAMAGED {
                 true => unavailable.push(backup.key.hash()),
-                false => actors.push(saved(&backup, &types).map_err(Permanent)?.0),
+                false => actors.push(
+                    saved(&backup, &types, knows_failed_work)
+                        .map_err(Permanent)?
+                        .0,
+                ),
             }
         }
         unavailable.sort_unstable();

@@ -31,7 +31,7 @@ const SAFE_MAX: Duration = Duration::from_secs(60);
 const ERASE_WAIT: Duration = Duration::from_secs(5);
 
 /// The text of `help`: each command with its arguments, and what it does.
-const COMMANDS: [(&str, &str); 29] = [
+const COMMANDS: [(&str, &str); 30] = [
     ("help", "lists these commands"),
     (
         "view",
@@ -57,6 +57,10 @@ const COMMANDS: [(&str, &str); 29] = [
     (
         "slow_handlers",
         "lists the handlers that have run for a second or more",
+    ),
+    (
+        "dead-letter ACTION [TYPE]",
+        "does list, retry or discard; --key, --method and --id narrow it",
     ),
     ("unreadable", "lists what this release cannot read here"),
     ("discard TYPE KEY KIND [NAME]", "discards such an item"),
@@ -236,6 +240,10 @@ impl Node {
                 }
             }
             ["erase", options @ ..] => Box::pin(self.erase(options)).await.map_err(failed),
+            ["dead-letter", action, arguments @ ..] => {
+                let answer = Box::pin(self.dead_letter_command(action, arguments)).await;
+                answer.map_err(failed)
+            }
             ["unreadable"] => Ok(self.unreadable().iter().map(ToString::to_string).collect()),
             ["discard", actor_type, key, kind, name @ ..] if name.len() <= 1 => {
                 let item = item_of(actor_type, key, kind, &name.concat()).map_err(failed)?;
@@ -380,9 +388,9 @@ fn words(line: &str) -> Vec<&str> {
         let quoted = rest.strip_prefix('"').and_then(|inner| {
             let last = inner.strip_suffix('"').map(|it| (it, ""));
             let first = inner.split_once("\" ");
-            // Only `discard` has words after its key. Another command's key may have quotes in it.
+            // Only these have words after their key. Another command's key may have quotes in it.
             match words.first() {
-                Some(&"discard") => first.or(last),
+                Some(&("discard" | "dead-letter")) => first.or(last),
                 _ => last,
             }
         });

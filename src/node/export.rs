@@ -37,8 +37,13 @@ impl Node {
             self.shared.stats.imports.record_request(now);
         }
         match request {
-            TransferRequest::Export { from, .. } => self.export_paused(from).await,
-            TransferRequest::Import { actors, replaces } => {
+            TransferRequest::Export {
+                from,
+                knows_failed_work,
+                ..
+            } => self.export_paused(from, knows_failed_work).await,
+            TransferRequest::Import { actors, replaces }
+            | TransferRequest::ImportFailedWork { actors, replaces } => {
                 check_batch(actors.len())?;
                 let imports = actors.into_iter().map(|it| self.import_actor(it, replaces));
                 Ok(TransferReply::Imported(join_all(imports).await))
@@ -64,7 +69,11 @@ impl Node {
     }
 
     /// Exports a page while the sends of all members are paused: see `protocol/src/sends/pause.rs`.
-    async fn export_paused(&self, cursor: Option<ExportCursor>) -> Result<TransferReply, String> {
+    async fn export_paused(
+        &self,
+        cursor: Option<ExportCursor>,
+        knows_failed_work: bool,
+    ) -> Result<TransferReply, String> {
         let (sends, lease) = (&self.shared.sends, &self.shared.lease);
         let id = cursor.map_or_else(|| rand::random::<u64>().max(1), |it| it.pause);
         let renew = |time| sends.change_pause(|it| it.renew(id, lease.now() + time));
@@ -75,7 +84,7 @@ impl Node {
         renew(PAUSE_TIMEOUT);
         // The scan also runs without all echoes. It waits for the eviction of a lost member, and
         // says why the cluster does not serve.
-        let reply = match self.export_page(cursor, id).await {
+        let reply = match self.export_page(cursor, id, knows_failed_work).await {
             Ok(TransferReply::Exported { .. }) if !awaited.is_empty() => {
                 Ok(TransferReply::Later(format!(
                     "these nodes have not paused their sends: {}",
@@ -114,6 +123,7 @@ impl Node {
         &self,
         cursor: Option<ExportCursor>,
         pause: u64,
+        knows_failed_work: bool,
     ) -> Result<TransferReply, String> {
         let (shard, from) = cursor.map_or((0, 0), |it| (it.shard as usize, it.from));
         if shard >= SHARDS || from == u64::MAX {
@@ -158,7 +168,7 @@ impl Node {
                 missing.push(LOST_ACTORS.to_owned());
                 continue;
             }
-            let (actor, uses_sends) = saved(backup, &types)?;
+            let (actor, uses_sends) = saved(backup, &types, knows_failed_work)?;
             has_met_sends |= uses_sends;
             actors.push(actor);
         }
@@ -196,10 +206,15 @@ impl Node {
 pub(super) fn saved(
     backup: &ListedBackup,
     types: &BTreeMap<ActorKind, String>,
+    knows_failed_work: bool,
 ) -> Result<(Saved, bool), String> {
     let version = call::Version {
         generation: backup.gen_.0,
         number: backup.ver,
     };
-    Saved::of_backup(&backup.key, version, &backup.data, types)
+    let (saved, uses_sends) = Saved::of_backup(&backup.key, version, &backup.data, types)?;
+    if saved.content.has_failed_work() && !knows_failed_work {
+        return Err("this program would omit the dead letters or the job results of an actor; run the release of the nodes".to_owned());
+    }
+    Ok((saved, uses_sends))
 }

@@ -12,8 +12,8 @@ use crate::call::{self, Maintenance};
 use crate::encoding;
 use crate::error::CallError;
 use crate::export::{
-    self, BATCH_ACTORS_MAX, CONTENT_BYTES_MAX, Imported, Saved, SavedContent, SavedState,
-    TransferReply, kind_of,
+    self, BATCH_ACTORS_MAX, CONTENT_BYTES_MAX, Imported, Saved, SavedContent, SavedDeadLetter,
+    SavedState, TransferReply, kind_of,
 };
 use crate::gen_server::history::pages::PageOwner;
 use crate::log::info;
@@ -41,6 +41,10 @@ impl Node {
         if let Err(reason) = check_content(&content).and(content.check_fence(&conditions)) {
             return Imported::Refused(reason);
         }
+        if content.has_failed_work() && !conditions.keeps_failed_work() {
+            let reason = "a member knows no dead letters or job results; finish the upgrade first";
+            return Imported::Refused(reason.to_owned());
+        }
         let of_sends = self.convert_sends(&mut content);
         let request = call::import(replaces, &export::serialize(&content));
         let (actor_type, key) = (&saved.actor_type, &saved.key);
@@ -64,7 +68,16 @@ impl Node {
     /// Returns why the first of them does not fit. Such a send waits at its receiver.
     fn convert_sends(&self, content: &mut SavedContent) -> Option<String> {
         let mut unreadable = None;
-        for send in content.send_state.iter_mut().flat_map(|it| &mut it.sends) {
+        let failed = content
+            .dead_letters
+            .iter_mut()
+            .filter_map(SavedDeadLetter::send_mut);
+        for send in content
+            .send_state
+            .iter_mut()
+            .flat_map(|it| &mut it.sends)
+            .chain(failed)
+        {
             let receiver = self.shared.types.get(&kind_of(&send.actor_type));
             match receiver.map(|it| it.convert_call(&send.call)) {
                 Some(Ok(call)) => send.call = call,

@@ -12,6 +12,7 @@
 //! | `rebalance.rs` | rebalancing on request |
 //! | `sends.rs` | the list of waiting sends, and the cause of their alarm |
 //! | `jobs.rs` | stops and lists the node's jobs |
+//! | `dead_letters.rs` | lists, retries and discards dead letters, and the cause of their alarm |
 //! | `slow_handlers.rs` | the list of slow handlers, their log lines, and the cause of their alarm |
 //! | `unreadable.rs` | the list of what this release cannot read, and the cause of its alarm |
 //! | `upgrades.rs` | discards unreadable items, and migrates states |
@@ -29,6 +30,7 @@ mod alarms;
 mod backup;
 pub(crate) mod builder;
 mod commands;
+pub(crate) mod dead_letters;
 mod disks;
 mod export;
 mod faults;

@@ -26,7 +26,6 @@ impl Node {
     /// The stored items that this node has failed to read, the oldest first: at most 1,000
     /// of each kind. Each is kept, and continues under a release that can read it. See
     /// [changing types](crate::guide::migrations#what-a-release-cannot-read).
-    #[doc(alias = "dead letter")]
     pub fn unreadable(&self) -> Vec<Unreadable> {
         list(&self.shared)
     }

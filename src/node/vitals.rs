@@ -95,6 +95,7 @@ impl Node {
             jobs_failed: job_counts.failed.load(Relaxed),
             jobs_dropped: job_counts.dropped.load(Relaxed),
             unreadable: self.unreadable().len() as u64,
+            dead_letters: shared.dead_letters(),
             offloaded: offload.records,
             offloaded_bytes: offload.bytes,
             offloaded_damaged: offload.damaged,

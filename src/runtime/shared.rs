@@ -180,8 +180,16 @@ impl Shared {
     }
 
     /// How many actors whose home is this node are paused by an import.
-    pub(crate) fn paused_actors(&self) -> usize {
+    pub(crate) fn paused_actors(&self) -> u64 {
         self.shards.iter().map(|it| lock(&it.actors).paused).sum()
+    }
+
+    /// How many dead letters the actors have whose home is this node.
+    pub(crate) fn dead_letters(&self) -> u64 {
+        self.shards
+            .iter()
+            .map(|shard| lock(&shard.actors).dead_letters)
+            .sum()
     }
 
     /// The largest state of each actor type that this node hosts, sorted by type.

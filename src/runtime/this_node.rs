@@ -87,8 +87,10 @@ pub(crate) struct Throttles {
     pub(crate) reused_ids: Throttle,
     /// Casts that failed.
     pub(super) casts: Throttle,
-    /// Sends that were dropped, or did not fit into their outbox.
+    /// Sends that did not fit into their outbox.
     pub(super) sends: Throttle,
+    /// Work that has failed with nobody to tell.
+    pub(super) dead_letters: Throttle,
     /// New actors and writes that were refused for lack of capacity.
     refused: Throttle,
 }

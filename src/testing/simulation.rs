@@ -17,6 +17,7 @@ use crate::error::CallError;
 use crate::gen_server::actor_type::{ActorRegistry, ActorType};
 use crate::gen_server::handle::Server;
 use crate::gen_server::{BoxError, GenServer};
+use crate::inspect::work::DeadLetter;
 use crate::protocol::defect::Planted;
 use crate::runtime::actor::contain::contained;
 use crate::runtime::actor::hosting::Hosting;
@@ -64,7 +65,8 @@ use super::world::{
 /// - A mailbox refuses no call by time, and nothing overtakes in it.
 /// - The limits of the dedup window apply. With dozens of clients on one actor, a retry can find
 ///   its reply evicted.
-/// - A handler's panic or error goes to its caller and into the trace. It does not fail the run.
+/// - A handler's panic or error goes to its caller and into the trace. It does not fail the run,
+///   and neither does a [dead letter](Sim::dead_letters).
 /// - Idle time is free, but each tick of a periodic timer takes [steps](Self::steps_max).
 #[derive(Clone)]
 #[must_use = "a simulation does nothing until it is run"]
@@ -246,6 +248,14 @@ impl Sim {
         let (done, settled) = oneshot::channel();
         self.port.command(WorldCommand::Settle(done));
         let _ = settled.await;
+    }
+
+    /// The [dead letters](crate::guide::errors#dead-letters) of all actors. Most tests should find
+    /// none after [`settle`](Self::settle).
+    pub async fn dead_letters(&self) -> Vec<DeadLetter> {
+        let (reply, letters) = oneshot::channel();
+        self.port.command(WorldCommand::DeadLetters(reply));
+        letters.await.unwrap_or_default()
     }
 
     /// Injects faults again after [`settle`](Self::settle). So a test can do its setup without

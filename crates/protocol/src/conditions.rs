@@ -136,6 +136,11 @@ impl ClusterConditions {
         self.level.is_none_or(|lowest| lowest >= level)
     }
 
+    /// Whether all members keep dead letters, the results of jobs, and jobs that wait for those.
+    pub fn keeps_failed_work(&self) -> bool {
+        self.has_level(3)
+    }
+
     /// The current epoch for an actor whose owner has the generation `gen_`. Its shard may have
     /// installed a view before these conditions.
     pub fn epoch_of(&self, gen_: Epoch) -> Epoch {

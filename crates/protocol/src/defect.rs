@@ -214,6 +214,20 @@ defects! {
     JobLossUncounted,
     /// A poison job is dropped without a call to its actor.
     LostJobDropped,
+    /// A job that has succeeded runs again if its last call fails.
+    ResultNotKept,
+    /// A start replaces the job of that name, although that has begun.
+    BegunJobReplaced,
+    /// A job whose last call cannot be delivered leaves no dead letter.
+    UndeliveredJobDropped,
+    /// A send that has failed without an `or_else` call leaves no dead letter.
+    FailedSendDropped,
+    /// A timer that has failed leaves no dead letter.
+    FailedTimerDropped,
+    /// The retries of a timer count from its due time, so an overdue timer gets one attempt.
+    RetriesFromDueTime,
+    /// Back pressure uses up the retries of a timer.
+    BackPressureFails,
     /// An event that follows a rollback gets the position of the event that was taken back.
     PositionReused,
     /// A reader accepts events without checking that they follow its position.

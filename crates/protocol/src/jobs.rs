@@ -5,15 +5,16 @@
 //!   commit: state, job ────────────────▶ waits for its turn
 //!   commit: attempt + 1, runner ◀─────── begin
 //!                              └───────▶ durable? ── run ──┬── call: progress
-//!   commit: state, remove the job ◀───── end ──────────────┤
-//!   commit: failures + 1, backoff ◀───── fail ─────────────┘
+//!   commit: failures + 1, backoff ◀───── fail ─────────────┤
+//!   commit: result ◀──────────────────── keep ─────────────┘
+//!   commit: state, remove the job ◀───── deliver
 //! ```
 //!
 //! Rule: **Jobs** (casts, timers, sends and jobs).
 //!
-//! - *At least once.* Only a handler removes a job: the one that cancels it, or the one that gets
-//!   its last call. Until then the actor's home keeps waking the actor, and the node of an actor
-//!   with a job starts a task for it.
+//! - *At least once.* A job ends only with its last call, by a cancellation, or as a dead letter.
+//!   Until then the actor's home keeps waking the actor, and the node of an actor with a job starts
+//!   a task for it.
 //! - *Fencing.* Each attempt has a higher number, which is durable before the attempt runs. So no
 //!   two attempts that ran share a number, and the actor accepts only the latest.
 //! - *The end counts once.* The last call and the removal of the job are one version.
@@ -21,8 +22,13 @@
 //!   `attempts.rs`. A job fails where a message would be quarantined, at the limit of its type.
 //!   Only the witnesses of a leave and the node's next process know of it, so a node that stops
 //!   also *releases* its attempts, if it still can.
-//! - *Failures.* The further attempts of a failed job only report the failure to the actor. If that
-//!   call fails for good, or is poison as well, the job is dropped and logged.
+//! - *Results.* The actor stores the last call of a job that has succeeded, before a handler gets
+//!   it. So whatever that handler does, further attempts only deliver the call. If the actor has no
+//!   capacity for it, the task holds it, and offers it until it is handled or stored.
+//! - *Failures.* The further attempts of a failed job only report the failure to the actor. If the
+//!   last call of either kind keeps failing, or is poison, the job becomes a dead letter.
+//! - *One name.* A job that is started under the name of one that has begun waits for its end, so
+//!   the actor learns of each effect. A further start replaces only the job that waits.
 //! - *Retries.* A job that a handler retries is a new job with a new id, so the attempts of the old
 //!   one stay fenced. Only the idempotency key that the application sees is the old one.
 //!
@@ -32,7 +38,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use super::attempts::{Evidence, NODES_MAX, Ruling};
-use super::blob::Blob;
+use super::blob::{Blob, VALUE_BYTES_MAX};
 use super::codec::{UnknownFields, is_default};
 use super::conditions::ClusterConditions;
 use super::defect::{Defect, Planted};
@@ -44,6 +50,16 @@ pub const JOBS_MAX: usize = 100;
 
 /// The most bytes in the inputs of one actor's jobs.
 pub const JOB_BYTES_MAX: usize = 1024 * 1024;
+
+/// The most bytes in the stored results of one actor's jobs. Any single result fits.
+const RESULTS_BYTES_MAX: usize = VALUE_BYTES_MAX;
+
+/// How the last call of a job is retried.
+const DELIVERY_POLICY: RetryPolicy = RetryPolicy {
+    failures_max: 5,
+    backoff_ms: 1_000,
+    nodes_max: NODES_MAX,
+};
 
 /// The value of [`StoredJob::losses`] that marks a job as failed for its lost nodes. It is the
 /// limit of release 0.2.17, whose stores may have such jobs.
@@ -64,14 +80,14 @@ pub const LOST_NODES_MAX: u32 = 100;
 /// How long a lost job waits before it checks the copies again.
 const REPAIR_POLL_MS: u64 = 200;
 
-/// How long a job waits that needs an operator: for the end of an import, or for another release.
+/// How long a job waits for the end of an import, for another release, or for another job.
 pub const BLOCKED_POLL_MS: u64 = 10_000;
 
 /// The most characters of an error that a job stores.
 const ERROR_CHARS_MAX: usize = 256;
 
 /// The most bytes that a serialized job takes, without its texts and its input.
-const ENTRY_BYTES: usize = 180;
+const ENTRY_BYTES: usize = 190;
 
 /// Identifies one start of a job. It is random, and the same in all attempts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
@@ -80,7 +96,7 @@ pub struct JobId(pub [u8; 16]);
 /// A job in the backup of its actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct StoredJob {
-    /// Its name, unique within the actor.
+    /// Its name. Of two jobs with one name, the second waits for the first.
     pub name: SmolStr,
     /// The name of its type.
     pub kind: SmolStr,
@@ -111,6 +127,12 @@ pub struct StoredJob {
     /// The idempotency key of the job that this one retries.
     #[serde(default, skip_serializing_if = "is_default")]
     pub retry_of: Option<JobId>,
+    /// Its last call, once it has succeeded.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub result: Option<Blob>,
+    /// How often the handler of its last call has failed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failed_deliveries: u32,
     /// Unknown fields of later releases.
     #[serde(default)]
     pub later: UnknownFields,
@@ -153,6 +175,10 @@ pub enum JobRequest {
     Release(JobId),
     /// Begin the next attempt, which this node has isolated.
     BeginIsolated(JobId),
+    /// Store this call as the result.
+    Keep(AttemptId, Blob),
+    /// Handle the stored result, and remove the job.
+    Deliver(AttemptId),
 }
 
 /// The reply to a [`JobRequest`] other than a call.
@@ -166,19 +192,27 @@ pub enum JobReply {
     Wait(u64, String),
     /// The job has ended, or its actor has another node.
     Gone,
-    /// The actor could not be told that its job has failed, for this reason.
+    /// The last call cannot be delivered for this reason, so the job leaves the table.
     Dropped(String),
     /// Isolate the next attempt, and ask for it again.
     Isolate,
+    /// This attempt only delivers the stored result.
+    Deliver(AttemptId),
 }
 
 /// A change to the jobs of an actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum JobChange {
-    /// Adds a job, in place of any with its name.
+    /// A handler starts this job.
+    Start(Box<StoredJob>),
+    /// A handler cancels the jobs with this name.
+    Cancel(SmolStr),
+    /// Stores a job, in place of the one with its id.
     Put(Box<StoredJob>),
-    /// Removes the job with this name.
-    Remove(SmolStr),
+    /// Removes this job, so that the next one with its name can begin.
+    End(JobId),
+    /// The job with this name becomes a dead letter with this error, and takes the next one along.
+    Undeliverable(SmolStr, String),
 }
 
 /// A reply, and the change that must be committed before it.
@@ -226,8 +260,8 @@ impl StoredJob {
         self.losses >= LOSSES_OF_FAILED_JOB
     }
 
-    /// Decides about the next attempt, on an owner with the generation `gen_`.
-    pub fn begin(
+    /// See [`JobTable::begin`].
+    fn begin(
         &self,
         policy: RetryPolicy,
         (gen_, conditions): (Epoch, &ClusterConditions),
@@ -260,10 +294,10 @@ impl StoredJob {
         } else if !planted.has(Defect::JobLossUncounted) {
             next.evidence.0.extend(unfinished);
         }
-        // A report is a call like any other, and has the limit of those.
-        let limit = match self.has_failed(policy) {
-            true => NODES_MAX,
-            false => policy.nodes_max,
+        let limit = if self.only_delivers(policy) {
+            DELIVERY_POLICY.nodes_max
+        } else {
+            policy.nodes_max
         };
         match next.evidence.judge(limit, 1, conditions, now_ms, planted) {
             Ruling::Later | Ruling::Wait => {
@@ -275,27 +309,37 @@ impl StoredJob {
             Ruling::Isolate if !is_isolated => return (JobReply::Isolate, None),
             Ruling::Attempt | Ruling::Isolate => {}
             Ruling::Quarantine
-                if self.has_failed(policy) || planted.has(Defect::LostJobDropped) =>
+                if self.only_delivers(policy) || planted.has(Defect::LostJobDropped) =>
             {
                 let nodes = next.evidence.names();
-                return self.dropped(&format!("{nodes} were lost while they had that call"));
+                return self
+                    .undeliverable(&format!("{nodes} were lost while they had its last call"));
             }
             Ruling::Quarantine => {
                 (next.losses, next.evidence) = (LOSSES_OF_FAILED_JOB, Evidence::default())
             }
         }
         next.attempt = self.attempt.saturating_add(1);
-        let reply = match next.has_failed(policy) {
-            true => JobReply::Report(next.clone()),
-            false => JobReply::Run(next.clone()),
+        let reply = if next.result.is_some() {
+            JobReply::Deliver(next.attempt_id())
+        } else if next.has_failed(policy) {
+            JobReply::Report(next.clone())
+        } else {
+            JobReply::Run(next.clone())
         };
         (reply, Some(JobChange::Put(next)))
     }
 
     /// Records that the latest attempt has failed.
-    pub fn fail(&self, policy: RetryPolicy, reason: &str, now_ms: u64) -> JobDecision {
-        if self.has_failed(policy) {
-            return self.dropped(reason);
+    pub fn fail(
+        &self,
+        policy: RetryPolicy,
+        conditions: &ClusterConditions,
+        reason: &str,
+        now_ms: u64,
+    ) -> JobDecision {
+        if self.only_delivers(policy) {
+            return self.fail_delivery(conditions, reason, now_ms);
         }
         let mut next = Box::new(Self {
             runner: None,
@@ -328,6 +372,7 @@ impl StoredJob {
     pub fn fail_permanently(&self, reason: &str) -> JobChange {
         let mut next = Box::new(self.clone());
         (next.runner, next.failures, next.retry_ms) = (None, FAILURES_OF_DISCARDED_JOB, 0);
+        (next.result, next.failed_deliveries) = (None, 0);
         next.error = reason.to_owned();
         next.forgive();
         JobChange::Put(next)
@@ -335,12 +380,54 @@ impl StoredJob {
 
     /// The change that goes into one version with the job's last call.
     pub fn end(&self, planted: Planted) -> Option<JobChange> {
-        (!planted.has(Defect::JobKeptAfterEnd)).then(|| JobChange::Remove(self.name.clone()))
+        (!planted.has(Defect::JobKeptAfterEnd)).then_some(JobChange::End(self.id))
     }
 
     /// Whether the job's attempts only report its failure.
     pub fn has_failed(&self, policy: RetryPolicy) -> bool {
         self.failures >= policy.failures_max || self.has_lost_nodes()
+    }
+
+    /// How many bytes the job takes in a backup, at most.
+    pub fn weight(&self) -> usize {
+        let texts = self.name.len() + self.kind.len() + self.error.len();
+        let values = self.input.len() + self.result_bytes();
+        ENTRY_BYTES + texts + values + self.evidence.weight() + self.later.len()
+    }
+
+    /// The job as a dead letter keeps it: ready for the next deliveries of its last call.
+    #[must_use]
+    pub fn for_dead_letter(&self) -> Self {
+        let mut job = self.clone();
+        (job.runner, job.failed_deliveries, job.retry_ms) = (None, 0, 0);
+        job.forgive();
+        job
+    }
+
+    /// Whether the job's own code runs no more.
+    fn only_delivers(&self, policy: RetryPolicy) -> bool {
+        self.result.is_some() || self.has_failed(policy)
+    }
+
+    fn fail_delivery(
+        &self,
+        conditions: &ClusterConditions,
+        reason: &str,
+        now_ms: u64,
+    ) -> JobDecision {
+        let failed_deliveries = self.failed_deliveries.saturating_add(1);
+        if failed_deliveries >= DELIVERY_POLICY.failures_max || !conditions.keeps_failed_work() {
+            return self.undeliverable(reason);
+        }
+        let wait_ms = DELIVERY_POLICY.backoff_after(self.failed_deliveries, self.id.0[0]);
+        let next = Box::new(Self {
+            runner: None,
+            failed_deliveries,
+            retry_ms: now_ms.saturating_add(wait_ms),
+            ..self.clone()
+        });
+        let reply = JobReply::Wait(wait_ms, reason.to_owned());
+        (reply, Some(JobChange::Put(next)))
     }
 
     /// Drops the evidence: the job has run until its node stopped gracefully, or runs no more.
@@ -352,17 +439,20 @@ impl StoredJob {
     }
 
     fn backoff(&self, wait_ms: u64) -> JobReply {
-        JobReply::Wait(wait_ms, format!("it has failed: {}", self.error))
+        let reason = match self.failed_deliveries {
+            0 => format!("it has failed: {}", self.error),
+            _ => "its last call has failed".to_owned(),
+        };
+        JobReply::Wait(wait_ms, reason)
     }
 
-    fn dropped(&self, reason: &str) -> JobDecision {
-        let removal = JobChange::Remove(self.name.clone());
-        (JobReply::Dropped(reason.to_owned()), Some(removal))
+    fn undeliverable(&self, reason: &str) -> JobDecision {
+        let change = JobChange::Undeliverable(self.name.clone(), reason.to_owned());
+        (JobReply::Dropped(reason.to_owned()), Some(change))
     }
 
-    fn weight(&self) -> usize {
-        let texts = self.name.len() + self.kind.len() + self.error.len();
-        ENTRY_BYTES + texts + self.input.len() + self.evidence.weight() + self.later.len()
+    fn result_bytes(&self) -> usize {
+        self.result.as_ref().map_or(0, |call| call.len())
     }
 }
 
@@ -380,20 +470,98 @@ impl JobTable {
         (is_same && is_latest && job.runner.is_some()).then_some(job)
     }
 
+    /// The job that a request ends, and its last call. None unless the attempt is
+    /// [current](Self::current).
+    pub fn last_call<'a>(
+        &'a self,
+        request: &'a JobRequest,
+        planted: Planted,
+    ) -> Option<(&'a StoredJob, &'a Blob)> {
+        match request {
+            JobRequest::End(attempt, call) => Some((self.current(attempt, planted)?, call)),
+            JobRequest::Deliver(attempt) => {
+                let job = self.current(attempt, planted)?;
+                Some((job, job.result.as_ref()?))
+            }
+            _ => None,
+        }
+    }
+
+    /// The jobs with this name: at most two, of which the second waits for the first.
+    pub fn named(&self, name: &str) -> impl Iterator<Item = &StoredJob> {
+        self.0.iter().filter(move |job| job.name == name)
+    }
+
+    /// Decides about the next attempt of a job. `owner` has the generation of the actor's owner.
+    /// `when` is the Unix time, and whether the attempt is isolated.
+    pub fn begin(
+        &self,
+        job: &StoredJob,
+        policy: RetryPolicy,
+        owner: (Epoch, &ClusterConditions),
+        when: (u64, bool),
+        planted: Planted,
+    ) -> JobDecision {
+        if self
+            .named(&job.name)
+            .next()
+            .is_some_and(|first| first.id != job.id)
+        {
+            let reason = "the previous job of its name has not ended".to_owned();
+            return (JobReply::Wait(BLOCKED_POLL_MS, reason), None);
+        }
+        job.begin(policy, owner, when, planted)
+    }
+
+    /// Stores the result of the latest attempt of a job. `failed` are the jobs in dead letters.
+    ///
+    /// # Errors
+    /// The results of the actor would exceed their limit.
+    pub fn keep<'a>(
+        &'a self,
+        job: &StoredJob,
+        result: &Blob,
+        failed: impl Iterator<Item = &'a StoredJob>,
+        planted: Planted,
+    ) -> Result<JobDecision, LimitError> {
+        let others = self
+            .0
+            .iter()
+            .chain(failed)
+            .filter(|other| other.id != job.id);
+        let bytes = others.map(StoredJob::result_bytes).sum::<usize>() + result.len();
+        if bytes > RESULTS_BYTES_MAX || planted.has(Defect::ResultNotKept) {
+            return Err(LimitError::TooLarge(format!(
+                "the results of the actor's jobs would have {bytes} bytes, and the limit is {RESULTS_BYTES_MAX}"
+            )));
+        }
+        let mut next = Box::new(job.clone());
+        next.result = Some(result.clone());
+        next.forgive();
+        Ok((
+            JobReply::Deliver(job.attempt_id()),
+            Some(JobChange::Put(next)),
+        ))
+    }
+
     /// The table after these changes.
     #[must_use]
-    pub fn after(&self, changes: &[JobChange]) -> Self {
-        let mut jobs = self.0.clone();
+    pub fn after(&self, changes: &[JobChange], planted: Planted) -> Self {
+        let mut next = self.clone();
         for change in changes {
             match change {
-                JobChange::Put(job) => match jobs.iter_mut().find(|it| it.name == job.name) {
+                JobChange::Start(job) => next.start((**job).clone(), planted),
+                JobChange::Put(job) => match next.0.iter_mut().find(|other| other.id == job.id) {
                     Some(earlier) => earlier.clone_from(job),
-                    None => jobs.push((**job).clone()),
+                    None => next.0.push((**job).clone()),
                 },
-                JobChange::Remove(name) => jobs.retain(|it| it.name != *name),
+                JobChange::End(id) => next.0.retain(|job| job.id != *id),
+                JobChange::Cancel(name) | JobChange::Undeliverable(name, _) => {
+                    next.0.retain(|job| job.name != *name);
+                }
             }
         }
-        Self(jobs)
+        next
     }
 
     /// The changes that end the pause of imported jobs.
@@ -406,15 +574,24 @@ impl JobTable {
         resumed.map(|it| JobChange::Put(Box::new(it))).collect()
     }
 
-    /// Checks the limits for one actor.
+    /// Checks the limits for one actor. `failed` are the jobs in its dead letters.
     ///
     /// # Errors
     /// A limit is exceeded. The text names it, and says what to do.
-    pub fn check_limits(&self) -> Result<(), LimitError> {
-        let bytes: usize = self.0.iter().map(|it| it.input.len()).sum();
-        if self.0.len() > JOBS_MAX {
+    pub fn check_limits<'a>(
+        &'a self,
+        failed: impl Iterator<Item = &'a StoredJob>,
+    ) -> Result<(), LimitError> {
+        let inputs: Vec<usize> = self
+            .0
+            .iter()
+            .chain(failed)
+            .map(|job| job.input.len())
+            .collect();
+        let bytes: usize = inputs.iter().sum();
+        if inputs.len() > JOBS_MAX {
             Err(LimitError::TooMany(format!(
-                "the actor would have more than {JOBS_MAX} jobs; keep further work in its state, and start it when a job ends"
+                "the actor would have more than {JOBS_MAX} jobs, with its dead letters; keep further work in its state, and start it when a job ends"
             )))
         } else if bytes > JOB_BYTES_MAX {
             Err(LimitError::TooLarge(format!(
@@ -425,19 +602,25 @@ impl JobTable {
         }
     }
 
-    /// By how many bytes these changes grow the jobs. The progress of a job counts as nothing, so
-    /// that jobs can end while memory is short.
+    /// By how many bytes these changes grow the jobs. Of the progress of a job only its result
+    /// counts, so that jobs can end while memory is short.
     pub fn growth(&self, changes: &[JobChange]) -> usize {
         let added = changes.iter().map(|change| match change {
-            JobChange::Put(job) if self.get(job.id).is_none() => job.weight(),
-            JobChange::Put(_) | JobChange::Remove(_) => 0,
+            JobChange::Start(job) | JobChange::Put(job) => match self.get(job.id) {
+                Some(earlier) => job.result_bytes().saturating_sub(earlier.result_bytes()),
+                None => job.weight(),
+            },
+            JobChange::Cancel(_) | JobChange::End(_) | JobChange::Undeliverable(..) => 0,
         });
         added.sum()
     }
 
-    /// How many bytes the jobs free that these changes remove.
+    /// How many bytes the jobs free that these changes end or cancel.
     pub fn freed_by(&self, changes: &[JobChange]) -> usize {
-        let is_removed = |job: &&StoredJob| changes.contains(&JobChange::Remove(job.name.clone()));
+        let is_removed = |job: &&StoredJob| {
+            changes.contains(&JobChange::End(job.id))
+                || changes.contains(&JobChange::Cancel(job.name.clone()))
+        };
         self.0
             .iter()
             .filter(is_removed)
@@ -448,6 +631,26 @@ impl JobTable {
     /// How many bytes the jobs take in a backup, at most.
     pub fn weight(&self) -> usize {
         self.0.iter().map(StoredJob::weight).sum()
+    }
+
+    fn start(&mut self, job: StoredJob, planted: Planted) {
+        let Some(at) = self.0.iter().rposition(|other| other.name == job.name) else {
+            return self.0.push(job);
+        };
+        let last = &self.0[at];
+        let is_alone = self.named(&job.name).count() == 1;
+        if is_alone && last.attempt > 0 && !planted.has(Defect::BegunJobReplaced) {
+            self.0.push(job);
+        } else if is_alone
+            && job
+                .retry_of
+                .is_some_and(|key| key != last.idempotency_key())
+        {
+            // A retry takes the place of the job that has failed, for which this one has waited.
+            self.0.insert(at, job);
+        } else {
+            self.0[at] = job;
+        }
     }
 }
 
@@ -509,7 +712,7 @@ mod tests {
         let (mut job, mut waits) = (StoredJob::default(), Vec::new());
         job.id.0[0] = u8::MAX;
         for _ in 0..8 {
-            job = stored(job.fail(POLICY, "no answer", 1_000_000));
+            job = stored(job.fail(POLICY, &conditions(1), "no answer", 1_000_000));
             waits.push((job.retry_ms - 1_000_000) / 1_000);
         }
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60]);

@@ -296,7 +296,9 @@
 //!   wait until all lines of the import are durable.
 //! - **Jobs** (`jobs.rs`). A job is stored with the change that starts it. Each attempt is backed
 //!   up before it runs, and only the latest may call the actor or end the job. A poison job
-//!   fails.
+//!   fails. A result is stored before it is delivered, and a job of the same name waits for it.
+//! - **Dead letters** (`dead_letters.rs`). A timer, a send or a job that fails with nobody to tell
+//!   stays in its actor's backup, until an operator retries or discards it.
 //! - **Watchers** (`shard/watchers.rs`). A node that has asked for the version of an actor is
 //!   notified once of the next change. If the actor is passivated, its home keeps the watchers.
 //!
@@ -417,6 +419,7 @@ pub mod blob;
 pub mod codec;
 pub mod conditions;
 pub mod cpu_cache;
+pub mod dead_letters;
 pub mod dedup;
 #[doc(hidden)]
 pub mod defect;
@@ -441,6 +444,7 @@ pub mod site;
 pub mod snapshot;
 pub mod stub;
 pub mod tables;
+mod timer;
 pub mod types;
 pub mod view;
 

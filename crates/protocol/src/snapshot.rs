@@ -1,20 +1,22 @@
 //! The snapshot format: what the keepers store of an actor, namely its state, its timers, its
-//! send state, its jobs, its history, its attempts, its tables and its dedup window.
+//! send state, its jobs, its history, its attempts, its tables, its dead letters and its dedup
+//! window.
 
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
-use smol_str::SmolStr;
 
 use super::attempts::{AttemptLog, Evidence, MessageId};
 use super::blob::{self, Blob, Raw, VALUE_BYTES_MAX};
 use super::codec::{self, UnknownFields, is_default};
+use super::dead_letters::{DeadLetters, StoredDeadLetter};
 use super::dedup::{self, DEDUP_BYTES_MAX, DedupWindow};
 use super::defect::Planted;
 use super::history::{HistoryQuery, HistorySlice, StoredHistory};
 use super::jobs::{JobTable, StoredJob};
 use super::sends::SendState;
 use super::tables::StoredTable;
+pub use super::timer::StoredTimer;
 use super::types::RequestId;
 use crate::limit::LimitError;
 
@@ -52,6 +54,9 @@ pub struct Snapshot {
     /// The tables that have rows.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tables: Vec<StoredTable>,
+    /// The work that has failed. The dead letters of sends may outlive the state.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub dead_letters: DeadLetters,
     /// Unknown fields of later releases. They belong to the state, and are deleted with it.
     #[serde(default)]
     pub later: UnknownFields,
@@ -69,51 +74,6 @@ pub enum SnapshotContent<B> {
     Timed(StoredTimer, B),
 }
 
-/// A call that an actor has scheduled for itself: see `engine/calls/timers.rs`.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
-pub struct StoredTimer {
-    /// The due time, as Unix time in milliseconds. This must be the first field, for [`due`].
-    pub due: u64,
-    /// The requested delay in milliseconds, or `u64::MAX` if a point in time was requested. This
-    /// must be the second field, for [`timer`]. A periodic timer also tells by it which ticks were
-    /// handled: see `shard/ticks.rs`.
-    pub after: u64,
-    /// The call, as the layer above serializes it.
-    pub call: Blob,
-    /// The name among the timers of the actor. One timer may be unnamed.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub name: SmolStr,
-    /// The period in milliseconds. 0 if the timer fires once.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub every: u64,
-    /// By how many milliseconds `due` was postponed.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub late: u64,
-    /// No rule reads this. Releases up to 0.2.18 store when a due timer became the first.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub first_since: u64,
-    /// Unknown fields of later releases.
-    #[serde(default)]
-    pub later: UnknownFields,
-}
-
-impl StoredTimer {
-    /// A timer that fires at the time `due`, with a requested delay of `after` milliseconds.
-    pub fn new(due: u64, after: u64, call: Blob) -> Self {
-        Self {
-            due,
-            after,
-            call,
-            ..Self::default()
-        }
-    }
-
-    /// The time that the handler sees, however often the timer was postponed.
-    pub fn time(&self) -> u64 {
-        self.due.saturating_sub(self.late)
-    }
-}
-
 impl<B> SnapshotContent<B> {
     /// The state, if there is one.
     pub fn state(&self) -> Option<&B> {
@@ -129,9 +89,10 @@ pub fn is_stateless(snapshot: &[u8]) -> bool {
     snapshot.first().is_none_or(|variant| *variant == 0)
 }
 
-/// Whether a serialized [`Snapshot`] is a tombstone: no state, sends or high-water marks.
+/// Whether a serialized [`Snapshot`] is a tombstone: no state, sends, high-water marks or dead
+/// letters.
 pub fn is_tombstone(snapshot: &[u8]) -> bool {
-    is_stateless(snapshot) && !has_sends_or_marks(snapshot)
+    is_stateless(snapshot) && !has_sends_or_marks(snapshot) && dead_letter_count(snapshot) == 0
 }
 
 /// Whether a serialized [`Snapshot`] has a state, and besides that only a dedup window.
@@ -165,6 +126,21 @@ pub fn is_paused(snapshot: &[u8]) -> bool {
 /// How many jobs a serialized [`Snapshot`] has.
 pub fn job_count(snapshot: &[u8]) -> u64 {
     peek_sends_and_jobs(snapshot).map_or(0, |(_, jobs)| jobs)
+}
+
+/// How many dead letters a serialized [`Snapshot`] has.
+pub fn dead_letter_count(snapshot: &[u8]) -> u64 {
+    let peek = || {
+        let (_, mut remaining) = split_at_jobs(snapshot)?;
+        skip_list(&mut remaining)?;
+        take_option(&mut remaining)?;
+        for _ in 0..codec::take_varint(&mut remaining)? {
+            codec::take::<(MessageId, Evidence, u64)>(&mut remaining).ok()?;
+        }
+        skip_list(&mut remaining)?;
+        codec::take_varint(&mut remaining)
+    };
+    peek().unwrap_or(0)
 }
 
 /// Whether a serialized [`Snapshot`] has sends, high-water marks or jobs, which make progress
@@ -323,6 +299,9 @@ pub struct SnapshotRef<'a> {
     /// As in [`Snapshot::tables`].
     #[serde(skip_serializing_if = "is_default")]
     pub tables: &'a [StoredTable],
+    /// As in [`Snapshot::dead_letters`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub dead_letters: &'a [StoredDeadLetter],
     /// As in [`Snapshot::later`].
     #[serde(skip_serializing_if = "UnknownFields::is_empty")]
     pub later: &'a UnknownFields,
@@ -373,6 +352,7 @@ mod tests {
                 history: None,
                 attempts: &[],
                 tables: &[],
+                dead_letters: &[],
                 content,
                 dedup,
                 named_timers: &[],
@@ -412,6 +392,7 @@ mod tests {
                 history: None,
                 attempts: &[],
                 tables: &[],
+                dead_letters: &[],
                 content,
                 dedup: &dedup,
                 named_timers: &[],
@@ -459,6 +440,7 @@ mod tests {
                     history: None,
                     attempts: AttemptLog::default(),
                     tables: Vec::new(),
+                    dead_letters: DeadLetters::default(),
                     content,
                     dedup: dedup.clone(),
                     named_timers,

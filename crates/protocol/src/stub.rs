@@ -57,6 +57,8 @@ pub struct Stub {
     /// Whether the actor has sends, high-water marks or jobs.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub needs_wake_ups: bool,
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    dead_letters: u64,
 }
 
 impl Stub {
@@ -75,6 +77,7 @@ impl Stub {
             window: None,
             is_paused: snapshot::is_paused(snapshot),
             needs_wake_ups: snapshot::needs_wake_ups(snapshot),
+            dead_letters: snapshot::dead_letter_count(snapshot),
         })
     }
 
@@ -196,6 +199,14 @@ pub fn timer(data: &[u8]) -> Option<(u64, u64)> {
 #[inline]
 pub fn needs_wake_ups(data: &[u8]) -> bool {
     Stub::read(data).map_or_else(|| snapshot::needs_wake_ups(data), |it| it.needs_wake_ups)
+}
+
+/// As [`snapshot::dead_letter_count`], for any record.
+pub(crate) fn dead_letter_count(data: &[u8]) -> u64 {
+    Stub::read(data).map_or_else(
+        || snapshot::dead_letter_count(data),
+        |stub| stub.dead_letters,
+    )
 }
 
 /// As [`snapshot::is_paused`], for any record.

@@ -36,7 +36,11 @@ impl<'a> ActorFetcher<'a> {
             let asked = self.hashes.iter().rev().copied().take(FETCH_HASHES_MAX);
             let asked = Vec::from_iter(asked.filter(|hash| shard_of_hash(*hash) == shard));
             let hashes = asked.clone();
-            let request = TransferRequest::Backup(BackupRequest::Fetch { shard, hashes });
+            let request = TransferRequest::Backup(BackupRequest::Fetch {
+                shard,
+                hashes,
+                knows_failed_work: true,
+            });
             match self.client.send(&request).await? {
                 TransferReply::Backup(BackupReply::Fetched {
                     actors,

@@ -7,19 +7,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::http::json;
 
-/// An element of `jobs`.
+/// An element of `jobs`. Of two with one name, the second waits for the first.
 #[derive(Serialize, Deserialize)]
 #[serde(
     deny_unknown_fields,
     expecting = "an object with name, type, id, started_ms and input"
 )]
 pub(super) struct ExportJob {
-    pub(super) name: String,
+    name: String,
     /// The name of the job's type.
     #[serde(rename = "type")]
     kind: String,
     /// In hexadecimal.
-    pub(super) id: String,
+    id: String,
     /// The id that it has kept from an earlier job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     retry_of: Option<String>,
@@ -35,10 +35,21 @@ pub(super) struct ExportJob {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     error: String,
     input: Value,
+    /// Only once the job has succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    result: Option<ExportResult>,
+}
+
+/// The last call of a job. This wraps it, since null is a valid call.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with call")]
+struct ExportResult {
+    call: Value,
 }
 
 impl ExportJob {
     pub(super) fn of(job: SavedJob) -> Result<Self, String> {
+        let result = job.result.map(|call| json::of_packed(&call)).transpose()?;
         Ok(Self {
             name: job.name,
             kind: job.kind,
@@ -49,10 +60,15 @@ impl ExportJob {
             failures: job.failures,
             error: job.error,
             input: json::of_packed(&job.input)?,
+            result: result.map(|call| ExportResult { call }),
         })
     }
 
     pub(super) fn into_saved(self) -> Result<SavedJob, String> {
+        let result = self
+            .result
+            .map(|result| json::packed(result.call))
+            .transpose()?;
         Ok(SavedJob {
             name: self.name,
             kind: self.kind,
@@ -63,6 +79,7 @@ impl ExportJob {
             failures: self.failures,
             error: self.error,
             input: json::packed(self.input)?.into(),
+            result: result.map(Into::into),
         })
     }
 }

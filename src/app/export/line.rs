@@ -9,8 +9,9 @@
 //! - `tables` has for each its `name`, `rows`, `bytes`, and the `journal` of its edits.
 //! - `sends`, `stream` and `last_send` are the sends under way, and their numbering.
 //! - `received` has the latest send of each sender, so that none is handled twice.
-//! - `deleted` is `true` in place of `state`, for a deleted actor that still has `sends` or
-//!   `received`.
+//! - `dead_letters` has the timers, sends and jobs that have failed.
+//! - `deleted` is `true` in place of `state`, for a deleted actor that still has `sends`,
+//!   `received`, or sends among its `dead_letters`.
 //!
 //! An import also reads what other tools make of an export: UTF-16 with a byte order mark, `null`
 //! for a missing field, and values of other types, such as `5.0` for an integer. A state, a call or
@@ -20,14 +21,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::export::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedSendState, SavedTimer};
+use crate::export::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedSendState};
 use crate::{Version, untyped};
 use rmpv::Value;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::dead_letter::ExportDeadLetter;
 use super::history::{ExportEvents, ExportTable};
 use super::job::ExportJob;
 use super::sends::{ExportHighWaterMark, ExportSend, ExportStream};
+use super::timer::ExportTimer;
 use super::trailer::Delimiters;
 use crate::http::json;
 
@@ -66,6 +69,8 @@ struct ExportLine<V> {
     sends: Vec<ExportSend>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     received: Vec<ExportHighWaterMark>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    dead_letters: Vec<ExportDeadLetter>,
     #[serde(default, skip_serializing_if = "is_zero")]
     deleted: bool,
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -88,22 +93,6 @@ struct DelimitedVersion {
     delimiters: Delimiters,
 }
 
-#[derive(Serialize, Deserialize)]
-#[serde(
-    deny_unknown_fields,
-    expecting = "an object with name, due_ms and call"
-)]
-struct ExportTimer {
-    #[serde(default)]
-    name: String,
-    /// In milliseconds since 1970.
-    due_ms: u64,
-    /// The interval of a repeating timer.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    every_ms: u64,
-    call: Value,
-}
-
 /// Serializes an actor, and appends it as a line with its newline.
 pub(crate) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> Result<(), String> {
     let Saved {
@@ -114,19 +103,8 @@ pub(crate) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> R
     } = saved;
     let unreadable = |reason| format!("{actor_type} '{key}' cannot be read: {reason}");
     let value = |bytes: &[u8]| json::of_packed(bytes).map_err(unreadable);
-    let timer = |SavedTimer {
-                     name,
-                     due_ms,
-                     every_ms,
-                     call,
-                 }| {
-        Ok(ExportTimer {
-            name,
-            due_ms,
-            every_ms,
-            call: value(&call)?,
-        })
-    };
+    let timers = content.timers.into_iter().map(ExportTimer::of);
+    let dead_letters = content.dead_letters.into_iter().map(ExportDeadLetter::of);
     let send_state = content.send_state.map(|it| *it).unwrap_or_default();
     let sends = send_state.sends.into_iter().map(ExportSend::of);
     let jobs = content.jobs.into_iter().map(ExportJob::of);
@@ -136,11 +114,8 @@ pub(crate) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> R
         tables: tables.collect::<Result<_, _>>().map_err(unreadable)?,
         history: history.transpose().map_err(unreadable)?,
         jobs: jobs.collect::<Result<_, _>>().map_err(unreadable)?,
-        timers: content
-            .timers
-            .into_iter()
-            .map(timer)
-            .collect::<Result<_, String>>()?,
+        timers: timers.collect::<Result<_, _>>().map_err(unreadable)?,
+        dead_letters: dead_letters.collect::<Result<_, _>>().map_err(unreadable)?,
         stream: ExportStream(send_state.stream),
         last_send: send_state.last,
         sends: sends.collect::<Result<_, _>>().map_err(unreadable)?,
@@ -190,20 +165,28 @@ pub(crate) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
         last_send,
         sends,
         received,
+        dead_letters,
         deleted,
         state_version,
         state,
     } = serde_json::from_slice(text).or_else(|_| converted(text, first))?;
     let has_sends_or_marks = !sends.is_empty() || !received.is_empty();
-    let has_rest =
-        !timers.is_empty() || !jobs.is_empty() || history.is_some() || !tables.is_empty();
+    let has_rest = !timers.is_empty()
+        || !jobs.is_empty()
+        || history.is_some()
+        || !tables.is_empty()
+        || !dead_letters.iter().all(ExportDeadLetter::is_send);
     let state = match (state, deleted) {
         (Some(state), false) => json::packed(state)?,
         (None, false) => return Err("missing field `state`".to_owned()),
-        (None | Some(Value::Nil), true) if has_sends_or_marks && !has_rest => Vec::new(),
+        (None | Some(Value::Nil), true)
+            if (has_sends_or_marks || !dead_letters.is_empty()) && !has_rest =>
+        {
+            Vec::new()
+        }
         (_, true) => {
             return Err(
-                "a deleted actor must have `sends` or `received`, and no state, timers, jobs, history or tables"
+                "a deleted actor must have `sends`, `received` or `dead_letters`, and no state, timers, jobs, history or tables"
                     .to_owned(),
             );
         }
@@ -222,42 +205,25 @@ pub(crate) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
     if has_duplicates(timers.iter().map(|it| &it.name)) {
         return Err("two timers have one name, or none; give each its own".to_owned());
     }
-    if has_duplicates(jobs.iter().map(|it| &it.name))
-        || has_duplicates(jobs.iter().map(|it| &it.id))
-    {
-        return Err("two jobs have one name or one id; give each its own".to_owned());
-    }
     if has_duplicates(tables.iter().map(|table| &table.name)) {
         return Err("two tables have one name; give each its own".to_owned());
     }
     let tables = tables.into_iter().map(ExportTable::into_saved);
     let jobs = jobs.into_iter().map(ExportJob::into_saved);
-    let timer = |ExportTimer {
-                     name,
-                     due_ms,
-                     every_ms,
-                     call,
-                 }| {
-        Ok(SavedTimer {
-            name,
-            due_ms,
-            every_ms,
-            call: json::packed(call)?.into(),
-        })
-    };
+    let timers = timers.into_iter().map(ExportTimer::into_saved);
+    let dead_letters = dead_letters.into_iter().map(ExportDeadLetter::into_saved);
     let content = SavedContent {
         state_version,
         state: state.into(),
         jobs: jobs.collect::<Result<_, _>>()?,
         history: history.map(ExportEvents::into_saved).transpose()?,
         tables: tables.collect::<Result<_, _>>()?,
-        send_state: has_sends_or_marks.then(|| Box::new(send_state)),
-        timers: timers
-            .into_iter()
-            .map(timer)
-            .collect::<Result<_, String>>()?,
+        send_state: (has_sends_or_marks || deleted).then(|| Box::new(send_state)),
+        timers: timers.collect::<Result<_, _>>()?,
+        dead_letters: dead_letters.collect::<Result<_, _>>()?,
         ..SavedContent::default()
     };
+    content.check_jobs()?;
     // A longer request would not reach the node, which then could not refuse this line alone.
     if content.approx_bytes() > CONTENT_BYTES_MAX
         || actor_type.len().max(key.len()) > NAME_BYTES_MAX

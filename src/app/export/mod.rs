@@ -7,7 +7,7 @@
 //! | `online.rs`, `import/` | the two directions, on any writer or reader |
 //! | `stores.rs` | `--export-stores`, the offline export |
 //! | `line.rs` | the format: one actor as one line of JSON |
-//! | `job.rs` | the jobs in a line |
+//! | `timer.rs`, `job.rs`, `dead_letter.rs` | the timers, the jobs and the dead letters in a line |
 //! | `history.rs` | the events and the tables in a line |
 //! | `sends.rs` | the sends and the high-water marks in such a line |
 //! | `reader.rs` | reads an export in batches |
@@ -20,6 +20,7 @@
 //! | `client.rs` | sends the requests to the node, with retries |
 
 pub(crate) mod client;
+mod dead_letter;
 pub(crate) mod fetch;
 mod history;
 pub(crate) mod import;
@@ -33,6 +34,7 @@ mod reader;
 mod sends;
 mod split;
 pub(crate) mod stores;
+mod timer;
 pub(crate) mod trailer;
 
 /// A number of actors, for a message.

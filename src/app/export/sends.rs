@@ -28,6 +28,9 @@ pub(super) struct ExportSend {
     call: Value,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     or_else: Option<ExportOrElse>,
+    /// Whether a failure leaves no dead letter.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    ignores_failure: bool,
 }
 
 /// It wraps the call, since null is a valid call.
@@ -78,6 +81,7 @@ impl ExportSend {
                 call,
                 takes_result: send.wants_result,
             }),
+            ignores_failure: send.ignores_failure,
         })
     }
 
@@ -92,6 +96,7 @@ impl ExportSend {
             call: json::packed(self.call)?.into(),
             or_else: or_else.transpose()?.map(Into::into),
             wants_result,
+            ignores_failure: self.ignores_failure,
         })
     }
 }

@@ -123,6 +123,19 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         ..READ_ONLY
     },
     Verb {
+        name: "dead-letter list",
+        arguments: "[TYPE] [--json]",
+        unlisted: "[--key KEY] [--method METHOD] [--id ID]",
+        example: "dead-letter list account --method credit",
+        about: "lists the timers, sends and jobs that have failed",
+        details: "Lists the work that has failed with nobody to tell, the oldest first. ACTOR and \
+                  METHOD say where it has failed, so for a send they name the receiver. TYPE, \
+                  --key, --method and --id narrow the list. 'cluster export' has the arguments.",
+        synonyms: &["dlq"],
+        completes: &[Type],
+        ..READ_ONLY
+    },
+    Verb {
         name: "handler list",
         supersedes: &["slow_handlers"],
         arguments: "[--json]",
@@ -158,9 +171,9 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         arguments: "TYPE KEY [--json]",
         example: "actor show account ann",
         about: "shows all about an actor, even a busy one",
-        details: "Shows the nodes, size, committed state, queue, timers, jobs, sends and latest \
-                  events of an actor. It does not wait in the actor's mailbox, and creates no \
-                  actor. Long values are cut short, except with --json.",
+        details: "Shows the nodes, size, committed state, queue, timers, jobs, sends, dead \
+                  letters and latest events of an actor. It does not wait in the actor's mailbox, \
+                  and creates no actor. Long values are cut short, except with --json.",
         completes: &[Type, Key],
         ..READ_ONLY
     },
@@ -219,6 +232,32 @@ pub(crate) const BUILT_IN: &[Verb] = &[
                   gets the 'failed' call. A job that this release cannot read is only removed.",
         synonyms: &["cancel"],
         completes: &[Type, Key],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "dead-letter retry",
+        group: Actors,
+        arguments: "[TYPE] [--method METHOD] [--id ID]",
+        unlisted: "[--key KEY]",
+        example: "dead-letter retry account --method credit",
+        about: "runs failed work again",
+        details: "Retries the dead letter with that --id, or all of a TYPE, which --method and \
+                  --key narrow. A timer fires with its old time. A job does not run again, but \
+                  delivers its outcome. A send arrives out of order, after the later sends to its \
+                  receiver. Work that fails again returns to 'dead-letter list'.",
+        completes: &[Type],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "dead-letter discard",
+        group: Actors,
+        arguments: "[TYPE] [--method METHOD] [--id ID]",
+        unlisted: "[--key KEY]",
+        example: "dead-letter discard --id 5f0c2a91d37be648",
+        about: "discards failed work for good",
+        details: "Discards the dead letter with that --id, or all of a TYPE, which --method and \
+                  --key narrow. No actor is told. A job that waits for a discarded one begins.",
+        completes: &[Type],
         ..Verb::EMPTY
     },
     Verb {
@@ -480,7 +519,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         arguments: "TYPE KEY KIND [NAME]",
         example: "unreadable discard order ann job receipt",
         about: "discards such an item for good",
-        details: "Discards an item of 'unreadable list' for good. Run it on the node that lists the item. A timer is cancelled. The receiver refuses the waiting sends of that name, so their senders get the 'or_else' calls. A job is removed. If its input can be read, it is stopped instead, even if it is healthy, and its actor gets the 'failed' call. A table loses all its rows, unless it can be read. For a state or a type, the actor is deleted. A damaged state is first read once more on every node that has it, and stays unless all those reads find damage. Events stay stored, and are no longer reported.",
+        details: "Discards an item of 'unreadable list' for good. Run it on the node that lists the item. A timer is cancelled. The receiver refuses the waiting sends of that name, so their senders get the 'or_else' calls, or dead letters. A job is removed. If its input can be read, it is stopped instead, even if it is healthy, and its actor gets the 'failed' call. A table loses all its rows, unless it can be read. For a state or a type, the actor is deleted. A damaged state is first read once more on every node that has it, and stays unless all those reads find damage. Events stay stored, and are no longer reported.",
         completes: &[Type, Key],
         scope: AskedNode,
         ..Verb::EMPTY

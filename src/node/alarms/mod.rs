@@ -105,6 +105,8 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::DiskNearLimit
         | AlarmKind::ImportPaused
         | AlarmKind::Unreadable
+        // The next tick of a periodic timer may clear its dead letter.
+        | AlarmKind::DeadLetters
         // After a cold start or an import, sends are old although they leave at once.
         | AlarmKind::WorkBehind
         | AlarmKind::SendsStuck => DEBOUNCE,
@@ -173,6 +175,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::ImportPaused if shared.members.conditions().is_restoring() => None,
         AlarmKind::ImportPaused => import_paused(shared),
         AlarmKind::Unreadable => unreadable::cause(shared),
+        AlarmKind::DeadLetters => super::dead_letters::cause(shared),
         AlarmKind::WorkBehind => lag::work_behind(shared),
         AlarmKind::Overloaded => overload::overloaded(shared),
         AlarmKind::LoadsSlow => disk::slow_loads(shared),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::export::name_of;
 use crate::inspect::work::{JobInfo, WaitingSends};
 use crate::inspect::{
     ActorDetails, ActorResidency, ActorTable, ActorTimer, LISTED_MAX, Listing, OnNode,
@@ -21,6 +22,7 @@ use crate::protocol::snapshot::{self, Snapshot, SnapshotContent, StoredTimer};
 use crate::protocol::stub;
 use crate::protocol::types::{Key, NodeName};
 use crate::runtime::actor::activation::Instance;
+use crate::runtime::actor::dead_letters::describe;
 use crate::runtime::jobs::tasks::JobStatus;
 use crate::runtime::shard::handle::shard_of;
 use crate::runtime::shared::Shared;
@@ -59,7 +61,8 @@ pub(super) async fn local_copy(shared: &Shared, key: Key) -> Option<InspectedCop
         ..copy.details
     };
     copy.error = add_work(shared, &key, &data, &mut copy.details).await.err();
-    if snapshot::is_stateless(&data) && copy.details.sends.is_empty() && !has_work {
+    let is_empty = copy.details.sends.is_empty() && copy.details.dead_letters.is_empty();
+    if snapshot::is_stateless(&data) && is_empty && !has_work {
         copy.details.residency = ActorResidency::Absent;
     }
     Some(copy)
@@ -139,7 +142,7 @@ fn running_handler(shared: &Shared, actor: &Instance) -> Option<RunningHandler> 
     })
 }
 
-/// Adds the timers, jobs, sends and tables of a record.
+/// Adds the timers, jobs, sends, dead letters and tables of a record.
 async fn add_work(
     shared: &Shared,
     key: &Key,
@@ -174,6 +177,11 @@ async fn add_work(
         }));
     let jobs = snapshot.jobs.0.iter();
     details.jobs = jobs.map(|job| job_info(shared, key, job)).collect();
+    let letters = Listing::of(snapshot.dead_letters.0).truncated(LISTED_MAX);
+    let names = shared.type_names();
+    let describe = |letter| describe(key, letter, |key| name_of(key.kind(), &names));
+    details.dead_letters = letters.items.iter().map(describe).collect();
+    details.dead_letters_omitted = letters.omitted;
     if let Some(send_state) = snapshot.send_state {
         let sends =
             Listing::of(waiting_sends(shared, key, &send_state.outbox)).truncated(LISTED_MAX);

@@ -141,10 +141,18 @@ impl Inspector<'_> {
     pub async fn jobs(self) -> Listing<OnNode<JobInfo>> {
         let mut rows = self.list::<JobInfo>(NodeQuery::Jobs).await;
         // The former owner of a passivated actor keeps its task until the backoff ends. So two
-        // nodes may list a job: keep the latest attempt.
-        let id = |job: &JobInfo| (job.actor_type.clone(), job.key.clone(), job.name.clone());
+        // nodes may list a job: keep the latest attempt. A job that waits for another of its name
+        // has another time.
+        let id = |job: &JobInfo| {
+            (
+                job.actor_type.clone(),
+                job.key.clone(),
+                job.name.clone(),
+                job.since,
+            )
+        };
         let mut seen = BTreeSet::new();
-        rows = rows.sorted_by(|job| std::cmp::Reverse((job.since, job.attempt)));
+        rows = rows.sorted_by(|job| std::cmp::Reverse(job.attempt));
         rows.items.retain(|row| seen.insert(id(&row.item)));
         rows.sorted_by(|job| (job.last_error.is_none(), job.since))
             .truncated(LISTED_MAX)

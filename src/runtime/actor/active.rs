@@ -23,7 +23,7 @@ use super::failures::report_error;
 use super::hosting::{HandlerInput, Hosting};
 use super::live::{Live, made_ms};
 use super::poison::attempt_context::{Announce, AttemptContext};
-use super::{history, sends};
+use super::{dead_letters, history, sends};
 use crate::runtime::jobs::list;
 use crate::runtime::this_node::ThisNode;
 
@@ -130,7 +130,8 @@ impl ActiveActor {
         self.conclude((instance, this_node), (request, attempt), &span, ran)
     }
 
-    /// Reports the panic of a request, if it had one, and updates the tasks of the jobs.
+    /// Reports the panic of a request and the work that it has failed, and updates the tasks of the
+    /// jobs.
     #[inline]
     fn conclude(
         &mut self,
@@ -154,12 +155,15 @@ impl ActiveActor {
                     let bytes = ran.data().map_or(instance.bytes(), |data| data.len());
                     list::update_tasks(&self.hosting, (instance, bytes), this_node, table);
                 }
+                for letter in live.backup.take_failures() {
+                    dead_letters::report(self.hosting.name, (instance, this_node), &letter);
+                }
                 live.backup.ver()
             }
             ActorContent::Encoded(_, ver) => *ver,
         };
-        if let Some(dropped) = attempt.end(instance, this_node, ver) {
-            self.save_dropped(instance, this_node, *dropped);
+        if let Some(quarantined) = attempt.end(instance, this_node, ver) {
+            self.save_quarantined(instance, this_node, *quarantined);
         }
         Served {
             ran,
@@ -239,7 +243,7 @@ impl ActiveActor {
                 let reply = call::failed(CallError::Overloaded);
                 let data = live
                     .backup
-                    .fail(request, &reply, FailureKind::Transient, now_ms);
+                    .fail(request, &reply, FailureKind::BackPressure, "", now_ms);
                 return Dispatched::Ready((Ran::Done { reply, data }, Vec::new()));
             }
             Some(Operation::Call {

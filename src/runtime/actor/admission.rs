@@ -108,7 +108,7 @@ impl WriteAdmission<'_> {
             }
         };
         let reply = call::failed(failure);
-        let data = backup.fail(self.request, &reply, FailureKind::NoHeadroom, now_ms);
+        let data = backup.fail(self.request, &reply, FailureKind::NoHeadroom, "", now_ms);
         // Like a read, a refusal does not wait for a keeper that refuses copies.
         Ran::Unchanged { reply, data }
     }

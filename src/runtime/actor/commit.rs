@@ -84,13 +84,16 @@ impl Live {
         // The handler may have changed the state before it failed. The next call reloads it from
         // the backup.
         discard(self.state.take());
-        let failure = if error.is_temporary() {
+        let failure = if error.is_back_pressure() {
+            FailureKind::BackPressure
+        } else if error.is_temporary() {
             FailureKind::Transient
         } else {
             FailureKind::Final
         };
+        let reason = error.reason();
         let (reply, now_ms) = (call::failed(error), || this_node.transport.now_ms());
-        let data = self.backup.fail(request, &reply, failure, now_ms);
+        let data = self.backup.fail(request, &reply, failure, &reason, now_ms);
         self.with_next_timer(instance, request, (reply, data), Vec::new())
     }
 

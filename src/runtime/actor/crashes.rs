@@ -1,5 +1,5 @@
 //! Reports the panic of an actor. Saves a call in a crash file: after a panic, or when a send or a
-//! timer is dropped as a poison message. The latter also raises an alarm.
+//! timer is quarantined as a poison message.
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -26,7 +26,7 @@ use super::contain::contained;
 use super::failures::report_crash;
 use super::hosting::Hosting;
 use super::live::made_ms;
-use super::poison::attempt_context::DroppedCall;
+use super::poison::attempt_context::QuarantinedCall;
 use super::sends;
 use crate::runtime::this_node::ThisNode;
 
@@ -71,7 +71,7 @@ impl ActiveActor {
         let now_ms = || this_node.transport.now_ms();
         let data = live
             .backup
-            .fail(request, &reply, FailureKind::Crash, now_ms);
+            .fail(request, &reply, FailureKind::Crash, &reason, now_ms);
         (Ran::Done { reply, data }, health)
     }
 
@@ -99,9 +99,15 @@ impl ActiveActor {
         }
     }
 
-    /// Raises the alarm about a dropped call, and writes its crash file.
+    /// Writes the crash file of a quarantined call. If no dead letter keeps the call, this also
+    /// raises an alarm.
     #[cold]
-    pub(super) fn save_dropped(&self, instance: &Instance, this_node: &ThisNode, it: DroppedCall) {
+    pub(super) fn save_quarantined(
+        &self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        it: QuarantinedCall,
+    ) {
         let call = (it.call, Some(it.now_ms));
         let Some(file) = self.crash_file(instance, this_node, call, &it.reason) else {
             return;
@@ -123,8 +129,12 @@ impl ActiveActor {
             .map(|it| it.with_file_name(QUARANTINE));
         let hosting = Arc::clone(&self.hosting);
         let attempts = Arc::clone(&this_node.attempts);
+        let is_kept = transport.conditions().keeps_failed_work();
         let save = async move {
             let raise = |saved: String| {
+                if is_kept {
+                    return;
+                }
                 let reason = one_line(&it.reason);
                 let text = format!(
                     "a poison message is dropped: {reason}; {saved}; fix its handler, and repeat the call"

@@ -23,7 +23,6 @@ use super::history::HistoryEditor;
 use super::hosting::{HandlerFuture, HandlerInput, Hosting, OF_ITS_TYPE};
 use super::live::{DecodedState, Live, state_error, unreadable_state};
 use super::{tables, unreadable};
-use crate::runtime::jobs::list;
 use crate::runtime::sends::outbox;
 use crate::runtime::this_node::ThisNode;
 
@@ -86,8 +85,8 @@ impl Live {
             waiting,
         );
         cx.caller = caller.map(Into::into);
-        if !backup.jobs().0.is_empty() {
-            cx.set_jobs(backup.jobs(), job_end.as_ref());
+        if !backup.jobs().0.is_empty() || !backup.dead_letters().is_empty() {
+            cx.set_jobs(backup, job_end.as_ref());
         }
         if let Some(history) = backup.history() {
             cx.set_last_event(history.end.number());
@@ -233,14 +232,11 @@ impl Live {
         if let Some(job_end) = job_end {
             jobs.insert(0, job_end);
         }
-        list::check_changes(backup.jobs(), &jobs)?;
         let change = BackupChange {
-            state: StateChange::None,
             timers,
             send_change,
             jobs,
-            history: None,
-            tables: None,
+            ..BackupChange::default()
         };
         let editor = HistoryEditor {
             hosting,
@@ -317,9 +313,7 @@ impl Live {
         handled: Result<Done, CallError>,
     ) -> Result<Done, CallError> {
         match handled {
-            Ok(done) if call::is_refusal(&done.reply) => {
-                Err(CallError::Failed("refused".to_owned()))
-            }
+            Ok(done) if call::is_refusal(&done.reply) => Err(call::failure_of_refusal(&done.reply)),
             Ok(done) => Ok(done),
             Err(failure) => Err(
                 match (self.why_unhandled(hosting, at, call, &failure), failure) {

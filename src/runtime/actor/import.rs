@@ -1,16 +1,18 @@
-//! Applies the state, the timers, the sends, the jobs, the history and the tables of an import to
+//! Applies the state, the stored work, the dead letters, the history and the tables of an import to
 //! an actor. No handler runs. A value that does not deserialize as it is gets an exact conversion.
 //! If that fails too, an exported actor keeps the value as it is, and any other line is refused. An
 //! unreadable state of a known schema version replaces a readable one only if the import allows it.
 
 use crate::encoding;
 use crate::error::CallError;
-use crate::export::{SavedContent, SavedJob, SavedTimer};
+use crate::export::{SavedContent, SavedDeadLetter, SavedJob, SavedTimer, SavedWork};
 use crate::gen_server::send_result;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
+use crate::protocol::dead_letters::{DeadLetters, FailedWork, StoredDeadLetter};
+use crate::protocol::defect::Planted;
 use crate::protocol::history::{HistoryEdit, PageOrder, Segment, StoredHistory};
-use crate::protocol::jobs::{JobChange, JobTable};
+use crate::protocol::jobs::{JobChange, JobTable, StoredJob};
 use crate::protocol::sends::{QueuedSend, SendChange, SendState};
 use crate::protocol::shard::{Backup, StateChange, TimerChange};
 use crate::protocol::snapshot::StoredTimer;
@@ -166,7 +168,7 @@ fn take_page_orders<'a>(
     sends
 }
 
-/// Whether an actor exists for an import: it has a state, sends or high-water marks. A deleted
+/// Whether an actor exists for an import: it is no tombstone. A deleted
 /// sender that was imported before exists too, or a repeated import would repeat its sends.
 fn exists(key: &Key, backup: &Backup, content: &SavedContent) -> bool {
     // A deleted page keeps its marks for longer than its actor exists, and must come back with it.
@@ -176,7 +178,9 @@ fn exists(key: &Key, backup: &Backup, content: &SavedContent) -> bool {
     let deleted = content.send_state.as_ref().filter(|it| it.is_deleted);
     let was_imported = |it: &SendState| deleted.is_some_and(|saved| saved.stream == it.stream);
     let is_in_use = |it: &SendState| it.is_pending() || was_imported(it);
-    backup.state().is_some() || backup.send_state().is_some_and(is_in_use)
+    backup.state().is_some()
+        || backup.send_state().is_some_and(is_in_use)
+        || !backup.dead_letters().is_empty()
 }
 
 /// The changes that an import makes in this epoch. The reply is empty.
@@ -205,8 +209,14 @@ fn changes(
         true => SendChange::None,
         false => SendChange::Import(Box::new(imported)),
     };
+    let letters = content.dead_letters.into_iter();
+    let letters = letters.map(|letter| dead_letter(hosting, letter, epoch, values));
+    let letters = DeadLetters(letters.collect::<Result<_, _>>()?);
+    let replaced = (!letters.is_empty() || !backup.dead_letters().is_empty())
+        .then(|| Box::new(letters.clone()));
     if is_deleted {
-        let deleted = Done::plain(Blob::EMPTY, StateChange::Deleted);
+        let mut deleted = Done::plain(Blob::EMPTY, StateChange::Deleted);
+        deleted.change.dead_letters = replaced;
         return Ok(deleted.with_send_change(send_change));
     }
     let state = encoding::join_state(content.state_version, &content.state);
@@ -223,11 +233,14 @@ fn changes(
     let timers = content
         .timers
         .into_iter()
-        .map(|it| set(hosting, it, values));
+        .map(|it| timer(hosting, it, values).map(TimerChange::Set));
     let mut done =
         Done::plain(Blob::EMPTY, StateChange::State(state)).with_send_change(send_change);
     done.change.timers = cancels.chain(timers).collect::<Result<_, _>>()?;
     done.change.jobs = jobs(hosting, backup.jobs(), content.jobs, values)?;
+    let next = backup.jobs().after(&done.change.jobs, Planted::NONE);
+    next.check_limits(letters.jobs())?;
+    done.change.dead_letters = replaced;
     Ok(done)
 }
 
@@ -238,41 +251,66 @@ fn jobs(
     saved: Vec<SavedJob>,
     values: &mut UnreadableValues,
 ) -> Result<Vec<JobChange>, CallError> {
-    let mut changes = Vec::from_iter(before.0.iter().map(|it| JobChange::Remove(it.name.clone())));
-    for job in saved {
-        let mut job = job.into_stored().map_err(CallError::Codec)?;
-        let (found, what) = (type_of(hosting, &job), || format!("the job '{}'", job.name));
-        values.fit(what, &mut job.input, |input| (found?.fit)(input))?;
+    let mut changes = Vec::from_iter(before.0.iter().map(|it| JobChange::Cancel(it.name.clone())));
+    for saved in saved {
+        let mut job = job(hosting, saved, values)?;
         // The number of an attempt that still runs must not be used again.
         job.attempt = job
             .attempt
             .max(before.get(job.id).map_or(0, |it| it.attempt));
         changes.push(JobChange::Put(Box::new(job)));
     }
-    before.after(&changes).check_limits()?;
     Ok(changes)
 }
 
-fn set(
+fn job(
     hosting: &Hosting,
-    timer: SavedTimer,
+    saved: SavedJob,
     values: &mut UnreadableValues,
-) -> Result<TimerChange, CallError> {
-    let SavedTimer {
-        name,
-        due_ms,
-        every_ms,
-        mut call,
-    } = timer;
-    if !name.is_empty() {
-        Key::check(&name)
-            .map_err(|reason| CallError::Invalid(format!("bad name of a timer: {reason}")))?;
+) -> Result<StoredJob, CallError> {
+    let mut job = saved.into_stored().map_err(CallError::Codec)?;
+    let (found, what) = (type_of(hosting, &job), || format!("the job '{}'", job.name));
+    values.fit(what, &mut job.input, |input| (found?.fit)(input))?;
+    if let Some(result) = &mut job.result {
+        values.fit(what, result, |call| hosting.handlers.convert_call(call))?;
     }
-    let what = || format!("the call of the timer '{name}'");
-    values.fit(what, &mut call, |call| hosting.handlers.convert_call(call))?;
-    Ok(TimerChange::Set(StoredTimer {
-        name: name.into(),
-        every: every_ms,
-        ..StoredTimer::new(due_ms, u64::MAX, call)
-    }))
+    Ok(job)
+}
+
+fn timer(
+    hosting: &Hosting,
+    saved: SavedTimer,
+    values: &mut UnreadableValues,
+) -> Result<StoredTimer, CallError> {
+    let mut timer = saved.into_stored().map_err(CallError::Invalid)?;
+    let what = || format!("the call of the timer '{}'", timer.name);
+    values.fit(what, &mut timer.call, |call| {
+        hosting.handlers.convert_call(call)
+    })?;
+    Ok(timer)
+}
+
+fn dead_letter(
+    hosting: &Hosting,
+    saved: SavedDeadLetter,
+    epoch: Epoch,
+    values: &mut UnreadableValues,
+) -> Result<StoredDeadLetter, CallError> {
+    // No import resumes a job in a dead letter. Instead, a paused actor retries none.
+    let mut unpaused = |saved: Box<SavedJob>| {
+        let mut job = Box::new(job(hosting, *saved, values)?);
+        job.is_paused = false;
+        Ok::<_, CallError>(job)
+    };
+    let work = match saved.work {
+        SavedWork::Job(job, next) => {
+            FailedWork::Job(unpaused(job)?, next.map(unpaused).transpose()?)
+        }
+        SavedWork::Timer(saved) => FailedWork::Timer(timer(hosting, saved, values)?),
+        SavedWork::Send(send) => {
+            let send = send.into_stored(epoch, send_result::placeholder_in);
+            FailedWork::Send(send.map_err(CallError::Codec)?)
+        }
+    };
+    Ok(StoredDeadLetter::new(work, &saved.error, saved.failed_ms))
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use crate::call;
 use crate::error::CallError;
 use crate::gen_server::job_type::JobSpec;
-use crate::log::{error, one_line, warn};
+use crate::log::{one_line, warn};
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::jobs::{
@@ -26,11 +26,12 @@ impl Live {
     pub(super) async fn job(
         &mut self,
         hosting: &Hosting,
-        at @ (_, this_node): (&Instance, &ThisNode),
+        at @ (instance, this_node): (&Instance, &ThisNode),
         (request, cx): (&Request, &mut AttemptContext<'_>),
         asked: &[u8],
     ) -> (Ran, Vec<Cast>) {
-        let (counts, table) = (&this_node.jobs.counts, self.backup.jobs());
+        self.prepare_for_failures(this_node);
+        let table = self.backup.jobs();
         let now_ms = made_ms(request).unwrap_or_else(|| this_node.transport.now_ms());
         let (asked, mut counter) = (call::job_request(asked), None);
         let done = match &asked {
@@ -41,27 +42,30 @@ impl Live {
                 }
                 None => Err(CallError::Superseded),
             },
-            Some(JobRequest::End(attempt, call)) => match table.current(attempt, Planted::NONE) {
-                Some(job) => {
-                    counter =
-                        match type_of(hosting, job).is_ok_and(|it| job.has_failed(it.policy())) {
-                            true => Some(&counts.failed),
-                            false => Some(&counts.completed),
+            Some(asked @ (JobRequest::End(..) | JobRequest::Deliver(_))) => {
+                match table.last_call(asked, Planted::NONE) {
+                    Some((job, call)) => {
+                        counter = Some(counter_of_end(hosting, this_node, job));
+                        let (job_end, call) = (job.end(Planted::NONE), call.clone());
+                        // The next job of this name asks the actor after this request.
+                        if table.named(&job.name).count() > 1 {
+                            this_node.jobs.wake(&instance.key);
+                        }
+                        let input = HandlerInput {
+                            job_end,
+                            ..HandlerInput::new(&call, now_ms)
                         };
-                    let input = HandlerInput {
-                        job_end: job.end(Planted::NONE),
-                        ..HandlerInput::new(call, now_ms)
-                    };
-                    let handled = self.try_request(hosting, at, (request, cx), input).await;
-                    // The handler's own reply is discarded.
-                    self.classify_unawaited(hosting, at, call, handled)
-                        .and_then(|done| {
-                            let reply = Done::answering(&JobReply::Gone)?.reply;
-                            Ok(Done { reply, ..done })
-                        })
+                        let handled = self.try_request(hosting, at, (request, cx), input).await;
+                        // The handler's own reply is discarded.
+                        self.classify_unawaited(hosting, at, &call, handled)
+                            .and_then(|done| {
+                                let reply = Done::answering(&JobReply::Gone)?.reply;
+                                Ok(Done { reply, ..done })
+                            })
+                    }
+                    None => replying(superseded()),
                 }
-                None => replying(superseded()),
-            },
+            }
             // The actor has moved away from that task, so this node needs one.
             Some(JobRequest::Begin(_) | JobRequest::BeginIsolated(_) | JobRequest::Release(_))
                 if request.is_forwarded() =>
@@ -76,7 +80,9 @@ impl Live {
                         counter = report(at, (hosting.name, job), asked, &decision.0);
                         replying(decision)
                     }),
-                None if matches!(asked, JobRequest::Fail(..)) => replying(superseded()),
+                None if matches!(asked, JobRequest::Fail(..) | JobRequest::Keep(..)) => {
+                    replying(superseded())
+                }
                 None => replying((JobReply::Gone, None)),
             },
             None => Err(CallError::OtherRelease),
@@ -101,6 +107,7 @@ impl Live {
         now_ms: u64,
     ) -> Result<JobDecision, CallError> {
         let conditions = this_node.transport.conditions();
+        let table = self.backup.jobs();
         let policy = || {
             type_of(hosting, job)
                 .map(JobSpec::policy)
@@ -108,13 +115,17 @@ impl Live {
         };
         Ok(match asked {
             JobRequest::Release(_) => (JobReply::Gone, job.release(&conditions)),
-            JobRequest::Fail(_, reason) => job.fail(policy()?, reason, now_ms),
+            JobRequest::Fail(_, reason) => job.fail(policy()?, &conditions, reason, now_ms),
+            JobRequest::Keep(_, result) => {
+                let failed = self.backup.dead_letters().jobs();
+                table.keep(job, result, failed, Planted::NONE)?
+            }
             _ => match self.why_job_waits(hosting, at, job) {
                 Some(reason) => (JobReply::Wait(BLOCKED_POLL_MS, reason), None),
                 None => {
                     let owner = (instance.gen_, &*conditions);
                     let when = (now_ms, matches!(asked, JobRequest::BeginIsolated(_)));
-                    job.begin(policy()?, owner, when, Planted::NONE)
+                    table.begin(job, policy()?, owner, when, Planted::NONE)
                 }
             },
         })
@@ -127,8 +138,23 @@ fn job_of<'a>(table: &'a JobTable, asked: &JobRequest) -> Option<&'a StoredJob> 
         JobRequest::Begin(id) | JobRequest::BeginIsolated(id) | JobRequest::Release(id) => {
             table.get(*id)
         }
-        JobRequest::Fail(attempt, _) => table.current(attempt, Planted::NONE),
-        JobRequest::Call(..) | JobRequest::End(..) => None,
+        JobRequest::Fail(attempt, _) | JobRequest::Keep(attempt, _) => {
+            table.current(attempt, Planted::NONE)
+        }
+        JobRequest::Call(..) | JobRequest::End(..) | JobRequest::Deliver(_) => None,
+    }
+}
+
+/// The counter to raise once the last call of a job is committed.
+fn counter_of_end<'a>(
+    hosting: &Hosting,
+    this_node: &'a ThisNode,
+    job: &StoredJob,
+) -> &'a AtomicU64 {
+    if type_of(hosting, job).is_ok_and(|spec| job.has_failed(spec.policy())) {
+        &this_node.jobs.counts.failed
+    } else {
+        &this_node.jobs.counts.completed
     }
 }
 
@@ -142,11 +168,8 @@ fn report<'a>(
     let (node, jobs) = (&this_node.name, &this_node.jobs);
     let (key, name) = (one_line(instance.shown_key()), one_line(&job.name));
     match (reply, asked) {
-        (JobReply::Dropped(reason), _) => {
-            let reason = one_line(&instance.shown_text(reason));
-            error!(%node, "the job '{name}' of {actor} '{key}' has failed, and is dropped without telling the actor: {reason}; correct the actor's state");
-            Some(&jobs.counts.dropped)
-        }
+        // Its dead letter has a log line.
+        (JobReply::Dropped(_), _) => Some(&jobs.counts.dropped),
         (_, JobRequest::Fail(attempt, reason)) => {
             if let Some(suppressed) = jobs.throttle.pass() {
                 let (number, reason) = (attempt.number, one_line(&instance.shown_text(reason)));

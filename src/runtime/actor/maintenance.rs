@@ -18,7 +18,7 @@ use super::done::Done;
 use super::hosting::Hosting;
 use super::live::{Live, unreadable_state};
 use super::unreadable;
-use crate::runtime::jobs::list::{end_backoff, runnable};
+use crate::runtime::jobs::list::{end_backoff, type_of};
 use crate::runtime::this_node::ThisNode;
 
 /// Why a discarded send or job has failed.
@@ -69,6 +69,8 @@ impl Live {
                     .iter()
                     .any(|table| table.has_page(&page)),
             ),
+            Maintenance::RetryDeadLetters(ids) => self.retry_dead_letters(at, &ids),
+            Maintenance::DiscardDeadLetters(ids) => self.discard_dead_letters(at.0, &ids),
             Maintenance::Lookup => Err(CallError::OtherRelease),
         }
     }
@@ -118,9 +120,12 @@ impl Live {
             }
             (UnreadableKind::Job, _, Some(job)) => {
                 this_node.jobs.stop_job(&instance.key, job.id);
-                done.change.jobs.push(match runnable(hosting, job) {
-                    Ok(_) => job.fail_permanently(DISCARDED),
-                    Err(_) => JobChange::Remove(name.into()),
+                let can_report =
+                    type_of(hosting, job).is_ok_and(|it| (it.check)(&job.input).is_ok());
+                done.change.jobs.push(if can_report {
+                    job.fail_permanently(DISCARDED)
+                } else {
+                    JobChange::End(job.id)
                 });
                 self.backup.set_tasks_outdated();
             }

@@ -29,6 +29,7 @@
 //! | `sends.rs` | handles the sends that arrive, and answers the courier |
 //! | `timers.rs` | fires a due timer |
 //! | `jobs.rs` | answers the tasks of the actor's jobs |
+//! | `dead_letters.rs` | logs, describes, retries and discards the work that has failed |
 //! | `history.rs` | prepares the changes of the history, and answers its readers |
 //! | `tables.rs` | prepares the changes of the tables, and rewrites or discards one |
 //! | `poison/` | runs a possible poison message as an attempt, or quarantines it |
@@ -43,6 +44,7 @@ pub(crate) mod compute;
 pub(crate) mod contain;
 mod costs;
 mod crashes;
+pub(crate) mod dead_letters;
 mod done;
 mod failures;
 mod handler;

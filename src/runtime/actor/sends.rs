@@ -8,6 +8,7 @@ use crate::gen_server::send_result;
 use crate::protocol::attempts::Candidate;
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
+use crate::protocol::dead_letters::{ERROR_BYTES_MAX, truncated};
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::sends::{
@@ -111,8 +112,16 @@ impl Live {
         }
         // The handler may have changed the state. The next call reloads it from the backup.
         discard(self.state.take());
-        let epoch = this_node.transport.conditions().epoch_of(instance.gen_);
+        let conditions = this_node.transport.conditions();
+        let epoch = conditions.epoch_of(instance.gen_);
         let mut committed = Committed::of(delivery, SendOutcome::Refused, epoch);
+        // If this reply is lost, the dead letter gets its error from the mark.
+        if let Some(mark) = &mut committed.mark
+            && !delivery.has_or_else
+            && conditions.keeps_failed_work()
+        {
+            mark.error = truncated(reason, ERROR_BYTES_MAX).into();
+        }
         let refused = || SendReply::Decided(ReceiptOutcome::Refused(reason.to_owned()));
         let result = || refusal.unwrap_or_else(|| send_result::of_failure(reason));
         let reply = delivery
@@ -136,7 +145,7 @@ impl Live {
     ) -> Option<Ran> {
         let ran = self.refuse_send(at, request, delivery, &crash.to_string())?;
         if !delivery.has_or_else {
-            attempt.drop_call(&delivery.call, delivery.made_ms, crash);
+            attempt.save_call(&delivery.call, delivery.made_ms, crash);
         }
         Some(ran)
     }
@@ -251,6 +260,7 @@ impl Live {
                 now_ms,
             }));
             let changes = changing(send_change);
+            self.prepare_for_failures(this_node);
             match self.backup.write_with(request, &[], changes, || now_ms) {
                 Ok(written) => data = written,
                 Err(error) => {

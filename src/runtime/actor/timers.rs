@@ -1,5 +1,6 @@
 //! Fires the due timer of an actor. The rules are in `protocol/src/shard/schedule.rs`.
 
+use crate::call;
 use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
 use crate::error::CallError;
 use crate::gen_server::Answer;
@@ -31,6 +32,7 @@ impl Live {
         let Some(timer) = self.backup.due_timer(request).cloned() else {
             return Ok(done);
         };
+        self.prepare_for_failures(this_node);
         // This timer drops the events that retention no longer keeps. No handler runs.
         if timer.name == EXPIRY_TIMER {
             self.backup.end_timer();
@@ -49,9 +51,7 @@ impl Live {
             let version = instance.version(self.backup.ver());
             let durable =
                 transport.backed_up(instance.key.borrowed(), version, hosting.durability, None);
-            // A temporary error would count as an attempt, after which an overdue timer is dropped.
-            let waits = |error| CallError::Failed(format!("a timer waits for the disks: {error}"));
-            durable.await.map_err(waits)?;
+            durable.await?;
         }
         let input = HandlerInput::new(&timer.call, timer.time());
         let message = Candidate::timer(&timer, request, (instance.gen_, &conditions));
@@ -68,6 +68,9 @@ impl Live {
                 discard(self.state.take());
                 Ok(done)
             }
+            Ok(Ok(refused)) if call::is_refusal(&refused.reply) => {
+                Err(call::failure_of_refusal(&refused.reply))
+            }
             Ok(handled) => handled,
             Err(NotRun::Later) => {
                 self.backup.defer_timer();
@@ -75,7 +78,7 @@ impl Live {
             }
             Err(NotRun::Quarantined(crash)) => {
                 self.backup.quarantine_timer();
-                attempt.drop_call(&timer.call, timer.time(), &crash);
+                attempt.save_call(&timer.call, timer.time(), &crash);
                 Err(CallError::Crashed(crash))
             }
         }

@@ -13,7 +13,8 @@ use crate::call::{self, CallTransport};
 use crate::encoding;
 use crate::error::CallError;
 use crate::gen_server::job_type::{AttemptFuture, AttemptStart};
-use crate::protocol::jobs::{JobReply, JobRequest, JobTable};
+use crate::protocol::blob::Blob;
+use crate::protocol::jobs::{AttemptId, JobReply, JobRequest, JobTable, StoredJob};
 use crate::protocol::stub::OFFLOAD_BYTES_MIN;
 use crate::protocol::types::{DurableSince, Key};
 use crate::util::sync::lock;
@@ -29,9 +30,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Restarted jobs wait for the disks at multiples of this time, so that many share a sync round.
 const SYNC_INTERVAL_MS: u64 = 250;
 
-/// How often the result of an attempt is offered to an actor that cannot take it now. Then the
-/// attempt has failed.
-const END_TRIES_MAX: usize = 300;
+/// How often a request is repeated after a temporary error. Back pressure does not count.
+const TRIES_MAX: usize = 300;
 
 /// Starts the user's code of an attempt.
 pub(crate) type RunAttempt = Arc<dyn Fn(AttemptStart) -> AttemptFuture<'static> + Send + Sync>;
@@ -113,11 +113,12 @@ impl JobDriver {
         if is_isolated {
             (reply, turns) = self.begin_isolated(mark).await?;
         }
-        let (job, is_report) = match reply {
-            JobReply::Run(job) => (*job, false),
-            JobReply::Report(job) => (*job, true),
-            other => return Ok(other),
-        };
+        if !matches!(
+            reply,
+            JobReply::Run(_) | JobReply::Report(_) | JobReply::Deliver(_)
+        ) {
+            return Ok(reply);
+        }
         if let Some(since) = since {
             let pause = async |ms| {
                 if is_restart && !is_isolated {
@@ -133,31 +134,87 @@ impl JobDriver {
             pause(transport.random() as u64 % SYNC_INTERVAL_MS).await;
         }
         let _turn_ends = turns.map(|it| it.map(|turn| turn.begin(&**transport)));
+        match reply {
+            JobReply::Run(job) => self.run_code(*job, false).await,
+            JobReply::Report(job) => self.run_code(*job, true).await,
+            JobReply::Deliver(attempt) => self.deliver_result(attempt).await,
+            other => Ok(other),
+        }
+    }
+
+    /// Runs the user's code of an attempt, and tells the actor how that has ended.
+    async fn run_code(&self, job: StoredJob, is_report: bool) -> Result<JobReply, CallError> {
         let attempt = job.attempt_id();
-        *lock(&task.status) = JobStatus::of(&job, None);
+        *lock(&self.guard.task.status) = JobStatus::of(&job, None);
         let running = pin!((self.run)(AttemptStart {
-            transport: Arc::clone(transport),
-            key: task.key.clone(),
+            transport: Arc::clone(&self.transport),
+            key: self.guard.task.key.clone(),
             job,
             is_report,
         }));
         let reason = match contained(None, pin!(self.attempts.watch(running))).await {
-            Ok(Ok(call)) => match self
-                .ask_repeatedly(&JobRequest::End(attempt.clone(), call))
-                .await
-            {
-                Ok(reply) => return Ok(reply),
-                // The report of a failure must not be dropped while it can still succeed.
-                Err(error) if is_report && may_pass(&error) => return Err(error),
-                // An unreadable state uses up no attempt. The next one waits for another release.
-                Err(error @ CallError::Codec(_)) => return Err(error),
-                Err(error) => format!("its last call has failed: {error}"),
-            },
+            Ok(Ok(call)) if is_report => {
+                let end = JobRequest::End(attempt.clone(), call);
+                return self.deliver(attempt, &end).await;
+            }
+            Ok(Ok(call)) => return self.keep_result(attempt, call).await,
             Ok(Err(error)) => error,
             Err(panic) => format!("it has panicked: {panic}"),
         };
         self.ask_repeatedly(&JobRequest::Fail(attempt, reason))
             .await
+    }
+
+    /// Lets the actor store the result of an attempt, and delivers it. If the actor cannot store
+    /// it, its handler may still take it. This task has the only copy, so it tries until one works.
+    async fn keep_result(&self, attempt: AttemptId, call: Blob) -> Result<JobReply, CallError> {
+        let keep = JobRequest::Keep(attempt.clone(), call.clone());
+        let end = JobRequest::End(attempt, call);
+        loop {
+            let mut reply = if self.transport.conditions().keeps_failed_work() {
+                self.ask(&keep, DurableSince::default()).await
+            } else {
+                Err(CallError::OtherRelease)
+            };
+            if let Err(
+                CallError::Full
+                | CallError::Overloaded
+                | CallError::TooLarge(_)
+                | CallError::OtherRelease,
+            ) = reply
+            {
+                reply = self.ask(&end, DurableSince::default()).await;
+            }
+            match reply {
+                Ok(JobReply::Deliver(attempt)) => return self.deliver_result(attempt).await,
+                Ok(reply) => return Ok(reply),
+                Err(error) => self.pause_after(&error).await,
+            }
+        }
+    }
+
+    async fn deliver_result(&self, attempt: AttemptId) -> Result<JobReply, CallError> {
+        self.deliver(attempt.clone(), &JobRequest::Deliver(attempt))
+            .await
+    }
+
+    /// Makes the request with a last call that the actor can give again, and reports its failure.
+    async fn deliver(&self, attempt: AttemptId, end: &JobRequest) -> Result<JobReply, CallError> {
+        match self.ask_repeatedly(end).await {
+            Ok(reply) => Ok(reply),
+            // The next attempt waits for a release that can read the state.
+            Err(error @ CallError::Codec(_)) => Err(error),
+            // Without dead letters, the job would be dropped although its call can still succeed.
+            Err(error)
+                if error.is_temporary() && !self.transport.conditions().keeps_failed_work() =>
+            {
+                Err(error)
+            }
+            Err(error) => {
+                self.ask_repeatedly(&JobRequest::Fail(attempt, error.reason()))
+                    .await
+            }
+        }
     }
 
     /// Asks for an attempt, and returns the turns that keep the attempts of jobs and handlers out.
@@ -185,17 +242,22 @@ impl JobDriver {
 
     /// Repeats a request while it may still succeed. A duplicate finds its attempt ended.
     async fn ask_repeatedly(&self, request: &JobRequest) -> Result<JobReply, CallError> {
-        for _ in 1..END_TRIES_MAX {
+        let mut tries = 0;
+        loop {
             match self.ask(request, DurableSince::default()).await {
-                Err(error) if may_pass(&error) => {
-                    let reason = format!("its actor does not take its result: {error}");
-                    self.guard.task.set_waiting(reason);
-                    self.transport.sleep(RETRY_PAUSE).await;
+                Err(error) if may_pass(&error) && tries < TRIES_MAX => {
+                    tries += usize::from(!error.is_back_pressure());
+                    self.pause_after(&error).await;
                 }
                 result => return result,
             }
         }
-        self.ask(request, DurableSince::default()).await
+    }
+
+    async fn pause_after(&self, error: &CallError) {
+        let reason = format!("its actor does not take its result: {error}");
+        self.guard.task.set_waiting(reason);
+        self.transport.sleep(RETRY_PAUSE).await;
     }
 
     async fn ask(&self, request: &JobRequest, since: DurableSince) -> Result<JobReply, CallError> {
@@ -222,7 +284,6 @@ mod tests {
     use super::*;
     use crate::call::{Operation, StartedCall, StubTransport};
     use crate::protocol::engine::Request;
-    use crate::protocol::jobs::StoredJob;
     use crate::protocol::types::ActorKind;
 
     /// Plays an actor that asks for an isolated attempt, and needs a turn of `attempts` before each

@@ -1,9 +1,8 @@
-//! The jobs of an actor as a list: checks a handler's changes to it, finds the type of each job,
-//! and tells the node which tasks it needs.
+//! The jobs of an actor as a list: finds the type of each job, and tells the node which tasks it
+//! needs.
 
 use std::sync::Arc;
 
-use crate::error::CallError;
 use crate::gen_server::job_type::{AttemptStart, JobSpec};
 use crate::log::one_line;
 use crate::protocol::jobs::{JobChange, JobTable, StoredJob};
@@ -41,17 +40,6 @@ pub(crate) fn update_tasks(
         &limit_of,
         &run,
     );
-}
-
-/// Checks the changes that a handler makes to these jobs.
-///
-/// # Errors
-/// The jobs would exceed a limit.
-pub(crate) fn check_changes(table: &JobTable, changes: &[JobChange]) -> Result<(), CallError> {
-    if !changes.iter().any(|it| matches!(it, JobChange::Put(_))) {
-        return Ok(());
-    }
-    Ok(table.after(changes).check_limits()?)
 }
 
 /// The change that ends the backoff of a job. Its task then asks for an attempt as after any
@@ -93,9 +81,13 @@ pub(crate) fn type_of(hosting: &Hosting, job: &StoredJob) -> Result<&'static Job
     })
 }
 
-/// The type of a job, if this release can also deserialize the job's input.
+/// The type of a job, if this release can also deserialize the job's result, or else its input.
 pub(crate) fn runnable(hosting: &Hosting, job: &StoredJob) -> Result<&'static JobSpec, String> {
     let found = type_of(hosting, job)?;
-    let unread = |reason| format!("the input of '{}': {reason}", one_line(&job.kind));
-    (found.check)(&job.input).map(|()| found).map_err(unread)
+    let (what, checked) = match &job.result {
+        Some(call) => ("result", hosting.handlers.check_call(call)),
+        None => ("input", (found.check)(&job.input)),
+    };
+    let unread = |reason| format!("the {what} of '{}': {reason}", one_line(&job.kind));
+    checked.map(|()| found).map_err(unread)
 }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
 use crate::call::{self, StartedCall};
 use crate::error::CallError;
-use crate::log::{one_line, warn};
+use crate::log::warn;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::sends::{Courier, CourierEffect, CourierInput, Purpose};
@@ -115,13 +115,6 @@ async fn drive(shared: &Shared) {
                     next_sync = begin + SYNC_INTERVAL;
                     let stable = await_stable(shared, since, begin);
                     open.push(stable.map(CourierInput::Stable).boxed());
-                }
-                CourierEffect::Dropped { from, to, reason } => {
-                    if let Some(suppressed) = shared.this_node.throttles.sends.pass() {
-                        let (from, to) = (shared.label(&from), shared.label(&to));
-                        let reason = one_line(&reason);
-                        warn!(node = %shared.name, suppressed, "a send from {from} to {to} is dropped, since it has no 'or_else' call: {reason}");
-                    }
                 }
                 CourierEffect::InDoubt { from, to } => {
                     let (from, to) = (shared.label(&from), shared.label(&to));

@@ -33,13 +33,15 @@ pub(crate) fn of_handler(
     let me = delivery
         .map(|it| &it.from)
         .filter(|it| **it == instance.key);
-    if !sends.is_empty() && !send_state.has_capacity_beside(&sends, delivery.is_some(), me) {
+    let failed = backup.dead_letters().sends();
+    if !sends.is_empty() && !send_state.has_capacity_beside(failed, &sends, delivery.is_some(), me)
+    {
         check_that_waiting_helps(send_state, &sends, delivery.is_some(), me)?;
         // The courier may have receipts that free capacity.
         transport.wake_courier(&instance.key, false);
         if let Some(suppressed) = this_node.throttles.sends.pass() {
             let (node, key) = (&this_node.name, one_line(instance.shown_key()));
-            warn!(%node, %key, suppressed, "a call that sends is not carried out: its outbox is full; 'send list' shows what it waits for");
+            warn!(%node, %key, suppressed, "a call that sends is not carried out: its outbox is full; 'send list' shows the sends that wait, and 'dead-letter list' those that have failed");
         }
         return Err(CallError::Overloaded);
     }
@@ -99,7 +101,7 @@ fn check_that_waiting_helps(
             outbox,
             ..SendState::default()
         };
-        remaining.has_capacity_beside(sends, handles_send, me)
+        remaining.has_capacity_beside(std::iter::empty(), sends, handles_send, me)
     };
     // The sends to itself wait for this handler, and so cannot leave.
     let own = send_state.outbox.iter().filter(|it| Some(&it.to) == me);

@@ -55,7 +55,9 @@ pub(crate) struct ActorCounts {
     pub(crate) aborts: u64,
     pub(crate) scans: u64,
     /// How many actors of the shard, whose home is this node, are paused by an import.
-    pub(crate) paused: usize,
+    pub(crate) paused: u64,
+    /// How many dead letters the actors with that home have.
+    pub(crate) dead_letters: u64,
     pub(crate) offload: OffloadCounts,
     pub(crate) lag: WorkLag,
     /// The actors whose mailboxes have lately refused a call.

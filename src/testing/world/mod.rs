@@ -289,6 +289,7 @@ impl World {
                     driver.faults.are_on = true;
                     driver.trace.record("the faults begin".to_owned());
                 }
+                WorldCommand::DeadLetters(reply) => _ = reply.send(driver.dead_letters()),
                 WorldCommand::Trace(text) => driver.trace.record(text),
             }
         }

@@ -19,6 +19,7 @@ use crate::call::tables::TableCache;
 use crate::call::unreadable::UnreadableItems;
 use crate::call::{self, Calls, Changes, Commits, Confirmation, Executor, StartedCall, Version};
 use crate::error::CallError;
+use crate::inspect::work::DeadLetter;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
@@ -70,6 +71,7 @@ pub(crate) enum WorldCommand {
     /// Stop injecting faults, and reply when the cluster is quiescent.
     Settle(oneshot::Sender<()>),
     ResumeFaults,
+    DeadLetters(oneshot::Sender<Vec<DeadLetter>>),
     /// A line for the trace.
     Trace(String),
 }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::protocol::jobs::StoredJob;
 use crate::protocol::shard::Backup;
 use crate::protocol::snapshot;
 use crate::protocol::types::Key;
@@ -44,6 +45,22 @@ impl SimTimers {
         backups.map(snapshot::job_count).sum()
     }
 
+    /// Whether a node was lost under a job that may only have its last call left.
+    pub(super) fn has_suspected_job(&self, nodes: &Nodes) -> bool {
+        let is_suspected = |job: &StoredJob| {
+            let may_deliver = job.result.is_some() || job.failures > 0 || job.has_lost_nodes();
+            may_deliver && !job.evidence.0.is_empty()
+        };
+        self.backups(nodes)
+            .any(|(_, backup)| backup.jobs().0.iter().any(is_suspected))
+    }
+
+    /// The latest backup of each actor.
+    pub(super) fn backups(&self, nodes: &Nodes) -> impl Iterator<Item = (&Key, Backup)> {
+        let read = |key| Some((key, Backup::read(nodes.backup(key)?, 0).ok()?));
+        self.0.iter().filter_map(read)
+    }
+
     /// Whether any actor has sends.
     pub(super) fn have_sends(&self, nodes: &Nodes) -> bool {
         let backups = self.0.iter().filter_map(|key| nodes.backup(key));
@@ -56,10 +73,7 @@ impl SimTimers {
 
     /// Whether any timer is due, even if its next try is postponed.
     pub(super) fn are_due(&self, nodes: &Nodes, now_ms: u64) -> bool {
-        let mut backups = self
-            .0
-            .iter()
-            .filter_map(|key| Backup::read(nodes.backup(key)?, 0).ok());
-        backups.any(|backup| backup.timers().iter().any(|it| it.time() <= now_ms))
+        self.backups(nodes)
+            .any(|(_, backup)| backup.timers().iter().any(|it| it.time() <= now_ms))
     }
 }

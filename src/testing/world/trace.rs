@@ -126,11 +126,11 @@ impl RunTrace {
     }
 
     pub(super) fn name(&self, key: &Key) -> String {
-        format!(
-            "{} '{}'",
-            self.types.name_of(key).unwrap_or("the actor"),
-            key.name()
-        )
+        format!("{} '{}'", self.type_name(key), key.name())
+    }
+
+    pub(super) fn type_name(&self, key: &Key) -> &str {
+        self.types.name_of(key).unwrap_or("the actor")
     }
 
     /// Records that an actor, or the test, "calls" or "casts to" another actor.
@@ -312,6 +312,8 @@ fn of_job(request: &JobRequest, jobs: &JobTable) -> Option<String> {
         }
         JobRequest::Call(attempt, call) => (attempt, format!("calls {}", value(call))),
         JobRequest::End(attempt, call) => (attempt, format!("ends with {}", value(call))),
+        JobRequest::Keep(attempt, call) => (attempt, format!("succeeds with {}", value(call))),
+        JobRequest::Deliver(attempt) => (attempt, "delivers its result".to_owned()),
         JobRequest::Fail(attempt, reason) => (attempt, format!("fails: {reason}")),
         JobRequest::Release(_) => return None,
     };

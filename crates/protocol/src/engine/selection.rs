@@ -24,6 +24,9 @@ pub struct Selection {
     /// Narrows a scan for backups.
     #[serde(default, skip_serializing_if = "is_default")]
     pub capture: Option<Capture>,
+    /// Whether the client wants only the backups with dead letters.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub dead_letters: bool,
 }
 
 /// The data that a scan collects for a restore point: see `slots/changes.rs`.
@@ -182,6 +185,14 @@ impl Selection {
         Self {
             backups: true,
             ..Self::default()
+        }
+    }
+
+    /// Selects the backups that have dead letters.
+    pub fn dead_letters() -> Self {
+        Self {
+            dead_letters: true,
+            ..Self::backups()
         }
     }
 

@@ -128,6 +128,7 @@ impl PageOrder {
             call: Blob::from(call),
             or_else: None,
             result_at: None,
+            ignores_failure: false,
         }
     }
 }

@@ -80,8 +80,6 @@ pub enum CourierEffect {
     },
     /// Wait until all replies so far are stable. `since` is the least of their requests.
     AwaitStable { since: DurableSince },
-    /// Log that a send was refused for this reason, and that its sender gets no call.
-    Dropped { from: Key, to: Key, reason: String },
     /// Log that sends of this pair may have been lost or repeated.
     InDoubt { from: Key, to: Key },
 }
@@ -574,14 +572,7 @@ impl Courier {
         let is_refused = outcome.is_refused();
         self.counts.delivered += (ended.len() - usize::from(is_refused)) as u64;
         self.counts.refused += u64::from(is_refused);
-        if let ReceiptOutcome::Refused(reason) = &outcome
-            && !last.has_or_else
-        {
-            self.counts.dropped += 1;
-            let (from, to, reason) = (from.clone(), to.clone(), reason.clone());
-            let dropped = CourierEffect::Dropped { from, to, reason };
-            self.logs.push_back(dropped);
-        }
+        self.counts.dropped += u64::from(is_refused && !last.has_or_else);
         let in_doubt = ended.iter().filter(|it| it.number <= pair.in_doubt).count();
         if in_doubt > 0 {
             self.counts.in_doubt += in_doubt as u64;

@@ -11,7 +11,8 @@
 //!   send, it was never handled, and gets a higher number. Numbers follow the clock, so that this
 //!   is rare. A wrong clock costs only that round trip.
 //! - *Refusals.* The version that settles a refused send also queues its `or_else` call, as a send
-//!   of the actor to itself.
+//!   of the actor to itself. Without such a call, the send becomes a dead letter, unless the sender
+//!   ignores its failure.
 //! - *Results.* A send may want its result, whatever the outcome. The receiver stores that in its
 //!   mark, so that a duplicate gets the same one. A batch ends with such a send, so no later mark
 //!   replaces this one before the settlement is stable. The settlement puts the result into the
@@ -116,6 +117,9 @@ pub struct QueuedSend {
     /// if the receiver accepts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub result_at: Option<ByteRange>,
+    /// Whether a failure leaves no dead letter.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ignores_failure: bool,
 }
 
 /// The latest send that a receiver has got from one stream.
@@ -134,6 +138,9 @@ pub struct HighWaterMark {
     /// Its result, as the layer above serializes it. Empty unless the send wants one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub result: Blob,
+    /// Why the send has failed, for the dead letter. Empty if its sender gets a call instead.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub error: SmolStr,
 }
 
 /// The outcome that a high-water mark records for its send.
@@ -218,6 +225,11 @@ impl QueuedSend {
         self.call.len() + self.or_else.as_ref().map_or(0, |call| call.len()) + of_result
     }
 
+    /// How many bytes the send takes in a backup, at most.
+    pub fn weight(&self) -> usize {
+        ENTRY_BYTES + self.to.name().len() + self.call_bytes()
+    }
+
     /// The call that the sender gets for this outcome. If an import has lost the result, the call
     /// keeps its placeholder.
     fn call_after(&self, outcome: &ReceiptOutcome) -> Option<Blob> {
@@ -250,6 +262,7 @@ impl HighWaterMark {
             epoch,
             outcome,
             result: Blob::EMPTY,
+            error: SmolStr::default(),
         }
     }
 
@@ -293,6 +306,17 @@ impl SendChange {
         }
     }
 
+    /// How many of the sends that it settles may become dead letters.
+    pub fn refusal_count(&self) -> usize {
+        let Self::Settle(settlement) = self else {
+            return 0;
+        };
+        let receipts = settlement.receipts.iter();
+        receipts
+            .filter(|receipt| receipt.outcome.is_refused())
+            .count()
+    }
+
     /// By how many bytes the send state grows, at most.
     pub fn growth(&self) -> usize {
         match self {
@@ -319,20 +343,21 @@ impl SendState {
     /// Whether the outbox has capacity for these sends. The handler of a send may use twice the
     /// limits, so that two actors with full outboxes can still answer each other.
     pub fn has_capacity(&self, sends: &[QueuedSend], handles_send: bool) -> bool {
-        self.has_capacity_beside(sends, handles_send, None)
+        self.has_capacity_beside(std::iter::empty(), sends, handles_send, None)
     }
 
-    /// Like [`has_capacity`](Self::has_capacity). `me` is the actor, if it handles a send from
-    /// itself. Its sends to itself may then take all bytes but the share of one receiver, since
-    /// results are such sends, and their handlers must succeed.
-    pub fn has_capacity_beside(
-        &self,
-        sends: &[QueuedSend],
+    /// Like [`has_capacity`](Self::has_capacity), beside the sends in dead letters. `me` is the
+    /// actor, if it handles a send from itself. Its sends to itself may then take all bytes but the
+    /// share of one receiver, since results are such sends, and their handlers must succeed.
+    pub fn has_capacity_beside<'a>(
+        &'a self,
+        failed: impl Iterator<Item = &'a QueuedSend> + Clone,
+        sends: &'a [QueuedSend],
         handles_send: bool,
         me: Option<&Key>,
     ) -> bool {
         let scale = 1 + usize::from(handles_send);
-        let all = || self.outbox.iter().chain(sends);
+        let all = || self.outbox.iter().chain(failed.clone()).chain(sends);
         let (count, bytes) = (
             all().count(),
             all().map(QueuedSend::call_bytes).sum::<usize>(),
@@ -467,14 +492,15 @@ impl SendState {
         Some((BTreeSet::from_iter(hashes), last))
     }
 
-    /// Applies a change.
-    pub fn apply(&mut self, change: SendChange) {
+    /// Applies a change. Returns the sends that have failed with nobody to tell, and their errors.
+    pub fn apply(&mut self, change: SendChange) -> Vec<(QueuedSend, String)> {
+        let mut failed = Vec::new();
         match change {
             SendChange::None => {}
             SendChange::Commit(committed) => self.commit(*committed),
             SendChange::Settle(settlement) => {
                 for receipt in &settlement.receipts {
-                    self.settle(receipt, &settlement);
+                    failed.extend(self.settle(receipt, &settlement));
                 }
             }
             SendChange::Import(imported) => self.import(*imported),
@@ -484,6 +510,7 @@ impl SendState {
                 self.discards.truncate(DISCARDS_MAX);
             }
         }
+        failed
     }
 
     fn commit(&mut self, committed: Committed) {
@@ -507,15 +534,18 @@ impl SendState {
         self.outbox.push(send);
     }
 
-    /// Applies a receipt. A duplicate or outdated one finds no send with its number.
-    fn settle(&mut self, receipt: &Receipt, settlement: &Settlement) {
+    /// Applies a receipt. A duplicate or outdated one finds no send with its number. Returns the
+    /// send and its error, if it needs a dead letter.
+    fn settle(
+        &mut self,
+        receipt: &Receipt,
+        settlement: &Settlement,
+    ) -> Option<(QueuedSend, String)> {
         let Receipt { to, number, .. } = receipt;
         let is_it = |it: &QueuedSend| it.number == *number && it.to == *to;
-        let Some(send) = self.outbox.iter().find(|it| is_it(it)) else {
-            return;
-        };
+        let send = self.outbox.iter().find(|it| is_it(it))?;
         if receipt.stream != self.stream {
-            return;
+            return None;
         }
         if let ReceiptOutcome::BelowFloor(floor) = receipt.outcome {
             self.last = self.last.max(floor);
@@ -523,8 +553,14 @@ impl SendState {
                 self.last = self.last.saturating_add(1);
                 send.number = self.last;
             }
-            return;
+            return None;
         }
+        let failed = match &receipt.outcome {
+            ReceiptOutcome::Refused(error) if send.or_else.is_none() && !send.ignores_failure => {
+                Some((send.clone(), error.clone()))
+            }
+            _ => None,
+        };
         let or_else = send.call_after(&receipt.outcome).map(|call| QueuedSend {
             to: settlement.actor.clone(),
             number: send.number,
@@ -533,12 +569,14 @@ impl SendState {
             call,
             or_else: None,
             result_at: None,
+            ignores_failure: false,
         });
         self.outbox.retain(|it| it.number > *number || it.to != *to);
         or_else.into_iter().for_each(|it| self.queue(it));
         if self.outbox.is_empty() {
             self.outbox = Vec::new();
         }
+        failed
     }
 
     fn forget(&mut self, mut forgotten: Vec<HighWaterMarkId>) {
@@ -571,9 +609,9 @@ impl SendState {
 }
 
 fn weight(sends: &[QueuedSend], marks: &[HighWaterMark]) -> usize {
-    let of_sends = sends.iter().map(|it| it.to.name().len() + it.call_bytes());
+    let of_sends = sends.iter().map(QueuedSend::weight);
     let of_marks = marks
         .iter()
-        .map(|it| it.from.name().len() + it.result.len());
-    of_sends.chain(of_marks).map(|it| it + ENTRY_BYTES).sum()
+        .map(|it| ENTRY_BYTES + it.from.name().len() + it.result.len() + it.error.len());
+    of_sends.chain(of_marks).sum()
 }

@@ -37,6 +37,9 @@ impl SendState {
             Some(mark) if *number == mark.number => match mark.outcome {
                 _ if !mark.result.is_empty() => return decided(mark.returned()),
                 SendOutcome::Accepted => return decided(ReceiptOutcome::Accepted),
+                SendOutcome::Refused if !mark.error.is_empty() => {
+                    return decided(ReceiptOutcome::Refused(mark.error.to_string()));
+                }
                 SendOutcome::Refused => {
                     return decided(ReceiptOutcome::Refused("an earlier try failed".to_owned()));
                 }

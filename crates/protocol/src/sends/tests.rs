@@ -22,6 +22,7 @@ fn send(to: &str, bytes: usize) -> QueuedSend {
         call: Blob::from(vec![0; bytes]),
         or_else: None,
         result_at: None,
+        ignores_failure: false,
     }
 }
 
@@ -370,6 +371,7 @@ fn a_backlog_and_a_crowded_receiver_are_settled_without_a_tick() {
         number: 1,
         epoch: Epoch(1),
         outcome: SendOutcome::Accepted,
+        error: Default::default(),
         result: Blob::EMPTY,
     });
     pair.receiver.marks.extend(marks);

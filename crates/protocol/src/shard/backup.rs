@@ -1,6 +1,6 @@
 //! The backup of a running actor: its serialized state, its timers, its send state, its jobs, its
-//! history, its tables and its dedup window. The shard replicates it to the keepers, and after a
-//! crash nothing else is left of the actor.
+//! history, its tables, its dead letters and its dedup window. The shard replicates it to the
+//! keepers, and after a crash nothing else is left of the actor.
 //!
 //! Rule: **Commit** (retries).
 //!
@@ -16,6 +16,7 @@
 //! This file touches no other state. Its functions take the Unix time as the closure `now_ms`, and
 //! call it only if they need it.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use smol_str::SmolStr;
@@ -23,19 +24,20 @@ use smol_str::SmolStr;
 use super::super::attempts::{AttemptLog, Evidence, MessageId};
 use super::super::blob::{self, Blob, Raw};
 use super::super::codec::UnknownFields;
+use super::super::dead_letters::{self, DeadLetterMode, DeadLetters, FailedWork, StoredDeadLetter};
 use super::super::dedup::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, is_long};
 use super::super::defect::{Defect, Planted};
 use super::super::engine::Request;
 use super::super::history::StoredHistory;
 use super::super::jobs::{JobChange, JobTable};
-use super::super::sends::{SendChange, SendState};
+use super::super::sends::{QueuedSend, SendChange, SendState};
 use super::super::snapshot::{
     self, BACKUP_BYTES_MAX, Snapshot, SnapshotContent, SnapshotRef, StoredTimer,
 };
 use super::super::tables::StoredTable;
 use super::super::types::RequestId;
 use super::requests;
-use super::schedule::{Schedule, TimerChange, TimerOutcome};
+use super::schedule::{self, Schedule, TimerChange, TimerOutcome};
 use crate::limit::LimitError;
 
 /// From this size in bytes, a state shares the memory of its serialized backup.
@@ -61,6 +63,7 @@ pub struct Backup {
     needs_version: bool,
     /// How many replies the dedup window keeps.
     dedup_len: u8,
+    dead_letter_mode: DeadLetterMode,
     planted: Planted,
 }
 
@@ -76,6 +79,9 @@ struct OptionalFields {
     attempts: AttemptLog,
     /// Only an actor with a state has tables.
     tables: Vec<StoredTable>,
+    dead_letters: DeadLetters,
+    /// The work that has failed in the latest request: see [`Backup::take_failures`].
+    failures: Vec<StoredDeadLetter>,
     /// Whether the tasks of the actor's node may differ from the jobs.
     are_tasks_outdated: bool,
     /// Unknown fields that a node of a later release has written beside the state.
@@ -97,6 +103,8 @@ pub struct BackupChange {
     pub history: Option<Box<HistoryChange>>,
     /// The change of the tables.
     pub tables: Option<Box<TablesChange>>,
+    /// The next dead letters, if an operator or an import replaces them.
+    pub dead_letters: Option<Box<DeadLetters>>,
 }
 
 /// The next tables of an actor, and the sends to the pages of their journals.
@@ -123,7 +131,7 @@ pub enum StateChange {
     None,
     /// This is the new state.
     State(Blob),
-    /// The state is deleted, and its timers, jobs, history and tables with it.
+    /// The state is deleted, and its timers, jobs, history, tables and dead letters with it.
     Deleted,
 }
 
@@ -146,8 +154,11 @@ pub enum FailureKind {
     /// A retry gets the same failure.
     Final,
     /// A transient failure: the handler could not reach another actor. A client's retry is
-    /// executed. If a timer made the request, it fires again.
+    /// executed. If a timer made the request, it fires again for a while.
     Transient,
+    /// Like `Transient`, but the cluster has asked the handler to wait. So a timer fires again,
+    /// however long that takes.
+    BackPressure,
     /// The cluster has no memory for the change. A client's retry is executed, and a timer stays
     /// due, however long that takes.
     NoHeadroom,
@@ -178,6 +189,7 @@ impl Backup {
             history,
             attempts,
             tables,
+            dead_letters,
             later,
         } = match data {
             [] => Snapshot::default(),
@@ -195,6 +207,8 @@ impl Backup {
             history,
             attempts,
             tables,
+            dead_letters,
+            failures: Vec::new(),
             later,
         };
         Ok(Self {
@@ -207,6 +221,7 @@ impl Backup {
             has_unversioned_requests: false,
             needs_version: false,
             dedup_len: DEDUP_WINDOW_LEN as u8,
+            dead_letter_mode: DeadLetterMode::default(),
             planted: Planted::NONE,
         })
     }
@@ -238,7 +253,8 @@ impl Backup {
         (after + of_timers.1).saturating_sub(before + of_timers.0)
     }
 
-    /// How many bytes this change frees in the state, the jobs, the history and the tables.
+    /// How many bytes this change frees in the state, the jobs, the history, the tables and the
+    /// dead letters.
     pub(super) fn freed_by(&self, change: &BackupChange) -> usize {
         let before = self.state.as_ref().map_or(0, |state| state.len());
         let of_state = match &change.state {
@@ -248,7 +264,10 @@ impl Backup {
         };
         let of_history = change.history.as_ref().map_or(0, |it| it.freed);
         let of_tables = change.tables.as_ref().map_or(0, |it| it.freed);
-        of_state + self.jobs().freed_by(&change.jobs) + of_history + of_tables
+        let of_dead_letters = change.dead_letters.as_ref().map_or(0, |next| {
+            self.dead_letters().weight().saturating_sub(next.weight())
+        });
+        of_state + self.jobs().freed_by(&change.jobs) + of_history + of_tables + of_dead_letters
     }
 
     /// For checks: shrinks the dedup window, and plants defects.
@@ -324,6 +343,25 @@ impl Backup {
         self.optional.as_ref().map_or(&[], |it| &it.tables)
     }
 
+    /// The dead letters.
+    #[inline]
+    pub fn dead_letters(&self) -> &DeadLetters {
+        static NONE: DeadLetters = DeadLetters(Vec::new());
+        self.optional.as_ref().map_or(&NONE, |it| &it.dead_letters)
+    }
+
+    /// Sets what becomes of the work that fails from now on.
+    pub fn set_dead_letter_mode(&mut self, mode: DeadLetterMode) {
+        self.dead_letter_mode = mode;
+    }
+
+    /// Takes the work that has failed with nobody to tell, for the log.
+    #[inline]
+    pub fn take_failures(&mut self) -> Vec<StoredDeadLetter> {
+        let optional = self.optional.as_mut();
+        optional.map_or(Vec::new(), |it| std::mem::take(&mut it.failures))
+    }
+
     /// The attempts that have not ended.
     #[inline]
     pub fn attempts(&self) -> &AttemptLog {
@@ -397,7 +435,7 @@ impl Backup {
         }
         let timer = requests::time_of(request.call())
             .and_then(|due| self.timers.fired_by(due, request.made_ms));
-        self.fired = timer.map(|_| TimerOutcome::Unread);
+        self.fired = timer.map(|_| TimerOutcome::Waits);
         timer
     }
 
@@ -416,7 +454,7 @@ impl Backup {
 
     /// Takes back [`end_timer`](Self::end_timer), since the handler cannot read what it needs.
     pub fn keep_timer(&mut self) {
-        self.fired = self.fired.map(|_| TimerOutcome::Unread);
+        self.fired = self.fired.map(|_| TimerOutcome::Waits);
     }
 
     /// Leaves the due timer as it is. Its home fires it again.
@@ -424,7 +462,7 @@ impl Backup {
         self.fired = None;
     }
 
-    /// Ends the due timer, even a repeating one, since its call is a poison message.
+    /// Makes the due timer a dead letter, even a repeating one, since its call is a poison message.
     pub fn quarantine_timer(&mut self) {
         self.fired = self.fired.map(|_| TimerOutcome::Quarantined);
     }
@@ -471,7 +509,7 @@ impl Backup {
         changes: BackupChange,
         now_ms: impl Fn() -> u64,
     ) -> Result<Option<Blob>, LimitError> {
-        self.record(request, reply, changes, false, now_ms)
+        self.record(request, reply, changes, None, now_ms)
     }
 
     /// Remembers a request that changed nothing, without making a version for the id of its client.
@@ -494,30 +532,32 @@ impl Backup {
             .saturating_sub(self.dedup.weight_with(0))
     }
 
-    /// Remembers that a request failed with this reply. Returns the new version of the backup, if
-    /// there is one. If the backup has no capacity for the reply, a duplicate of the request will
-    /// be executed.
+    /// Remembers that a request failed with this reply. `error` is for the dead letter of a timer.
+    /// Returns the new version of the backup, if there is one. If the backup has no capacity for
+    /// the reply, a duplicate of the request will be executed.
     pub fn fail(
         &mut self,
         request: &Request,
         reply: &[u8],
         failure: FailureKind,
+        error: &str,
         now_ms: impl Fn() -> u64,
     ) -> Option<Blob> {
-        let ends = matches!(failure, FailureKind::Crash);
         let mut request = request.clone();
-        if let FailureKind::Transient = failure {
+        if !matches!(failure, FailureKind::Final | FailureKind::Crash) {
             // The client may retry, but no duplicate of this attempt may be executed.
             request.once = false;
-            self.fired = self.fired.map(|_| TimerOutcome::Unfinished);
-        } else if let FailureKind::NoHeadroom = failure {
-            // A keeper may have no headroom for a version, so make none unless an attempt must end.
-            (request.once, self.fired) = (false, None);
-        } else if self.planted.has(Defect::FailureEndsRepeats) {
-            self.quarantine_timer();
         }
+        self.fired = match (self.fired, &failure) {
+            // A keeper may have no headroom for a version, so make none unless an attempt must end.
+            (_, FailureKind::NoHeadroom) => None,
+            (Some(TimerOutcome::Handled), _) => {
+                Some(self.outcome_of_failure(&failure, now_ms().max(request.made_ms)))
+            }
+            (fired, _) => fired,
+        };
         let nothing = BackupChange::default();
-        let written = self.record(&request, reply, nothing, ends, now_ms);
+        let written = self.record(&request, reply, nothing, Some((failure, error)), now_ms);
         self.fired = None;
         written.ok().flatten()
     }
@@ -550,23 +590,95 @@ impl Backup {
         }
     }
 
-    /// Like [`write`](Self::write). If the actor is about to `end`, everything that it remembers
-    /// goes into a version.
+    /// The outcome of the due timer, whose handler has failed at that time.
+    fn outcome_of_failure(&self, failure: &FailureKind, now_ms: u64) -> TimerOutcome {
+        match failure {
+            FailureKind::BackPressure if !self.planted.has(Defect::BackPressureFails) => {
+                TimerOutcome::Waits
+            }
+            FailureKind::BackPressure | FailureKind::Transient => {
+                self.timers.outcome_of_temporary_error(now_ms, self.planted)
+            }
+            _ if self.planted.has(Defect::FailureEndsRepeats) => TimerOutcome::Quarantined,
+            _ => TimerOutcome::Failed,
+        }
+    }
+
+    /// The dead letters without those that a change supersedes. None if all stay.
+    fn remaining_dead_letters(&self, change: &BackupChange) -> Option<DeadLetters> {
+        let before = Some(self.dead_letters()).filter(|letters| !letters.is_empty())?;
+        if let StateChange::Deleted = change.state {
+            return Some(DeadLetters::default());
+        }
+        let has_outcome = !matches!(
+            self.fired,
+            None | Some(TimerOutcome::Waits | TimerOutcome::Unfinished)
+        );
+        let fired = self.timers().first().filter(|_| has_outcome);
+        let timers = change.timers.iter().map(TimerChange::name);
+        let timers = timers.chain(fired.map(|timer| &timer.name));
+        let jobs = change.jobs.iter().filter_map(|change| match change {
+            JobChange::Start(job) => Some(job.name.as_str()),
+            JobChange::Cancel(name) => Some(name.as_str()),
+            JobChange::Put(_) | JobChange::End(_) | JobChange::Undeliverable(..) => None,
+        });
+        let timers: BTreeSet<&str> = timers.map(SmolStr::as_str).collect();
+        before.without(&timers, &jobs.collect())
+    }
+
+    /// The dead letters of the due timer, which may have failed with `error`, and of these changes.
+    fn new_dead_letters(
+        &self,
+        error: &str,
+        jobs: &[JobChange],
+        now_ms: impl Fn() -> u64,
+    ) -> Vec<StoredDeadLetter> {
+        let mut letters = Vec::new();
+        if let Some(TimerOutcome::Failed | TimerOutcome::Quarantined) = self.fired
+            && !self.planted.has(Defect::FailedTimerDropped)
+        {
+            let work = FailedWork::Timer(self.timers()[0].clone());
+            letters.push(StoredDeadLetter::new(work, error, now_ms()));
+        }
+        for change in jobs {
+            if let JobChange::Undeliverable(name, error) = change
+                && let mut named = self.jobs().named(name)
+                && let Some(job) = named.next()
+                && !self.planted.has(Defect::UndeliveredJobDropped)
+            {
+                let next = named.next().cloned().map(Box::new);
+                let work = FailedWork::Job(Box::new(job.for_dead_letter()), next);
+                letters.push(StoredDeadLetter::new(work, error, now_ms()));
+            }
+        }
+        letters
+    }
+
+    /// Like [`write`](Self::write), for a request that may have a failure with its error. If the
+    /// actor has crashed, everything that it remembers goes into a version.
     fn record(
         &mut self,
         request: &Request,
         reply: &[u8],
-        BackupChange {
+        mut changes: BackupChange,
+        failure: Option<(FailureKind, &str)>,
+        now_ms: impl Fn() -> u64,
+    ) -> Result<Option<Blob>, LimitError> {
+        let end = matches!(failure, Some((FailureKind::Crash, _)));
+        let error = failure.map_or("", |(_, error)| error);
+        let mut failures = self.new_dead_letters(error, &changes.jobs, &now_ms);
+        let replaced = changes.dead_letters.take().map(|letters| *letters);
+        let dead_letters = replaced.or_else(|| self.remaining_dead_letters(&changes));
+        let remaining = dead_letters.as_ref().unwrap_or(self.dead_letters());
+        let BackupChange {
             state: change,
             timers,
             send_change,
             jobs,
             history,
             tables,
-        }: BackupChange,
-        end: bool,
-        now_ms: impl Fn() -> u64,
-    ) -> Result<Option<Blob>, LimitError> {
+            dead_letters: _,
+        } = changes;
         let mut schedule = None;
         if self.fired.is_some() || !timers.is_empty() {
             // If our clock is behind the home's, the home would otherwise fire the next round at
@@ -575,15 +687,26 @@ impl Backup {
             let next = self
                 .timers
                 .after(self.fired, timers, now_ms, self.planted)?;
+            if remaining.timers().next().is_some() {
+                let before = self.timers.count(self.dead_letters().timers());
+                schedule::check_count(before, next.count(remaining.timers()))?;
+            }
             schedule = (next != self.timers).then_some(next);
         }
-        let jobs = (!jobs.is_empty()).then(|| self.jobs().after(&jobs));
+        let starts_job = jobs
+            .iter()
+            .any(|change| matches!(change, JobChange::Start(_)));
+        let jobs = (!jobs.is_empty()).then(|| self.jobs().after(&jobs, self.planted));
         let jobs = jobs.filter(|it| it != self.jobs());
+        if let Some(jobs) = jobs.as_ref().filter(|_| starts_job) {
+            jobs.check_limits(remaining.jobs())?;
+        }
         let is_changed = schedule.is_some()
             || !send_change.is_none()
             || jobs.is_some()
             || history.is_some()
-            || tables.is_some();
+            || tables.is_some()
+            || dead_letters.is_some();
         let is_read = matches!(change, StateChange::None) && !request.once && !is_changed;
         let is_changed = is_changed || self.needs_version;
         // After any version, the home would fire a timer that is still due at its next tick.
@@ -614,6 +737,9 @@ impl Backup {
         let of_rest = jobs.as_ref().unwrap_or(self.jobs()).weight()
             + self.attempts().weight()
             + self.later().len();
+        let of_dead_letters = remaining.weight()
+            + failures.iter().map(StoredDeadLetter::weight).sum::<usize>()
+            + send_change.refusal_count() * dead_letters::GROWTH_BYTES_MAX;
         let of_history = match &history {
             Some(change) => change.next.weight() + change.send_change.growth(),
             None => self.history().map_or(0, StoredHistory::weight),
@@ -623,7 +749,7 @@ impl Backup {
             None => StoredTable::weight(self.tables()),
         };
         let len = of_state + of_timers + of_sends + of_dedup + of_rest + of_history + of_tables;
-        blob::check_length(len, BACKUP_BYTES_MAX)?;
+        blob::check_length(len + of_dead_letters, BACKUP_BYTES_MAX)?;
         if self.dedup.has_expiring_ids() {
             self.dedup.advance_clock(now_ms());
         }
@@ -647,7 +773,23 @@ impl Backup {
                 (optional.jobs, optional.are_tasks_outdated) = (jobs, true);
             }
         }
-        self.change_send_state(send_change);
+        for (send, error) in self.change_send_state(send_change) {
+            if !self.planted.has(Defect::FailedSendDropped) {
+                failures.push(StoredDeadLetter::new(
+                    FailedWork::Send(send),
+                    &error,
+                    now_ms(),
+                ));
+            }
+        }
+        if let Some(dead_letters) = dead_letters {
+            self.optional.get_or_insert_default().dead_letters = dead_letters;
+        }
+        if !failures.is_empty() {
+            let optional = self.optional.get_or_insert_default();
+            optional.dead_letters.add(&failures, self.dead_letter_mode);
+            optional.failures = failures;
+        }
         if let Some(change) = history {
             let HistoryChange {
                 next, send_change, ..
@@ -680,17 +822,20 @@ impl Backup {
         Ok(Some(data))
     }
 
+    /// See [`SendState::apply`].
     #[inline]
-    fn change_send_state(&mut self, change: SendChange) {
-        if !change.is_none() {
-            let optional = self.optional.get_or_insert_default();
-            let is_resume = matches!(change, SendChange::Resume);
-            optional.send_state.get_or_insert_default().apply(change);
-            // A send state that has only held the pause would slow down each later write.
-            optional
-                .send_state
-                .take_if(|it| is_resume && **it == SendState::default());
+    fn change_send_state(&mut self, change: SendChange) -> Vec<(QueuedSend, String)> {
+        if change.is_none() {
+            return Vec::new();
         }
+        let optional = self.optional.get_or_insert_default();
+        let is_resume = matches!(change, SendChange::Resume);
+        let failed = optional.send_state.get_or_insert_default().apply(change);
+        // A send state that has only held the pause would slow down each later write.
+        optional
+            .send_state
+            .take_if(|it| is_resume && **it == SendState::default());
+        failed
     }
 
     fn later(&self) -> &UnknownFields {
@@ -717,6 +862,7 @@ impl Backup {
             history: self.history(),
             attempts: &self.attempts().0,
             tables: self.tables(),
+            dead_letters: &self.dead_letters().0,
             later: self.later(),
         }
         .encode()
@@ -896,7 +1042,7 @@ mod tests {
         let mut backup = Backup::read(&[], 0).expect("it is new");
         commit(&mut backup, 1, b"");
         let data = backup.encode(&backup.dedup).expect("it has room");
-        let added = [&data, &b"\0\0\0\0\0\0more fields"[..]].concat();
+        let added = [&data, &b"\0\0\0\0\0\0\0more fields"[..]].concat();
         let mut backup = Backup::read(&added, 1).expect("it is whole");
         commit(&mut backup, 2, b"");
         let written = backup.encode(&backup.dedup).expect("it has room");
@@ -925,7 +1071,7 @@ mod tests {
         let request = requests::timer(hour, hour + 30);
         backup.due_timer(&request);
         backup.end_timer();
-        backup.fail(&request, b"", FailureKind::Final, || 530);
+        backup.fail(&request, b"", FailureKind::Final, "", || 530);
         assert_eq!(backup.timers()[0].due, hour + 500);
     }
 
@@ -960,7 +1106,7 @@ mod tests {
         );
         assert!(
             backup
-                .fail(&request, b"", FailureKind::Transient, || 600)
+                .fail(&request, b"", FailureKind::Transient, "", || 600)
                 .is_some()
         );
         let timer = &backup.timers()[0];

@@ -22,7 +22,6 @@
 
 use super::super::sends::SendChange;
 use super::backup::{Backup, BackupChange};
-use super::schedule::TimerChange;
 
 /// The change that ends the pause of an actor. None if nothing is paused.
 pub fn resumption(backup: &Backup) -> Option<BackupChange> {
@@ -32,9 +31,6 @@ pub fn resumption(backup: &Backup) -> Option<BackupChange> {
     };
     if backup.is_paused() {
         change.send_change = SendChange::Resume;
-        // Overdue timers become due now, so the pause uses up none of their time for retries.
-        let timers = backup.timers().iter().cloned();
-        change.timers = timers.map(TimerChange::Set).collect();
     }
     (backup.is_paused() || !change.jobs.is_empty()).then_some(change)
 }
@@ -46,7 +42,7 @@ mod tests {
     use super::super::super::sends::SendState;
     use super::super::super::snapshot::{self, StoredTimer};
     use super::super::tests::Pair;
-    use super::super::{Cast, Effect, Input, StateChange, requests};
+    use super::super::{Cast, Effect, Input, StateChange, TimerChange, requests};
     use super::*;
 
     fn commit(backup: &mut Backup, change: BackupChange, now_ms: u64) -> Blob {

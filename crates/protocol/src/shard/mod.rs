@@ -22,7 +22,8 @@
 //! | sending frames | `out.rs`, `exchange.rs`, `peer_queue.rs`, `in_flight.rs`, `repair_pacing.rs` |
 //! | receiving frames | `acks.rs`, `early.rs` |
 //! | the location cache | `hints.rs` |
-//! | what an actor commits | `backup.rs`, `schedule.rs`, `ticks.rs`, `import_pause.rs`, `write_cost.rs` |
+//! | what an actor commits | `backup.rs`, `schedule.rs`, `ticks.rs`, `write_cost.rs` |
+//! | what an operator changes | `import_pause.rs`, `failed_work.rs` |
 //! | the order in a mailbox | `shares.rs` |
 //! | possible poison messages | `suspicion.rs` |
 //! | casts, timers, watchers and deleted actors | `casts.rs`, `fire_timers.rs`, `watchers.rs`, `deleted.rs` |
@@ -41,6 +42,7 @@ mod deleted;
 mod early;
 mod effect;
 mod exchange;
+pub mod failed_work;
 mod fire_timers;
 mod frame;
 mod hints;

@@ -13,6 +13,9 @@
 //! rounds starve no other timer. A new timer is never due in the past, since it would overtake the
 //! others.
 //!
+//! A timer waits for back pressure without a time limit. After another temporary error it is
+//! retried for a while, counted from its first attempt. Any other failure leaves a dead letter.
+//!
 //! This file touches no other state. All times are Unix time in milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use smol_str::SmolStr;
 
 use super::super::dedup::REMEMBERED_MS;
-use super::super::defect::Planted;
+use super::super::defect::{Defect, Planted};
 use super::super::snapshot::StoredTimer;
 use super::ticks::{TimerReplacement, catch_up, correct_skew, postpone, restarted};
 use crate::limit::LimitError;
@@ -28,15 +31,12 @@ use crate::limit::LimitError;
 /// The most named timers that an actor can have: see `Context::timer`.
 pub const TIMERS_MAX: usize = 1_000;
 
-/// The retry window of a timer whose handler could not reach another actor. The ids of the
+/// The retry window of a timer whose handler has failed with a temporary error. The ids of the
 /// handler's calls are deduplicated for as long.
 const RETRY_WINDOW_MS: u64 = REMEMBERED_MS;
 
 /// The retry delay (a fixed backoff) of a timer.
 const RETRY_DELAY_MS: u64 = 1_000;
-
-/// The most bytes that the numbers and lengths of a serialized timer take.
-const TIMER_BYTES: usize = 66;
 
 /// What a handler does to one timer of its actor.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -52,18 +52,31 @@ pub enum TimerChange {
     },
     /// The handler cancels the timer with this name.
     Cancel(SmolStr),
+    /// An operator lets this failed timer or tick fire again, with its old time.
+    Retry(StoredTimer),
+}
+
+impl TimerChange {
+    /// The name of the timer.
+    pub(super) fn name(&self) -> &SmolStr {
+        match self {
+            Self::Set(timer) | Self::SetInPhase { timer, .. } | Self::Retry(timer) => &timer.name,
+            Self::Cancel(name) => name,
+        }
+    }
 }
 
 /// The outcome of the first timer's call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum TimerOutcome {
-    /// No handler ran, since this release cannot deserialize the call or the state. The timer stays
-    /// for a release that can.
-    Unread,
-    /// The handler ran, and succeeded or failed.
+    /// The timer stays, however long: for a release that can read it, or for back pressure.
+    Waits,
+    /// The handler has succeeded.
     Handled,
-    /// The handler could not reach another actor.
+    /// The handler has failed with a temporary error, and there is time for a retry.
     Unfinished,
+    /// The handler has failed for good.
+    Failed,
     /// The call is a poison message: nodes died with it. The timer ends, even a repeating one.
     Quarantined,
 }
@@ -104,9 +117,34 @@ impl Schedule {
 
     /// How many bytes the timers take in a backup, at most.
     pub(super) fn weight(&self) -> usize {
-        let weight =
-            |it: &StoredTimer| TIMER_BYTES + it.name.len() + it.call.len() + it.later.len();
-        self.0.iter().map(weight).sum()
+        self.0.iter().map(StoredTimer::weight).sum()
+    }
+
+    /// The outcome of the first timer after a temporary error. A retry must come before the ids of
+    /// the handler's calls expire, and before the next tick.
+    pub(super) fn outcome_of_temporary_error(&self, now: u64, planted: Planted) -> TimerOutcome {
+        let timer = &self.0[0];
+        let since = match timer.retried_since {
+            _ if planted.has(Defect::RetriesFromDueTime) => timer.time(),
+            0 => now,
+            since => since,
+        };
+        let into_period = since.saturating_sub(timer.time()).checked_rem(timer.every);
+        let window = into_period.map_or(RETRY_WINDOW_MS, |elapsed| {
+            RETRY_WINDOW_MS.min((timer.every - elapsed).saturating_sub(RETRY_DELAY_MS))
+        });
+        if now.saturating_sub(since) < window {
+            TimerOutcome::Unfinished
+        } else {
+            TimerOutcome::Failed
+        }
+    }
+
+    /// How many names the timers take, together with these dead letters.
+    pub(super) fn count<'a>(&'a self, failed: impl Iterator<Item = &'a StoredTimer>) -> usize {
+        let names = self.0.iter().chain(failed).map(|timer| &timer.name);
+        let names: BTreeSet<_> = names.filter(|name| !name.is_empty()).collect();
+        names.len()
     }
 
     /// The schedule after a request, which may have fired the first timer.
@@ -124,13 +162,8 @@ impl Schedule {
         let again = outcome.and_then(|outcome| next.fire(outcome, now));
         let firing = outcome.and(self.0.first()).map(|timer| &timer.name);
         let new = next.change(firing, again, changes, now, planted);
-        // A later release may allow more.
         let count = next.named().count() + new.iter().filter(|it| !it.name.is_empty()).count();
-        if count > TIMERS_MAX.max(self.named().count()) {
-            return Err(LimitError::TooMany(format!(
-                "it would have {count} timers, the limit is {TIMERS_MAX}; cancel some, or spread them over more actors"
-            )));
-        }
+        check_count(self.named().count(), count)?;
         new.into_iter().for_each(|timer| next.insert(timer));
         // Most actors have one timer, and should not keep capacity for four.
         next.0.shrink_to_fit();
@@ -151,18 +184,17 @@ impl Schedule {
     /// Removes the first timer. Returns it if it will fire again.
     fn fire(&mut self, outcome: TimerOutcome, now: u64) -> Option<StoredTimer> {
         let mut timer = self.0.remove(0);
-        let stays = match outcome {
-            TimerOutcome::Unread => true,
-            TimerOutcome::Unfinished => may_retry(&timer, now),
-            TimerOutcome::Handled | TimerOutcome::Quarantined => false,
-        };
+        let is_first_failure = outcome == TimerOutcome::Unfinished && timer.retried_since == 0;
+        if is_first_failure {
+            timer.retried_since = now;
+        }
         // `engine/calls/timers.rs` sees only the first timer, and would never correct the others.
         self.0.iter_mut().for_each(|other| correct_skew(other, now));
         self.0.sort_by_key(|timer| timer.due);
         self.spread();
-        if stays {
+        if let TimerOutcome::Waits | TimerOutcome::Unfinished = outcome {
             // A sole timer needs no new version: its home fires it again shortly.
-            if !self.0.is_empty() {
+            if !self.0.is_empty() || is_first_failure {
                 postpone(&mut timer, now.saturating_add(RETRY_DELAY_MS));
             }
             return Some(timer);
@@ -171,7 +203,7 @@ impl Schedule {
             return None;
         }
         timer.due = timer.time().saturating_add(timer.every);
-        (timer.after, timer.late, timer.first_since) = (timer.every, 0, 0);
+        (timer.after, timer.late, timer.retried_since) = (timer.every, 0, 0);
         catch_up(&mut timer, now.saturating_add(1));
         correct_skew(&mut timer, now);
         Some(timer)
@@ -189,6 +221,7 @@ impl Schedule {
     ) -> Vec<StoredTimer> {
         let mut last = BTreeMap::new();
         let mut cancelled = BTreeSet::new();
+        let mut retried = Vec::new();
         for change in changes {
             match change {
                 TimerChange::Set(timer) => last.insert(timer.name.clone(), Some((timer, None))),
@@ -197,6 +230,13 @@ impl Schedule {
                 }
                 TimerChange::Cancel(name) => {
                     cancelled.insert(name.clone());
+                    last.insert(name, None)
+                }
+                TimerChange::Retry(mut timer) => {
+                    (timer.due, timer.late, timer.retried_since) = (timer.time(), 0, 0);
+                    postpone(&mut timer, now);
+                    let name = timer.name.clone();
+                    retried.push(timer);
                     last.insert(name, None)
                 }
             };
@@ -225,7 +265,7 @@ impl Schedule {
         let new: Vec<StoredTimer> = new.collect();
         self.0.retain(|timer| !last.contains_key(&timer.name));
         let again = again.filter(|timer| !last.contains_key(&timer.name));
-        again.into_iter().chain(new).collect()
+        again.into_iter().chain(retried).chain(new).collect()
     }
 
     /// Inserts a timer. If its millisecond is taken, it goes behind the timers that were requested
@@ -256,11 +296,14 @@ impl Schedule {
     }
 }
 
-/// Whether there is time for a retry: before the ids of the handler's calls expire, and before the
-/// next round.
-fn may_retry(timer: &StoredTimer, now: u64) -> bool {
-    let age = now.saturating_sub(timer.time());
-    age < RETRY_WINDOW_MS && (timer.every == 0 || age + RETRY_DELAY_MS < timer.every)
+/// Checks the number of an actor's timers after a change. A later release may have allowed more.
+pub(super) fn check_count(before: usize, count: usize) -> Result<(), LimitError> {
+    if count > TIMERS_MAX.max(before) {
+        return Err(LimitError::TooMany(format!(
+            "it would have {count} timers, the limit is {TIMERS_MAX}; cancel some, discard its dead letters, or spread them over more actors"
+        )));
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -389,7 +432,7 @@ mod tests {
 
     #[test]
     fn a_retried_timer_lets_the_others_pass_and_keeps_its_time() {
-        for outcome in [TimerOutcome::Unread, TimerOutcome::Unfinished] {
+        for outcome in [TimerOutcome::Waits, TimerOutcome::Unfinished] {
             let after = fire(
                 &schedule([set("a", 10, 0), set("b", 20, 0)], 0),
                 outcome,
@@ -400,14 +443,24 @@ mod tests {
         }
     }
 
+    /// For how many seconds a timer is retried after temporary errors, from that time on.
+    fn seconds_of_retries(mut timers: Schedule, first_ms: u64) -> u64 {
+        let mut now = first_ms;
+        while timers.outcome_of_temporary_error(now, Planted::NONE) == TimerOutcome::Unfinished {
+            timers = fire(&timers, TimerOutcome::Unfinished, now);
+            now += RETRY_DELAY_MS;
+        }
+        (now - first_ms) / 1_000
+    }
+
     #[test]
-    fn an_unfinished_round_is_retried_until_the_next_one_is_near() {
-        let first = schedule([set("a", 10, 5_000)], 0);
-        assert_eq!(fire(&first, TimerOutcome::Unfinished, 3_000), first);
-        assert_eq!(
-            dues(&fire(&first, TimerOutcome::Unfinished, 4_500)),
-            [("a", 5_010)]
-        );
+    fn retries_count_from_the_first_attempt_and_end_before_the_next_tick() {
+        const HOUR: u64 = 3_600_000;
+        let seconds =
+            |every, late| seconds_of_retries(schedule([set("a", 10, every)], 0), 10 + late);
+        assert_eq!([0, HOUR].map(|late| seconds(0, late)), [300, 300]);
+        assert_eq!([0, HOUR + 2_000].map(|late| seconds(5_000, late)), [4, 2]);
+        assert_eq!(seconds(24 * HOUR, 49 * HOUR), 300);
     }
 
     #[test]

@@ -42,6 +42,7 @@ impl PendingWrite<'_> {
     pub fn is_write(&self) -> bool {
         matches!(self.change.state, StateChange::State(_))
             || !self.change.timers.is_empty()
+            || self.change.dead_letters.is_some()
             || self.entry_bytes > 0
             || self.beside_state() > 0
     }
@@ -76,7 +77,8 @@ impl PendingWrite<'_> {
         Some(WriteCost { adds, frees })
     }
 
-    /// The bytes that the change adds to the history, the tables, the outbox and the jobs.
+    /// The bytes that the change adds to the history, the tables, the outbox, the jobs and the dead
+    /// letters.
     #[inline]
     fn beside_state(&self) -> usize {
         let change = self.change;
@@ -94,7 +96,12 @@ impl PendingWrite<'_> {
             // entry, and is forgotten soon after that is freed.
             other => other.growth() - other.mark_bytes(),
         };
-        of_history + of_tables + of_sends + self.backup.jobs().growth(&change.jobs)
+        let of_dead_letters = change.dead_letters.as_ref().map_or(0, |next| {
+            next.weight()
+                .saturating_sub(self.backup.dead_letters().weight())
+        });
+        let of_jobs = self.backup.jobs().growth(&change.jobs);
+        of_history + of_tables + of_sends + of_jobs + of_dead_letters
     }
 }
 

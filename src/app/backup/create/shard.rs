@@ -72,6 +72,7 @@ impl ShardCapture {
         while !self.pending.is_empty() && !is_full(&sink.lock().await.draft) {
             let mut hashes = Vec::from_iter(self.pending.iter().copied().take(FETCH_HASHES_MAX));
             let request = BackupRequest::Fetch {
+                knows_failed_work: true,
                 shard: self.number,
                 hashes: hashes.clone(),
             };

@@ -69,7 +69,7 @@ async fn send_batch(
     tally: &mut ImportTally,
 ) -> Result<Option<String>, String> {
     let actors = open.iter().map(|(_, saved)| saved.clone()).collect();
-    let request = TransferRequest::Import { actors, replaces };
+    let request = TransferRequest::import(actors, replaces);
     let outcomes = match client.send(&request).await? {
         TransferReply::Imported(outcomes) if outcomes.len() == open.len() => outcomes,
         TransferReply::Later(reason) => return Ok(Some(reason)),

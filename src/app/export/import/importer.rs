@@ -159,7 +159,8 @@ impl<'a> Importer<'a> {
                 .histories()
                 .any(|history| !history.segments.is_empty())
             || content.send_state.is_some()
-            || !content.jobs.is_empty();
+            || !content.jobs.is_empty()
+            || !content.dead_letters.is_empty();
         // Outside restore mode, an actor that is not replaced yet may send to any that is.
         content.is_paused = has_work || options.replaces && options.restore_epoch.is_none();
         self.tally.has_paused |= content.is_paused;

@@ -9,7 +9,7 @@ use rmpv::Value;
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::columns::{self, JOBS, SENDS};
+use super::columns::{self, DEAD_LETTERS, JOBS, SENDS};
 use super::format::{ViewFormat, omitted, unanswered};
 use super::table::{Column, joined, section, table};
 use super::units::{age, bytes, millis, relative, time_of};
@@ -156,6 +156,11 @@ fn text(whole: &WholeActor) -> Vec<String> {
     lines.extend(section("jobs", table(&actor.jobs, &JOBS[1..])));
     lines.extend(section("sends", table(&actor.sends, &SENDS[1..])));
     lines.extend(omitted(actor.sends_omitted));
+    lines.extend(section(
+        "dead letters",
+        table(&actor.dead_letters, DEAD_LETTERS),
+    ));
+    lines.extend(omitted(actor.dead_letters_omitted));
     lines.extend(section("latest events", table(&whole.events, EVENTS)));
     lines.extend(actor.unanswered.iter().map(unanswered));
     lines

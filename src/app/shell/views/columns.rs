@@ -1,7 +1,7 @@
 //! The columns of each list. Keys and names are quoted as they must be typed. Free text comes last.
 
 use crate::inspect::{MethodStats, TopActor, TypeInfo};
-use crate::{Alarm, JobInfo, SlowHandler, Unreadable, WaitingSends};
+use crate::{Alarm, DeadLetter, JobInfo, SlowHandler, Unreadable, WaitingSends};
 
 use super::table::{Column, joined};
 use super::units::{age, bytes, micros, relative};
@@ -53,6 +53,15 @@ pub(super) const SENDS: &[Column<WaitingSends>] = &[
     ("STATUS", |row| {
         row.reason.as_deref().unwrap_or("under way").to_owned()
     }),
+];
+
+pub(super) const DEAD_LETTERS: &[Column<DeadLetter>] = &[
+    ("ID", |row| row.id.clone()),
+    ("ACTOR", |row| actor(&row.actor_type, &row.key)),
+    ("METHOD", |row| quoted(&row.method)),
+    ("WORK", DeadLetter::work),
+    ("AGE", |row| age(row.since)),
+    ("ERROR", |row| row.error.clone()),
 ];
 
 pub(super) const HANDLERS: &[Column<SlowHandler>] = &[

@@ -23,8 +23,10 @@ use serde_json::json;
 
 pub(crate) use self::format::ViewFormat;
 pub(super) use self::status::shows_outage;
+use crate::app::language::builtin::ID;
 use crate::app::language::command::ShellCommand;
 use crate::app::language::render;
+use crate::node::dead_letters::DeadLetterFilter;
 
 /// The length of `actor top` without `--limit`.
 const TOP_LIMIT: usize = 10;
@@ -41,6 +43,18 @@ pub(super) async fn execute(node: &Node, command: &ShellCommand) -> Option<Answe
         "handler list" => format.list_with_nodes(&cluster.slow_handlers().await, columns::HANDLERS),
         "unreadable list" => {
             format.list_with_nodes(&cluster.unreadable().await, columns::UNREADABLE)
+        }
+        "dead-letter list" => {
+            let filter = DeadLetterFilter {
+                actor_type: command.arguments().first().copied(),
+                key: command.option("--key"),
+                method: command.option("--method"),
+                id: command.option(ID),
+            };
+            match node.list_dead_letters(filter).await {
+                Ok(letters) => format.list(&letters, columns::DEAD_LETTERS),
+                Err(error) => return Some(Err(render::call_error(&error))),
+            }
         }
         "type list" => format.list(&cluster.types().await, columns::TYPES),
         "method list" => {

@@ -17,11 +17,11 @@ pub(crate) type Announce<'a> = &'a (dyn Fn(Blob) + Sync);
 pub(crate) struct AttemptContext<'a> {
     pub(crate) announce: Announce<'a>,
     pub(crate) turn: Option<TurnEnd>,
-    dropped: Option<Box<DroppedCall>>,
+    quarantined: Option<Box<QuarantinedCall>>,
 }
 
 /// The call of a quarantined send or timer.
-pub(crate) struct DroppedCall {
+pub(crate) struct QuarantinedCall {
     pub(crate) call: Blob,
     /// The time that its handler saw.
     pub(crate) now_ms: u64,
@@ -33,13 +33,13 @@ impl<'a> AttemptContext<'a> {
         Self {
             announce,
             turn: None,
-            dropped: None,
+            quarantined: None,
         }
     }
 
     /// Records that a send or a timer is quarantined, and that no other call takes its place.
-    pub(crate) fn drop_call(&mut self, call: &Blob, now_ms: u64, crash: &Crash) {
-        self.dropped = Some(Box::new(DroppedCall {
+    pub(crate) fn save_call(&mut self, call: &Blob, now_ms: u64, crash: &Crash) {
+        self.quarantined = Some(Box::new(QuarantinedCall {
             call: call.clone(),
             now_ms,
             reason: crash.to_string(),
@@ -47,14 +47,14 @@ impl<'a> AttemptContext<'a> {
     }
 
     /// Ends the turn of the attempt, if there was one, once its outcome in version `ver` is backed
-    /// up. Until then a crash would count against it. Returns the call that was dropped.
+    /// up. Until then a crash would count against it. Returns the call to save, if any.
     #[inline]
     pub(crate) fn end(
         self,
         instance: &Instance,
         this_node: &ThisNode,
         ver: u64,
-    ) -> Option<Box<DroppedCall>> {
+    ) -> Option<Box<QuarantinedCall>> {
         if let Some(turn) = self.turn {
             let (key, version) = (instance.key.borrowed(), instance.version(ver));
             let backed_up = this_node.transport.backed_up(
@@ -66,6 +66,6 @@ impl<'a> AttemptContext<'a> {
             // The turn of a slow handler has ended already.
             drop(turn.send(backed_up.map(drop).boxed()));
         }
-        self.dropped
+        self.quarantined
     }
 }

@@ -9,10 +9,10 @@
 //! ```
 //!
 //! `residency.rs` passivates actors, and `readers.rs` moves those that this release cannot read.
-//! `paused.rs` counts those that an import has paused, and `offloading.rs` moves records to disk.
+//! `home_counts.rs` counts those that need an operator, and `offloading.rs` moves records to disk.
 
+mod home_counts;
 mod offloading;
-mod paused;
 mod readers;
 mod residency;
 
@@ -84,7 +84,7 @@ pub(super) struct Driver {
     /// Whether some link had a window at the last tick. Asking the links in each round would take
     /// their locks.
     is_pipelined: bool,
-    paused: paused::PausedCount,
+    home_counts: home_counts::HomeCounts,
     /// The active actors whose state this node cannot read.
     misplaced: VecDeque<Arc<Instance>>,
     /// See [`ToShard::Evacuate`].
@@ -146,7 +146,7 @@ impl Driver {
             mover: Mover::default(),
             offloader: Offloader::default(),
             is_pipelined: true,
-            paused: paused::PausedCount::default(),
+            home_counts: home_counts::HomeCounts::default(),
             misplaced: VecDeque::new(),
             is_evacuating: false,
             keeps_jobs: false,
@@ -521,7 +521,8 @@ impl Driver {
             offload: self.shard.engine().offload_counts(),
             lag: self.shard.engine().work_lag(now_ms),
             overloaded: self.shard.engine().overloaded().cloned().collect(),
-            paused: self.paused.tick(self.shard.engine()),
+            paused: self.home_counts.tick_paused(self.shard.engine()),
+            dead_letters: self.home_counts.tick_dead_letters(self.shard.engine()),
         };
     }
 

@@ -66,12 +66,6 @@ impl SimDriver {
                     let event = DriverEvent::Courier(node.clone(), CourierInput::Stable(Ok(())));
                     self.events.add(self.port.later(0..20), event);
                 }
-                CourierEffect::Dropped { from, to, reason } => {
-                    let (from, to) = (self.trace.name(&from), self.trace.name(&to));
-                    self.trace
-                        .mark(format!("a send from {from} to {to} is dropped: {reason}"));
-                }
-                // A simulation loses no state.
                 CourierEffect::InDoubt { .. } => {}
             }
         }

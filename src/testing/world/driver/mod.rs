@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use crate::call::{self, DeadlockProbe, Operation, Version};
 use crate::error::CallError;
+use crate::inspect::work::DeadLetter;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
@@ -21,6 +22,7 @@ use crate::protocol::sends::{Courier, CourierInput};
 use crate::protocol::shard::{Cast, Effect, Input, TICK_MS, WATCH_POLL_MS, requests};
 use crate::protocol::types::{DurabilityMode, Epoch, Key, NodeId};
 use crate::runtime::actor::active::{ActorHealth, Served};
+use crate::runtime::actor::dead_letters::describe;
 
 use super::actors::{SimActors, SimHandled, SimTypes, needs_runtime};
 use super::clients::{Followers, SimClient, SimClients, SimRequest, outcome_of};
@@ -105,6 +107,16 @@ impl SimDriver {
     /// Whether nothing is in flight.
     pub(super) fn is_idle(&self) -> bool {
         self.next_ms().is_none() && self.actors.handlers.is_empty() && self.nodes.are_idle()
+    }
+
+    /// The dead letters of all actors.
+    pub(super) fn dead_letters(&self) -> Vec<DeadLetter> {
+        let mut letters = Vec::new();
+        for (key, backup) in self.timers.backups(&self.nodes) {
+            let describe = |letter| describe(key, letter, |key| self.trace.type_name(key).into());
+            letters.extend(backup.dead_letters().0.iter().map(describe));
+        }
+        letters
     }
 
     /// Whether nothing is in flight, no timer is due, and no send or job is under way.

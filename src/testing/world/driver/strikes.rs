@@ -49,14 +49,15 @@ impl SimDriver {
         }
     }
 
-    /// Whether all copies are in place, and no call or timer remains from the time of the last
-    /// loss. Further losses would quarantine it as a poison message.
+    /// Whether all copies are in place, and no call, timer or last call of a job remains from the
+    /// time of the last loss. Further losses would quarantine it as a poison message.
     fn may_lose(&self, node: &NodeId) -> bool {
         let is_new = |since_ms: Option<u64>| since_ms.is_none_or(|it| it > self.returned_ms);
         self.nodes.runs(node)
             && self.nodes.are_whole()
             && is_new(self.clients.oldest_ms())
             && is_new(self.next_timer_ms())
+            && !self.timers.has_suspected_job(&self.nodes)
     }
 
     pub(super) fn crash(&mut self, place @ (node, key): &ActorOnNode) {

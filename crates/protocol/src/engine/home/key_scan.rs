@@ -202,6 +202,7 @@ impl Lister<'_> {
                 true => wants_versions || !is_tombstone(slot.data()),
                 false => key.kind() == kind && !is_stateless(slot.data()),
             })
+            .filter(|(_, slot)| !selection.dead_letters || stub::dead_letter_count(slot.data()) > 0)
             .filter(|(key, _)| selection.has(key.name()) && cx.layout.is_home(key))
             .filter(|(key, slot)| !slot.lacks_proof(cx, key));
         if !selection.backups {

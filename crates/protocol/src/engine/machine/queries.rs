@@ -1,7 +1,7 @@
 //! Read-only queries for the driver, between two steps. A query changes nothing, so it sees a slot
 //! as it is, even before the sweep has reached it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Engine, SlotInfo};
 use crate::blob::Blob;
@@ -240,6 +240,12 @@ impl Engine {
     /// always current.
     pub fn paused_actors(&self) -> &BTreeSet<Key> {
         self.slots.paused_actors()
+    }
+
+    /// The actors that have dead letters, each with their number, by the copies of this shard. Only
+    /// the home's copy is always current.
+    pub fn dead_letters(&self) -> &BTreeMap<Key, u64> {
+        self.slots.dead_letters()
     }
 
     /// The number of buckets in the slot table.

@@ -4,7 +4,7 @@
 //! A stored slot changes only through a method of [`Inventory`], [`OwnedSlot`] or [`KeptRecord`],
 //! and each of these methods updates the derived data. So no rule has to count.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
 use super::changes::ChangeTracker;
@@ -57,6 +57,8 @@ struct Derived {
     lagging: Lagging,
     timers: TimerIndex,
     wake_ups: WakeUpIndex,
+    /// The keys that have dead letters, each with their number.
+    dead_letters: BTreeMap<Key, u64>,
     offloaded: OffloadIndex,
     /// The hashes that a key scan is reading.
     scanned: HashRange,
@@ -75,8 +77,14 @@ impl Derived {
     /// Indexes a new state of `key`. `needed_wake_ups` refers to the last one.
     #[inline]
     fn index(&mut self, key: impl Fn() -> Key, data: &[u8], needed_wake_ups: bool) {
-        if self.timers.is_empty() && !needed_wake_ups && snapshot::has_only_state(data) {
+        let is_unindexed = self.timers.is_empty() && self.dead_letters.is_empty();
+        if is_unindexed && !needed_wake_ups && snapshot::has_only_state(data) {
             return;
+        }
+        match stub::dead_letter_count(data) {
+            0 if self.dead_letters.is_empty() => {}
+            0 => _ = self.dead_letters.remove(&key()),
+            count => _ = self.dead_letters.insert(key(), count),
         }
         self.timers.update(&key, data);
         if stub::needs_wake_ups(data) != needed_wake_ups {
@@ -238,6 +246,10 @@ impl Inventory {
         self.derived.timers.paused()
     }
 
+    pub(super) fn dead_letters(&self) -> &BTreeMap<Key, u64> {
+        &self.derived.dead_letters
+    }
+
     pub(super) fn timers(&mut self) -> &mut TimerIndex {
         &mut self.derived.timers
     }
@@ -346,6 +358,7 @@ impl Inventory {
         let slot = self.table.remove(key)?;
         let changes = &mut self.derived.changes;
         changes.note(key.hash(), Defect::RemovalUntracked);
+        self.derived.dead_letters.remove(key);
         if !self.derived.timers.is_empty() {
             self.derived.timers.remove(key);
         }

@@ -44,7 +44,7 @@ mod sweep;
 mod tests;
 mod tombstones;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, Range};
 use std::sync::Arc;
 
@@ -604,6 +604,11 @@ impl Slots {
     /// The keys of the slots whose actors an import has paused.
     pub(super) fn paused_actors(&self) -> &BTreeSet<Key> {
         self.inventory.paused_actors()
+    }
+
+    /// The keys of the slots that have dead letters, each with their number.
+    pub(super) fn dead_letters(&self) -> &BTreeMap<Key, u64> {
+        self.inventory.dead_letters()
     }
 
     /// The index of the actors' timers.

@@ -1,0 +1,240 @@
+//! Lists, retries and discards the dead letters of the cluster, and gives the cause of their alarm.
+//! The rule is in `protocol/src/dead_letters.rs`.
+
+use std::sync::Arc;
+
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+
+use crate::call::Maintenance;
+use crate::error::CallError;
+use crate::export::name_of;
+use crate::inspect::work::DeadLetter;
+use crate::inspect::{LISTED_MAX, Listing};
+use crate::log::warn;
+use crate::protocol::engine::{ListedBackup, Selection};
+use crate::protocol::snapshot::Snapshot;
+use crate::protocol::types::{ActorKind, Key};
+use crate::runtime::actor::dead_letters::describe;
+use crate::runtime::report::cluster_log::TARGET;
+use crate::runtime::shared::Shared;
+
+use super::Node;
+use super::names::scan;
+
+/// How many actors retry or discard their dead letters at a time.
+const ASKED_MAX: usize = 64;
+
+/// The dead letters that a command names. The default names all.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct DeadLetterFilter<'a> {
+    pub(crate) actor_type: Option<&'a str>,
+    pub(crate) key: Option<&'a str>,
+    pub(crate) method: Option<&'a str>,
+    pub(crate) id: Option<&'a str>,
+}
+
+/// An actor, and its dead letters with their ids.
+type HeldLetters = (Key, Vec<(u64, DeadLetter)>);
+
+impl Node {
+    /// The [dead letters](crate::guide::errors#dead-letters) of the whole cluster, in no order.
+    ///
+    /// # Errors
+    /// As for [`keys`](Self::keys). The stream ends after an error.
+    #[doc(alias = "dead-letter queue", alias = "DLQ")]
+    pub fn dead_letters(&self) -> BoxStream<'static, Result<DeadLetter, CallError>> {
+        let of_actor = |(_, letters): HeldLetters| {
+            stream::iter(letters.into_iter().map(|(_, letter)| Ok(letter)))
+        };
+        holders(&self.shared).map_ok(of_actor).try_flatten().boxed()
+    }
+
+    /// Retries the chosen [dead letters](Self::dead_letters), and returns their number. This does
+    /// not wait for their outcome. Work that fails again is a dead letter again.
+    ///
+    /// A timer fires with its old time. A job only delivers its last call. A send arrives after the
+    /// later sends to its receiver, so out of order.
+    ///
+    /// # Errors
+    /// Some may have been retried. Repeat the call for the others.
+    pub async fn retry_dead_letters(
+        &self,
+        is_chosen: impl Fn(&DeadLetter) -> bool,
+    ) -> Result<usize, CallError> {
+        let action = (Maintenance::RetryDeadLetters as fn(_) -> _, "retried");
+        self.change_dead_letters(action, is_chosen).await
+    }
+
+    /// Discards the chosen [dead letters](Self::dead_letters) for good, and returns their number.
+    ///
+    /// # Errors
+    /// Some may have been discarded. Repeat the call for the others.
+    pub async fn discard_dead_letters(
+        &self,
+        is_chosen: impl Fn(&DeadLetter) -> bool,
+    ) -> Result<usize, CallError> {
+        let action = (Maintenance::DiscardDeadLetters as fn(_) -> _, "discarded");
+        self.change_dead_letters(action, is_chosen).await
+    }
+
+    /// The oldest dead letters that a filter names.
+    pub(crate) async fn list_dead_letters(
+        &self,
+        filter: DeadLetterFilter<'_>,
+    ) -> Result<Listing<DeadLetter>, CallError> {
+        let (mut letters, mut listing) = (self.dead_letters(), Listing::of(Vec::new()));
+        let oldest = |mut listing: Listing<DeadLetter>| {
+            listing.items.sort_by_key(|letter| letter.since);
+            listing.truncated(LISTED_MAX)
+        };
+        while let Some(letter) = letters.try_next().await? {
+            listing
+                .items
+                .extend(Some(letter).filter(|letter| filter.matches(letter)));
+            if listing.items.len() >= 2 * LISTED_MAX {
+                listing = oldest(listing);
+            }
+        }
+        Ok(oldest(listing))
+    }
+
+    /// Executes a command `dead-letter`.
+    pub(super) async fn dead_letter_command(
+        &self,
+        action: &str,
+        arguments: &[&str],
+    ) -> Result<Vec<String>, String> {
+        let usage = || {
+            "usage: dead-letter list|retry|discard [TYPE] [--key KEY] [--method METHOD] [--id ID]"
+                .to_owned()
+        };
+        let filter = DeadLetterFilter::parse(arguments).ok_or_else(usage)?;
+        let is_chosen = |letter: &DeadLetter| filter.matches(letter);
+        let (count, done) = match action {
+            "list" => {
+                let listing = self.list_dead_letters(filter).await;
+                let listing = listing.map_err(|error| error.to_string())?;
+                let omitted = listing.omitted;
+                let more = (omitted > 0).then(|| format!("({omitted} more are not shown)"));
+                return Ok(listing
+                    .items
+                    .iter()
+                    .map(ToString::to_string)
+                    .chain(more)
+                    .collect());
+            }
+            "retry" | "discard" if filter.actor_type.or(filter.id).is_none() => {
+                return Err(
+                    "nothing has changed; name a TYPE or an --id of 'dead-letter list'".into(),
+                );
+            }
+            "retry" => (self.retry_dead_letters(is_chosen).await, "retried"),
+            "discard" => (self.discard_dead_letters(is_chosen).await, "discarded"),
+            _ => return Err(usage()),
+        };
+        match count {
+            Ok(0) => Err(
+                "nothing has changed: there is no such dead letter; see 'dead-letter list'".into(),
+            ),
+            Ok(count) if action == "retry" => Ok(vec![format!(
+                "retried: {count}; a retried send arrives after later ones; what fails again returns to 'dead-letter list'"
+            )]),
+            Ok(count) => Ok(vec![format!("{done}: {count}")]),
+            Err(error) => Err(format!(
+                "some dead letters may not be {done}: {error}; fix that, and repeat this command"
+            )),
+        }
+    }
+
+    /// Sends each actor a request with the ids of its chosen dead letters. One that fails holds up
+    /// no other. `done` is for the log.
+    async fn change_dead_letters(
+        &self,
+        (request, done): (fn(Vec<u64>) -> Maintenance, &str),
+        is_chosen: impl Fn(&DeadLetter) -> bool,
+    ) -> Result<usize, CallError> {
+        let ask = |(key, letters): HeldLetters| {
+            let chosen = letters.iter().filter(|(_, letter)| is_chosen(letter));
+            let ids: Vec<u64> = chosen.map(|(id, _)| *id).collect();
+            async move {
+                if ids.is_empty() {
+                    return Ok(0);
+                }
+                self.ask::<usize>(key.borrowed(), request(ids).request())
+                    .await
+            }
+        };
+        let mut answers = holders(&self.shared)
+            .map_ok(ask)
+            .try_buffer_unordered(ASKED_MAX);
+        let (mut count, mut first_error) = (0, None);
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(of_actor) => count += of_actor,
+                Err(error) => _ = first_error.get_or_insert(error),
+            }
+        }
+        if count > 0 {
+            warn!(target: TARGET, node = %self.name(), count, "an operator has {done} dead letters");
+        }
+        first_error.map_or(Ok(count), Err)
+    }
+}
+
+impl<'a> DeadLetterFilter<'a> {
+    /// None unless the words are a type and options, each at most once.
+    fn parse(words: &[&'a str]) -> Option<Self> {
+        let (mut filter, mut words) = (Self::default(), words.iter().copied());
+        while let Some(word) = words.next() {
+            let (field, value) = match word {
+                "--key" => (&mut filter.key, words.next()?),
+                "--method" => (&mut filter.method, words.next()?),
+                "--id" => (&mut filter.id, words.next()?),
+                _ if word.starts_with("--") => return None,
+                _ => (&mut filter.actor_type, word),
+            };
+            if field.replace(value).is_some() {
+                return None;
+            }
+        }
+        Some(filter)
+    }
+
+    fn matches(&self, letter: &DeadLetter) -> bool {
+        self.actor_type.is_none_or(|name| name == letter.actor_type)
+            && self.key.is_none_or(|key| key == letter.key)
+            && self.method.is_none_or(|method| method == letter.method)
+            && self.id.is_none_or(|id| id == letter.id)
+    }
+}
+
+/// The description and the advice for the alarm, if this node is the home of dead letters.
+pub(super) fn cause(shared: &Shared) -> Option<String> {
+    let count = shared.dead_letters();
+    (count > 0).then(|| {
+        format!(
+            "timers, sends or jobs have failed, and are kept as dead letters, {count} on this node; 'dead-letter list' shows their errors; fix the cause, and run 'dead-letter retry TYPE'"
+        )
+    })
+}
+
+/// Scans the cluster for the actors that have dead letters.
+fn holders(shared: &Arc<Shared>) -> BoxStream<'static, Result<HeldLetters, CallError>> {
+    let names = shared.type_names();
+    // A record that no disk can read has an alarm of its own.
+    let read = move |ListedBackup { key, data, .. }| {
+        let letters = Snapshot::decode(&data).unwrap_or_default().dead_letters.0;
+        let described = letters.iter().map(|letter| {
+            let type_name = |key: &Key| name_of(key.kind(), &names);
+            (letter.id(&key), describe(&key, letter, type_name))
+        });
+        let described = described.collect();
+        (key, described)
+    };
+    scan(shared, ActorKind(0), Selection::dead_letters())
+        .map_ok(|page| stream::iter(page.backups.unwrap_or_default().into_iter().map(Ok)))
+        .try_flatten()
+        .map_ok(read)
+        .boxed()
+}

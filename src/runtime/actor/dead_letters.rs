@@ -1,0 +1,134 @@
+//! Logs and describes the dead letters of an actor, and lets an operator retry or discard them. The
+//! rule is in `protocol/src/dead_letters.rs`.
+
+use std::collections::BTreeSet;
+
+use crate::encoding;
+use crate::error::CallError;
+use crate::inspect::work::{DeadLetter, DeadLetterKind};
+use crate::log::{one_line, warn};
+use crate::protocol::dead_letters::{DeadLetterMode, FailedWork, StoredDeadLetter};
+use crate::protocol::shard::{BackupChange, failed_work};
+use crate::protocol::types::Key;
+use crate::util::clock;
+
+use super::activation::Instance;
+use super::done::Done;
+use super::live::Live;
+use crate::runtime::sends::outbox::{self, send_state_of};
+use crate::runtime::this_node::ThisNode;
+
+impl Live {
+    /// Tells the backup what to do with the work that the current request may fail.
+    pub(super) fn prepare_for_failures(&mut self, this_node: &ThisNode) {
+        let conditions = this_node.transport.conditions();
+        let mode = DeadLetterMode::new(&conditions, this_node.memory.is_any_member_short());
+        self.backup.set_dead_letter_mode(mode);
+    }
+
+    /// Retries the dead letters with these ids, and answers how many the actor had.
+    pub(super) fn retry_dead_letters(
+        &self,
+        at @ (instance, _): (&Instance, &ThisNode),
+        ids: &[u64],
+    ) -> Result<Done, CallError> {
+        if self.backup.is_paused() {
+            let reason = "the import of its actor has not ended; see 'alarm list'";
+            return Err(CallError::Invalid(reason.to_owned()));
+        }
+        let stamp = |sends: &mut [_]| outbox::stamp(sends, false, at, send_state_of(&self.backup));
+        self.counting(failed_work::retry(
+            &self.backup,
+            has_id(instance, ids),
+            stamp,
+        ))
+    }
+
+    /// Discards the dead letters with these ids, and answers how many the actor had.
+    pub(super) fn discard_dead_letters(
+        &self,
+        instance: &Instance,
+        ids: &[u64],
+    ) -> Result<Done, CallError> {
+        self.counting(failed_work::discard(&self.backup, has_id(instance, ids)))
+    }
+
+    /// The outcome that answers how many dead letters a change removes.
+    fn counting(&self, change: BackupChange) -> Result<Done, CallError> {
+        let before = self.backup.dead_letters().0.len();
+        let after = change
+            .dead_letters
+            .as_ref()
+            .map_or(before, |next| next.0.len());
+        Ok(Done {
+            change,
+            ..Done::answering(&(before - after))?
+        })
+    }
+}
+
+/// Describes a dead letter of the actor `holder`. `type_name` names the type of an actor.
+pub(crate) fn describe(
+    holder: &Key,
+    letter: &StoredDeadLetter,
+    type_name: impl Fn(&Key) -> String,
+) -> DeadLetter {
+    let (kind, actor, name, method) = match &letter.work {
+        FailedWork::Timer(timer) => {
+            let method = encoding::variant_name(&timer.call);
+            (DeadLetterKind::Timer, holder, &*timer.name, method)
+        }
+        FailedWork::Send(send) => {
+            let method = encoding::variant_name(&send.call);
+            (DeadLetterKind::Send, &send.to, "", method)
+        }
+        FailedWork::Job(job, _) => (DeadLetterKind::Job, holder, &*job.name, Some(&*job.kind)),
+    };
+    let sender = (kind == DeadLetterKind::Send).then_some(holder);
+    DeadLetter {
+        id: format!("{:016x}", letter.id(holder)),
+        kind,
+        actor_type: type_name(actor),
+        key: actor.name().to_owned(),
+        method: method.unwrap_or_default().to_owned(),
+        name: name.to_owned(),
+        sender_type: sender.map(type_name),
+        sender: sender.map(|key| key.name().to_owned()),
+        since: clock::from_ms(letter.failed_ms),
+        error: letter.error.clone(),
+    }
+}
+
+/// Logs work of an actor of this type that has just failed.
+#[cold]
+pub(super) fn report(
+    actor_type: &str,
+    (instance, this_node): (&Instance, &ThisNode),
+    letter: &StoredDeadLetter,
+) {
+    let is_kept = this_node.transport.conditions().keeps_failed_work();
+    let Some(suppressed) = this_node.throttles.dead_letters.pass() else {
+        return;
+    };
+    let work = match &letter.work {
+        FailedWork::Timer(timer) => format!("the timer '{}'", timer.name),
+        FailedWork::Send(send) => {
+            format!("a send to '{}'", this_node.secret_keys.shown_key(&send.to))
+        }
+        FailedWork::Job(job, _) => format!("the last call of the job '{}'", job.name),
+    };
+    let fate = if is_kept {
+        "is kept as a dead letter"
+    } else {
+        "is dropped, since a member runs an earlier release"
+    };
+    let key = one_line(instance.shown_key());
+    let text = format!("{work} has failed, and {fate}: {}", letter.error);
+    let text = one_line(&instance.shown_text(&text));
+    warn!(node = %this_node.name, %actor_type, %key, suppressed, "{actor_type} '{key}': {text}");
+}
+
+fn has_id(instance: &Instance, ids: &[u64]) -> impl Fn(&StoredDeadLetter) -> bool {
+    let ids: BTreeSet<u64> = ids.iter().copied().collect();
+    move |letter| ids.contains(&letter.id(&instance.key))
+}
