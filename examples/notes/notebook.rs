@@ -136,7 +136,9 @@ impl Notebook {
             notes.insert(note.id, &note)?;
         }
         if count > batch {
-            cx.me().add_samples(count - batch).send(cx)?;
+            // If the table is full, fewer samples do no harm.
+            let rest = cx.me().add_samples(count - batch);
+            rest.send(cx)?.ignore_failure();
         }
         Ok(())
     }

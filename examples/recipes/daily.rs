@@ -14,6 +14,8 @@ pub struct Daily {
     /// The day for which the timer is set.
     next: Option<Date>,
     pub reported: Vec<Date>,
+    /// The days whose reports have failed.
+    pub missed: Vec<Date>,
 }
 
 #[statekeeper::actor(name = "daily")]
@@ -30,12 +32,16 @@ impl Daily {
     }
 
     fn tick(&mut self, cx: &Context<Self>, day: Date) -> Result<(), BoxError> {
-        cx.me().report(day).send(cx)?;
+        cx.me().report(day).send(cx)?.or_else(cx.me().missed(day))?;
         self.next = Some(day.tomorrow()?);
         self.start(cx)
     }
 
     fn report(&mut self, day: Date) {
         self.reported.push(day);
+    }
+
+    fn missed(&mut self, day: Date) {
+        self.missed.push(day);
     }
 }

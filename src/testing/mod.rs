@@ -68,8 +68,8 @@ pub fn solo() -> NodeBuilder {
 ///
 /// A node writes crash files to `crashes` in its [data directory](crate::config::Config::data), at
 /// most one a second, and its log names them. A solo node needs a disk for that. A panic in the
-/// call of a timer, a send or a job leaves no file. A timer or a send that is dropped as a poison
-/// message gets one in `quarantine`, and its replay can crash or hang the process.
+/// call of a timer, a send or a job leaves no file. A timer or a send that is quarantined as a
+/// poison message gets one in `quarantine`, and its replay can crash or hang the process.
 ///
 /// The file has the call as its type serializes it. So a client's value that does not survive that
 /// differs in the replay.

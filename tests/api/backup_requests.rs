@@ -45,7 +45,16 @@ async fn follows_an_actor(node: &Node) -> Res {
     assert_eq!(reply(node, Pause(7)).await, Done);
     let (hashes, cursor) = changes(node, shard, Some(&start)).await.ok_or("lapsed")?;
     assert_eq!(hashes, [hash]);
-    let BackupReply::Fetched { actors, .. } = reply(node, Fetch { shard, hashes }).await else {
+    let BackupReply::Fetched { actors, .. } = reply(
+        node,
+        Fetch {
+            shard,
+            hashes,
+            knows_failed_work: true,
+        },
+    )
+    .await
+    else {
         panic!("nothing is fetched");
     };
     assert_eq!(reply(node, Renew(7)).await, Done);
@@ -67,7 +76,11 @@ async fn follows_an_actor(node: &Node) -> Res {
     for foreign in [start, Blob::from(b"no cursor")] {
         assert_eq!(changes(node, other_shard, Some(&foreign)).await, None);
     }
-    let fetch = |shard, hashes| Fetch { shard, hashes };
+    let fetch = |shard, hashes| Fetch {
+        shard,
+        hashes,
+        knows_failed_work: true,
+    };
     let versions = |shard, from| Versions { shard, from };
     for (request, reason) in [
         (fetch(other_shard, vec![hash]), "another shard"),

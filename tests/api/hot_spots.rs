@@ -376,7 +376,7 @@ fn a_secret_key_is_in_no_log_line_alarm_or_ranking() {
         login().start().await?;
         until_logged(
             log,
-            "a send from login '<secret>' to till 'other' is dropped",
+            "login '<secret>': a send to 'other' has failed, and is kept",
         )
         .await;
         until_logged(log, "the method jam of login '<secret>' has failed").await;

@@ -4,6 +4,7 @@ mod actors;
 mod backup_requests;
 mod between_actors;
 mod cluster;
+mod dead_letters;
 mod deadlocks;
 pub(crate) mod disks;
 mod events;

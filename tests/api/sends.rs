@@ -303,7 +303,7 @@ async fn the_sender_gets_its_or_else_call_once_if_the_receiver_refuses_or_fails(
         or_log("bob", vec![Log(-1), Refuse], 1),
         or_log("bob", vec![Log(-1), Fail], 2),
         or_log("bob", vec![Log(-1), Panic], 3),
-        // Without an `or_else` call, a refused send is dropped.
+        // Without an `or_else` call, a refused send holds up no later one.
         SendTo("bob".into(), vec![Log(-1), Refuse]),
         or_log("bob", vec![Log(11)], -1),
     ];

@@ -66,6 +66,7 @@ pub(super) fn backup(content: SnapshotContent<Raw<'_>>, named_timers: &[&StoredT
         history: None,
         attempts: &[],
         tables: &[],
+        dead_letters: &[],
         content,
         dedup: &DedupWindow::default(),
         named_timers,

@@ -32,7 +32,14 @@ fn backup_requests_are_read_and_written_as_recorded() {
         ("Describe", BackupRequest::Describe),
         ("Versions", BackupRequest::Versions { shard, from }),
         ("Changes", BackupRequest::Changes { shard, from, since }),
-        ("Fetch", BackupRequest::Fetch { shard, hashes }),
+        (
+            "Fetch",
+            BackupRequest::Fetch {
+                shard,
+                hashes,
+                knows_failed_work: false,
+            },
+        ),
         ("Pause", BackupRequest::Pause(300)),
         ("Renew", BackupRequest::Renew(300)),
         ("Resume", BackupRequest::Resume(300)),

@@ -240,6 +240,7 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
             call: Blob::from(b"a call"),
             or_else: Some(Blob::from(b"another")),
             wants_result: false,
+            ignores_failure: false,
         }],
         marks: vec![export::SavedHighWaterMark {
             actor_type: actor_type.clone(),
@@ -259,11 +260,15 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
             ..export::SavedContent::default()
         },
     };
-    let export = TransferRequest::export(Some(ExportCursor {
-        pause: 1 << 59,
-        has_met_sends: true,
-        ..ExportCursor::default()
-    }));
+    let export = TransferRequest::Export {
+        from: Some(ExportCursor {
+            pause: 1 << 59,
+            has_met_sends: true,
+            ..ExportCursor::default()
+        }),
+        flags: [true; 6],
+        knows_failed_work: false,
+    };
     let import = TransferRequest::Import {
         actors: vec![saved],
         replaces: true,

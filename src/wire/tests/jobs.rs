@@ -92,6 +92,11 @@ fn requests_and_replies_about_jobs_are_read_and_written_as_recorded() {
         ("Fail", JobRequest::Fail(attempt, why())),
         ("Release", JobRequest::Release(id)),
         ("BeginIsolated", JobRequest::BeginIsolated(id)),
+        (
+            "Keep",
+            JobRequest::Keep(job().attempt_id(), Blob::from(b"a call")),
+        ),
+        ("Deliver", JobRequest::Deliver(job().attempt_id())),
     ];
     let write = |request: &JobRequest| call::of_job(request).call().to_vec();
     check(
@@ -112,6 +117,7 @@ fn requests_and_replies_about_jobs_are_read_and_written_as_recorded() {
         ("Gone", JobReply::Gone),
         ("Dropped", JobReply::Dropped(why())),
         ("Isolate", JobReply::Isolate),
+        ("Deliver", JobReply::Deliver(job().attempt_id())),
     ];
     let write = |reply: &JobReply| call::answered(reply).expect("it is written").to_vec();
     check("job_replies", &replies, write, |bytes| {

@@ -8,6 +8,7 @@
 
 mod backup;
 mod calls;
+mod dead_letters;
 mod frames;
 mod history;
 mod jobs;

@@ -271,8 +271,13 @@ mod tests {
     #[test]
     fn an_export_is_asked_as_in_0_2_19_and_is_refused_with_fewer_flags() {
         let (file, request) = ("transfer_tables.txt", TransferRequest::export(None));
-        assert_eq!(written(&request), recorded("0.2.19", file, "Export"));
-        assert_eq!(request_of_0_2_19(file, "Export"), Ok(request));
+        assert!(written(&request).starts_with(&recorded("0.2.19", file, "Export")));
+        let of_old_shell = TransferRequest::Export {
+            from: None,
+            flags: [true; 6],
+            knows_failed_work: false,
+        };
+        assert_eq!(request_of_0_2_19(file, "Export"), Ok(of_old_shell));
         let refusal = request_of_0_2_19("transfer_events.txt", "Export");
         assert_eq!(refusal, Err(export::NOT_UNDERSTOOD.to_owned()));
     }

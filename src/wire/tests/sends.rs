@@ -53,6 +53,7 @@ fn backups_with_a_send_state_are_read_and_written_as_recorded() {
         call: Blob::from(b"a call"),
         or_else,
         result_at: None,
+        ignores_failure: false,
     };
     let outcomes = [
         ("c", SendOutcome::Accepted),

@@ -43,7 +43,7 @@ fn the_backups_of_actors_are_read_and_written_as_recorded() {
             name: "rounds".into(),
             every: 60_000,
             late: 1_000,
-            first_since: 1_700_000_002_000,
+            retried_since: 1_700_000_002_000,
             ..timer.clone()
         }],
         ..backup(SnapshotContent::State(state.clone()), &dedup)

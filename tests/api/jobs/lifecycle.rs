@@ -46,7 +46,7 @@ async fn a_job_runs_beside_the_handlers_is_listed_and_keeps_its_actor_active() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_that_is_cancelled_replaced_or_deleted_stops_and_no_later_call_arrives() -> Res {
+async fn a_job_that_is_cancelled_or_deleted_stops_and_no_later_call_arrives() -> Res {
     let (node, outside) = solo(Node::builder("test")).await?;
     for round in 1..=20 {
         let ann = actor(&node, &round.to_string());
@@ -66,28 +66,24 @@ async fn a_job_that_is_cancelled_replaced_or_deleted_stops_and_no_later_call_arr
     start(&cy, wait("deleted")).await?;
     start(&bob, wait("first")).await?;
     outside.has(22, 2).await;
+    bob.call(|to| Call::Cancel("job".into(), to)).await?;
     start(&bob, wait("second")).await?;
     cy.delete().await?;
     outside.has(23, 1).await;
     outside.is_open.store(true, SeqCst);
     assert_eq!(
         lines_at_end(std::slice::from_ref(&node), "bob").await?,
-        ["second"]
+        ["cancelled", "second"]
     );
     assert_eq!(cy.state().await?, None);
     Ok(())
 }
 
 #[tokio::test]
-async fn errors_panics_and_refused_ends_are_retried_and_then_reported_once() -> Res {
+async fn errors_and_panics_are_retried_and_then_reported_once() -> Res {
     let (node, outside) = solo(Node::builder("test")).await?;
     let node = [node];
-    for (work, reason) in [
-        (Work::Fail, "failed: no service"),
-        (Work::Panic, "a bug"),
-        (Work::EndRefused, "failed: its last call has failed"),
-        (Work::EndTooLarge, "the limit is"),
-    ] {
+    for (work, reason) in [(Work::Fail, "failed: no service"), (Work::Panic, "a bug")] {
         outside.attempts.lock().unwrap().clear();
         start(&actor(&node[0], reason), work).await?;
         let lines = lines_at_end(&node, reason).await?;
@@ -98,11 +94,9 @@ async fn errors_panics_and_refused_ends_are_retried_and_then_reported_once() -> 
             [1, 2, 3].map(|number| (attempts[0].0.clone(), number))
         );
     }
-    start(&actor(&node[0], "dropped"), Work::FailRefused).await?;
-    until("it is dropped", async || node[0].vitals().jobs_dropped == 1).await;
     let vitals = node[0].vitals();
-    assert_eq!((vitals.job_attempts, vitals.job_errors), (15, 15));
-    assert_eq!((vitals.jobs_failed, vitals.jobs_completed), (4, 0));
+    assert_eq!((vitals.job_attempts, vitals.job_errors), (6, 6));
+    assert_eq!((vitals.jobs_failed, vitals.jobs_completed), (2, 0));
     Ok(())
 }
 

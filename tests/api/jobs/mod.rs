@@ -65,8 +65,7 @@ enum Work {
     Chatter,
     Fail,
     Panic,
-    /// Ends with a call that its actor refuses.
-    EndRefused,
+    /// Ends with a call that makes the state too large.
     EndTooLarge,
     /// Fails, and its actor refuses the report too.
     FailRefused,
@@ -132,7 +131,6 @@ impl Job for Work {
             },
             Self::Fail | Self::FailRefused => Err("no service".into()),
             Self::Panic => panic!("a bug"),
-            Self::EndRefused => Ok(Call::Refuse(ReplyTo::NOBODY)),
             Self::EndTooLarge => Ok(Call::Grow),
             Self::Sleep => {
                 tokio::time::sleep(Duration::from_secs(1)).await;

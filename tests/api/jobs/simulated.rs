@@ -33,6 +33,31 @@ fn a_long_job_resumes_from_its_progress_and_ends_once_under_simulated_faults() {
 }
 
 #[test]
+fn a_last_call_that_keeps_failing_is_a_dead_letter_and_repeats_no_attempt() {
+    let worker: Worker = Worker::default();
+    let outside = Arc::clone(&worker.0);
+    let simulation = Simulation::new().register(move || worker.clone());
+    for (work, attempts, error) in [
+        (Work::FailRefused, 3, "refused"),
+        (Work::EndTooLarge, 1, "the limit is"),
+    ] {
+        simulation.run(0..1, async |sim| {
+            sim.settle().await;
+            outside.attempts.lock().unwrap().clear();
+            start(&sim.actor::<Worker>("ann"), work.clone()).await?;
+            sim.settle().await;
+            let letters = sim.dead_letters().await;
+            assert!(
+                letters.len() == 1 && letters[0].error.contains(error),
+                "{letters:?}"
+            );
+            assert_eq!(outside.attempts().len(), attempts);
+            Ok(())
+        });
+    }
+}
+
+#[test]
 #[should_panic(expected = "needs a runtime")]
 fn a_simulation_says_that_a_job_cannot_use_tokio() {
     Simulation::new()

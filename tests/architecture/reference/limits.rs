@@ -27,6 +27,7 @@ const LIMITS: &str = "
 | Size of the result | protocol/src/sends/outbox.rs | RESULT_BYTES_MAX |
 | Jobs of an actor | protocol/src/jobs.rs | JOBS_MAX |
 | Size of their inputs | protocol/src/jobs.rs | JOB_BYTES_MAX |
+| Size of their undelivered | protocol/src/blob.rs | VALUE_BYTES_MAX |
 | Running jobs | runtime/jobs/permits.rs | RUNNING_MAX |
 | Backoff between | protocol/src/jobs.rs | BACKOFF_MS_MAX |
 | Time for running jobs | node/jobs.rs | FINISH_GRACE |

@@ -8,6 +8,7 @@ use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
+use futures_util::TryStreamExt;
 use futures_util::future::{join, join_all, join3};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -21,6 +22,8 @@ use statekeeper_harness::depth::at_depth;
 use statekeeper_harness::process::KillOnDrop;
 use statekeeper_harness::sandbox::Sandbox;
 use statekeeper_harness::{WAIT_TIMEOUT, reexec, until, wait_until};
+
+use crate::actors::retried;
 
 const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
 /// The node of the clients. It hosts no actors.
@@ -312,7 +315,7 @@ fn a_timer_whose_call_ends_its_node_ends_three_nodes_and_no_fourth() {
             node.wait_for(|view| view.members.len() <= left).await;
         };
         meanwhile(node, &key, deadly).await;
-        is_saved_with_an_alarm(node).await;
+        is_a_dead_letter(node).await;
     });
 }
 
@@ -336,37 +339,32 @@ fn a_send_that_ends_its_node_ends_three_nodes_and_is_refused() {
 
 #[test]
 #[ignore = "slow"]
-fn a_poison_send_without_or_else_is_saved_and_raises_an_alarm() {
+fn a_poison_send_without_or_else_is_a_dead_letter() {
     run_scenario(DEATHS, async |node| {
         assert_eq!(add(node, "deadly", 5).await, Ok(5));
         // The node may end before its answer has left.
         let _ = node.actor::<Sum>("deadly").call(Call::SendAbortOnly).await;
-        is_saved_with_an_alarm(node).await;
+        is_a_dead_letter(node).await;
         assert_eq!(add(node, "deadly", 0).await, Ok(5));
     });
 }
 
-/// Waits until a member has the alarm, and checks that the file which it names has the call.
-async fn is_saved_with_an_alarm(node: &Node) {
-    let mut path = None;
-    until("an alarm names the crash file", async || {
+/// Waits until a member has the alarm, and checks the dead letter.
+async fn is_a_dead_letter(node: &Node) {
+    until("a member has the alarm", async || {
         let members = node.view().members;
         let members = join_all(members.iter().map(|it| node.vitals_of(it))).await;
-        let alarms = members.into_iter().flatten().flat_map(|it| it.alarms);
-        path = alarms
-            .filter(|it| it.kind == AlarmKind::PoisonMessage)
-            .find_map(|it| {
-                let (_, saved) = it.text.split_once("its call is saved in ")?;
-                Some(saved.split_once(';')?.0.to_owned())
-            });
-        path.is_some()
+        let mut alarms = members.into_iter().flatten().flat_map(|it| it.alarms);
+        alarms.any(|it| it.kind == AlarmKind::DeadLetters)
     })
     .await;
-    let file = std::fs::read(path.expect("it is named")).expect("it exists");
-    let file = String::from_utf8_lossy(&file);
+    let letters: Vec<_> = retried(async || node.dead_letters().try_collect().await).await;
+    let [letter] = &letters[..] else {
+        panic!("{letters:?}");
+    };
     assert!(
-        file.contains("deadly") && (file.contains("Abort") || file.contains("Fire")),
-        "{file}"
+        letter.key == "deadly" && letter.error.contains("each of these processes ended"),
+        "{letter}"
     );
 }
 
@@ -385,9 +383,9 @@ fn a_poison_timer_crashes_a_solo_node_four_times() {
             if actor.state().await == Ok(None) {
                 assert_eq!(actor.call(Call::SetLateTimer).await, Ok(0));
             }
-            let is_dropped = async || actor.timers().await.is_ok_and(|it| it.is_empty());
-            until("the timer is dropped", is_dropped).await;
-            is_saved_with_an_alarm(&node).await;
+            let has_ended = async || actor.timers().await.is_ok_and(|it| it.is_empty());
+            until("the timer is quarantined", has_ended).await;
+            is_a_dead_letter(&node).await;
         });
     }
     let sandbox = Sandbox::new();
