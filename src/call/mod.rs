@@ -47,7 +47,7 @@ pub use id::CallId;
 #[cfg(any(feature = "erlang", feature = "http"))]
 pub(crate) use outcome::json_in;
 pub(crate) use outcome::{
-    answered, failed, failure, failure_of_refusal, is_refusal, is_unit, of_first_use,
+    answered, failed, failure, is_refusal, is_unit, name_of_refusal, of_first_use,
     read_history_slice, read_outcome, read_send_reply, refused, reused, with_json,
 };
 #[cfg(test)]

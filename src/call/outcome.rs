@@ -78,15 +78,11 @@ pub(crate) fn is_refusal(outcome: &[u8]) -> bool {
     outcome.len() > REFUSED.len() && outcome.starts_with(REFUSED)
 }
 
-/// The failure of stored work whose handler has this refusal as its outcome. It names a text or a
-/// variant, but no other value.
-pub(crate) fn failure_of_refusal(outcome: &[u8]) -> CallError {
+/// The text or the variant of the refusal in this outcome. None for any other value.
+pub(crate) fn name_of_refusal(outcome: &[u8]) -> Option<&str> {
     // MessagePack begins an `Err` with these bytes.
     let refusal = outcome[REFUSED.len()..].strip_prefix(b"\x81\xa3Err");
-    CallError::Failed(match refusal.and_then(encoding::variant_name) {
-        Some(name) => format!("refused: {name}"),
-        None => "refused".to_owned(),
-    })
+    refusal.and_then(encoding::variant_name)
 }
 
 /// Serializes the outcome of a call that failed.

@@ -217,8 +217,10 @@ impl SavedContent {
         for job in self.jobs.iter().chain(failed) {
             let count = counts.entry(&job.name).or_insert(0);
             *count += 1;
-            if !ids.insert(&job.id) || *count > 2 || *count == 2 && job.attempt > 0 {
-                return Err("two jobs have one id, or one name although the second has begun; give each its own".to_owned());
+            if !ids.insert(&job.id) || *count > 2 {
+                return Err(
+                    "two jobs have one id, or three have one name; give each its own".to_owned(),
+                );
             }
         }
         Ok(())

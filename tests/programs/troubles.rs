@@ -83,6 +83,13 @@ impl Account {
         Ok(())
     }
 
+    /// Makes a send that becomes a dead letter.
+    #[public]
+    pub fn resume(&mut self, cx: &Context<Self>, session: String) -> Result<(), BoxError> {
+        cx.actor::<Session>(session).refuse().send(cx)?;
+        Ok(())
+    }
+
     pub fn settled(&self) -> u64 {
         self.settled
     }
@@ -170,6 +177,10 @@ impl Session {
     pub fn close(&mut self, cx: &Context<Self>) -> Result<(), BoxError> {
         cx.actor::<Archive>("closed").store().send(cx)?;
         Ok(())
+    }
+
+    fn refuse(&mut self, cx: &Context<Self>) -> Result<(), String> {
+        Err(format!("{} has expired", cx.key()))
     }
 }
 

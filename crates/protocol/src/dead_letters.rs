@@ -19,7 +19,8 @@
 //!   letters, so that those take nothing from events and rows.
 //! - *A name has one.* A handler that sets or cancels a timer or a job discards the dead letter of
 //!   that name. A periodic timer goes on after a failure, and its next outcome replaces or clears
-//!   the dead letter. So a retry overwrites nothing newer.
+//!   the dead letter. So a retry undoes no handler's change. As after an outage, its late tick
+//!   replaces those that are due.
 //! - *A deletion discards all.* A send that fails later still leaves one, and the record is no
 //!   tombstone meanwhile.
 //!

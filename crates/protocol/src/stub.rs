@@ -202,7 +202,7 @@ pub fn needs_wake_ups(data: &[u8]) -> bool {
 }
 
 /// As [`snapshot::dead_letter_count`], for any record.
-pub(crate) fn dead_letter_count(data: &[u8]) -> u64 {
+pub fn dead_letter_count(data: &[u8]) -> u64 {
     Stub::read(data).map_or_else(
         || snapshot::dead_letter_count(data),
         |stub| stub.dead_letters,

@@ -124,6 +124,7 @@ async fn actor(
     let mut details = details.map_err(Problem::bad)?;
     visibility.mask_jobs(&mut details.jobs);
     visibility.mask_sends(&mut details.sends);
+    visibility.mask_dead_letters(&mut details.dead_letters);
     Ok(answer(&details))
 }
 

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use crate::inspect::{ClusterActivity, TopActor, TypeInfo};
-use crate::{Alarm, AlarmKind, JobInfo, WaitingSends};
+use crate::{Alarm, AlarmKind, DeadLetter, JobInfo, WaitingSends};
 
 use super::super::exposed::ExposedTypes;
 use super::super::guard::TokenScope;
@@ -37,6 +37,7 @@ const KEYLESS_ALARMS: &[AlarmKind] = &[
     AlarmKind::ImportPaused,
     AlarmKind::RestoreMode,
     AlarmKind::WorkBehind,
+    AlarmKind::DeadLetters,
 ];
 
 pub(super) fn mask_alarms(scope: TokenScope, alarms: &mut [Alarm]) {
@@ -108,6 +109,17 @@ impl KeyVisibility {
             self.mask_key(&sends.sender_type, &mut sends.sender);
             self.mask_key(receiver_type, &mut sends.receiver);
             self.mask_text(sends.reason.as_mut());
+        }
+    }
+
+    pub(super) fn mask_dead_letters(&self, letters: &mut [DeadLetter]) {
+        for letter in letters {
+            self.mask_key(&letter.actor_type, &mut letter.key);
+            self.mask_key(&letter.actor_type, &mut letter.name);
+            if let (Some(sender_type), Some(sender)) = (&letter.sender_type, &mut letter.sender) {
+                self.mask_key(sender_type, sender);
+            }
+            self.mask_text(Some(&mut letter.error));
         }
     }
 

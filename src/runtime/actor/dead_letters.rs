@@ -29,9 +29,13 @@ impl Live {
     /// Retries the dead letters with these ids, and answers how many the actor had.
     pub(super) fn retry_dead_letters(
         &self,
-        at @ (instance, _): (&Instance, &ThisNode),
+        at @ (instance, this_node): (&Instance, &ThisNode),
         ids: &[u64],
     ) -> Result<Done, CallError> {
+        // Work that failed again would be dropped.
+        if !this_node.transport.conditions().keeps_failed_work() {
+            return Err(CallError::OtherRelease);
+        }
         if self.backup.is_paused() {
             let reason = "the import of its actor has not ended; see 'alarm list'";
             return Err(CallError::Invalid(reason.to_owned()));

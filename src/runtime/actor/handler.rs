@@ -313,7 +313,7 @@ impl Live {
         handled: Result<Done, CallError>,
     ) -> Result<Done, CallError> {
         match handled {
-            Ok(done) if call::is_refusal(&done.reply) => Err(call::failure_of_refusal(&done.reply)),
+            Ok(done) if call::is_refusal(&done.reply) => Err(failure_of_refusal(at.0, &done.reply)),
             Ok(done) => Ok(done),
             Err(failure) => Err(
                 match (self.why_unhandled(hosting, at, call, &failure), failure) {
@@ -340,6 +340,15 @@ fn of_unreadable_table(
     *unreadable_table = Some(format!("a table: {}", failure.unreadable?).into());
     backup.keep_timer();
     Some(failure.error)
+}
+
+/// The failure of stored work whose handler has refused. A sender may log it, so a secret key is
+/// removed here.
+pub(super) fn failure_of_refusal(instance: &Instance, outcome: &[u8]) -> CallError {
+    CallError::Failed(match call::name_of_refusal(outcome) {
+        Some(name) => format!("refused: {}", instance.shown_text(name)),
+        None => "refused".to_owned(),
+    })
 }
 
 /// Converts a handler's error to a failure. Any caller may log it, so a secret key is removed here.

@@ -86,7 +86,8 @@ impl Live {
         this_node.unreadable.forget(&instance.key);
         let existed = self.backup.state().is_some();
         let mut done = Done::answering(&existed)?;
-        if existed {
+        // A send that has failed after the deletion has left a dead letter.
+        if existed || !self.backup.dead_letters().is_empty() {
             done.change.state = StateChange::Deleted;
         }
         self.editor(hosting, instance, this_node)

@@ -13,6 +13,7 @@ use crate::util::discard::discard;
 
 use super::activation::Instance;
 use super::done::Done;
+use super::handler::failure_of_refusal;
 use super::hosting::{HandlerInput, Hosting};
 use super::live::Live;
 use super::poison::attempt_context::AttemptContext;
@@ -69,7 +70,7 @@ impl Live {
                 Ok(done)
             }
             Ok(Ok(refused)) if call::is_refusal(&refused.reply) => {
-                Err(call::failure_of_refusal(&refused.reply))
+                Err(failure_of_refusal(instance, &refused.reply))
             }
             Ok(handled) => handled,
             Err(NotRun::Later) => {

@@ -25,10 +25,15 @@ pub(super) struct ItemSearch<T> {
     pub(super) items: fn((Epoch, u64), &[u8]) -> Vec<T>,
 }
 
-/// Sends, results and high-water marks. Only the home searches, since it has the latest version.
+/// Sends and results, also as dead letters, and high-water marks. Only the home searches, since it
+/// has the latest version.
 pub(super) const SENDS: ItemSearch<u64> = ItemSearch {
-    name: "sends, results and high-water marks (see 'send list')",
-    selects: |engine, slot| stub::needs_wake_ups(slot.data) && engine.is_home(&slot.key),
+    name: "sends, results and high-water marks (see 'send list' and 'dead-letter list')",
+    selects: |engine, slot| {
+        let may_have_items =
+            stub::needs_wake_ups(slot.data) || stub::dead_letter_count(slot.data) > 0;
+        may_have_items && engine.is_home(&slot.key)
+    },
     items: |_, snapshot| sends_and_marks(snapshot),
 };
 
@@ -161,7 +166,7 @@ pub(super) async fn await_end(
 fn sends_and_marks(snapshot: &[u8]) -> Vec<u64> {
     let decoded = Snapshot::decode(snapshot).unwrap_or_default();
     let state = decoded.send_state.unwrap_or_default();
-    let sends = state.outbox.iter();
+    let sends = state.outbox.iter().chain(decoded.dead_letters.sends());
     let sends = sends.map(|send| hash_of((&send.to, send.made_ms, &send.call)));
     sends
         .chain(

@@ -27,6 +27,9 @@ use crate::runtime::this_node::ThisNode;
 /// The pause before a request that has failed is repeated.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// The pause doubles up to this while a handler keeps failing for a result that is not stored.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
+
 /// Restarted jobs wait for the disks at multiples of this time, so that many share a sync round.
 const SYNC_INTERVAL_MS: u64 = 250;
 
@@ -170,6 +173,7 @@ impl JobDriver {
     async fn keep_result(&self, attempt: AttemptId, call: Blob) -> Result<JobReply, CallError> {
         let keep = JobRequest::Keep(attempt.clone(), call.clone());
         let end = JobRequest::End(attempt, call);
+        let mut pause = RETRY_PAUSE;
         loop {
             let mut reply = if self.transport.conditions().keeps_failed_work() {
                 self.ask(&keep, DurableSince::default()).await
@@ -188,7 +192,11 @@ impl JobDriver {
             match reply {
                 Ok(JobReply::Deliver(attempt)) => return self.deliver_result(attempt).await,
                 Ok(reply) => return Ok(reply),
-                Err(error) => self.pause_after(&error).await,
+                Err(error) if error.is_temporary() => self.pause_after(&error, RETRY_PAUSE).await,
+                Err(error) => {
+                    self.pause_after(&error, pause).await;
+                    pause = RETRY_PAUSE_MAX.min(pause * 2);
+                }
             }
         }
     }
@@ -247,17 +255,17 @@ impl JobDriver {
             match self.ask(request, DurableSince::default()).await {
                 Err(error) if may_pass(&error) && tries < TRIES_MAX => {
                     tries += usize::from(!error.is_back_pressure());
-                    self.pause_after(&error).await;
+                    self.pause_after(&error, RETRY_PAUSE).await;
                 }
                 result => return result,
             }
         }
     }
 
-    async fn pause_after(&self, error: &CallError) {
+    async fn pause_after(&self, error: &CallError, pause: Duration) {
         let reason = format!("its actor does not take its result: {error}");
         self.guard.task.set_waiting(reason);
-        self.transport.sleep(RETRY_PAUSE).await;
+        self.transport.sleep(pause).await;
     }
 
     async fn ask(&self, request: &JobRequest, since: DurableSince) -> Result<JobReply, CallError> {

@@ -57,6 +57,20 @@ fn a_timer_with_another_temporary_error_is_a_dead_letter_after_five_minutes() {
 }
 
 #[test]
+fn back_pressure_between_other_errors_uses_up_no_retries_of_a_timer() {
+    let error = Database::Returns(CallError::Loop);
+    simulate(1, &error, async |sim, outside| {
+        sim.sleep(MINUTE).await;
+        outside.set(Database::Returns(CallError::Overloaded));
+        sim.sleep(10 * MINUTE).await;
+        outside.set(error.clone());
+        sim.sleep(MINUTE).await;
+        assert!(!kinds(sim).await.contains(&DeadLetterKind::Timer));
+        Ok(())
+    });
+}
+
+#[test]
 fn a_job_does_not_run_again_for_its_result_method_under_simulated_faults() {
     for database in [Database::Fails, Database::Panics] {
         simulate(20, &database, async |sim, outside| {

@@ -184,17 +184,21 @@ impl Schedule {
     /// Removes the first timer. Returns it if it will fire again.
     fn fire(&mut self, outcome: TimerOutcome, now: u64) -> Option<StoredTimer> {
         let mut timer = self.0.remove(0);
-        let is_first_failure = outcome == TimerOutcome::Unfinished && timer.retried_since == 0;
-        if is_first_failure {
-            timer.retried_since = now;
-        }
+        let retried_since = match outcome {
+            TimerOutcome::Unfinished if timer.retried_since == 0 => now,
+            // The time that it waits must not use up its retries.
+            TimerOutcome::Waits => 0,
+            _ => timer.retried_since,
+        };
+        let is_changed =
+            std::mem::replace(&mut timer.retried_since, retried_since) != retried_since;
         // `engine/calls/timers.rs` sees only the first timer, and would never correct the others.
         self.0.iter_mut().for_each(|other| correct_skew(other, now));
         self.0.sort_by_key(|timer| timer.due);
         self.spread();
         if let TimerOutcome::Waits | TimerOutcome::Unfinished = outcome {
             // A sole timer needs no new version: its home fires it again shortly.
-            if !self.0.is_empty() || is_first_failure {
+            if !self.0.is_empty() || is_changed {
                 postpone(&mut timer, now.saturating_add(RETRY_DELAY_MS));
             }
             return Some(timer);

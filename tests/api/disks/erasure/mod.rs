@@ -95,6 +95,7 @@ impl GenServer for Diary {
                 cx.delete();
                 to.reply(&())
             }
+            DiaryCall::Receive(text, _) if text == secret("unwelcome") => Err(text.into()),
             DiaryCall::Receive(_, to) if self.sends.arrive() => {
                 *count += 1;
                 to.reply(&secret("result"))

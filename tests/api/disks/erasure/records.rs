@@ -3,7 +3,9 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use futures_util::TryStreamExt;
 use statekeeper::CallError;
+use statekeeper_harness::until;
 use tempfile::tempdir;
 use tokio::time::sleep;
 
@@ -238,6 +240,27 @@ async fn an_erasure_waits_for_the_sends_and_results_of_deleted_actors() -> Res {
     power_cycle(&cluster).await?;
     assert_eq!(diary("receiver").state().await?, Some(2));
     assert_eq!(diary("asker").state().await?, Some(1));
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_erasure_waits_for_the_dead_letter_of_a_deleted_sender() -> Res {
+    let (cluster, data) = three_with_data(|it| erasing(it).register(Diary::default())).await?;
+    let node = cluster.node(0);
+    let sender = actor::<Diary>(&node, &secret("key"));
+    let send = |to| DiaryCall::SendAndDelete(secret("unwelcome"), to);
+    sender.call(send).await?;
+    until("the send has failed", async || {
+        matches!(node.dead_letters().try_next().await, Ok(Some(_)))
+    })
+    .await;
+
+    erase_until(&node, "", "waits for the end of sends").await;
+    until_stored(&data, &["key", "unwelcome"]).await;
+    assert!(!sender.delete().await?);
+    erase(&node, "--status").await?;
+    assert_only(&data, &[]);
     Ok(())
 }
 

@@ -178,6 +178,15 @@ fn secret_keys_are_masked(cluster: &Cluster) {
     let overview = body(cluster, "a", READ_TOKEN, "/cluster");
     assert!(overview.contains(r#""types":["account","profile"]"#));
 
+    cast(cluster, "eve", json!({"resume": {"session": "SEKRET"}}));
+    for (token, error) in [(TOKEN, "has expired"), (READ_TOKEN, "hidden from")] {
+        wait_until(error, || {
+            let text = body(cluster, "a", token, "/cluster/actor?type=account&key=eve");
+            assert!(!text.contains("SEKRET"), "{text}");
+            text.contains(error)
+        });
+    }
+
     let report = Request::new("POST /servers/session/SEKRET/cast");
     let report = report.json(r#"{"report": {"ms": 600000}}"#);
     assert_eq!(send(cluster, "a", TOKEN, report).status, 202);
