@@ -9,6 +9,10 @@ use super::messages::Msg;
 use super::request::{REQUEST_BYTES, Request};
 use super::selection::Selection;
 
+/// The tick interval of a shard. A shard counts all its timeouts in ticks, so that a paused process
+/// times nothing out.
+pub const TICK_MS: u64 = 100;
+
 /// The outcome of a request at its actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Ran {

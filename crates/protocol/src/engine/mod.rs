@@ -59,7 +59,7 @@ pub use epoch::headroom::{ActivationCredit, Headroom};
 pub use epoch::proof::Proof;
 pub use epoch::readers::{DELETE, IMPORT, MAINTENANCE, SENDS, discard_id};
 pub use home::key_scan::SCANS_MAX;
-pub use input::{Input, Offloaded, Ran};
+pub use input::{Input, Offloaded, Ran, TICK_MS};
 pub use machine::{Engine, SlotInfo};
 pub use messages::{Copied, DelegatedReply, KeyVersion, Msg, Patch, Record, Report};
 pub use queues::activations::WorkLag;

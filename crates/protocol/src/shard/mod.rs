@@ -84,6 +84,7 @@ use fire_timers::TimerDispatcher;
 use out::Out;
 use watchers::Watchers;
 
+pub use super::engine::TICK_MS;
 pub use backup::{
     Backup, BackupChange, FailureKind, FinalSnapshot, HistoryChange, Retry, StateChange,
     TablesChange,
@@ -97,7 +98,7 @@ pub use in_flight::WINDOW_FRAMES;
 pub use input::{Input, Leased};
 pub use node_barrier::NodeBarrier;
 pub use schedule::{TIMERS_MAX, TimerChange};
-pub use settings::{Settings, TICK_MS};
+pub use settings::Settings;
 pub use shares::MailboxShares;
 pub use watchers::WATCH_POLL_MS;
 pub use write_cost::PendingWrite;

@@ -1,13 +1,9 @@
-//! The configuration of a shard: its limits, its timeouts and the tick interval.
+//! The configuration of a shard: its limits and its timeouts.
 
 use super::super::defect::Planted;
 use super::super::engine::Engine;
 use super::super::types::{NodeId, TypeModes};
 use super::super::view::View;
-
-/// The tick interval of a shard. A shard counts all its timeouts in ticks, so that a paused process
-/// times nothing out.
-pub const TICK_MS: u64 = 100;
 
 /// The configuration of a shard. The default has one backup and no limits.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

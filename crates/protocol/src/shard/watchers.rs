@@ -23,10 +23,10 @@ use std::collections::BTreeMap;
 use super::super::engine::{Engine, Msg, Request};
 use super::super::types::{Epoch, Key, NodeId, NodeName, spread};
 use super::super::view::View;
+use super::TICK_MS;
 use super::effect::Effect;
 use super::out::Out;
 use super::requests;
-use super::settings::TICK_MS;
 use crate::maps::Index;
 
 /// The polling interval: the longest time until a node asks for a version again, if its clients

@@ -40,6 +40,7 @@ use crate::SHARDS;
 use crate::defect::Defect;
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::context::StepContext;
+use crate::engine::input::TICK_MS;
 use crate::engine::messages::Msg;
 use crate::engine::request::CallAnswer;
 use crate::engine::selection::{Capture, CapturePage, ListedBackup, Page, Selection};
@@ -65,7 +66,7 @@ pub const SCANS_MAX: usize = 16;
 /// (exponential backoff), since each request causes a large answer.
 const BACKUPS_RETRY_TICKS: u64 = 5;
 
-/// The timeout of a scan, in ticks.
+/// The timeout of a scan, in ticks, unless clients wait longer.
 const TIMEOUT_TICKS: u64 = 100;
 
 /// The running key scans.
@@ -150,7 +151,9 @@ impl Lister<'_> {
     /// reports the timeout to their clients.
     pub(crate) fn ask_again(&mut self, leased: bool, out: &mut dyn Effects) {
         let all = &mut self.scans.by_token;
-        all.retain(|_, scan| self.cx.tick - scan.since < TIMEOUT_TICKS);
+        let of_clients_ms = self.cx.layout.view().call_timeout_ms().unwrap_or(0);
+        let timeout = TIMEOUT_TICKS.max(u64::from(of_clients_ms) / TICK_MS);
+        all.retain(|_, scan| self.cx.tick - scan.since < timeout);
         let due = all.iter().filter(|(_, scan)| scan.retry_at <= self.cx.tick);
         for token in due.map(|(token, _)| *token).collect::<Vec<_>>() {
             self.ask(leased, token, out);
@@ -366,7 +369,7 @@ mod tests {
     //! Tests the key scan.
 
     use crate::engine::tests::*;
-    use crate::engine::{Effect, Input, Msg, Page, Selection};
+    use crate::engine::{Effect, Engine, Input, Msg, Page, Selection};
     use crate::types::{ActorKind, Key};
 
     const TOKEN: u64 = 7;
@@ -446,6 +449,21 @@ mod tests {
             shard.hear("b@h", nothing),
             listed(END, &[shard.key.name()], 1)
         );
+    }
+
+    #[test]
+    fn a_scan_lasts_as_long_as_its_client_waits() {
+        for (ticks, is_listed) in [(250, true), (350, false)] {
+            let mut view = view(1, &["a@h", "b@h", "c@h"]);
+            view.members[0].call_timeout_ms = 30_000;
+            let mut shard = Fixture::of("a@h");
+            shard.engine = Engine::new(id("a@h"), view, 1, 1_600, 0);
+            shard.step(list(&counting()));
+            (0..ticks).for_each(|_| _ = shard.step(Input::Tick));
+            shard.hear("b@h", answer(END, &[], 1));
+            let effects = shard.hear("c@h", answer(END, &[], 1));
+            assert_eq!(effects == listed(END, &[], 2), is_listed, "{effects:?}");
+        }
     }
 
     #[test]
