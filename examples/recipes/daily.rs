@@ -15,6 +15,7 @@ pub struct Daily {
     next: Option<Date>,
     pub reported: Vec<Date>,
     /// The days whose reports have failed.
+    #[serde(default)]
     pub missed: Vec<Date>,
 }
 

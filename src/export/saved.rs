@@ -198,8 +198,8 @@ impl SavedContent {
         send_state.is_some_and(|send_state| send_state.is_deleted)
     }
 
-    /// Whether it has what release 0.2.19 does not know: dead letters, the result of a job, or a job
-    /// that waits for another of its name.
+    /// Whether it has what release 0.2.19 does not know: dead letters, the result of a job, or a
+    /// job that waits for another of its name.
     pub fn has_failed_work(&self) -> bool {
         let names: BTreeSet<_> = self.jobs.iter().map(|job| &job.name).collect();
         !self.dead_letters.is_empty()

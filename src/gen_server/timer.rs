@@ -152,8 +152,8 @@ impl<G: GenServer> Timer<'_, G> {
     /// cancelled before. So a handler that cancels the timer first drops its due tick. In any
     /// timer's handler, a `first` in the past skips the tick at `cx.now()`.
     ///
-    /// Set the timer again whenever your program starts. That restores it if it was quarantined as a
-    /// [poison message](crate::guide::errors#poison-messages).
+    /// Set the timer again whenever your program starts. That restores it if it was quarantined as
+    /// a [poison message](crate::guide::errors#poison-messages).
     pub fn every_from<C>(
         self,
         first: SystemTime,

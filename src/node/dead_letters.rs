@@ -1,5 +1,5 @@
-//! Lists, retries and discards the dead letters of the cluster, and gives the cause of their alarm.
-//! The rule is in `protocol/src/dead_letters.rs`.
+//! Lists, retries and discards the dead letters of the cluster. The rule is in
+//! `protocol/src/dead_letters.rs`.
 
 use std::sync::Arc;
 
@@ -207,16 +207,6 @@ impl<'a> DeadLetterFilter<'a> {
             && self.method.is_none_or(|method| method == letter.method)
             && self.id.is_none_or(|id| id == letter.id)
     }
-}
-
-/// The description and the advice for the alarm, if this node is the home of dead letters.
-pub(super) fn cause(shared: &Shared) -> Option<String> {
-    let count = shared.dead_letters();
-    (count > 0).then(|| {
-        format!(
-            "timers, sends or jobs have failed, and are kept as dead letters, {count} on this node; 'dead-letter list' shows their errors; fix the cause, and run 'dead-letter retry TYPE'"
-        )
-    })
 }
 
 /// Scans the cluster for the actors that have dead letters.

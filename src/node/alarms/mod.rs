@@ -175,7 +175,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::ImportPaused if shared.members.conditions().is_restoring() => None,
         AlarmKind::ImportPaused => import_paused(shared),
         AlarmKind::Unreadable => unreadable::cause(shared),
-        AlarmKind::DeadLetters => super::dead_letters::cause(shared),
+        AlarmKind::DeadLetters => dead_letters(shared),
         AlarmKind::WorkBehind => lag::work_behind(shared),
         AlarmKind::Overloaded => overload::overloaded(shared),
         AlarmKind::LoadsSlow => disk::slow_loads(shared),
@@ -195,6 +195,16 @@ fn recovery_advice(shared: &Shared, view: &ViewInfo) -> &'static str {
         true => "; if their stores are lost and you have a backup, run 'backup recover' instead",
         false => "",
     }
+}
+
+/// The description and the advice, if this node is the home of dead letters.
+fn dead_letters(shared: &Shared) -> Option<String> {
+    let count = shared.dead_letters();
+    (count > 0).then(|| {
+        format!(
+            "timers, sends or jobs have failed, and are kept as dead letters, {count} on this node; 'dead-letter list' shows their errors; fix the cause, and run 'dead-letter retry TYPE'"
+        )
+    })
 }
 
 fn import_paused(shared: &Shared) -> Option<String> {
