@@ -16,7 +16,7 @@ pub struct Daily {
     pub reported: Vec<Date>,
     /// The days whose reports have failed.
     #[serde(default)]
-    pub missed: Vec<Date>,
+    pub failed: Vec<Date>,
 }
 
 #[statekeeper::actor(name = "daily")]
@@ -33,7 +33,8 @@ impl Daily {
     }
 
     fn tick(&mut self, cx: &Context<Self>, day: Date) -> Result<(), BoxError> {
-        cx.me().report(day).send(cx)?.or_else(cx.me().missed(day))?;
+        let report = cx.me().report(day).send(cx)?;
+        report.or_else(cx.me().report_failed(day))?;
         self.next = Some(day.tomorrow()?);
         self.start(cx)
     }
@@ -42,7 +43,7 @@ impl Daily {
         self.reported.push(day);
     }
 
-    fn missed(&mut self, day: Date) {
-        self.missed.push(day);
+    fn report_failed(&mut self, day: Date) {
+        self.failed.push(day);
     }
 }

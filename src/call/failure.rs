@@ -222,8 +222,8 @@ pub(crate) fn of_handler_error(
 /// Whether a handler's error passes on one that the handler was given.
 ///
 /// A program may keep only the text of an error, as `anyhow` and `format!` do. If that made a
-/// temporary error permanent, sends and timers would be dropped. So this looks for the text of that
-/// very value, whatever its wording is.
+/// temporary error permanent, sends and timers would be dead letters. So this looks for the text of
+/// that very value, whatever its wording is.
 pub(crate) fn repeats(error: &(dyn Error + 'static), given: &CallError) -> bool {
     let given = given.to_string();
     sources(error).any(|source| source.to_string().contains(&given))

@@ -216,8 +216,8 @@ impl<G: GenServer> NamedJob<'_, G> {
 
     /// Like [`start`](Self::start), but the job keeps the [id](JobContext::id) of an earlier one,
     /// such as [`JobFailure::id`]. So a service that has already seen this idempotency key does not
-    /// repeat its effect. The attempts, the failures and the lost nodes are counted anew. It runs
-    /// before another job of this name that has not begun.
+    /// repeat its effect. The attempts, the failures and the lost nodes are counted anew. Called
+    /// from the handler of the failure, it runs before the job that has waited for the failed one.
     ///
     /// # Errors
     /// As for `start`, or `id` does not have 32 hexadecimal digits.

@@ -327,7 +327,8 @@ impl RawHandle {
         let (mut over, mut pauses) = (self.transport.sleep(time), 0);
         let mut refusals = 0;
         let mut end_ms = self.transport.now_ms() + clock::ms_of(time);
-        let waits_for_back_pressure = self.attempt.is_some() && time == retry::RETRIES_MAX;
+        // A job waits without a limit, unless it has chosen its own time.
+        let mut waits_for_back_pressure = self.attempt.is_some() && time == retry::RETRIES_MAX;
         loop {
             let mut request = self.stamped(request.clone(), Some(tries));
             let time_left = Duration::from_millis(end_ms.saturating_sub(self.transport.now_ms()));
@@ -343,7 +344,9 @@ impl RawHandle {
                     return Err(tries.failed(CallError::Unknown { timeout_ms }, false, made_ms));
                 }
             };
-            // No try has been carried out, so the id cannot expire.
+            // A try that may have been carried out must be repeated before its id expires.
+            waits_for_back_pressure &=
+                !matches!(error, CallError::Unknown { .. } | CallError::Lost);
             if waits_for_back_pressure && error.is_back_pressure() {
                 over = self.transport.sleep(time);
                 end_ms = self.transport.now_ms() + clock::ms_of(time);

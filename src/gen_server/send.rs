@@ -29,9 +29,9 @@ pub struct Sent<'a, G> {
 impl<G: GenServer> Context<G> {
     /// Sends `call` to the actor of type `H` with that key, reliably. The send is stored with this
     /// handler's change, and nothing is sent if the handler fails or refuses. It then takes effect
-    /// exactly once, after this actor's earlier sends to that receiver. Its answer is discarded;
-    /// [`send_with_result`](Self::send_with_result) returns it. For a receiver with methods, write
-    /// [`request.send(cx)`](crate::ActorRequest::send).
+    /// exactly once, after this actor's earlier sends to that receiver, except for retried dead
+    /// letters. Its answer is discarded; [`send_with_result`](Self::send_with_result) returns it.
+    /// For a receiver with methods, write [`request.send(cx)`](crate::ActorRequest::send).
     ///
     /// ```
     /// # use statekeeper::{BoxError, Context, GenServer};

@@ -15,12 +15,12 @@
 //!   version that retries a dead letter removes it. So each state of an actor has exactly one of
 //!   the two, whichever survives. A result and an `or_else` call are sends of an actor to itself.
 //! - *Accepted work always fits.* A dead letter counts towards the limit of its kind, like the work
-//!   that it was. So neither a failure nor a retry needs capacity. The sends to pages ignore dead
-//!   letters, so that those take nothing from events and rows.
-//! - *A name has one.* A handler that sets or cancels a timer or a job discards the dead letter of
-//!   that name. A periodic timer goes on after a failure, and its next outcome replaces or clears
-//!   the dead letter. So a retry undoes no handler's change. As after an outage, its late tick
-//!   replaces those that are due.
+//!   that it was. So neither a failure nor a retry needs capacity. Events and rows have their own
+//!   room in the outbox, where dead letters do not count.
+//! - *At most one for each name.* A handler that sets or cancels a timer or a job discards the dead
+//!   letter of that name, so a retry undoes no later change. A periodic timer goes on after a
+//!   failure, and its next outcome replaces or clears the dead letter. A retried tick replaces the
+//!   ticks that are due, like the late tick after an outage.
 //! - *A deletion discards all.* A send that fails later still leaves one, and the record is no
 //!   tombstone meanwhile.
 //!
@@ -43,8 +43,8 @@ use crate::types::Key;
 /// The most bytes of an error that a dead letter stores.
 pub const ERROR_BYTES_MAX: usize = 256;
 
-/// The same while memory is short, or the errors of the actor have [`ERRORS_BYTES_MAX`]. An error
-/// takes no credit, since a failure must always be recorded.
+/// The most bytes of an error while memory is short, or once the errors of the actor have
+/// [`ERRORS_BYTES_MAX`]. An error needs no headroom, since a failure must always be recorded.
 const SHORT_ERROR_BYTES_MAX: usize = 48;
 const ERRORS_BYTES_MAX: usize = 256 * 1024;
 

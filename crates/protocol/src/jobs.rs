@@ -28,7 +28,8 @@
 //! - *Failures.* The further attempts of a failed job only report the failure to the actor. If the
 //!   last call of either kind keeps failing, or is poison, the job becomes a dead letter.
 //! - *One name.* A job that is started under the name of one that has begun waits for its end, so
-//!   the actor learns of each effect. A further start replaces only the job that waits.
+//!   the actor learns of each effect. A further start replaces only the job that waits. A start
+//!   discards the dead letter of its name, so that a broken job blocks no later one.
 //! - *Retries.* A job that a handler retries is a new job with a new id, so the attempts of the old
 //!   one stay fenced. Only the idempotency key that the application sees is the old one.
 //!
@@ -192,7 +193,8 @@ pub enum JobReply {
     Wait(u64, String),
     /// The job has ended, or its actor has another node.
     Gone,
-    /// The last call cannot be delivered for this reason, so the job leaves the table.
+    /// The last call cannot be delivered for this reason, so the job is a dead letter. Beside a
+    /// member below protocol level 3, it is dropped.
     Dropped(String),
     /// Isolate the next attempt, and ask for it again.
     Isolate,

@@ -129,8 +129,9 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         example: "dead-letter list account --method credit",
         about: "lists the timers, sends and jobs that have failed",
         details: "Lists the work that has failed with nobody to tell, the oldest first. ACTOR and \
-                  METHOD say where it has failed, so for a send they name the receiver. TYPE, \
-                  --key, --method and --id narrow the list. 'cluster export' has the arguments.",
+                  METHOD say where it has failed, so for a send they name the receiver. A job is \
+                  listed under its type, if its result method has failed. TYPE, --key, --method \
+                  and --id narrow the list. 'cluster export' has the arguments.",
         synonyms: &["dlq"],
         completes: &[Type],
         ..READ_ONLY

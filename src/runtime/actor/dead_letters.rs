@@ -7,7 +7,8 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::inspect::work::{DeadLetter, DeadLetterKind};
 use crate::log::{one_line, warn};
-use crate::protocol::dead_letters::{DeadLetterMode, FailedWork, StoredDeadLetter};
+use crate::protocol::dead_letters::{DeadLetterMode, DeadLetters, FailedWork, StoredDeadLetter};
+use crate::protocol::jobs::JobChange;
 use crate::protocol::shard::{BackupChange, failed_work};
 use crate::protocol::types::Key;
 use crate::util::clock;
@@ -41,7 +42,7 @@ impl Live {
             return Err(CallError::Invalid(reason.to_owned()));
         }
         let stamp = |sends: &mut [_]| outbox::stamp(sends, false, at, send_state_of(&self.backup));
-        self.counting(failed_work::retry(
+        self.answer_with_count(failed_work::retry(
             &self.backup,
             has_id(instance, ids),
             stamp,
@@ -54,11 +55,11 @@ impl Live {
         instance: &Instance,
         ids: &[u64],
     ) -> Result<Done, CallError> {
-        self.counting(failed_work::discard(&self.backup, has_id(instance, ids)))
+        self.answer_with_count(failed_work::discard(&self.backup, has_id(instance, ids)))
     }
 
     /// The outcome that answers how many dead letters a change removes.
-    fn counting(&self, change: BackupChange) -> Result<Done, CallError> {
+    fn answer_with_count(&self, change: BackupChange) -> Result<Done, CallError> {
         let before = self.backup.dead_letters().0.len();
         let after = change
             .dead_letters
@@ -130,6 +131,24 @@ pub(super) fn report(
     let text = format!("{work} has failed, and {fate}: {}", letter.error);
     let text = one_line(&instance.shown_text(&text));
     warn!(node = %this_node.name, %actor_type, %key, suppressed, "{actor_type} '{key}': {text}");
+}
+
+/// Logs each dead letter of a job that these changes discard by starting another job of its name.
+/// The actor never learns how that job has ended.
+pub(super) fn report_replaced_jobs(
+    (instance, this_node): (&Instance, &ThisNode),
+    letters: &DeadLetters,
+    changes: &[JobChange],
+) {
+    for change in changes {
+        if let JobChange::Start(new) = change
+            && let Some(old) = letters.jobs().find(|job| job.name == new.name)
+        {
+            let (key, name) = (one_line(instance.shown_key()), one_line(&old.name));
+            let id = old.idempotency_key();
+            warn!(node = %this_node.name, %key, %id, "a new job '{name}' discards the dead letter of the previous one");
+        }
+    }
 }
 
 fn has_id(instance: &Instance, ids: &[u64]) -> impl Fn(&StoredDeadLetter) -> bool {

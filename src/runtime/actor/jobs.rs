@@ -170,6 +170,13 @@ fn report<'a>(
     match (reply, asked) {
         // Its dead letter has a log line.
         (JobReply::Dropped(_), _) => Some(&jobs.counts.dropped),
+        (_, JobRequest::Fail(_, reason)) if job.result.is_some() => {
+            if let Some(suppressed) = jobs.throttle.pass() {
+                let reason = one_line(&instance.shown_text(reason));
+                warn!(%node, suppressed, "{actor} '{key}' has not taken the result of the job '{name}': {reason}");
+            }
+            None
+        }
         (_, JobRequest::Fail(attempt, reason)) => {
             if let Some(suppressed) = jobs.throttle.pass() {
                 let (number, reason) = (attempt.number, one_line(&instance.shown_text(reason)));

@@ -96,7 +96,7 @@ impl Live {
     }
 
     /// A state or a timer is discarded only if it is unreadable. A job that can be read fails, so
-    /// that its actor gets the `failed` call.
+    /// that its actor gets the `failed` call. One that has succeeded becomes a dead letter.
     fn discard_item(
         &mut self,
         hosting: &Hosting,
@@ -104,6 +104,7 @@ impl Live {
         kind: UnreadableKind,
         name: &str,
     ) -> Result<Done, CallError> {
+        self.prepare_for_failures(this_node);
         let timer = self.backup.timers().iter().find(|it| it.name == name);
         let timer = timer.filter(|it| it.name != EXPIRY_TIMER);
         let job = self.backup.jobs().0.iter().find(|it| it.name == name);
@@ -123,7 +124,9 @@ impl Live {
                 this_node.jobs.stop_job(&instance.key, job.id);
                 let can_report =
                     type_of(hosting, job).is_ok_and(|it| (it.check)(&job.input).is_ok());
-                done.change.jobs.push(if can_report {
+                done.change.jobs.push(if job.result.is_some() {
+                    JobChange::Undeliverable(job.name.clone(), DISCARDED.to_owned())
+                } else if can_report {
                     job.fail_permanently(DISCARDED)
                 } else {
                     JobChange::End(job.id)

@@ -206,7 +206,8 @@ impl JobDriver {
             .await
     }
 
-    /// Makes the request with a last call that the actor can give again, and reports its failure.
+    /// Delivers a stored result or a report of the job's failure. If the handler fails, this tells
+    /// the actor, which plans the next delivery.
     async fn deliver(&self, attempt: AttemptId, end: &JobRequest) -> Result<JobReply, CallError> {
         match self.ask_repeatedly(end).await {
             Ok(reply) => Ok(reply),

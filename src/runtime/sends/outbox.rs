@@ -101,6 +101,7 @@ fn check_that_waiting_helps(
             outbox,
             ..SendState::default()
         };
+        // Dead letters do not count here, since an operator can free their places.
         remaining.has_capacity_beside(std::iter::empty(), sends, handles_send, me)
     };
     // The sends to itself wait for this handler, and so cannot leave.

@@ -116,6 +116,24 @@ async fn a_periodic_timer_has_one_dead_letter_until_a_tick_succeeds() -> Res {
 }
 
 #[tokio::test]
+async fn job_fail_keeps_the_result_of_a_job_that_has_succeeded() -> Res {
+    let (node, outside) = solo(Database::Returns(CallError::Overloaded)).await?;
+    shop(&node, "ann").begin(vec![Work::Charge(100)]).await?;
+    until("the result is stored", async || {
+        let lines = export(&node).await.unwrap_or_default();
+        lines.contains("\"result\"")
+    })
+    .await;
+    command(&node, "discard shop ann job payment").await?;
+    until_letters(&node, 1).await;
+    outside.set(Database::Works);
+    node.retry_dead_letters(|_| true).await?;
+    until_lines(&node, "ann", &["paid Some(100)"]).await;
+    assert_eq!(outside.charges(), [100]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_start_waits_for_the_job_that_has_begun_and_replaces_only_one_that_waits() -> Res {
     let (node, outside) = solo(Database::Works).await?;
     let ann = shop(&node, "ann");

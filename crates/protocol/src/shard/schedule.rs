@@ -236,6 +236,7 @@ impl Schedule {
                     cancelled.insert(name.clone());
                     last.insert(name, None)
                 }
+                // The failed tick replaces a periodic timer of its name, and continues its period.
                 TimerChange::Retry(mut timer) => {
                     (timer.due, timer.late, timer.retried_since) = (timer.time(), 0, 0);
                     postpone(&mut timer, now);
