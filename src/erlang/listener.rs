@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, Shared};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::connection;
@@ -21,6 +20,7 @@ use crate::log::throttle::Throttle;
 use crate::log::{debug, one_line, warn};
 use crate::net::auth::pending_handshakes::{HandshakeSlot, Unproven};
 use crate::node::Node;
+use crate::util::blocking::run_blocking;
 
 /// The connection limit for Erlang nodes. Further nodes are refused.
 const PEERS_MAX: usize = 64;
@@ -70,8 +70,7 @@ pub(super) async fn read_cookie(
     node: &Node,
 ) -> Result<Option<ErlangCookie>, String> {
     let (file, node) = (file.clone(), node.clone());
-    let read = spawn_blocking(move || file.read(&node)).await;
-    read.map_err(|error| error.to_string())?
+    run_blocking(move || file.read(&node)).await
 }
 
 /// Whether the peer is on this machine. A local process connects from a loopback address, or from

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::BoxError;
+use crate::util::blocking::spawn_blocking;
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// The timeout for all functions together: half of Prometheus's scrape timeout.

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use super::log::log_reload;
 use crate::host::secret_file::{self, GroupAccess, SecretFileError};
 use crate::util::advice::shell_word;
+use crate::util::blocking::spawn_blocking;
 use crate::util::text;
 use subtle::ConstantTimeEq;
-use tokio::sync::RwLock;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::sync::{RwLock, oneshot};
 use tokio::time::timeout;
 
 const CHARS_MIN: usize = 16;
@@ -48,7 +48,7 @@ struct TokenState {
     token: Token,
     checked: Instant,
     /// The read in progress. There is at most one, so a hung file system blocks only one thread.
-    reading: Option<JoinHandle<Result<Token, TokenError>>>,
+    reading: Option<oneshot::Receiver<Result<Token, TokenError>>>,
     /// Why the latest read failed. Each reason is logged once.
     failure: Option<String>,
 }
@@ -137,7 +137,7 @@ impl ReloadingToken {
 impl TokenState {
     async fn reload(&mut self) {
         // A read that no request has waited for may be long out of date.
-        if let Some(finished) = self.reading.take_if(|it| it.is_finished()) {
+        if let Some(finished) = self.reading.take_if(|read| !read.is_empty()) {
             self.apply(finished.await.ok());
         }
         let path = self.token.path.clone();

@@ -86,6 +86,7 @@ use crate::runtime::inbox::messages::{ToMembers, ToShard};
 use crate::runtime::shard::handle::shard_of;
 use crate::runtime::shard::listing::ListedActor;
 use crate::runtime::shared::Shared;
+use crate::util::blocking::run_blocking;
 use crate::vitals::{MissingMember, StoppedMember};
 
 /// A running node; clones are handles to the same one.
@@ -293,13 +294,7 @@ impl Node {
             read(local)
         };
         // There may be millions of actors: deserializing them would block a thread of the runtime.
-        match tokio::task::spawn_blocking(sort_and_read).await {
-            Ok(found) => Ok(found),
-            Err(error) => match error.try_into_panic() {
-                Ok(panic) => std::panic::resume_unwind(panic),
-                Err(_) => Err(CallError::Leaving),
-            },
-        }
+        Ok(run_blocking(sort_and_read).await)
     }
 
     /// The liveness check for a watchdog: waits until this node's membership and all its shards

@@ -45,6 +45,7 @@ use crate::runtime::shard::runner::{self, Runner, ShardActor};
 use crate::runtime::shared::Shared;
 use crate::runtime::ticker;
 use crate::storage::Store;
+use crate::util::blocking::run_blocking;
 use crate::util::clock;
 
 impl Node {
@@ -82,7 +83,7 @@ impl Node {
             let opened = disk.open(registry.dir(), &named, purpose, budget)?;
             Ok((registry, claim, cookie, opened))
         };
-        let (registry, claim, cookie, opened) = blocking(files).await?;
+        let (registry, claim, cookie, opened) = run_blocking(files).await?;
         let before = claim.before();
         config.data = Some(registry.dir().to_path_buf());
         let net_config = NetConfig {
@@ -196,7 +197,7 @@ impl Node {
         };
         let opened;
         (opened, config.data) = match disk.is_on() {
-            true => blocking(open).await?,
+            true => run_blocking(open).await?,
             false => (None, config.data),
         };
         let store_info = opened.as_ref().map(|(_, store_info)| store_info);
@@ -366,14 +367,6 @@ fn off_disk(types: &HashMap<ActorKind, Arc<dyn HostedType>>) -> Vec<ActorKind> {
     // A change of this list rewrites each store. So it has the pages only if some actor needs them.
     let is_needed = off.iter().any(|kind| !is_page(*kind));
     off.into_iter().filter(|_| is_needed).collect()
-}
-
-/// Runs a startup step that may block: a claim may have to wait, and files may be slow.
-async fn blocking<T: Send + 'static>(
-    step: impl FnOnce() -> Result<T, StartError> + Send + 'static,
-) -> Result<T, StartError> {
-    let done = tokio::task::spawn_blocking(step).await;
-    done.unwrap_or_else(|error| Err(StartError::Other(error.to_string())))
 }
 
 /// Creates a node's shared state, and the runners of its shards.

@@ -3,6 +3,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `advice.rs` | the commands and remedies in messages about files |
+//! | `blocking.rs` | the node's own threads for blocking work |
 //! | `clock.rs` | the wall clock |
 //! | `discard.rs` | drops the values of application code on a dedicated thread |
 //! | `duration.rs` | parses durations with units |
@@ -12,6 +13,7 @@
 //! | `text.rs` | decodes UTF-8, and UTF-16 with a byte order mark |
 
 pub(crate) mod advice;
+pub(crate) mod blocking;
 pub(crate) mod clock;
 pub(crate) mod discard;
 pub(crate) mod duration;

@@ -105,6 +105,15 @@ impl Desk {
         self.0.push(0);
     }
 
+    /// Uses 5 ms of CPU time and a timer of tokio. Returns the thread that has done so.
+    async fn compute_thread(&mut self) -> String {
+        let end = cpu_time() + Duration::from_millis(5);
+        while cpu_time() < end {}
+        let thread = format!("{:?}", std::thread::current().id());
+        sleep(Duration::from_millis(1)).await;
+        thread
+    }
+
     fn send_for_task(&mut self, cx: &Context<Self>) -> Result<(), BoxError> {
         cx.actor::<Self>("receiver").record_task().send(cx)?;
         Ok(())
@@ -424,6 +433,24 @@ async fn methods_that_compute_leave_the_workers_free_and_their_late_calls_are_re
         "{answered}, {computed}"
     );
     Ok(())
+}
+
+#[test]
+fn a_node_starts_and_computes_while_the_blocking_pool_of_tokio_is_full() -> Res {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.max_blocking_threads(1).enable_all().build()?;
+    let (_unblock, blocked) = std::sync::mpsc::channel::<()>();
+    runtime.spawn_blocking(move || blocked.recv());
+    runtime.block_on(async {
+        let (node, _) = timeout(WAIT_TIMEOUT, solo_office()).await??;
+        let desk = node.actor::<Desk>("renderer");
+        let worker = format!("{:?}", std::thread::current().id());
+        until("the method has left the worker", async || {
+            desk.compute_thread().await.expect("it computes") != worker
+        })
+        .await;
+        Ok(())
+    })
 }
 
 #[tokio::test]

@@ -118,6 +118,17 @@ fn each_type_has_a_name_of_its_own() {
 }
 
 #[test]
+fn the_node_leaves_the_blocking_pool_of_tokio_to_the_application() {
+    let mut users = sources(&root().join("src"));
+    users.retain(|path| {
+        let is_call = |line: &str| line.contains("task::spawn_blocking") && !line.contains("warn!");
+        !path.starts_with(root().join("src/testing"))
+            && code(path).iter().any(|(_, line)| is_call(line))
+    });
+    assert!(users.is_empty(), "use util/blocking.rs: {users:#?}");
+}
+
+#[test]
 fn comments_wrap_at_100_columns() {
     let mut wide = Vec::new();
     for (path, text) in all_sources() {

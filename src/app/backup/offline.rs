@@ -11,7 +11,6 @@ use super::repository::{
     self, Catalog, ChosenPoint, NO_POINT, PointChoice, PointLevel, PointMark, PointReader,
     Repository, format_time,
 };
-use crate::app::export::client::run_blocking;
 use crate::app::export::counted_actors;
 use crate::app::export::output::Output;
 use crate::app::export::pending::PendingFile;
@@ -20,6 +19,7 @@ use crate::app::process::signals::Signals;
 use crate::app::shell::views::table::{Column, joined};
 use crate::app::shell::views::{ViewFormat, units};
 use crate::app::shell::{print, warn};
+use crate::util::blocking::run_blocking;
 
 /// Stands in the trailer of the export of an incomplete point.
 const UNAVAILABLE: &str = "the actors that were unavailable at its restore point";

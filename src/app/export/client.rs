@@ -88,11 +88,3 @@ impl<'a> TransferClient<'a> {
 pub(crate) fn unexpected() -> String {
     "the node sent an unexpected reply; run the same release on both sides".to_owned()
 }
-
-/// Converts a page on another thread, since that would block this one for milliseconds.
-pub(crate) async fn run_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> T {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|ended| std::panic::resume_unwind(ended.into_panic()))
-}

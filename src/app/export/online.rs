@@ -8,10 +8,11 @@ use crate::export::backup::{BackupReply, BackupRequest};
 use crate::export::{TransferReply, TransferRequest};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-use super::client::{TransferClient, run_blocking, unexpected};
+use super::client::{TransferClient, unexpected};
 use super::output::Output;
 use super::trailer::Trailer;
 use crate::app::target::ShellTarget;
+use crate::util::blocking::run_blocking;
 
 /// Writes all actors, and returns the trailer. It flushes after each page.
 pub(crate) async fn write_all(

@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use crate::http::log::log_reload;
 use crate::http_stats::CertificateValidity;
-use tokio::task::spawn_blocking;
+use crate::util::blocking::spawn_blocking;
 use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;

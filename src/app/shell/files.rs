@@ -10,7 +10,6 @@ use std::path::PathBuf;
 
 use crate::admin::Answer;
 use tokio::io::AsyncSeekExt;
-use tokio::task::spawn_blocking;
 
 use crate::app::export::counted_actors;
 use crate::app::export::import::{ImportOptions, check_states, find_gap, read_all};
@@ -24,6 +23,7 @@ use crate::app::language::syntax::quoted;
 use crate::app::options::usage;
 use crate::app::shell::output::warn;
 use crate::app::target::ShellTarget;
+use crate::util::blocking::run_blocking;
 
 /// The name that stands for standard output, or standard input.
 const STANDARD: &str = "-";
@@ -68,10 +68,8 @@ async fn write_file(place: &ShellTarget, target: PathBuf) -> Result<Trailer, Str
     let pending = PendingFile::new(target)?;
     let file = pending.writer()?;
     let end = write_all(place, &mut tokio::fs::File::from_std(file)).await?;
-    let finished = spawn_blocking(|| pending.finish()).await;
-    finished
-        .unwrap_or_else(|ended| Err(ended.into()))
-        .map_err(|error| error.to_string())?;
+    let finished = run_blocking(|| pending.finish()).await;
+    finished.map_err(|error| error.to_string())?;
     Ok(end)
 }
 

@@ -1,9 +1,9 @@
-//! The compute pool: runs the handlers of methods that compute on tokio's blocking threads. The
+//! The compute pool: runs the handlers of methods that compute on threads of its own. The
 //! workers then stay free for heartbeats, refusals and quick handlers, however many calls arrive.
 //!
 //! ```text
 //!   calls ───────▶ queue ──┐
-//!   stored work ─▶ queue ──┼──▶ permit ──▶ one poll, on a blocking thread
+//!   stored work ─▶ queue ──┼──▶ permit ──▶ one poll, on a thread of the pool
 //!   a handler that resumes ┘
 //! ```
 //!
@@ -11,26 +11,29 @@
 //! queues take turns, and a handler that has begun does not queue again. An actor has at most one
 //! handler here. With many actors no mailbox is long, so the pool refuses late calls itself.
 
-use std::future::pending;
-use std::panic::resume_unwind;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, Semaphore};
-use tokio::task::spawn_blocking;
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::timeout;
 
 use crate::protocol::engine::{MailboxQueue, Request, time_limit};
 use crate::protocol::types::Key;
+use crate::util::blocking::BlockingPool;
 use crate::util::sync::lock;
 
 /// A poll is stuck after this multiple of its usual cost, and at least this time. It then loses its
 /// permit, or a few endless loops would stop all methods that compute.
 const STUCK_FACTOR: u32 = 16;
 const STUCK_MIN: Duration = Duration::from_secs(10);
+
+/// The stack of a thread. It is eight times tokio's default, since an application may have raised
+/// that for its handlers, and tokio does not tell.
+const STACK_BYTES: usize = 16 << 20;
 
 /// For how long a refusal marks the pool as overloaded.
 const OVERLOADED_FOR: Duration = Duration::from_secs(3);
@@ -41,7 +44,8 @@ const DELAY_SHARE: u32 = 4;
 
 /// The compute pool of one node.
 pub(crate) struct ComputePool {
-    threads: u32,
+    threads: BlockingPool,
+    workers: u32,
     permits: Semaphore,
     calls: PoolQueue,
     stored: PoolQueue,
@@ -72,10 +76,11 @@ struct PoolWaker(Notify);
 impl ComputePool {
     /// Creates the pool for the current runtime.
     pub(crate) fn new() -> Self {
-        let threads = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
+        let workers = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
         Self {
-            threads: threads as u32,
-            permits: Semaphore::new(threads),
+            threads: BlockingPool::new("statekeeper-cpu", STACK_BYTES),
+            workers: workers as u32,
+            permits: Semaphore::new(workers),
             calls: PoolQueue::default(),
             stored: PoolQueue::default(),
             refused_at: Mutex::default(),
@@ -97,7 +102,7 @@ impl ComputePool {
         node_timeout_ms: u32,
     ) -> bool {
         let calls = *lock(&self.calls.backlog);
-        let delay = (calls + calls.min(*lock(&self.stored.backlog))) / self.threads;
+        let delay = (calls + calls.min(*lock(&self.stored.backlog))) / self.workers;
         let is_late = time_limit(request, node_timeout_ms, self.is_overloaded())
             .is_some_and(|limit| waited + delay + cost > limit && delay * DELAY_SHARE > limit);
         // A call runs if its caller may not learn of the refusal any more.
@@ -126,10 +131,14 @@ impl ComputePool {
             let woken = Arc::new(PoolWaker::default());
             loop {
                 let waker = Waker::from(Arc::clone(&woken));
-                let mut poll = spawn_blocking(move || {
+                let (begin, has_begun) = oneshot::channel::<()>();
+                let mut poll = pin!(pool.threads.run(move || {
+                    drop(begin);
                     let polled = handler.as_mut().poll(&mut Context::from_waker(&waker));
                     (polled, handler)
-                });
+                }));
+                // The wait for a thread is not the fault of the handler.
+                let _ = has_begun.await;
                 let limit = STUCK_MIN.max(cost * STUCK_FACTOR);
                 let in_time = timeout(limit, &mut poll).await;
                 drop(permit);
@@ -141,11 +150,8 @@ impl ComputePool {
                     }
                 };
                 handler = match polled {
-                    Ok((Poll::Ready(outcome), _)) => return outcome,
-                    Ok((Poll::Pending, handler)) => handler,
-                    Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-                    // The runtime shuts down, and will drop this task.
-                    Err(_) => pending().await,
+                    (Poll::Ready(outcome), _) => return outcome,
+                    (Poll::Pending, handler) => handler,
                 };
                 woken.0.notified().await;
                 permit = pool.permits.acquire().await;

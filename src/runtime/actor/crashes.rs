@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::FutureExt;
-use tokio::task::spawn_blocking;
 
 use crate::call::{self, Operation, REASON_MAX};
 use crate::crash_file::{CrashFile, QUARANTINE};
@@ -17,6 +16,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::shard::FailureKind;
 use crate::protocol::types::DurabilityMode;
+use crate::util::blocking::spawn_blocking;
 use crate::util::clock;
 use crate::util::sync::lock;
 
@@ -149,7 +149,10 @@ impl ActiveActor {
             let _ = backed_up.await;
             let written = spawn_blocking(move || write(&redacted(&hosting, file)?, dir));
             raise(
-                match written.await.unwrap_or_else(|it| Err(it.to_string())) {
+                match written
+                    .await
+                    .unwrap_or_else(|_| Err("that panics".to_owned()))
+                {
                     Ok(path) => format!("its call is saved in {}", path.display()),
                     Err(error) => format!("its call cannot be saved: {error}"),
                 },

@@ -1,15 +1,17 @@
 //! What the tasks of a node know about disks: its own writer, and the progress of all members.
 
-use std::sync::OnceLock;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Mutex, OnceLock};
 
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use crate::protocol::blob::Blob;
 use crate::protocol::durability::DiskStatus;
 use crate::protocol::stub::Stub;
-use crate::protocol::types::{Epoch, NodeName};
+use crate::protocol::types::{Epoch, Millis, NodeName};
+use crate::util::blocking::run_blocking;
+use crate::util::sync::lock;
 
 use super::DiskWriter;
 
@@ -17,11 +19,20 @@ use super::DiskWriter;
 /// member has a disk, or if this node is not a member yet.
 type DiskStatuses = (Epoch, Vec<DiskStatus>);
 
+/// The least lag of a disk rises by at most this fraction of the time that passes.
+const LAG_RISE_SHARE: u64 = 8;
+
+/// From this least lag on, a disk may be why work waits.
+const SLOW_LAG: Millis = Millis(100);
+
 /// The disks, as one node sees them.
 #[derive(Default)]
 pub(crate) struct DiskState {
     writer: OnceLock<DiskWriter>,
     disk_progress: watch::Sender<DiskStatuses>,
+    /// The least recent lag of each member's disk, and its time. A lag rises between any two
+    /// checkpoints, but never falls below the duration of one.
+    least_lags: Mutex<HashMap<NodeName, (Millis, Millis)>>,
     abandons_stores: AtomicBool,
     is_write_behind: AtomicBool,
 }
@@ -42,8 +53,7 @@ impl DiskState {
         let place = Stub::read(stub).zip(self.writer());
         let (stub, writer) = place.ok_or("it is damaged (see 'unreadable list')")?;
         let reader = writer.reader();
-        let read = spawn_blocking(move || reader.read_in_background(&stub)).await;
-        let snapshot = read.map_err(|_| "the node is stopping")?;
+        let snapshot = run_blocking(move || reader.read_in_background(&stub)).await;
         snapshot.ok_or("its read fails (see 'alarm list' and 'unreadable list')")
     }
 
@@ -78,7 +88,26 @@ impl DiskState {
 
     /// Publishes the progress, and returns the statuses before it.
     pub(crate) fn publish(&self, epoch: Epoch, statuses: Vec<DiskStatus>) -> Vec<DiskStatus> {
+        let mut lags = lock(&self.least_lags);
+        let least_lag = |status: &DiskStatus| {
+            let (least, at) = lags
+                .get(&status.node)
+                .copied()
+                .unwrap_or((Millis(0), status.at));
+            let risen = least + Millis((status.at - at).0.div_ceil(LAG_RISE_SHARE));
+            Some((status.node.clone(), (risen.min(status.behind?), status.at)))
+        };
+        *lags = statuses.iter().filter_map(least_lag).collect();
+        drop(lags);
         self.disk_progress.send_replace((epoch, statuses)).1
+    }
+
+    /// The member whose checkpoints are slow, and take twice as long as those of any other.
+    pub(crate) fn slowest(&self) -> Option<NodeName> {
+        let lags = lock(&self.least_lags);
+        let (node, (lag, _)) = lags.iter().max_by_key(|(_, (lag, _))| *lag)?;
+        let similar = lags.values().filter(|(other, _)| 2 * other.0 > lag.0);
+        (*lag >= SLOW_LAG && similar.count() == 1).then(|| node.clone())
     }
 
     /// The epoch of the progress. None while there is none.

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use crate::admin::Answer;
 use crate::crash_file;
@@ -14,11 +13,12 @@ use crate::protocol::engine::{Engine, SlotInfo};
 use crate::protocol::stub::Stub;
 use crate::storage::{delete_durably, delete_store, set_aside_stores};
 
-use super::waiter::{STOPPING, StepWaiter};
+use super::waiter::StepWaiter;
 use super::walk::RecordWalk;
 use crate::runtime::disk_writer::rewrites::RewriteProgress;
 use crate::runtime::disk_writer::{DiskWriter, WriterCommand};
 use crate::runtime::shared::Shared;
+use crate::util::blocking::run_blocking;
 
 /// Rewrites the log, and each value file that has any obsolete bytes.
 pub(super) async fn rewrite(shared: &Shared, waiter: &mut StepWaiter<'_>) -> Result<(), String> {
@@ -143,7 +143,5 @@ async fn blocking(
     work: impl FnOnce(&Shared) -> Answer + Send + 'static,
 ) -> Answer {
     let shared = Arc::clone(shared);
-    spawn_blocking(move || work(&shared))
-        .await
-        .map_err(|_| STOPPING)?
+    run_blocking(move || work(&shared)).await
 }

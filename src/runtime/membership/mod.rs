@@ -49,6 +49,7 @@ use crate::protocol::shard::NodeBarrier;
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::storage::rescue_from_earlier_cluster;
+use crate::util::blocking::spawn_blocking;
 use crate::util::clock;
 use crate::wire::{self, DecodeError};
 
@@ -551,7 +552,7 @@ impl MembersActor {
     /// reads files, so it runs on a blocking thread.
     fn warn_of_unused_stores(&self) {
         let shared = self.shared.clone();
-        tokio::task::spawn_blocking(move || {
+        spawn_blocking(move || {
             let unused = shared.disk.writer().map(|it| it.unused_stores());
             for store in unused.unwrap_or_default() {
                 let store = store.display();

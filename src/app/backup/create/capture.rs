@@ -24,8 +24,8 @@ use super::pause::CapturePause;
 use super::shard::{CaptureSink, ShardCapture};
 use crate::app::backup::client::BackupClient;
 use crate::app::backup::repository::{FinishedPoint, PointDraft};
-use crate::app::export::client::run_blocking;
 use crate::app::export::progress::Progress;
+use crate::util::blocking::run_blocking;
 
 /// The pause begins after a round that is this short, or that differs from the previous one by less
 /// than a fifth, and at the latest after so many rounds.

@@ -25,11 +25,11 @@ use super::client::BackupClient;
 use super::repository::{
     FinishedPoint, PointDraft, PointIndex, PointManifest, PointMark, Repository, RetentionPolicy,
 };
-use crate::app::export::client::run_blocking;
 use crate::app::finder::NodeFinder;
 use crate::app::process::signals::Signals;
 use crate::app::shell::views::units::bytes;
 use crate::app::shell::{print, print_error, warn};
+use crate::util::blocking::run_blocking;
 
 /// The time between two keepalives, and the timeout of one.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);

@@ -13,13 +13,13 @@ use super::options::RestoreOptions;
 use super::plan::{RestorePlan, RestoreStep};
 use super::survey::ClusterSurvey;
 use crate::app::backup::repository::{IndexEntry, PointReader};
-use crate::app::export::client::run_blocking;
 use crate::app::export::import::{
     ExistingStates, ImportBatch, ImportOptions, Importer, StateGuard,
 };
 use crate::app::export::progress::Progress;
 use crate::app::shell::warn;
 use crate::app::target::ShellTarget;
+use crate::util::blocking::run_blocking;
 
 /// Checks all files that the restore may need, and that no unreadable state would replace a
 /// readable one.

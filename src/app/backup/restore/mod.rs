@@ -46,9 +46,9 @@ use tokio::time::{sleep, timeout};
 use super::client::BackupClient;
 use super::offline;
 use super::repository::{PointChoice, PointManifest, PointReader, Repository, format_time};
-use crate::app::export::client::run_blocking;
 use crate::app::process::signals::Signals;
 use crate::app::shell::{print, print_error, warn};
+use crate::util::blocking::run_blocking;
 
 use decision::{ListingReason, RestoreContext};
 pub(crate) use options::{RestoreOptions, RestoreScope};

@@ -19,12 +19,12 @@ mod guard;
 mod importer;
 mod tally;
 
-use super::client::run_blocking;
 use super::line;
 use super::progress::Progress;
 use super::reader::{ExportReader, LineReader};
 use super::split::ActorText;
 use crate::app::target::ShellTarget;
+use crate::util::blocking::run_blocking;
 
 pub(crate) use batch::ImportBatch;
 pub(crate) use guard::{ExistingStates, StateGuard};
