@@ -405,7 +405,7 @@ pub enum AlarmKind {
     /// Timers, sends or jobs wait for memory, and are more than 30 seconds behind.
     WorkBehind,
     /// This node keeps refusing calls, since an actor or its processors are
-    /// [overloaded](crate::guide::overload).
+    /// [overloaded](crate::guide::overload), or too many pages of tables and events wait.
     Overloaded,
     /// The disk of this node keeps taking more than half a second to load offloaded actors.
     LoadsSlow,

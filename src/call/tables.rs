@@ -5,7 +5,12 @@
 //! does not know whether they are current: see `protocol/src/tables/mod.rs`.
 //!
 //! A load reserves its memory first. That evicts the least recently used tables. If those in use
-//! leave no capacity, the load waits.
+//! leave no capacity, the load waits. Small loads have a further share, so that large tables do not
+//! delay them.
+//!
+//! A handler may wait for a load while it holds memory, or while its caller does. So other handlers
+//! get only half of that share, and one such handler at a time may overdraw it. Waits that block
+//! each other all the same end with their timeout.
 
 use std::any::Any;
 use std::collections::{BTreeMap, HashMap};
@@ -22,7 +27,7 @@ use crate::util::sync::lock;
 /// member has a memory budget of less than 2 GiB: see [tables](crate::guide::tables#limits).
 pub const TABLES_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// A load up to this size never waits. The record of its actor may be larger.
+/// A load up to this size is small: see [`TableLimits::small_loads`].
 const SMALL_LOAD_BYTES: usize = 256 * 1024;
 
 /// A load may exceed the capacity if other handlers use at most this fraction of it.
@@ -51,6 +56,8 @@ pub(crate) struct TableLimits {
     pub(crate) capacity: usize,
     /// The memory that the tables of a single actor may take, even beyond the capacity.
     pub(crate) alone: usize,
+    /// The memory that small loads may take beyond the capacity, until their handlers end.
+    pub(crate) small_loads: usize,
     /// The size of the keys and rows of one actor.
     pub(crate) of_actor: u64,
 }
@@ -62,6 +69,12 @@ pub(crate) struct TableLease {
     bytes: usize,
     /// The further bytes that a load is about to take.
     reserved: usize,
+    /// The bytes that it has taken from the share of small loads.
+    small_bytes: usize,
+    /// Whether it is the one lease that may exceed that share.
+    overdraws: bool,
+    /// Whether another handler waits for this one.
+    pub(crate) is_nested: bool,
     /// See [`TableLimits::of_actor`].
     pub(crate) actor_bytes_max: u64,
 }
@@ -76,6 +89,9 @@ struct CacheState {
     idle_bytes: usize,
     leased_bytes: usize,
     reserved_bytes: usize,
+    /// The bytes that the leases have taken from the share of small loads.
+    small_bytes: usize,
+    is_overdrawn: bool,
     /// The size of the keys and rows of each large actor whose tables are loaded.
     large: HashMap<Key, u64>,
 }
@@ -93,6 +109,7 @@ impl Default for TableLimits {
             share: usize::MAX,
             capacity: usize::MAX,
             alone: usize::MAX,
+            small_loads: usize::MAX,
             of_actor: TABLES_BYTES_MAX as u64,
         }
     }
@@ -112,6 +129,9 @@ impl TableCache {
             key: key.clone(),
             bytes,
             reserved: 0,
+            small_bytes: 0,
+            overdraws: false,
+            is_nested: false,
             actor_bytes_max,
         };
         (lease, idle.map(|idle| idle.tables))
@@ -189,7 +209,10 @@ impl TableLease {
     pub(crate) fn try_reserve(&mut self, bytes: usize) -> Result<(), CallError> {
         let mut state = lock(&self.cache.state);
         let TableLimits {
-            capacity, alone, ..
+            capacity,
+            alone,
+            small_loads,
+            ..
         } = state.limits;
         let own = self.bytes + self.reserved;
         let of_others = state.leased_bytes + state.reserved_bytes - own;
@@ -200,6 +223,19 @@ impl TableLease {
                 true => CallError::Full,
                 false => CallError::Overloaded,
             });
+        }
+        if !fits {
+            let holds_memory = own > 0 || self.is_nested;
+            let share = small_loads / if holds_memory { 1 } else { 2 };
+            if state.small_bytes + bytes > share && !self.overdraws {
+                if !holds_memory || state.is_overdrawn {
+                    return Err(CallError::Overloaded);
+                }
+                state.is_overdrawn = true;
+                self.overdraws = true;
+            }
+            self.small_bytes += bytes;
+            state.small_bytes += bytes;
         }
         self.reserved += bytes;
         state.reserved_bytes += bytes;
@@ -231,6 +267,8 @@ impl TableLease {
         let mut state = lock(&self.cache.state);
         state.leased_bytes -= std::mem::take(&mut self.bytes);
         state.reserved_bytes -= std::mem::take(&mut self.reserved);
+        state.small_bytes -= std::mem::take(&mut self.small_bytes);
+        state.is_overdrawn &= !std::mem::take(&mut self.overdraws);
         // A handler of an earlier activation may have ended meanwhile.
         state.evict(&self.key);
         let Some(tables) = tables else {
@@ -263,6 +301,7 @@ mod tests {
         share: 4 * MIB,
         capacity: 10 * MIB,
         alone: 20 * MIB,
+        small_loads: 2 * MIB,
         of_actor: 64 * MIB as u64,
     };
 
@@ -307,6 +346,29 @@ mod tests {
         assert_eq!(second.try_reserve(SMALL_LOAD_BYTES), Ok(()));
         first.put_back(None, 0, 0);
         assert_eq!(second.try_reserve(MIB), Ok(()));
+    }
+
+    #[test]
+    fn small_loads_wait_beyond_their_share_and_holders_of_memory_go_first() {
+        let cache = cache();
+        let small_load = |lease: &mut TableLease| lease.try_reserve(SMALL_LOAD_BYTES).is_ok();
+        let mut leases = Vec::from_iter((0..100).map(|number| take(&cache, &number.to_string()).0));
+        let mut waiting = Vec::from_iter(leases.extract_if(.., |lease| !small_load(lease)));
+        assert_eq!(leases.len() * SMALL_LOAD_BYTES, 11 * MIB);
+
+        waiting[0].is_nested = true;
+        assert!(small_load(&mut waiting[0]));
+        let second_loads = Vec::from_iter(leases[..5].iter_mut().map(small_load));
+        assert_eq!(second_loads, [true, true, true, true, false]);
+        assert!(small_load(&mut leases[3]), "one handler can always end");
+        leases[3].put_back(None, 0, 0);
+        assert!(small_load(&mut leases[4]) && small_load(&mut leases[4]));
+
+        for lease in leases.iter_mut().chain(&mut waiting) {
+            lease.put_back(None, 0, 0);
+        }
+        let state = lock(&cache.state);
+        assert_eq!((state.small_bytes, state.is_overdrawn), (0, false));
     }
 
     #[test]

@@ -99,8 +99,8 @@ pub enum CallError {
     Lost,
     /// Too many requests are already waiting ([backpressure](crate::guide::overload)), or the
     /// actor's outbox has no capacity for the handler's [sends](crate::Context::send), perhaps
-    /// because of its [dead letters](crate::guide::errors#dead-letters). This try was not carried
-    /// out.
+    /// because of its [dead letters](crate::guide::errors#dead-letters). Or its node has none now
+    /// for its [tables](crate::guide::tables) or events. This try was not carried out.
     ///
     /// An actor refuses a call that would time out in its mailbox, and estimates that wait from its
     /// recent handlers. So a burst that fits is admitted, and a single handler that hangs causes

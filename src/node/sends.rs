@@ -1,5 +1,5 @@
-//! Shows the sends that wait on a node: the list for operators, and the cause of their alarm. It
-//! only reads the courier's report.
+//! Shows the sends that wait on a node: the list for operators, and the causes of their alarms.
+//! It changes nothing.
 
 use std::time::Duration;
 
@@ -67,6 +67,20 @@ fn stuck_in(
     Some(format!(
         "sends have waited for {STUCK_AFTER:?} or more, the oldest from {oldest}; {advice}; 'send list' lists all"
     ))
+}
+
+/// The description and the advice for an alarm, if too many pages wait.
+pub(super) fn pages_overload(shared: &Shared) -> Option<String> {
+    shared.memory().waiting_pages.is_overloaded().then(|| {
+        let is_exporting = *shared.sends.watch_paused().borrow();
+        let pause = pause(&shared.members.conditions(), &shared.disk.failed(), is_exporting);
+        let cause = match (pause, shared.disk.slowest()) {
+            (Some(pause), _) => format!("they are {pause}"),
+            (None, Some(node)) => format!("the slowest disk is that of {node}; check its FSYNC in 'cluster status', and give its volume more operations and bytes a second, or reduce the load"),
+            (None, None) => "see 'send list' and FSYNC in 'cluster status', and reduce the load or add a node".to_owned(),
+        };
+        format!("this node refuses calls that edit tables or emit events, since too many pages wait to be archived; {cause}")
+    })
 }
 
 /// A function that adds the current type names and the current pause to a pair.

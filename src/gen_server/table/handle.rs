@@ -60,7 +60,7 @@ impl<G: GenServer> Context<G> {
         let session = self.tables.get_or_init(begin);
         Ok(TableHandle {
             session,
-            place: session.open(listed).await?,
+            place: session.open(listed, !self.waiting.is_empty()).await?,
             types: PhantomData,
         })
     }

@@ -109,6 +109,10 @@ impl TableLoad<'_> {
         loop {
             match self.read(&key).await {
                 Err(error) if error.is_temporary() && self.may_retry(deadline_ms) => {}
+                // These would say that the call which opens the table may have been carried out.
+                Err(CallError::Unknown { .. } | CallError::Lost) => {
+                    return Err(CallError::Overloaded);
+                }
                 read => return read,
             }
             let pause = retry::backoff(pauses, self.transport.random());

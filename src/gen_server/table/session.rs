@@ -136,9 +136,14 @@ impl TableSession {
         session
     }
 
-    /// Loads a table unless it is in memory, and returns its place.
-    pub(crate) async fn open(&self, table: TableType) -> Result<usize, CallError> {
-        let place = self.lock().place_of(table.name());
+    /// Loads a table unless it is in memory, and returns its place. `is_nested` is whether another
+    /// handler waits for this one.
+    pub(crate) async fn open(&self, table: TableType, is_nested: bool) -> Result<usize, CallError> {
+        let place = {
+            let mut state = self.lock();
+            state.lease.is_nested = is_nested;
+            state.place_of(table.name())
+        };
         match place {
             Some(place) => Ok(place),
             None => self.load(table).await.map_err(|failure| self.fail(failure)),

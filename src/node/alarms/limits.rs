@@ -4,6 +4,7 @@
 use crate::config::memory::Mib;
 use crate::encoding::VALUE_BYTES_MAX;
 use crate::error::names;
+use crate::node::sends::pages_overload;
 use crate::protocol::SHARDS;
 use crate::protocol::memory::{GROW, PASSIVATE};
 use crate::runtime::shared::Shared;
@@ -24,7 +25,7 @@ pub(super) fn memory_high(shared: &Shared) -> Option<String> {
     let usage = shared.memory().usage();
     (usage.budget > 0 && usage.pinned() >= usage.watermark(PASSIVATE)).then(|| {
         let (fixed, budget) = (Mib(usage.pinned()), Mib(usage.budget));
-        format!("this node needs {fixed} of its {budget}, with its margin and without its active actors, and at {GROW} % no state can grow; {ADVICE}")
+        format!("this node needs {fixed} of its {budget}, with its margin and without its active actors, and at {GROW} % no state can grow; {}", memory_advice(shared))
     })
 }
 
@@ -42,7 +43,7 @@ pub(super) fn memory_full(shared: &Shared) -> Option<String> {
             bytes if bytes < usage.watermark(CHARGES_NAMED_FROM) => String::new(),
             bytes => format!(", with {} of child processes, tmpfs and sockets", Mib(bytes)),
         };
-        format!("the {budget} of this node are full{beside}: writes that create or grow a state on it are refused, and reads and deletions go on; {ADVICE}")
+        format!("the {budget} of this node are full{beside}: writes that create or grow a state on it are refused, and reads and deletions go on; {}", memory_advice(shared))
     })
 }
 
@@ -148,6 +149,14 @@ pub(super) fn tables_near_limit(shared: &Shared) -> Option<String> {
             shared.label(&actor)
         )
     })
+}
+
+/// Pages that wait take memory too, and that ends with their cause.
+fn memory_advice(shared: &Shared) -> String {
+    match pages_overload(shared) {
+        Some(overload) => format!("{overload}; if this alarm outlasts that, {ADVICE}"),
+        None => ADVICE.to_owned(),
+    }
 }
 
 fn is_near(count: u64, max: u64) -> bool {

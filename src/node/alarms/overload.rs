@@ -3,12 +3,14 @@
 
 use crate::inspect::TopOrder;
 use crate::log::one_line;
+use crate::node::sends::pages_overload;
 use crate::node::top::top_actors;
 use crate::runtime::shared::Shared;
 use crate::util::sync::lock;
 
 pub(super) fn overloaded(shared: &Shared) -> Option<String> {
-    processor_overload(shared)
+    pages_overload(shared)
+        .or_else(|| processor_overload(shared))
         .or_else(|| mailbox_overload(shared))
         .or_else(|| http_overload(shared))
 }

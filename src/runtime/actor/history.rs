@@ -151,7 +151,7 @@ impl<'a> HistoryEditor<'a> {
     /// The change that queues these sends to pages.
     ///
     /// # Errors
-    /// The request appends, and the outbox has no capacity for its pages.
+    /// The request appends, and the outbox or the node has no capacity for its pages.
     pub(super) fn send_change(
         self,
         done: &Done,
@@ -165,7 +165,7 @@ impl<'a> HistoryEditor<'a> {
         if is_append {
             let handles_send =
                 matches!(&done.change.send_change, SendChange::Commit(it) if it.mark.is_some());
-            self.check_append(send_state.has_capacity(&sends, handles_send))?;
+            self.admit_pages(&sends, handles_send)?;
         }
         let at = (self.instance, self.this_node);
         let stream = outbox::stamp(&mut sends, true, at, send_state);
@@ -176,15 +176,23 @@ impl<'a> HistoryEditor<'a> {
         })))
     }
 
-    fn check_append(self, has_capacity: bool) -> Result<(), CallError> {
-        if has_capacity {
+    fn admit_pages(self, sends: &[QueuedSend], handles_send: bool) -> Result<(), CallError> {
+        let key = &self.instance.key;
+        let send_state = send_state_of(self.backup);
+        let waiting = &self.this_node.memory.waiting_pages;
+        let is_admitted = send_state.has_capacity(sends, handles_send)
+            && waiting.admit(key, &send_state.outbox, sends, send_state.is_paused);
+        // The courier may have receipts that free capacity. It also corrects the count of the pages
+        // if the commit fails.
+        if is_admitted || !send_state.outbox.is_empty() {
+            self.this_node.transport.wake_courier(key, false);
+        }
+        if is_admitted {
             return Ok(());
         }
-        let key = &self.instance.key;
-        self.this_node.transport.wake_courier(key, false);
         if let Some(suppressed) = self.this_node.throttles.sends.pass() {
             let (node, key) = (&self.this_node.name, one_line(self.instance.shown_key()));
-            warn!(%node, %key, suppressed, "a call that emits events or edits a table is not carried out: its pages wait to be archived; 'send list' shows what they wait for");
+            warn!(%node, %key, suppressed, "a call that emits events or edits a table is not carried out: too many pages wait to be archived; 'alarm list' and 'send list' show what they wait for");
         }
         Err(CallError::Overloaded)
     }

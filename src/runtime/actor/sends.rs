@@ -269,6 +269,8 @@ impl Live {
                 }
             }
         }
+        let waiting_pages = &this_node.memory.waiting_pages;
+        waiting_pages.record(key, &send_state_of(&self.backup).outbox);
         let collected = if request.is_forwarded() {
             transport.wake_courier(key, false);
             Collected::default()

@@ -118,7 +118,7 @@ impl HistoryEditor<'_> {
             return Err(CallError::NotHosted);
         }
         let reason = match TableType::find(self.hosting.handlers.tables(), name) {
-            Ok(table) => match session.open(table).await {
+            Ok(table) => match session.open(table, false).await {
                 Ok(place) => return Ok(Ok(place)),
                 Err(error) => {
                     let reason = session.failure().and_then(|failure| failure.unreadable);

@@ -24,6 +24,7 @@ use crate::util::sync::lock;
 
 use super::budget::{Budget, CurrentBudget, advise_allocator};
 use super::cgroup;
+use crate::runtime::sends::waiting_pages::WaitingPages;
 
 /// The margin per record: for a table that doubles, the lists of a new view, and the entry
 /// that a read leaves in its dedup window.
@@ -51,6 +52,10 @@ const DROPPED_PERCENT: u64 = 1;
 /// The courier works on sends of at most this fraction of the budget at once. Each is in up to five
 /// buffers meanwhile.
 const COURIER_SHARE: u64 = 64;
+
+/// The pages that wait in a node's outboxes take about this fraction of the smallest budget, with
+/// their replicas. A large outbox also raises the margin, by [`BUFFERED_RECORDS`] times its size.
+const WAITING_PAGES_SHARE: u64 = 16;
 
 /// The offloaded records to which it delivers at once take about this fraction.
 const RECEIVERS_SHARE: u64 = 16;
@@ -95,6 +100,9 @@ const LOADED_TABLES_FACTOR: u64 = 6;
 /// cluster can still be read and removed.
 const TABLE_LOADS_PERCENT: u64 = 92;
 
+/// Small loads may take this further fraction of the budget.
+const SMALL_LOADS_SHARE: u64 = 32;
+
 /// The memory that the shards of a node count, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MemoryCounts {
@@ -128,6 +136,7 @@ pub(crate) struct MemoryLimits {
 #[derive(Default)]
 pub(crate) struct NodeMemory {
     pub(crate) tables: Arc<TableCache>,
+    pub(crate) waiting_pages: WaitingPages,
     state: Mutex<MemoryState>,
     is_degraded: AtomicBool,
     is_any_member_short: AtomicBool,
@@ -144,10 +153,17 @@ struct MemoryState {
     process: Option<RssReader>,
     gauge: Gauge,
     ledger: MemoryLedger,
+    /// How many keepers an actor has.
+    backups: u64,
     limits: Option<MemoryLimits>,
 }
 
 impl MemoryState {
+    fn smallest_budget(&self) -> u64 {
+        let budgets = self.ledger.peers().map(|(_, usage)| usage.budget);
+        budgets.fold(self.ledger.own().budget, u64::min)
+    }
+
     fn charged(&self) -> Option<u64> {
         Some(self.process.as_ref()?.bytes()? + self.budget.beside_process())
     }
@@ -178,6 +194,13 @@ impl NodeMemory {
     /// How many bytes of sends the courier may work on at once.
     pub(crate) fn for_courier(&self) -> usize {
         self.share(COURIER_SHARE)
+    }
+
+    /// How many bytes of pages may wait in the outboxes of this node's actors.
+    pub(crate) fn for_waiting_pages(&self) -> usize {
+        let state = lock(&self.state);
+        let bytes = state.smallest_budget() / WAITING_PAGES_SHARE / (state.backups + 1);
+        usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
     /// To how many offloaded actors the courier may deliver at once. None if no member has any.
@@ -239,20 +262,21 @@ impl NodeMemory {
         let loaded = self.tables.bytes() as u64;
         let state = lock(&self.state);
         let own = state.ledger.own();
-        let budgets = state.ledger.peers().map(|(_, usage)| usage.budget);
-        let of_actor = budgets.fold(own.budget, u64::min) / ACTOR_TABLES_SHARE;
+        let of_actor = state.smallest_budget() / ACTOR_TABLES_SHARE;
         let of_actor = of_actor.min(TABLES_BYTES_MAX as u64);
         let alone = own
             .watermark(TABLE_LOADS_PERCENT)
             .saturating_sub(own.used.saturating_sub(loaded));
         let share = tables_share(&own);
         let capacity = share.max(of_actor * LOADED_TABLES_FACTOR).min(alone);
-        let [share, capacity, alone] =
-            [share, capacity, alone].map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+        let small_loads = own.budget / SMALL_LOADS_SHARE;
+        let [share, capacity, alone, small_loads] = [share, capacity, alone, small_loads]
+            .map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
         TableLimits {
             share,
             capacity,
             alone,
+            small_loads,
             of_actor,
         }
     }
@@ -304,7 +328,9 @@ impl NodeMemory {
     }
 
     pub(crate) fn install(&self, me: &NodeId, view: &View) {
-        lock(&self.state).ledger.install(me, view);
+        let mut state = lock(&self.state);
+        state.ledger.install(me, view);
+        state.backups = view.cluster_config.backups.into();
     }
 
     pub(crate) fn on_synced(&self) {

@@ -91,6 +91,9 @@ impl LoadSampler {
         memory
             .tables
             .tick(memory.for_tables(), shared.config.idle, Instant::now());
+        memory
+            .waiting_pages
+            .set_bytes_max(memory.for_waiting_pages());
         let feeds = &shared.subscriptions.feeds;
         feeds.bytes_max.store(memory.for_feeds(), Relaxed);
         feeds.reads.bytes_max.store(memory.for_clients(), Relaxed);

@@ -55,17 +55,21 @@ async fn drive(shared: &Shared) {
         let mut woken = Vec::new();
         tokio::select! {
             taken = shared.sends.take_woken() => woken = taken,
-            Some(input) = unconstrained(open.next()) => courier.handle(input),
+            Some(input) = unconstrained(open.next()) => handle(shared, &mut courier, input),
             _ = ticks.tick(), if needs_tick => {
                 courier.set_bytes_max(shared.memory().for_courier());
                 courier.set_receivers_max(shared.memory().receivers_max());
                 courier.handle(CourierInput::Tick);
                 *lock(&shared.sends.report) = courier.report();
                 needs_tick = !courier.is_idle();
+                if !needs_tick {
+                    shared.memory().waiting_pages.clear();
+                }
             }
         }
         if courier.set_restore(shared.members.conditions().restore) {
             open.clear();
+            shared.memory().waiting_pages.clear();
         }
         if !woken.is_empty() && !needs_tick {
             courier.set_receivers_max(shared.memory().receivers_max());
@@ -81,7 +85,7 @@ async fn drive(shared: &Shared) {
         }
         // Once tokio's budget for a task is spent, each poll of a ready reply would be in vain.
         while let Some(Some(input)) = unconstrained(open.next()).now_or_never() {
-            courier.handle(input);
+            handle(shared, &mut courier, input);
         }
         // A value that is outdated only makes the wait for the disks more cautious.
         let since = durable::since(shared);
@@ -124,6 +128,22 @@ async fn drive(shared: &Shared) {
         }
         requeue().await;
     }
+}
+
+/// Passes an input to the courier. The pages of an actor that has moved count on its new owner.
+fn handle(shared: &Shared, courier: &mut Courier, input: CourierInput) {
+    if let CourierInput::Answered {
+        purpose: Purpose::Collect(actor),
+        reply: Ok(_),
+        ..
+    } = &input
+    {
+        let key = actor.borrowed();
+        if shared.shards[shard_of(key)].residents.get(key).is_none() {
+            shared.memory().waiting_pages.record(actor, &[]);
+        }
+    }
+    courier.handle(input);
 }
 
 /// Lets other tasks run. After tokio's `yield_now`, no other worker could take this task, so a

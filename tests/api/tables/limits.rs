@@ -4,10 +4,11 @@ use std::ops::Bound::{Included, Unbounded};
 use std::time::Duration;
 
 use crate::actors::with_idle;
-use statekeeper::{AlarmKind, ROW_BYTES_MAX};
+use statekeeper::{Alarm, AlarmKind, ROW_BYTES_MAX};
 
 use super::*;
 use crate::actors::text::{Call, Text};
+use crate::api::disks::start_with_data;
 
 /// The tables of an actor may take a 32nd of this.
 const BUDGET: u64 = 64 << 20;
@@ -104,6 +105,49 @@ async fn a_full_cluster_rolls_an_insertion_back_and_loads_the_largest_table_for_
     })
     .await;
     assert_eq!(patient.digest().await?, expected.digest());
+    Ok(())
+}
+
+/// Only builds with debug assertions can make a disk slow.
+#[tokio::test]
+#[ignore = "slow"]
+async fn pages_that_wait_for_a_slow_disk_get_a_share_of_the_budget_and_an_alarm_names_it() -> Res {
+    const ACTORS: usize = 40;
+    const ROWS: u32 = 150;
+    let limited = |config| hosting(config).disk().write_behind().memory_max(BUDGET);
+    let (cluster, data) = start_with_data(3, limited).await?;
+    let node = cluster.node(0);
+    let fault = data.join("node1.disk/fault");
+    std::fs::write(&fault, "slow")?;
+
+    let names_disk = |alarm: &Alarm| {
+        alarm.kind == AlarmKind::Overloaded
+            && alarm.text.contains("too many pages wait")
+            && alarm.text.contains(cluster.node(1).name().as_str())
+    };
+    let rows_from = |start| vec![put(start..start + ROWS, &"a".repeat(1_000))];
+    let mut counts = [0; ACTORS];
+    let mut turns = (0..counts.len()).cycle();
+    until("the alarm names the disk", async || {
+        let turn = turns.next().expect("the turns have no end");
+        let project = node.actor::<Project>(&turn.to_string());
+        match project.edit(rows_from(counts[turn])).await {
+            Ok(_) => counts[turn] += ROWS,
+            Err(error) => assert_eq!(error, CallError::Overloaded),
+        }
+        // Their outboxes alone would take 80 MiB.
+        let bytes = 1_000 * u64::from(counts.iter().sum::<u32>());
+        assert!(bytes < BUDGET / 4, "too many pages wait");
+        node.alarms().iter().any(names_disk)
+    })
+    .await;
+
+    std::fs::remove_file(fault)?;
+    for (turn, count) in counts.into_iter().enumerate() {
+        let project = project(&node, &turn.to_string());
+        let rows = project.edit(rows_from(count)).await?;
+        assert_eq!(rows, Ok((count + ROWS) as usize));
+    }
     Ok(())
 }
 
