@@ -74,6 +74,8 @@ services:
       STATEKEEPER_HTTP_TOKEN_FILE: /run/secrets/token
       # An Idempotency-Key that comes again with another call gets 422.
       STATEKEEPER_HTTP_REFUSE_REUSED_KEYS: "true"
+      # The same as stop_grace_period. Running jobs may finish until 9 s before its end.
+      STATEKEEPER_STOP_TIME: "60s"
       # The limit of each store. The nodes share the volume, and each counts the same free space as
       # its reserve. So the volume needs DISK for each node, and once more for an upgrade.
       # Offloading needs five times MEMORY, plus 2.5 times the records.
@@ -86,9 +88,9 @@ services:
     # container continues with the data of an old one. An admin command finds all nodes through the
     # volume, and '--node app' picks the one of its own container.
     volumes: ["data:/var/lib/statekeeper"]
-    # A node drains for 3 s. Then it hands everything over, or writes it to its store in a full
-    # shutdown. That takes 9 s at most.
-    stop_grace_period: 15s
+    # A node drains, and waits for its running jobs. Then it hands everything over, or writes it to
+    # its store in a full shutdown. Change STATEKEEPER_STOP_TIME with this.
+    stop_grace_period: 60s
     # Compose does not kill unhealthy containers. Only 'up --wait' and 'depends_on' use the health
     # check, so it tests whether the node serves.
     healthcheck:

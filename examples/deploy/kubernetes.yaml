@@ -71,7 +71,7 @@ spec:
   template:
     metadata: {labels: {app: game}, annotations: {kubectl.kubernetes.io/default-container: node}}
     spec:
-      terminationGracePeriodSeconds: 30 # a node drains for 3 s, and then needs 9 s at most
+      terminationGracePeriodSeconds: 60 # change STATEKEEPER_STOP_TIME with this
       shareProcessNamespace: false # as process 1, the node lets its guardian report a crash
       # With the containers' settings, this meets the Pod Security Standard 'restricted'.
       securityContext: {runAsNonRoot: true, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
@@ -103,6 +103,8 @@ spec:
             - {name: STATEKEEPER_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             # A directory in the volume, since the volume itself belongs to root.
             - {name: STATEKEEPER_DATA, value: /var/lib/statekeeper/nodes}
+            # The same as terminationGracePeriodSeconds. Running jobs may finish until 9 s before its end.
+            - {name: STATEKEEPER_STOP_TIME, value: "60s"}
             # Plain HTTP: anyone who can eavesdrop on the pod network sees the token. Terminate TLS
             # at an Ingress, and encrypt that network if you do not trust it. Or set
             # STATEKEEPER_HTTP_CERT and STATEKEEPER_HTTP_KEY, and give the probes 'scheme: HTTPS'.

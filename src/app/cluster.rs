@@ -33,7 +33,7 @@ const LISTEN_MAX: Duration = Duration::from_secs(20);
 const SERVE_MAX: Duration = Duration::from_secs(30);
 /// A start that takes longer is checked for nodes that the cluster is waiting for.
 const USUAL_START: Duration = Duration::from_secs(2);
-/// The timeout for a tied child to leave.
+/// The timeout for a tied child to leave. A longer stop time adds to it.
 pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(3);
 /// How long this process waits for a child to exit: a little longer than [`LEAVE_MAX`].
 pub(crate) const CHILD_END_MAX: Duration = Duration::from_millis(3_500);

@@ -25,12 +25,11 @@ use crate::app::target::ShellTarget;
 
 /// How long the shell waits for the node to find its cluster.
 const FIND_MAX: Duration = Duration::from_secs(3);
-/// The timeout for the graceful shutdown after the shell ends, in which this node and the others of
-/// `--cluster` leave. The process then exits regardless. `docker stop` kills after 10 s, and the
-/// line editor may take half a second before this timeout starts. A node that has all this
-/// time reaches its own timeout first, and so reports what it has not handed over.
-const SHUTDOWN_MAX: Duration = Node::LEAVE_MAX.saturating_add(Duration::from_millis(400));
-const _: () = assert!(SHUTDOWN_MAX.as_millis() + shell::editor::CLOSE_MAX.as_millis() < 9_000);
+/// How long the process outlasts the latest departure of its node. So the node reaches its own
+/// timeout first, and reports what it has not handed over. The process then exits regardless.
+const EXIT_MARGIN: Duration = Duration::from_millis(400);
+/// A departure is a second before the end of the stop time. The line editor closes in that too.
+const _: () = assert!(EXIT_MARGIN.as_millis() + shell::editor::CLOSE_MAX.as_millis() < 1_000);
 /// The timeout for a leave when all nodes that could take over are also shutting down.
 const LEAVE_TOGETHER_MAX: Duration = Duration::from_secs(2);
 /// How long HTTP responses in progress may delay the exit after the node has left.
@@ -107,16 +106,18 @@ pub(crate) async fn run(app: App, line: &CommandLine, log: &Log, has_shell: bool
         (false, true) => LeaveMode::ForGood,
         (false, false) => LeaveMode::ForNow,
     };
+    let schedule = node.stop_schedule();
+    let shutdown_max = schedule.departure() + EXIT_MARGIN;
     let leave_timeout = match (options.tied, together, &children) {
-        _ if leave == LeaveMode::AllForNow => SHUTDOWN_MAX - cluster::CHILD_END_MAX,
-        (true, _, _) => cluster::LEAVE_MAX,
-        (false, true, _) => LEAVE_TOGETHER_MAX,
-        (false, false, Some(_)) => SHUTDOWN_MAX - cluster::CHILD_END_MAX,
-        (false, false, None) => SHUTDOWN_MAX,
+        _ if leave == LeaveMode::AllForNow => shutdown_max - cluster::CHILD_END_MAX,
+        (true, _, _) => schedule.drain + schedule.extension() + cluster::LEAVE_MAX,
+        (false, true, _) => schedule.drain + LEAVE_TOGETHER_MAX,
+        (false, false, Some(_)) => shutdown_max - cluster::CHILD_END_MAX,
+        (false, false, None) => shutdown_max,
     };
     let shut_down = async {
-        let deadline = Instant::now() + options.drain() + SHUTDOWN_MAX;
-        let timeouts = (deadline, options.drain() + leave_timeout);
+        let deadline = Instant::now() + shutdown_max;
+        let timeouts = (deadline, leave_timeout);
         let left = shut_down(&node, children.as_ref(), leave, timeouts, ended).await;
         if let Some(http) = http {
             let _ = timeout_at(deadline.min(Instant::now() + RESPONSES_MAX), http.finish()).await;

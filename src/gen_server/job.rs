@@ -43,10 +43,9 @@ const CAUSES_MAX: usize = 8;
 /// yourself, `run` finds the services in `actor.services`.
 ///
 /// An actor that runs a job is not passivated, and a panic in one of its handlers does not
-/// interrupt the job. A node that stops begins no attempt, and drops the running ones after 2
-/// seconds, or after its [drain time](crate::NodeBuilder::drain) if that is longer. A node without
-/// a lease stops its jobs after a second. After a failover, a node restarts at most 1,000 jobs a
-/// second.
+/// interrupt the job. A node that stops begins no attempt, and lets the running ones finish within
+/// its [stop time](crate::NodeBuilder::stop_time). A node without a lease stops its jobs after a
+/// second. After a failover, a node restarts at most 1,000 jobs a second.
 ///
 /// ```
 /// # use serde::{Deserialize, Serialize};
@@ -118,6 +117,16 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// have begun stay, unless their actor is rebalanced.
     #[doc(alias = "limit", alias = "semaphore")]
     const CONCURRENCY: u32 = u32::MAX;
+
+    /// How long a node that is told to stop waits for a running attempt, at most. The job then
+    /// starts again where its actor runs next. By default only
+    /// [the stop time of the node](crate::NodeBuilder::stop_time) limits the wait.
+    ///
+    /// Lower this for a job that never ends, or that resumes cheaply: it would delay each stop.
+    /// An attempt goes on during the node's drain, and while another job keeps its actor there.
+    /// Automatic rebalancing restarts only an attempt that has run for as long as a stop waits.
+    #[doc(alias = "graceful shutdown", alias = "drain")]
+    const STOP_TIME: Duration = Duration::MAX;
 
     /// The actor type that starts such jobs. It must list this type in [`GenServer::JOBS`].
     type Actor: GenServer;
@@ -382,6 +391,7 @@ impl<G: GenServer> JobType<G> {
                 backoff: J::BACKOFF,
                 lost_nodes: J::LOST_NODES,
                 concurrency: J::CONCURRENCY,
+                stop_time: J::STOP_TIME,
                 check: |input| encoding::read::<J>(input).map(drop),
                 fit: encoding::read_or_convert::<J>,
             },

@@ -25,6 +25,7 @@ pub(crate) struct JobSpec {
     pub(super) backoff: Duration,
     pub(super) lost_nodes: u32,
     pub(crate) concurrency: u32,
+    pub(crate) stop_time: Duration,
     /// Checks that an input can be deserialized.
     pub(crate) check: fn(&[u8]) -> Result<(), String>,
     /// Converts an imported input if it does not deserialize as it is.

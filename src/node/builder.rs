@@ -333,12 +333,29 @@ impl NodeBuilder {
 
     /// Graceful shutdown: keeps the node answering for this time after it is told to leave. It is
     /// not [ready](Node::is_ready) meanwhile, so that a load balancer's health check has time to
-    /// notice. The leave takes that much longer. By default it begins at once. Meanwhile the node
-    /// begins no attempt of a [job](crate::Job), and the running ones can finish.
+    /// notice. By default the leave begins at once. The drain is part of the
+    /// [stop time](Self::stop_time).
     #[doc(alias = "graceful shutdown")]
     #[must_use]
     pub fn drain(mut self, time: Duration) -> Self {
         self.platform.drain = time;
+        self
+    }
+
+    /// Graceful shutdown: sets how long the platform lets this node stop before it kills the
+    /// process. The default is the [drain](Self::drain) plus 9 s, and the least is the drain plus
+    /// 7 s. A node takes only the time that it needs.
+    ///
+    /// A node that is told to leave begins no attempt of a [job](crate::Job). The running ones may
+    /// finish until 9 s before the end of this time, and have at least 2 s or the drain. The node
+    /// serves them meanwhile, and moves its other actors away. The handover gets the rest.
+    ///
+    /// Give no more than the platform allows: a kill counts as a crash against the running jobs.
+    /// Give all nodes the same time, or they may not recognise a full shutdown.
+    #[doc(alias = "graceful shutdown", alias = "grace period")]
+    #[must_use]
+    pub fn stop_time(mut self, time: Duration) -> Self {
+        self.platform.stop_time = Some(time);
         self
     }
 

@@ -96,9 +96,10 @@ impl Node {
         }
     }
 
-    /// Shuts down the whole cluster gracefully. All members finish the calls in progress, write
-    /// everything to their disks, and hand nothing over. When all are started again, the cluster
-    /// continues where it stopped.
+    /// Shuts down the whole cluster gracefully. All members finish the calls in progress, and the
+    /// running jobs within their [stop time](crate::NodeBuilder::stop_time). They write everything
+    /// to their disks, and hand nothing over. When all are started again, the cluster continues
+    /// where it stopped.
     ///
     /// Returns when this node has stopped. On the other nodes, [`stopped`](Self::stopped) returns.
     /// Unreachable members keep running, and go on answering calls if they are a majority.

@@ -8,24 +8,22 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
+use super::shutdown::schedule::FINISH_GRACE;
 use crate::call;
 use crate::inspect::work::JobInfo;
 use crate::inspect::{LISTED_MAX, Listing};
-use crate::log::warn;
+use crate::log::{info, warn};
 use crate::protocol::jobs::JobRequest;
-use crate::protocol::load::Activity;
 use crate::protocol::types::Key;
 use crate::runtime::client::pending_replies::TICK;
 use crate::runtime::jobs::tasks::{JobStatus, JobTask};
+use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shared::Shared;
 use crate::util::clock;
 use crate::util::sync::lock;
 
 /// How long jobs outlast the lease. Each view change interrupts the lease for a moment.
 const LEASE_GRACE: Duration = Duration::from_secs(1);
-
-/// How long the running attempts have at least, from the request to stop.
-const FINISH_GRACE: Duration = Duration::from_secs(2);
 
 /// After this time and a heartbeat, a node that stops knows whether its peers were told to stop
 /// with it. It is the window of a full shutdown, and a tick.
@@ -117,34 +115,70 @@ pub(super) async fn watch_lease(shared: &Shared) -> Infallible {
     }
 }
 
-/// Begins no further attempt, and waits for the running ones. The time `drained` counts towards
-/// their grace period. With disks, a node also waits for the attempts of peers that may be
-/// stopping, so that all reach the window of a full shutdown together.
-pub(super) async fn finish(shared: &Shared, drained: Duration) {
-    let (permits, began) = (&shared.jobs().permits, Instant::now());
-    permits.close();
+/// Returns when the node has had no lease for this time.
+pub(super) async fn lease_lost(shared: &Shared, time: Duration) {
+    let mut leased_at = Instant::now();
+    while leased_at.elapsed() < time {
+        sleep(TICK).await;
+        if !shared.lease.left().is_zero() {
+            leased_at = Instant::now();
+        }
+    }
+}
+
+/// Waits for the running attempts of a node that was told to stop at `began`, until `limit` after
+/// that. The node still serves meanwhile, and moves its other actors away.
+pub(super) async fn finish(shared: &Shared, began: Instant, limit: Duration) {
+    let time_left = limit.saturating_sub(began.elapsed());
+    let count = shared.jobs().permits.load().count;
+    if count > 0 && !time_left.is_zero() {
+        info!(target: TARGET, node = %shared.name, count, "this node waits for its running jobs, for {time_left:.0?} at most");
+    }
+    tokio::select! {
+        biased;
+        () = await_attempts(shared, began) => {}
+        () = lease_lost(shared, LEASE_GRACE) => {}
+        () = sleep(time_left) => {
+            let count = shared.jobs().permits.load().count;
+            if count > 0 {
+                info!(target: TARGET, node = %shared.name, count, "this node interrupts its running jobs, which start again where their actors run; a longer --stop-time (NodeBuilder::stop_time) lets them finish");
+            }
+        }
+    }
+    lock(&shared.rebalancer).set_evacuating(false);
+}
+
+/// Returns when no attempt is left to wait for. With disks, those of the peers count too if all of
+/// them may be stopping, so that all reach the window of a full shutdown together.
+async fn await_attempts(shared: &Shared, began: Instant) {
     let has_stores = shared.members.conditions().has_stores;
     let heartbeat = Duration::from_millis(shared.config.timings.heartbeat.0);
-    while drained + began.elapsed() < FINISH_GRACE {
-        let knows_peers = drained + began.elapsed() >= PEERS_KNOWN_AFTER + heartbeat;
-        let is_awaited = |it: &Activity| it.jobs.count > 0 && !(knows_peers && it.is_available);
-        let awaits_peer = has_stores && lock(&shared.rebalancer).peers().any(is_awaited);
-        if !awaits_peer && permits.load().count == 0 {
+    // With a failed disk, the results may never be stored.
+    while began.elapsed() < FINISH_GRACE || !shared.has_failed_disk() {
+        release(shared, shared.jobs().stop_overdue(began.elapsed())).await;
+        let knows_peers = began.elapsed() >= PEERS_KNOWN_AFTER + heartbeat;
+        let is_ordered = shared.lifecycle.shutdown_mode().borrow().is_some();
+        let awaits_peer = {
+            let mut rebalancer = lock(&shared.rebalancer);
+            let may_all_stop = !knows_peers || is_ordered || rebalancer.are_all_peers_stopping();
+            rebalancer.set_evacuating(!may_all_stop);
+            has_stores && may_all_stop && rebalancer.peers().any(|peer| peer.jobs.count > 0)
+        };
+        if !awaits_peer && shared.jobs().permits.load().count == 0 {
             return;
         }
         sleep(FINISH_POLL).await;
     }
 }
 
-/// Stops the jobs of a node that stops gracefully, and tells their actors. A node that joins later
-/// would otherwise take their attempts for lost.
-pub(super) async fn release(shared: &Shared) {
+/// Tells the actors of these jobs that a graceful shutdown has stopped them. A node that joins
+/// later would otherwise take their attempts for lost.
+pub(super) async fn release(shared: &Shared, mut tasks: Vec<Arc<JobTask>>) {
     let release = |task: Arc<JobTask>| {
         let request = call::of_job(&JobRequest::Release(task.id)).write_behind();
         let transport = &shared.this_node.transport;
         transport.ask(task.key.borrowed(), request, None).ok()
     };
-    let mut tasks = shared.jobs().close();
     tasks.retain(|task| !task.is_passivated.load(Relaxed));
     let begun = Vec::from_iter(tasks.into_iter().filter_map(release));
     let answered = async {

@@ -115,8 +115,10 @@ impl fmt::Debug for Node {
 }
 
 impl Node {
-    /// The time from the end of the drain until a leaving node has departed.
-    pub(crate) const LEAVE_MAX: std::time::Duration = shutdown::LEAVE_MAX;
+    /// The times of this node's graceful shutdown.
+    pub(crate) fn stop_schedule(&self) -> shutdown::schedule::StopSchedule {
+        self.shutdown.schedule
+    }
 
     /// This node's name.
     pub fn name(&self) -> &NodeName {
@@ -434,8 +436,8 @@ impl Node {
     }
 
     /// Graceful shutdown: hands all data over, leaves the cluster, and stops. Waits until that is
-    /// done, for 9 s at most after the [`drain`](crate::NodeBuilder::drain). All callers get the
-    /// same result. Dropping the future, on a timeout for instance, does not cancel the leave.
+    /// done, for the [stop time](crate::NodeBuilder::stop_time) at most. All callers get the same
+    /// result. Dropping the future, on a timeout for instance, does not cancel the leave.
     ///
     /// If all members have [disks](crate::NodeBuilder::disk), the node first waits a second for the
     /// others. If they all leave within that time, this is a full shutdown and none hands over, as

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::shutdown::schedule::{RESERVE_MIN, StopSchedule};
 use super::store::DiskOptions;
 use crate::config::memory::{BUDGET_MIN, Mib};
 use crate::config::{Config, WAITING_BYTES_MIN};
@@ -37,6 +38,8 @@ pub(super) struct Platform {
     pub(super) is_write_behind: bool,
     /// How long the node keeps answering after it is told to leave.
     pub(super) drain: Duration,
+    /// How long a graceful shutdown may take, if that is not the default.
+    pub(super) stop_time: Option<Duration>,
     /// How long the node waits for stores that are needed. None: until an operator abandons them.
     pub(super) give_up_after: Option<Duration>,
     /// For tests: how long the node waits for a missing store if the others have all the data.
@@ -68,6 +71,7 @@ impl Platform {
     /// [`StartError::Other`].
     pub(super) fn check(&self, has_list: bool) -> Result<(), StartError> {
         let advertise = self.advertise.as_deref();
+        let stop_time_min = self.drain.saturating_add(RESERVE_MIN);
         let wrong = match advertise.map(names::parse_host) {
             Some(Err(_) | Ok((_, Some(0)))) => {
                 "the address to be reached at (--advertise) is HOST or HOST:PORT, with an IPv6 address in brackets".to_owned()
@@ -84,9 +88,16 @@ impl Platform {
             _ if self.jobs_max == Some(0) => {
                 "a node must run at least one job at a time (NodeBuilder::jobs_max, --jobs-max)".to_owned()
             }
+            _ if self.stop_time.is_some_and(|time| time < stop_time_min) => {
+                format!("the stop time is too short for a drain of {:?} and the handover; give at least {stop_time_min:?} (NodeBuilder::stop_time, --stop-time), or shorten the drain (NodeBuilder::drain, --http-drain)", self.drain)
+            }
             _ => return Ok(()),
         };
         Err(StartError::Other(wrong))
+    }
+
+    pub(super) fn stop_schedule(&self) -> StopSchedule {
+        StopSchedule::new(self.drain, self.stop_time)
     }
 
     /// Limits waiting calls to an eighth of the memory budget, if one was set.
@@ -118,7 +129,9 @@ impl Platform {
             Some(Rebalancing::After(time)) => Some(time),
             Some(Rebalancing::OnRequest) => None,
         };
-        *lock(&shared.rebalancer) = Rebalancer::new(after, &shared.config.release);
+        let mut rebalancer = Rebalancer::new(after, &shared.config.release);
+        rebalancer.job_grace = self.stop_schedule().jobs_end();
+        *lock(&shared.rebalancer) = rebalancer;
     }
 
     /// The address that other nodes dial: the advertised one if set; else the listen address

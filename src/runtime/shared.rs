@@ -139,6 +139,11 @@ impl Shared {
         &self.this_node.jobs
     }
 
+    /// Whether the disk of this node is marked failed.
+    pub(crate) fn has_failed_disk(&self) -> bool {
+        self.disk.failed().contains(&self.name)
+    }
+
     /// Stops accepting calls from clients, and ends their subscriptions and the node's jobs.
     pub(crate) fn begin_leave(&self) {
         self.jobs().close();

@@ -106,7 +106,7 @@ impl Account {
         }
     }
 
-    #[job(result = settle)]
+    #[job(result = settle, stop_time = Duration::ZERO)]
     async fn upload() -> Result<(), BoxError> {
         std::future::pending().await
     }

@@ -14,7 +14,7 @@ use crate::function::{ATTRIBUTES, FnRole, Function, fail, named};
 use crate::types::{Returns, ambiguous_error, is_context, last_name, type_arguments, with_self};
 
 /// The options of `#[job]`. All but the first two are constants of `Job`.
-const JOB_OPTIONS: [&str; 7] = [
+const JOB_OPTIONS: [&str; 8] = [
     "result",
     "type_name",
     "name",
@@ -22,6 +22,7 @@ const JOB_OPTIONS: [&str; 7] = [
     "backoff",
     "lost_nodes",
     "concurrency",
+    "stop_time",
 ];
 
 /// The constants whose misspellings are refused. A further one would break existing blocks, so

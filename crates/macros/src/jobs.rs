@@ -58,6 +58,7 @@ fn job(block: &Block, function: &Function, options: &[MetaNameValue]) -> TokenSt
         option("backoff").map(|it| quote!(const BACKOFF: ::core::time::Duration = #it;)),
         option("lost_nodes").map(|it| quote!(const LOST_NODES: u32 = #it;)),
         option("concurrency").map(|it| quote!(const CONCURRENCY: u32 = #it;)),
+        option("stop_time").map(|it| quote!(const STOP_TIME: ::core::time::Duration = #it;)),
     ];
 
     // The method of the result gets copies of the arguments that it names.

@@ -131,6 +131,13 @@ pub(crate) struct NodeOptions {
     #[arg(help_heading = FAILURES, long, env = "STATEKEEPER_NO_GUARDIAN", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_guardian: bool,
 
+    /// How long the platform lets this node stop before it kills the process. Running jobs may
+    /// finish until 9s before that, and a node without any stops at once. At least --http-drain
+    /// plus 7s [default: --http-drain plus 9s]
+    #[arg(help_heading = FAILURES, long, value_name = "DURATION", env = "STATEKEEPER_STOP_TIME", hide_env_values = true,
+        value_parser = |text: &str| milliseconds(text, 7_000..=86_400_000))]
+    pub(crate) stop_time: Option<u64>,
+
     /// No persistence: when all nodes have stopped, all actors are gone. Without this flag, each
     /// write is in the data directories of two nodes before its reply
     #[arg(help_heading = DISKS, long, env = "STATEKEEPER_NO_DISK", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
@@ -264,6 +271,9 @@ impl NodeOptions {
         }
         if let Some(ms) = self.give_up_after {
             builder = builder.give_up_after(Duration::from_millis(ms));
+        }
+        if let Some(ms) = self.stop_time {
+            builder = builder.stop_time(Duration::from_millis(ms));
         }
         if let Some(bytes) = self.memory_max {
             builder = builder.memory_max(bytes);

@@ -143,6 +143,8 @@ fn a_bad_number_is_answered_with_the_good_ones() {
         ("a --active-max 3", "give a number, at least 4"),
         ("a --idle 5x", "give a duration, such as 500ms"),
         ("a --http-drain 1h", "give at most 600s"),
+        ("a --stop-time 60", "give at least 7000ms"),
+        ("a --stop-time 2d", "give at most 86400s"),
         ("a --lease 0", "give at least 1ms"),
         ("--cluster 300", "give a number from 2 to 9"),
     ] {
@@ -194,7 +196,8 @@ fn the_flags_of_the_application_are_separate_from_ours() {
 #[test]
 fn a_duration_with_a_unit_equals_the_bare_number() {
     let parsed = |flag, value| format!("{:?}", parse(&format!("a --{flag} {value}")).unwrap());
-    let flags = "heartbeat lease promise suspicion call-timeout idle give-up-after http-drain";
+    let flags =
+        "heartbeat lease promise suspicion call-timeout idle give-up-after http-drain stop-time";
     for flag in flags.split(' ') {
         assert_eq!(parsed(flag, "2m"), parsed(flag, "120000"));
     }

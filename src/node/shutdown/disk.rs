@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{sleep, timeout};
 
 use crate::error::Failure;
 use crate::error::Stopped;
@@ -53,7 +53,7 @@ pub(super) async fn close(
     shared: &Shared,
     why: Stopped,
     for_good: bool,
-    until: Instant,
+    time: Duration,
 ) -> Stopped {
     let Some(writer) = shared.disk.writer() else {
         return why;
@@ -73,7 +73,7 @@ pub(super) async fn close(
     };
     let (reply_tx, ended) = oneshot::channel();
     writer.send(WriterCommand::End(last, reply_tx));
-    let ended = timeout_at(until, ended).await;
+    let ended = timeout(time, ended).await;
     if ended.is_err() {
         warn!(target: TARGET, node = %shared.name, "the disk of this node is too slow, and may lack the last changes; keep the data directories of all nodes, since the others may have these changes");
     }

@@ -126,6 +126,10 @@ fn platform_options(platform: &Platform) -> impl Iterator<Item = (&'static str, 
             platform.budget.bytes.map(|it| it.to_string()),
         ),
         ("--rebalance-after", rebalancing),
+        (
+            "--stop-time",
+            platform.stop_time.map(|time| format!("{time:?}")),
+        ),
     ];
     let given = options.into_iter();
     given.filter_map(|(name, value)| Some((name, value?)))

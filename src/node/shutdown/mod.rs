@@ -16,10 +16,12 @@
 //! over. A node that has *stopped* has also ended its actors, and another node can start in this
 //! process.
 //!
-//! `disk.rs` writes the final checkpoint. `ends.rs` has the log lines of startup and shutdown.
+//! `schedule.rs` divides the stop time, and `disk.rs` writes the final checkpoint. `ends.rs` has
+//! the log lines of startup and shutdown.
 
 mod disk;
 mod ends;
+pub(super) mod schedule;
 
 use std::future::Future;
 use std::pin::pin;
@@ -29,8 +31,9 @@ use std::time::Duration;
 
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 
+use self::schedule::{DEPART_MAX, END_MAX, StopSchedule};
 use super::platform::Platform;
 use super::{alarms, jobs, slow_handlers};
 use crate::admin::AdminSocket;
@@ -46,34 +49,23 @@ use crate::runtime::inbox::messages::{ToMembers, ToShard};
 use crate::runtime::shared::Shared;
 use crate::util::discard;
 
-/// The time from the end of the drain until a leaving node has departed. The handover, the farewell
-/// and the last checkpoint share it.
-pub(super) const LEAVE_MAX: Duration = Duration::from_secs(8);
-/// The timeout for a leaving node to finish its jobs, drain its open requests, and hand over its
-/// data.
-const HAND_OVER_MAX: Duration = Duration::from_secs(7);
-/// How much of that time the jobs and the open requests may take.
+/// The timeout for the open requests of a leaving node. They get at most half of the time that is
+/// left for the handover.
 const QUIESCE_MAX: Duration = Duration::from_millis(3_500);
 /// If draining takes longer than this, the actors that other nodes call move away meanwhile.
 const EVACUATE_AFTER: Duration = Duration::from_millis(50);
-/// The timeout for saying farewell and closing the network, if the handover has left that much.
-/// Anything slower continues in the background.
-const DEPART_MAX: Duration = Duration::from_secs(1);
+/// How long a node waits for its lease or for a failed disk, however long its stop time is.
+const FAULT_TIMEOUT: Duration = Duration::from_secs(7);
 /// The last checkpoint gets the time that the handover and the farewell have left, but at least
 /// this much.
 const CLOSE_MIN: Duration = Duration::from_millis(500);
-
-/// The timeout for stopping the actors and running the destructors of user code. Anything slower
-/// continues in the background.
-const END_MAX: Duration = Duration::from_secs(1);
-/// `docker stop` kills a process 10 s after SIGTERM.
-const _: () = assert!(LEAVE_MAX.as_millis() + END_MAX.as_millis() < 10_000);
 
 /// Triggers and observes the shutdown of a node. The node's handles share it. When it is dropped,
 /// the node leaves.
 pub(super) struct ShutdownHandle {
     /// The parent of the ractor actors that drive the protocol.
     pub(super) root: ActorCell,
+    pub(super) schedule: StopSchedule,
     leave: Arc<Notify>,
     for_good: Arc<AtomicBool>,
     departed: watch::Receiver<Option<Stopped>>,
@@ -99,7 +91,8 @@ impl ShutdownHandle {
             ends::log_start(&shared, platform, claim);
             Watchdog::start(shared.name.to_string())
         });
-        let (drain, temp_dir) = (platform.drain, platform.temp_dir.clone());
+        let schedule = platform.stop_schedule();
+        let temp_dir = platform.temp_dir.clone();
         let root = Root {
             shared: Arc::clone(&shared),
         };
@@ -117,18 +110,25 @@ impl ShutdownHandle {
         let root = root.get_cell();
         let (top, asked, gone) = (root.clone(), Arc::clone(&leave), Arc::clone(&for_good));
         tokio::spawn(async move {
-            let (why, for_good, began) = tokio::select! {
-                ended = run(&shared, (&asked, drain), &gone, root_ended) => ended,
+            let (why, for_good, time_left) = tokio::select! {
+                ended = run(&shared, (&asked, schedule), &gone, root_ended) => ended,
                 never = alarms::watch(&shared) => match never {},
                 never = jobs::watch_lease(&shared) => match never {},
             };
             shared.begin_leave();
             let silent = shared.members.info().waiting_for.clone();
-            let depart_max = depart_timeout(began.elapsed());
+            let began = Instant::now();
+            // A stall beyond the handover's timeout does not shorten the farewell.
+            let depart_max = time_left
+                .saturating_sub(CLOSE_MIN)
+                .clamp(DEPART_MAX / 2, DEPART_MAX);
             let departing = depart(Arc::clone(&shared), why.clone(), for_good, depart_max);
             let _ = timeout(depart_max, tokio::spawn(departing)).await;
-            let until = (began + LEAVE_MAX).max(Instant::now() + CLOSE_MIN);
-            let why = disk::close(&shared, why, for_good, until).await;
+            let mut close_max = time_left.saturating_sub(began.elapsed()).max(CLOSE_MIN);
+            if shared.has_failed_disk() {
+                close_max = close_max.min(FAULT_TIMEOUT);
+            }
+            let why = disk::close(&shared, why, for_good, close_max).await;
             drop(temp_dir);
             if for_good && let (Some(net), Some(claim)) = (shared.net(), &claim) {
                 let (addr, incarnation) = (net.local_addr(), shared.me().incarnation);
@@ -158,6 +158,7 @@ impl ShutdownHandle {
         });
         Self {
             root,
+            schedule,
             leave,
             for_good,
             departed,
@@ -195,30 +196,29 @@ async fn reason(mut ended: watch::Receiver<Option<Stopped>>) -> Stopped {
 }
 
 /// Waits until the node has left, or has failed internally. Returns why it stops, whether it leaves
-/// for good, and when the shutdown began.
+/// for good, and how much time is left for its departure.
 async fn run(
     shared: &Shared,
-    (asked, drain): (&Notify, Duration),
+    (asked, schedule): (&Notify, StopSchedule),
     for_good: &AtomicBool,
     root_ended: impl Future<Output = ()>,
-) -> (Stopped, bool, Instant) {
+) -> (Stopped, bool, Duration) {
     let left = async {
-        let drained = tokio::select! {
-            drained = drained(shared, asked, drain) => drained,
-            () = disk::reached(shared, ShutdownMode::Ordered) => Duration::ZERO,
-        };
-        let (for_good, began) = (for_good.load(Ordering::Acquire), Instant::now());
-        shared.lifecycle.begin_drain();
-        jobs::finish(shared, drained).await;
-        let quiesce_max = QUIESCE_MAX.saturating_sub(began.elapsed());
-        jobs::release(shared).await;
+        let began = drain(shared, asked, schedule.drain).await;
+        let for_good = for_good.load(Ordering::Acquire);
+        jobs::finish(shared, began, schedule.jobs_end()).await;
+        let time_left = || schedule.handover_end().saturating_sub(began.elapsed());
+        let quiesce_max = QUIESCE_MAX.min(time_left() / 2);
+        jobs::release(shared, shared.jobs().close()).await;
         let handed_over = tokio::select! {
             biased;
-            () = disk::reached(shared, ShutdownMode::Together) => Ok(Ok(())),
-            handed_over = timeout_at(began + HAND_OVER_MAX, hand_over(shared, for_good, quiesce_max)) => handed_over,
+            () = disk::reached(shared, ShutdownMode::Together) => Ok(()),
+            handed_over = hand_over(shared, for_good, quiesce_max) => handed_over,
+            () = sleep(time_left()) => Err(Failure::NotHandedOver),
+            () = jobs::lease_lost(shared, FAULT_TIMEOUT) => Err(Failure::NotHandedOver),
         };
-        let handed_over = handed_over.unwrap_or(Err(Failure::NotHandedOver));
-        (Stopped::Left(handed_over), for_good, began)
+        let time_left = schedule.departure().saturating_sub(began.elapsed());
+        (Stopped::Left(handed_over), for_good, time_left)
     };
     let reason = tokio::select! {
         biased;
@@ -227,20 +227,25 @@ async fn run(
         left = left => return left,
     };
     error!(node = %shared.name, "{reason}");
-    (reason, false, Instant::now())
+    (reason, false, FAULT_TIMEOUT + DEPART_MAX)
 }
 
-/// Waits until the node is told to leave, and then for the time `drain` if it is serving. Returns
-/// the length of that second wait, in which the node begins no attempt of a job.
-async fn drained(shared: &Shared, asked: &Notify, drain: Duration) -> Duration {
-    asked.notified().await;
+/// Waits until the node is told to leave, and then for the `time` of the drain if it is serving. A
+/// full shutdown has no drain. Returns when the node was told. Since then it begins no attempt of a
+/// job.
+async fn drain(shared: &Shared, asked: &Notify, time: Duration) -> Instant {
+    let ordered = || disk::reached(shared, ShutdownMode::Ordered);
+    tokio::select! {
+        () = asked.notified() => {}
+        () = ordered() => {}
+    }
+    let began = Instant::now();
     shared.lifecycle.begin_drain();
     shared.jobs().permits.close();
-    if drain.is_zero() || shared.lifecycle.refuses() {
-        return Duration::ZERO;
+    if !time.is_zero() && !shared.lifecycle.refuses() {
+        let _ = timeout(time, ordered()).await;
     }
-    sleep(drain).await;
-    drain
+    began
 }
 
 async fn hand_over(shared: &Shared, for_good: bool, quiesce_max: Duration) -> Result<(), Failure> {
@@ -283,14 +288,8 @@ async fn quiesce(shared: &Shared, time: Duration) {
     if timeout(time_left, quiet).await.is_err() {
         let slowest = slow_handlers::list(shared).items.into_iter().next();
         let cause = slowest.map(|it| format!("; {it}")).unwrap_or_default();
-        warn!(node = %shared.name, "some requests were still open after {QUIESCE_MAX:?}{cause}");
+        warn!(node = %shared.name, "some requests were still open after {time:.1?}{cause}");
     }
-}
-
-/// The timeout of [`depart`], so long after the shutdown began. It spares the time of the last
-/// checkpoint. A stall beyond the handover's timeout does not shorten it.
-fn depart_timeout(elapsed: Duration) -> Duration {
-    DEPART_MAX.min(LEAVE_MAX - CLOSE_MIN - elapsed.min(HAND_OVER_MAX))
 }
 
 /// Says farewell if the leave did not, and closes the network.
@@ -370,18 +369,5 @@ impl Actor for Root {
             actor.get_id()
         )));
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_farewell_and_the_last_checkpoint_fit_after_any_handover() {
-        for handover in [Duration::ZERO, QUIESCE_MAX, HAND_OVER_MAX] {
-            assert!(handover + depart_timeout(handover) + CLOSE_MIN <= LEAVE_MAX);
-        }
-        assert!(depart_timeout(2 * LEAVE_MAX) >= DEPART_MAX / 2);
     }
 }

@@ -330,7 +330,7 @@ mod tests {
             JobTable(vec![StoredJob::default()]),
         );
         let (guard, _) = Arc::new(NodeJobs::default())
-            .update(&key, &table, &|_| ("", 1))
+            .update(&key, &table, &|_| ("", 1, Duration::MAX))
             .pop()?;
         let (attempts, seen) = (Arc::<NodeAttempts>::default(), Arc::new(Mutex::new(None)));
         let of_actor = is_busy.then(|| Arc::clone(&attempts));

@@ -2,6 +2,7 @@
 //! needs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::gen_server::job_type::{AttemptStart, JobSpec};
 use crate::log::one_line;
@@ -31,7 +32,8 @@ pub(crate) fn update_tasks(
         })
     });
     let limit_of = |job: &StoredJob| {
-        type_of(hosting, job).map_or(("", u32::MAX), |it| (it.name, it.concurrency))
+        let unknown = ("", u32::MAX, Duration::MAX);
+        type_of(hosting, job).map_or(unknown, |it| (it.name, it.concurrency, it.stop_time))
     };
     driver::update(
         this_node,

@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::protocol::load::{JobLoad, JobTypeId};
+use crate::util::clock;
 use crate::util::sync::lock;
 
 /// The default limit of the jobs that run on a node.
@@ -47,6 +49,8 @@ pub(crate) struct JobQueue {
 pub(crate) struct QueuePlace {
     pub(crate) queue: Arc<JobQueue>,
     stage: AtomicU64,
+    /// The Unix time at which the job got its latest permit.
+    granted_ms: AtomicU64,
 }
 
 /// Counts a job from its request for a permit until it is dropped.
@@ -96,8 +100,11 @@ impl JobPermits {
                 count: AtomicU32::new(0),
             })
         });
-        let (queue, stage) = (Arc::clone(queue), AtomicU64::new(IDLE));
-        QueuePlace { queue, stage }
+        QueuePlace {
+            queue: Arc::clone(queue),
+            stage: AtomicU64::new(IDLE),
+            granted_ms: AtomicU64::new(0),
+        }
     }
 
     /// How many jobs of this type have a place, less those that could run at a time.
@@ -147,6 +154,7 @@ impl JobPermits {
             };
             permit.permits[at] = Some(acquired);
         }
+        place.granted_ms.store(clock::now_ms(), Relaxed);
         place.stage.store(RUNS, Relaxed);
         permit
     }
@@ -184,6 +192,12 @@ impl QueuePlace {
     /// Since when the job waits for a permit. None if it does not.
     pub(crate) fn waits_since_ms(&self) -> Option<u64> {
         Some(self.stage.load(Relaxed)).filter(|it| *it < RUNS)
+    }
+
+    /// How long the job has had its permit. None if it has none.
+    pub(crate) fn running_time(&self) -> Option<Duration> {
+        let elapsed_ms = || clock::now_ms().abs_diff(self.granted_ms.load(Relaxed));
+        self.runs().then(|| Duration::from_millis(elapsed_ms()))
     }
 
     /// Whether the job has a permit.

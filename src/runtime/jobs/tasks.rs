@@ -27,8 +27,8 @@ const WAITING_MAX: usize = 10_000;
 /// The least time between two restarts of jobs, so that a failover does not start all at once.
 const RESTART_INTERVAL_MS: u64 = 1;
 
-/// The name and the limit of a job's type. All unknown types share the empty name.
-pub(crate) type TypeLimit<'a> = &'a dyn Fn(&StoredJob) -> (&'static str, u32);
+/// The name, the limit and the stop time of a job's type. All unknown types share the empty name.
+pub(crate) type TypeLimit<'a> = &'a dyn Fn(&StoredJob) -> (&'static str, u32, Duration);
 
 /// The jobs of one node.
 #[derive(Default)]
@@ -75,6 +75,8 @@ pub(crate) struct JobTask {
     /// Ends its pause, so that it asks its actor again.
     pub(super) woken: Notify,
     is_paused: bool,
+    /// See [`Job::STOP_TIME`](crate::Job::STOP_TIME).
+    stop_time: Duration,
     abort: AbortHandle,
 }
 
@@ -128,6 +130,20 @@ impl NodeJobs {
     pub(crate) fn runs(&self, key: &Key) -> bool {
         let runs = |of_actor: &Vec<Arc<JobTask>>| of_actor.iter().any(|it| it.place.runs());
         self.len() > 0 && lock(&self.tasks).by_actor.get(key).is_some_and(runs)
+    }
+
+    /// Whether an attempt of this actor has run for less than `grace` and its type's stop time.
+    pub(crate) fn is_in_grace(&self, key: &Key, grace: Duration) -> bool {
+        let tasks = lock(&self.tasks);
+        tasks.by_actor.get(key).into_iter().flatten().any(|task| {
+            let running_time = task.place.running_time();
+            running_time.is_some_and(|time| time < grace.min(task.stop_time))
+        })
+    }
+
+    /// The actors that have a job here.
+    pub(crate) fn actors(&self) -> Vec<Key> {
+        lock(&self.tasks).by_actor.keys().cloned().collect()
     }
 
     /// The actors that run no job, and have some that wait in this queue.
@@ -196,7 +212,7 @@ impl NodeJobs {
             if tasks.is_closed {
                 continue;
             }
-            let (name, max) = limit_of(job);
+            let (name, max, stop_time) = limit_of(job);
             let place = self
                 .permits
                 .place((key.kind(), SmolStr::new_static(name)), max);
@@ -212,6 +228,7 @@ impl NodeJobs {
                 is_passivated: AtomicBool::new(false),
                 woken: Notify::new(),
                 is_paused: job.is_paused,
+                stop_time,
                 abort,
             });
             tasks
@@ -256,6 +273,22 @@ impl NodeJobs {
         self.count.fetch_sub(stopped.len(), Relaxed);
         stopped.iter().for_each(|it| it.abort.abort());
         stopped
+    }
+
+    /// Stops the running jobs whose stop time is over after the node has `waited` so long, and
+    /// returns them. Such a job goes on while another one keeps its actor here.
+    pub(crate) fn stop_overdue(&self, waited: Duration) -> Vec<Arc<JobTask>> {
+        let mut overdue = Vec::new();
+        for of_actor in lock(&self.tasks).by_actor.values() {
+            let running = of_actor.iter().filter(|task| task.place.runs());
+            if running.clone().all(|task| task.stop_time <= waited) {
+                overdue.extend(running.cloned());
+            }
+        }
+        for task in &overdue {
+            self.stop_job(&task.key, task.id);
+        }
+        overdue
     }
 
     /// Stops all jobs for good, and returns them.
@@ -344,7 +377,7 @@ mod tests {
         jobs.permits.set_max(5);
         let table = JobTable(vec![StoredJob::default()]);
         let key = |key: usize| Key::new(ActorKind(1), key.to_string());
-        let add = |it| jobs.update(&key(it), &table, &|_| ("slow", u32::MAX));
+        let add = |it| jobs.update(&key(it), &table, &|_| ("slow", u32::MAX, Duration::MAX));
         let mut tasks = Vec::from_iter((0..2 * WAITING_MAX).flat_map(add));
         assert_eq!(
             (tasks.len(), jobs.len()),
@@ -353,7 +386,9 @@ mod tests {
         tasks.pop();
         assert_eq!((add(0).len(), add(2 * WAITING_MAX).len()), (0, 1));
         let _full = add(2 * WAITING_MAX);
-        let other = jobs.update(&key(3 * WAITING_MAX), &table, &|_| ("other", 1));
+        let other = jobs.update(&key(3 * WAITING_MAX), &table, &|_| {
+            ("other", 1, Duration::MAX)
+        });
         assert_eq!(other.len(), 1, "each type has its own bound");
 
         let delays = [7_000, 7_000, 7_000, 7_001, 8_000].map(|now| jobs.restart_delay(now));

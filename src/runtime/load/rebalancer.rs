@@ -4,7 +4,8 @@
 //!
 //! Actors move only while all members agree: each reports in its pings whether it has seen a stable
 //! membership for long enough. An operator's request is also carried in the pings, and ends when
-//! all members have answered it. Jobs that wait for a permit need no stable membership.
+//! all members have answered it. Jobs that wait for a permit need no stable membership. Nor does an
+//! *evacuation*, in which a stopping node gives its actors away while it waits for its jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -51,6 +52,14 @@ pub(crate) struct Rebalancer {
     peers: BTreeMap<NodeId, Activity>,
     /// The [`stalled_request`](Self::stalled_request) of each peer.
     stalled_peers: BTreeMap<NodeId, u64>,
+    /// The peers that are told to stop. A full one may look the same during a repair.
+    stopping_peers: BTreeSet<NodeId>,
+    is_evacuating: bool,
+    /// The members that take actors from this node in its evacuation.
+    successors: Vec<NodeId>,
+    /// How long an attempt of a job runs before an automatic move may restart it, unless its type
+    /// allows that earlier.
+    pub(crate) job_grace: Duration,
     /// How many local callers wait for a result.
     waiting_callers: usize,
     request: Option<RebalanceRequest>,
@@ -116,6 +125,10 @@ impl Rebalancer {
             },
             peers: BTreeMap::new(),
             stalled_peers: BTreeMap::new(),
+            stopping_peers: BTreeSet::new(),
+            is_evacuating: false,
+            successors: Vec::new(),
+            job_grace: Duration::ZERO,
             waiting_callers: 0,
             request: None,
             plan: None,
@@ -134,6 +147,7 @@ impl Rebalancer {
                 (None, members.iter().all(|it| self.members.contains(it)));
             (self.members, self.plan, self.own.is_stable) = (members, None, false);
             self.peers.retain(|id, _| view.is_active(id));
+            self.stopping_peers.retain(|id| view.is_active(id));
             self.stalled_peers.clear();
         }
     }
@@ -143,6 +157,31 @@ impl Rebalancer {
         if self.members.iter().any(|it| it.id == *from) {
             self.peers.insert(from.clone(), activity);
             self.stalled_peers.insert(from.clone(), stalled);
+        }
+    }
+
+    pub(crate) fn record_peer_stopping(&mut self, from: &NodeId, is_stopping: bool) {
+        if is_stopping && self.peers.contains_key(from) {
+            self.stopping_peers.insert(from.clone());
+        } else {
+            self.stopping_peers.remove(from);
+        }
+    }
+
+    pub(crate) fn are_all_peers_stopping(&self) -> bool {
+        self.stopping_peers.len() + 1 >= self.members.len()
+    }
+
+    pub(crate) fn set_evacuating(&mut self, is_evacuating: bool) {
+        self.is_evacuating = is_evacuating;
+    }
+
+    /// The members to which this node's actors move now. There are none except in an evacuation.
+    pub(crate) fn successors(&self) -> &[NodeId] {
+        if self.is_evacuating {
+            &self.successors
+        } else {
+            &[]
         }
     }
 
@@ -168,6 +207,9 @@ impl Rebalancer {
         (self.own.is_available, self.own.busy, self.own.moves) =
             (is_available, busy, progress.moves);
         self.follow_request(now, progress);
+        let peers = self.peers.iter();
+        let successors = peers.filter(|(id, peer)| peer.is_available && !short.contains(id));
+        self.successors = successors.map(|(id, _)| id.clone()).collect();
         let all_are_stable = self
             .all()
             .all(|it| it.is_stable && it.release == self.own.release);
@@ -523,6 +565,24 @@ mod tests {
             object(&mut fixture.peer);
             assert_eq!(fixture.after(AFTER), []);
         }
+    }
+
+    #[test]
+    fn an_evacuation_goes_only_to_peers_that_stay_and_have_memory() {
+        let mut fixture = Fixture::new(None);
+        fixture.short = vec![id("c")];
+        fixture.after(Duration::ZERO);
+        assert_eq!(fixture.rebalancer.successors(), []);
+        fixture.rebalancer.set_evacuating(true);
+        assert_eq!(fixture.rebalancer.successors(), [id("b")]);
+        fixture.peer.is_available = false;
+        fixture.after(Duration::ZERO);
+        assert_eq!(fixture.rebalancer.successors(), []);
+
+        fixture.rebalancer.record_peer_stopping(&id("b"), true);
+        assert!(!fixture.rebalancer.are_all_peers_stopping());
+        fixture.install(&["a", "b"]);
+        assert!(fixture.rebalancer.are_all_peers_stopping());
     }
 
     #[test]

@@ -150,7 +150,7 @@ impl Shared {
             let status = writer.values();
             status.capacity != Some(0) && status.error.is_none() && writer.trouble().is_none()
         });
-        has_capacity && !self.disk.failed().contains(&self.name)
+        has_capacity && !self.has_failed_disk()
     }
 
     /// The load that this node reports in a ping.
@@ -180,7 +180,9 @@ impl Shared {
         if let Some(point) = load.restore_point {
             lock(&self.stats.restore_point).adopt(point, now);
         }
+        let is_stopping = load.lacks_capacity && !load.actors.is_available;
         lock(&self.rebalancer).record_peer_activity(from, load.actors, load.stalled_rebalance);
+        lock(&self.rebalancer).record_peer_stopping(from, is_stopping);
         self.sends.change_pause(|it| it.record(from, &pause));
     }
 

@@ -2,8 +2,10 @@
 //! bucket limits the rate.
 //!
 //! An actor with jobs moves only for balance. A move restarts those that run, so their actor moves
-//! only after a whole scan has found no other to move.
+//! only after a whole scan has found no other to move. Unless an operator asks for the move, an
+//! attempt first gets as much time to finish as in a graceful shutdown.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::protocol::balance::Affinity;
@@ -17,7 +19,7 @@ use crate::runtime::shared::Shared;
 /// The scan covers all actors in this many ticks.
 const SCAN_TICKS: usize = 50;
 
-/// How many table buckets a tick scans while an operator is waiting.
+/// How many table buckets a tick scans while an operator is waiting, or in an evacuation.
 const URGENT_BUCKETS: usize = 2_048;
 
 /// The rate limit of moves: how many bytes of state a shard moves per tick, and the minimum charge
@@ -67,6 +69,18 @@ impl Mover {
         self.debt += instance.bytes().max(MOVE_BYTES_MIN);
     }
 
+    /// The buckets, out of so many, that an evacuation scans in this tick.
+    pub(crate) fn next_to_evacuate(&mut self, buckets: usize) -> Range<usize> {
+        let start = if self.next < buckets { self.next } else { 0 };
+        self.next = buckets.min(start + URGENT_BUCKETS);
+        start..self.next
+    }
+
+    /// Pays a tick's share of the debt.
+    pub(crate) fn refill(&mut self) {
+        self.debt = self.debt.saturating_sub(TICK_BYTES);
+    }
+
     /// Scans the next actors. Returns those that should move, each with its target.
     pub(crate) fn tick(
         &mut self,
@@ -74,7 +88,6 @@ impl Mover {
         shard: usize,
         actors: &mut ActiveActors,
     ) -> Vec<(Arc<Instance>, NodeId)> {
-        self.debt = self.debt.saturating_sub(TICK_BYTES);
         let (urgency, number) = {
             let rebalancer = lock(&shared.rebalancer);
             (rebalancer.urgency(), rebalancer.request_number())
@@ -103,6 +116,10 @@ impl Mover {
             }
             let runs_jobs = shared.jobs().runs(&instance.key);
             if runs_jobs {
+                let grace = rebalancer.job_grace;
+                if urgency != Some(true) && shared.jobs().is_in_grace(&instance.key, grace) {
+                    continue;
+                }
                 let picks = rebalancer.picked_without_jobs;
                 let skipped = self.jobs_skipped.filter(|it| it.picks == picks);
                 let skipped = skipped.unwrap_or(SkippedJobs { picks, scans: 0 });

@@ -3,6 +3,7 @@
 mod lifecycle;
 mod scheduling;
 mod simulated;
+mod stop_time;
 mod survival;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -41,6 +42,7 @@ enum Call {
     Start(Vec<(String, Work)>, ReplyTo<Result<(), ()>>),
     StartTuned(Work, ReplyTo<()>),
     StartLimited(Work, ReplyTo<()>),
+    StartEndless(ReplyTo<()>),
     Retry(JobFailure, Work),
     StartAndRefuse(Work, ReplyTo<Result<(), ()>>),
     Cancel(String, ReplyTo<()>),
@@ -81,6 +83,10 @@ struct Limited(Work);
 /// A job that tolerates no lost node, and is then retried. Its backoff is an hour.
 #[derive(Serialize, Deserialize)]
 struct Tuned(Work);
+
+/// A job that never ends, and for which a node that stops waits only a moment.
+#[derive(Serialize, Deserialize)]
+struct Endless;
 
 /// Counts an attempt until it is dropped.
 struct Alive<'a>(&'a Outside);
@@ -186,12 +192,27 @@ impl Job for Tuned {
     }
 }
 
+impl Job for Endless {
+    const NAME: &'static str = "endless";
+    const STOP_TIME: Duration = Duration::from_millis(500);
+    type Actor = Worker;
+
+    async fn run(self, worker: &Worker, cx: &JobContext<Worker>) -> Res<Call> {
+        Work::Count(usize::MAX).run(worker, cx).await
+    }
+
+    fn failed(self, failure: JobFailure) -> Call {
+        log(format!("failed: {failure}"))
+    }
+}
+
 impl GenServer for Worker {
     const NAME: &'static str = "worker";
     const JOBS: &'static [JobType<Self>] = &[
         JobType::of::<Work>(),
         JobType::of::<Limited>(),
         JobType::of::<Tuned>(),
+        JobType::of::<Endless>(),
     ];
     type State = Vec<String>;
     type Call = Call;
@@ -219,6 +240,10 @@ impl GenServer for Worker {
             }
             Call::StartLimited(work, to) => {
                 cx.job("job").start(Limited(work))?;
+                to.reply(&())
+            }
+            Call::StartEndless(to) => {
+                cx.job("endless").start(Endless)?;
                 to.reply(&())
             }
             Call::Retry(failure, work) => {

@@ -3,16 +3,12 @@
 
 use std::fs;
 use std::process::Command;
-use std::time::Duration;
 
 use statekeeper_harness::programs::binary;
 use statekeeper_harness::sandbox::{Ended, Sandbox, run};
 use statekeeper_harness::skipped::skipped;
 
 use super::files::{self, BACKUP_UNIT, Container, UNIT};
-
-/// How long a node may take to stop after its drain, as the guide promises.
-const LEAVE_MAX: Duration = Duration::from_secs(9);
 
 /// Runs a validator on a file. The test is skipped if `probe` fails, because the validator is then
 /// not installed.
@@ -95,23 +91,9 @@ fn the_pods_stop_by_sigterm_alone() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn each_platform_lets_a_node_drain_and_leave_before_it_kills() {
-    let help = Sandbox::new().run(&["--help"], "").stdout;
-    let (_, option) = help
-        .split_once("--http-drain <DURATION>")
-        .expect("the option");
-    let (_, default) = option.split_once("[default:").expect("its default");
-    let drain_s = default
-        .split("s;")
-        .next()
-        .and_then(|it| it.trim().parse().ok());
-    let needed = Duration::from_secs(drain_s.expect("a number")) + LEAVE_MAX;
-    for (platform, time) in files::stop_times() {
-        assert!(
-            time > needed,
-            "{platform} waits {time:?}, and a node needs {needed:?}"
-        );
+fn each_platform_tells_a_node_how_long_it_may_stop() {
+    for (platform, [allowed, told]) in files::stop_times() {
+        assert_eq!(allowed, told, "{platform}");
     }
 }
 

@@ -166,8 +166,9 @@ pub(super) fn secret_mounts() -> Vec<(String, String)> {
     of_node.map(mount).collect()
 }
 
-/// The grace period of each platform: how long it lets a node stop before it kills the node.
-pub(super) fn stop_times() -> [(&'static str, Duration); 4] {
+/// The grace period of each platform: how long it lets a node stop before it kills the node, and
+/// the stop time that it gives the node.
+pub(super) fn stop_times() -> [(&'static str, [Duration; 2]); 4] {
     let after = |file: &'static str, start: &str| {
         let (_, remainder) = file
             .split_once(start)
@@ -178,14 +179,17 @@ pub(super) fn stop_times() -> [(&'static str, Duration); 4] {
         Duration::from_secs(seconds.and_then(|it| it.parse().ok()).expect("seconds"))
     };
     [
-        ("systemd", after(UNIT, "\nTimeoutStopSec=")),
-        ("docker run", after(IMAGE, "--stop-timeout ")),
-        ("compose", after(COMPOSE, " stop_grace_period: ")),
+        ("systemd", UNIT, "\nTimeoutStopSec=", "STOP_TIME="),
+        ("docker run", IMAGE, "--stop-timeout ", "STOP_TIME="),
+        ("compose", COMPOSE, " stop_grace_period: ", "STOP_TIME: \""),
         (
             "Kubernetes",
-            after(KUBERNETES, " terminationGracePeriodSeconds: "),
+            KUBERNETES,
+            " terminationGracePeriodSeconds: ",
+            "STOP_TIME, value: \"",
         ),
     ]
+    .map(|(platform, file, allowed, told)| (platform, [after(file, allowed), after(file, told)]))
 }
 
 /// The bytes of memory and of disk that each platform gives a node.

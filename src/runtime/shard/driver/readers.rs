@@ -50,7 +50,7 @@ impl Driver {
         }
     }
 
-    fn instance_of(&self, key: &Key) -> Option<Arc<Instance>> {
+    pub(super) fn instance_of(&self, key: &Key) -> Option<Arc<Instance>> {
         let actor = self.handle.residents.get(key.borrowed())?;
         Some(Arc::clone(actor.instance()))
     }

@@ -17,6 +17,8 @@ use crate::protocol::types::{Epoch, Key, NodeId};
 use super::Driver;
 use crate::runtime::actor::activation::Instance;
 use crate::runtime::shard::actors::PassivationCandidate;
+use crate::runtime::shard::handle::shard_of;
+use crate::util::sync::lock;
 
 /// Limits for eviction under memory pressure: the most actors that one round passivates, and how
 /// many it takes from the timing wheel at once.
@@ -37,15 +39,51 @@ impl Driver {
                 self.try_passivate(&key, gen_);
             }
         }
-        // A leaving node does not rebalance.
-        if self.shard.engine().is_quiescing() {
-            return;
+        self.mover.refill();
+        // A node that stops does not rebalance.
+        if self.shared.lifecycle.is_draining() {
+            return self.move_to_successors();
         }
         for (instance, to) in self
             .mover
             .tick(&self.shared, self.handle.index, &mut self.actors)
         {
             self.begin_move(instance, to);
+        }
+    }
+
+    /// Moves the actors without a running job off a node that waits for its jobs. Those with
+    /// another job come first, since that cannot begin here. The handover takes what is left.
+    fn move_to_successors(&mut self) {
+        let mut successors = lock(&self.shared.rebalancer).successors().to_vec();
+        if successors.is_empty() {
+            return;
+        }
+        let first = self.actors.ticks() as usize % successors.len();
+        successors.rotate_left(first);
+        let residents = &self.handle.residents;
+        let mut keys = self.shared.jobs().actors();
+        keys.retain(|key| shard_of(key.borrowed()) == self.handle.index);
+        let buckets = self.mover.next_to_evacuate(residents.buckets());
+        residents.visit(buckets, |instance| keys.push(instance.key.clone()));
+        for key in keys {
+            if !self.mover.has_tokens() {
+                return;
+            }
+            let engine = self.shard.engine();
+            if let Some(instance) = self.instance_of(&key)
+                && !engine.is_moving(&key)
+                && !self.shared.jobs().runs(&key)
+                && let Some(at) = successors
+                    .iter()
+                    .position(|to| engine.may_move(&key, instance.gen_, to))
+            {
+                // The successors take turns.
+                let to = successors.remove(at);
+                successors.push(to.clone());
+                self.mover.charge(&instance);
+                self.begin_move(instance, to);
+            }
         }
     }
 
