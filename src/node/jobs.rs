@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::shutdown::schedule::FINISH_GRACE;
+use super::stop_schedule::FINISH_GRACE;
 use crate::call;
 use crate::inspect::work::JobInfo;
 use crate::inspect::{LISTED_MAX, Listing};
@@ -149,7 +149,8 @@ pub(super) async fn finish(shared: &Shared, began: Instant, limit: Duration) {
 }
 
 /// Returns when no attempt is left to wait for. With disks, those of the peers count too if all of
-/// them may be stopping, so that all reach the window of a full shutdown together.
+/// them may be stopping, so that all reach the window of a full shutdown together. A job that no
+/// ping has reported yet is not waited for: this node then hands over, as if it stopped first.
 async fn await_attempts(shared: &Shared, began: Instant) {
     let has_stores = shared.members.conditions().has_stores;
     let heartbeat = Duration::from_millis(shared.config.timings.heartbeat.0);

@@ -46,6 +46,7 @@ mod shutdown;
 mod slow_handlers;
 mod start;
 pub(crate) mod stop_check;
+mod stop_schedule;
 mod store;
 mod tables;
 mod top;
@@ -116,7 +117,7 @@ impl fmt::Debug for Node {
 
 impl Node {
     /// The times of this node's graceful shutdown.
-    pub(crate) fn stop_schedule(&self) -> shutdown::schedule::StopSchedule {
+    pub(crate) fn stop_schedule(&self) -> stop_schedule::StopSchedule {
         self.shutdown.schedule
     }
 

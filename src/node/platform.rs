@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::shutdown::schedule::{RESERVE_MIN, StopSchedule};
+use super::stop_schedule::{RESERVE_MIN, StopSchedule};
 use super::store::DiskOptions;
 use crate::config::memory::{BUDGET_MIN, Mib};
 use crate::config::{Config, WAITING_BYTES_MIN};

@@ -16,12 +16,11 @@
 //! over. A node that has *stopped* has also ended its actors, and another node can start in this
 //! process.
 //!
-//! `schedule.rs` divides the stop time, and `disk.rs` writes the final checkpoint. `ends.rs` has
-//! the log lines of startup and shutdown.
+//! `disk.rs` writes the final checkpoint. `ends.rs` has the log lines of startup and shutdown.
+//! `node/stop_schedule.rs` divides the stop time.
 
 mod disk;
 mod ends;
-pub(super) mod schedule;
 
 use std::future::Future;
 use std::pin::pin;
@@ -33,8 +32,8 @@ use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, Super
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use self::schedule::{DEPART_MAX, END_MAX, StopSchedule};
 use super::platform::Platform;
+use super::stop_schedule::{DEPART_MAX, END_MAX, StopSchedule};
 use super::{alarms, jobs, slow_handlers};
 use crate::admin::AdminSocket;
 use crate::error::Failure;

@@ -126,7 +126,9 @@ async fn a_full_shutdown_waits_for_uneven_jobs_and_moves_nothing() -> Res {
         actor(&all[1], "endless").call(Call::StartEndless).await?;
         start(&actor(&all[0], "long"), Work::Take(2 * LONG_JOB_MS)).await?;
         start(&actor(&all[1], "short"), Work::Take(LONG_JOB_MS)).await?;
-        outside.has(3, 3).await;
+        // Pings report the jobs to the third node, which has none left after this one.
+        start(&actor(&all[2], "first"), Work::Take(1_500)).await?;
+        outside.has(4, 3).await;
         if is_ordered {
             timeout(WAIT_TIMEOUT, all[2].stop_all()).await??;
         }
@@ -136,12 +138,12 @@ async fn a_full_shutdown_waits_for_uneven_jobs_and_moves_nothing() -> Res {
             assert_eq!(node.vitals().moves, 0);
         }
         cluster.power_on().await?;
-        outside.has(4, 1).await;
+        outside.has(5, 1).await;
         for key in ["long", "short"] {
             let lines = actor(&cluster.node(0), key).call(Call::Lines).await?;
             assert_eq!(lines, ["end"]);
         }
-        assert_eq!(outside.attempts().len(), 4, "only the endless job repeats");
+        assert_eq!(outside.attempts().len(), 5, "only the endless job repeats");
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ const LIMITS: &str = "
 | Size of their undelivered | protocol/src/blob.rs | VALUE_BYTES_MAX |
 | Running jobs | runtime/jobs/permits.rs | RUNNING_MAX |
 | Backoff between | protocol/src/jobs.rs | BACKOFF_MS_MAX |
-| Time for running jobs | node/shutdown/schedule.rs | FINISH_GRACE |
+| Time for running jobs | node/stop_schedule.rs | FINISH_GRACE |
 | Size of the events of one call | gen_server/history/emit.rs | CALL_BYTES_MAX |
 | Events and table edits | protocol/src/sends/outbox.rs | OUTBOX_BYTES_MAX |
 | Size of a page that | protocol/src/blob.rs | VALUE_BYTES_MAX |

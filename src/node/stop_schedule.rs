@@ -12,9 +12,9 @@ use std::time::Duration;
 /// The part of the stop time that neither the drain nor a job takes by default.
 const RESERVE: Duration = Duration::from_secs(9);
 /// The least time after the drain. With a drain of 3 s, the 10 s of `docker stop` are enough.
-pub(in crate::node) const RESERVE_MIN: Duration = Duration::from_secs(7);
+pub(super) const RESERVE_MIN: Duration = Duration::from_secs(7);
 /// How long the running attempts have at least, from the request to stop.
-pub(in crate::node) const FINISH_GRACE: Duration = Duration::from_secs(2);
+pub(super) const FINISH_GRACE: Duration = Duration::from_secs(2);
 /// The timeout for saying farewell and closing the network, if the handover has left that much.
 /// Anything slower continues in the background.
 pub(super) const DEPART_MAX: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ pub(crate) struct StopSchedule {
 impl StopSchedule {
     /// A node cannot know when its platform kills it, and a kill counts against its jobs as a
     /// crash. So without a `stop_time` it takes only the reserve.
-    pub(in crate::node) fn new(drain: Duration, stop_time: Option<Duration>) -> Self {
+    pub(super) fn new(drain: Duration, stop_time: Option<Duration>) -> Self {
         let stop_time = stop_time.unwrap_or(drain.saturating_add(RESERVE));
         Self { drain, stop_time }
     }
@@ -43,7 +43,7 @@ impl StopSchedule {
     }
 
     /// When the node interrupts its last jobs.
-    pub(in crate::node) fn jobs_end(self) -> Duration {
+    pub(super) fn jobs_end(self) -> Duration {
         let least = self.drain.max(FINISH_GRACE);
         self.stop_time.saturating_sub(RESERVE).max(least)
     }
