@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | `builder.rs`, `platform.rs` | the builder, and its deployment settings |
 //! | `start.rs`, `store.rs` | the startup, and the opening of the store |
-//! | `shutdown/` | the shutdown, graceful or after a failure |
+//! | `shutdown/`, `stop_schedule.rs` | the shutdown, graceful or after a failure, and its times |
 //! | `disks.rs` | disk status, safe rolling restarts, and the full shutdown |
 //! | `stop_check.rs` | checks whether a given member may stop |
 //! | `names.rs` | key scans |
