@@ -115,16 +115,40 @@ const MEMORY_CASES: [&str; 4] = [
 const MEMORY_SEEDS: u64 = 100;
 
 /// The same for the runs with workflows: their features, then their operations and faults.
-const WORKFLOW_CASES: [&str; 39] = [
+const WORKFLOW_CASES: [&str; 63] = [
     "slow loads",
     "sends handled",
     "or_else calls handled",
-    "sends dropped",
+    "results handled",
     "timers fired",
     "jobs ended",
     "further attempts",
     "attempts released",
     "temporary failures",
+    "temporary errors of overdue timers",
+    "back pressure on overdue timers",
+    "back pressure on last calls",
+    "last calls refused",
+    "jobs that wait for one of their name",
+    "jobs replaced",
+    "jobs cancelled",
+    "timers replaced",
+    "timers cancelled",
+    "dead letters of timers",
+    "dead letters of timers after their retries",
+    "dead letters of sends",
+    "dead letters of results",
+    "dead letters of or_else calls",
+    "dead letters of jobs",
+    "dead letters of poison",
+    "dead letters that outlive a cold start",
+    "dead letters discarded",
+    "dead letters discarded by their name",
+    "timers retried",
+    "sends retried",
+    "jobs retried",
+    "failures dropped beside an old member",
+    "failures ignored",
     "reads of events",
     "reads that continue in a page",
     "readers told of dropped events",
@@ -159,7 +183,8 @@ const WORKFLOW_CASES: [&str; 39] = [
 const WORKFLOW_SEEDS: u64 = 128;
 
 /// The same for the runs with workflows that fill the memory.
-const BACKLOG_CASES: [&str; 6] = [
+const BACKLOG_CASES: [&str; 7] = [
+    "results offered without being stored",
     "writes refused as full",
     "writes from the reserve",
     "or_else calls handled",

@@ -189,7 +189,7 @@ impl Actor {
 
     fn fail(&mut self, request: &Request, reply: &Reply, failure: FailureKind, now_ms: u64) -> Ran {
         let reply = reply.write();
-        let data = self.backup.fail(request, &reply, failure, || now_ms);
+        let data = self.backup.fail(request, &reply, failure, "", || now_ms);
         Ran::Done { reply, data }
     }
 

@@ -20,6 +20,7 @@ use super::network::{Arrival, LinkId, Network, Place};
 use super::plan::Plan;
 use super::process::Process;
 use super::upgrade::Upgrade;
+use super::workflows::messages::Message;
 use super::workflows::{NodeEvent, Reader};
 use statekeeper_harness::rng::Rng;
 
@@ -146,6 +147,8 @@ pub enum ToMembers {
 #[derive(Debug)]
 pub struct Cluster {
     pub now: u64,
+    /// How long the cluster was switched off. Only the wall clocks have run on in that time.
+    pub downtime_ms: u64,
     pub(super) sequence: u64,
     /// Events are large, and the map would spend its time moving them.
     pub(super) events: BTreeMap<(u64, u64), Box<Event>>,
@@ -180,6 +183,8 @@ pub struct Cluster {
     pub silent: BTreeSet<Place>,
     pub clients: Clients,
     pub readers: Vec<Reader>,
+    /// The messages whose handlers an operator has fixed.
+    pub fixed: BTreeSet<Message>,
     pub faults: Faults,
     /// None if all nodes have this release from the start.
     pub upgrade: Option<Upgrade>,
@@ -224,6 +229,7 @@ impl Cluster {
         plan.reads_have_ids = [2, 4].contains(&(seed % 8));
         Self {
             now: 0,
+            downtime_ms: 0,
             sequence: 0,
             events: BTreeMap::new(),
             rng,
@@ -242,6 +248,7 @@ impl Cluster {
             silent: BTreeSet::new(),
             clients: Clients::new(&plan),
             readers: Vec::new(),
+            fixed: BTreeSet::new(),
             faults: Faults::default(),
             upgrade: Upgrade::draw(seed),
             checker: Invariants::new(plan.backups, plan.on_possible_loss),
@@ -254,7 +261,7 @@ impl Cluster {
 
     /// The Unix time in milliseconds.
     pub fn wall_clock_ms(&self) -> u64 {
-        BEGIN_MS + self.now
+        BEGIN_MS + self.downtime_ms + self.now
     }
 
     pub fn log(&mut self, what: impl FnOnce() -> String) {

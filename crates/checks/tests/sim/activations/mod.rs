@@ -239,6 +239,7 @@ fn key(number: usize) -> Key {
 fn snapshot(state_bytes: usize, source: Option<&str>) -> Snapshot {
     let state = vec![0; state_bytes].into();
     let mark = HighWaterMark {
+        error: Default::default(),
         from: key(0),
         stream: 1,
         number: 1,

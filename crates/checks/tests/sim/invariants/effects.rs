@@ -1,5 +1,6 @@
 //! S1 and J1 of `docs/internals/ARCHITECTURE.md`, and I2 and I3 for the calls beside them: in the
-//! final states, each send, timer and job has exactly one effect, and each effect has its cause.
+//! final states, sends, timers and jobs have taken effect at most once, in order, and only with
+//! their cause. `stored_work.rs` checks that none is lost.
 //!
 //! Each fact of a handler follows the last fact of the state that the handler saw. So the facts
 //! form a tree, and a final state names the branch that has survived all rollbacks.
@@ -8,9 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper_protocol::types::Key;
 
-use super::super::workflows::messages::{Call, Kind, Message};
+use super::super::workflows::messages::{Kind, Message, OnFailure};
 use super::Verdict;
-use super::poison::Poison;
 
 /// Identifies a fact. 0 precedes all facts.
 pub type FactId = usize;
@@ -21,10 +21,21 @@ pub enum Fact {
     Handled(Message),
     /// It has made a send, a timer or a job.
     Made {
-        call: Call,
-        to: Key,
-        has_or_else: bool,
+        message: Message,
+        lane: Option<Lane>,
+        on_failure: OnFailure,
     },
+    /// It has cancelled or replaced this work, or an operator has discarded it.
+    Cancelled(Message),
+    /// An operator has retried this work.
+    Retried(Message),
+}
+
+/// The messages of one actor that take effect in order.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Lane {
+    SendsTo(Key),
+    JobsNamed(String),
 }
 
 /// The outcome of a call, as its client knows it.
@@ -42,7 +53,6 @@ pub struct Effects {
     ids: u64,
     /// The calls with a known outcome, and when each began.
     calls: BTreeMap<Message, (u64, CallEnd)>,
-    dropped_jobs: BTreeSet<Message>,
     /// When a node last lost its memory without a handover, and when the nodes last needed their
     /// disks.
     lost_at: Option<u64>,
@@ -65,10 +75,6 @@ impl Effects {
         self.calls.insert(message, (began, end));
     }
 
-    pub fn job_is_dropped(&mut self, message: Message) {
-        self.dropped_jobs.insert(message);
-    }
-
     pub fn memory_is_lost(&mut self, now: u64) {
         self.lost_at = Some(now);
     }
@@ -84,52 +90,33 @@ impl Effects {
 
     /// Checks the final states, given as the last fact of each actor. Without `allows_rollbacks`,
     /// no acknowledged call may be missing.
-    pub fn verdict(
-        &self,
-        ends: impl Iterator<Item = (Key, FactId)>,
-        poison: &Poison,
-        allows_rollbacks: bool,
-    ) -> Verdict {
-        let (mut handled, mut made) = (BTreeMap::new(), Vec::new());
-        for (key, last) in ends {
-            for (at, fact) in self.branch(last) {
+    pub fn verdict(&self, ends: &[FactId], allows_rollbacks: bool) -> Verdict {
+        let mut handled = BTreeMap::new();
+        let mut made = Vec::new();
+        let mut retried_sends = BTreeSet::new();
+        for (actor, last) in ends.iter().enumerate() {
+            for (at, fact) in self.branch(*last) {
                 match fact {
                     Fact::Handled(message) if handled.insert(*message, at).is_some() => {
                         return Err(format!("effects: {message:?} has taken effect twice"));
                     }
-                    Fact::Handled(_) => {}
-                    Fact::Made {
-                        call,
-                        to,
-                        has_or_else,
-                    } => made.push((key.clone(), to, call, *has_or_else)),
+                    Fact::Made { message, lane, .. } => made.push((actor, lane, *message)),
+                    Fact::Retried(send @ Message(Kind::Send, _)) => _ = retried_sends.insert(*send),
+                    Fact::Handled(_) | Fact::Cancelled(_) | Fact::Retried(_) => {}
                 }
             }
         }
-        // By sender and receiver: where the last send so far has taken effect.
+        // By actor and lane: where the last message so far has taken effect.
         let mut latest = BTreeMap::new();
-        for (from, to, call, has_or_else) in made {
-            let message = call.message;
-            let or_else = Message(Kind::OrElse, message.1);
-            let (effect, has_failed) = (handled.remove(&message), handled.remove(&or_else));
-            let may_fail = match message.0 {
-                Kind::Job => self.dropped_jobs.contains(&message),
-                _ => call.refuses || poison.is_quarantined(message),
-            };
-            let wrong = match (effect, has_failed) {
-                (Some(_), Some(_)) => "has taken effect, and so has its or_else call",
-                (None, _) if !may_fail => "is lost",
-                (None, None) if has_or_else && !poison.is_quarantined(or_else) => {
-                    "has failed without its or_else call"
-                }
-                (Some(at), None)
-                    if message.0 == Kind::Send && latest.insert((from, to), at) > Some(at) =>
-                {
-                    "has overtaken an earlier send"
-                }
-                _ => continue,
-            };
-            return Err(format!("effects: {message:?} {wrong}"));
+        for (actor, lane, message) in made {
+            handled.remove(&Message(Kind::OrElse, message.1));
+            handled.remove(&Message(Kind::Result, message.1));
+            if let (Some(at), Some(lane)) = (handled.remove(&message), lane)
+                && !retried_sends.contains(&message)
+                && latest.insert((actor, lane), at) > Some(at)
+            {
+                return Err(format!("effects: {message:?} has overtaken earlier work"));
+            }
         }
         if let Some(message) = handled.keys().find(|it| it.0 != Kind::Request) {
             return Err(format!(
@@ -152,6 +139,12 @@ impl Effects {
             }
         }
         Ok(())
+    }
+
+    /// The facts of the final states.
+    pub fn surviving(&self, ends: &[FactId]) -> impl Iterator<Item = &Fact> {
+        let facts = ends.iter().flat_map(|last| self.branch(*last));
+        facts.map(|(_, fact)| fact)
     }
 
     /// The facts up to this one, the oldest first.

@@ -25,6 +25,7 @@ mod positions;
 mod possible_loss;
 mod reads_linearizable;
 mod repaired;
+mod stored_work;
 pub mod timers;
 mod watchers;
 
@@ -37,7 +38,7 @@ use statekeeper_protocol::view::View;
 use super::calls::{Call, Counted, OpId, StateReport, key};
 
 pub use apart::Copies;
-pub use effects::{CallEnd, Fact, FactId};
+pub use effects::{CallEnd, Fact, FactId, Lane};
 pub use hung_disks::HungDisks;
 pub use on_disk::Seen;
 use one_view::OneView;
@@ -97,6 +98,7 @@ pub struct Invariants {
     pub casts: casts::Casts,
     pub watchers: watchers::Watchers,
     pub effects: effects::Effects,
+    pub stored_work: stored_work::StoredWork,
     pub poison: poison::Poison,
     pub outcomes: outcomes::Outcomes,
     pub positions: positions::Positions,

@@ -1,7 +1,7 @@
 //! One activation of an actor: what it does with each request. This mirrors `src/runtime/actor/`,
 //! and leaves every decision to the shipped [`Backup`], [`SendState`] and job table.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::LazyLock;
 
 use statekeeper_protocol::attempts::{Candidate, Evidence};
@@ -18,9 +18,10 @@ use statekeeper_protocol::sends::{
 use statekeeper_protocol::shard::{Backup, BackupChange, FailureKind, PendingWrite, Retry};
 use statekeeper_protocol::types::{Epoch, Key, is_page};
 
-use super::messages::{Call, Failure, Message, Operation, replied};
+use super::faults::DOWNTIME_MS;
+use super::messages::{Call, Failure, Kind, Message, Operation, message_in, replied};
 use super::probation::Isolation;
-use crate::sim::calls::decode;
+use crate::sim::calls::{decode, encode};
 use crate::sim::invariants::Invariants;
 use crate::sim::plan::Plan;
 use crate::sim::run::Counts;
@@ -44,6 +45,8 @@ pub struct Actor {
     pub queue: VecDeque<Request>,
     pub stage: Stage,
     pub backup: Backup,
+    /// Whether a member of an earlier release was there when the oldest request began.
+    pub is_beside_old_member: bool,
     is_called: bool,
 }
 
@@ -91,6 +94,10 @@ pub struct Context<'a> {
     pub isolation: &'a mut Isolation,
     pub ledger: &'a mut MemoryLedger,
     pub now_ms: u64,
+    /// The time of the simulation.
+    pub uptime_ms: u64,
+    /// The messages whose handlers an operator has fixed.
+    pub fixed: &'a BTreeSet<Message>,
     pub plan: &'a Plan,
     pub rng: &'a mut Rng,
     pub checker: &'a mut Invariants,
@@ -110,6 +117,9 @@ impl Context<'_> {
 
     fn quarantine(&mut self, message: Message) {
         self.count("quarantines");
+        self.checker
+            .stored_work
+            .fails(message, Failure::Quarantined, self.now_ms);
         let verdict = self.checker.poison.quarantined(message);
         self.checker.judge(verdict);
     }
@@ -129,6 +139,7 @@ impl Actor {
             queue: VecDeque::new(),
             stage: Stage::Idle,
             backup: backup.for_checks(DEDUP_WINDOW_LEN as u8, plan.planted),
+            is_beside_old_member: false,
             is_called: false,
         }
     }
@@ -158,12 +169,14 @@ impl Actor {
             };
             return Turn::Done(Ran::Done { reply, data: None });
         }
+        self.prepare_for_failures(cx);
         match Operation::of(request) {
             Operation::Call(call) => self.judge(Handler::of(call, Candidate::request(request)), cx),
             Operation::Timer => self.fire_timer(request, cx),
             Operation::Sends(SendRequest::Deliver(delivery)) => self.receive(request, delivery, cx),
             Operation::Sends(asked) => Turn::Done(self.answer_courier(request, asked, cx)),
             Operation::Job(asked) => self.answer_task(request, &asked, cx),
+            Operation::Order(order) => Turn::Done(self.obey(request, order, cx)),
             Operation::History => unreachable!("the owner answers a committed read"),
         }
     }
@@ -177,18 +190,28 @@ impl Actor {
             self.backup
                 .set_evidence(&message.id, Evidence::default(), cx.now_ms);
         }
-        if handler.call.busy_until_ms > cx.now_ms {
-            cx.count("temporary failures");
-            return self.fail(request, Failure::Transient, cx);
-        }
-        if handler.call.refuses {
+        let Call {
+            message, trouble, ..
+        } = handler.call;
+        if let Some(failure) = trouble.failure(cx.uptime_ms, cx.fixed.contains(&message)) {
+            cx.checker.stored_work.fails(message, failure, cx.now_ms);
+            cx.count(self.case_of(message, failure, cx.now_ms));
             return match &handler.delivery {
-                Some(delivery) => self.refuse_send(request, delivery, cx),
-                None => self.fail(request, Failure::Final, cx),
+                Some(delivery) if failure == Failure::Final => {
+                    self.refuse_send(request, delivery, cx)
+                }
+                _ => self.fail(request, failure, cx),
             };
         }
-        let reply = handler.reply.clone();
-        let change = self.handle(handler, cx);
+        let mut reply = handler.reply.clone();
+        let wants_result = handler
+            .delivery
+            .iter()
+            .any(|delivery| delivery.wants_result);
+        let mut change = self.handle(handler, cx);
+        if wants_result && let SendChange::Commit(committed) = &mut change.send_change {
+            reply = returning(committed, Kind::Result);
+        }
         self.commit(request, reply, change, cx)
     }
 
@@ -196,7 +219,7 @@ impl Actor {
     pub fn defer(&mut self, cx: &mut Context<'_>) -> Ran {
         let request = &self.request();
         if !self.backup.is_timer_firing() {
-            return self.fail(request, Failure::Transient, cx);
+            return self.fail(request, Failure::BackPressure, cx);
         }
         self.backup.defer_timer();
         self.reply(request, Blob::EMPTY, cx)
@@ -216,6 +239,22 @@ impl Actor {
     /// The oldest request.
     pub fn request(&self) -> Request {
         self.queue.front().expect("a request waits").clone()
+    }
+
+    /// The case that the failure of a handler covers.
+    fn case_of(&self, message: Message, failure: Failure, now_ms: u64) -> &'static str {
+        let mut timers = self.backup.timers().iter();
+        let is_overdue = timers
+            .next()
+            .is_some_and(|timer| timer.time() + DOWNTIME_MS / 2 < now_ms);
+        match (message.0, failure) {
+            (Kind::Timer, Failure::Transient) if is_overdue => "temporary errors of overdue timers",
+            (Kind::Timer, Failure::BackPressure) if is_overdue => "back pressure on overdue timers",
+            (Kind::Job, Failure::Final) => "last calls refused",
+            (Kind::Job, Failure::BackPressure) => "back pressure on last calls",
+            (_, Failure::Final) => "refusals",
+            _ => "temporary failures",
+        }
     }
 
     fn fire_timer(&mut self, request: &Request, cx: &mut Context<'_>) -> Turn {
@@ -239,7 +278,7 @@ impl Actor {
                 self.reply(request, SendReply::Decided(outcome).outcome(), cx)
             }
             Screening::Reply(reply) => self.reply(request, reply.outcome(), cx),
-            Screening::Later => self.fail(request, Failure::Transient, cx),
+            Screening::Later => self.fail(request, Failure::BackPressure, cx),
             Screening::Handle if is_page(self.key.kind()) => {
                 let change = self.handle_page(&delivery, cx);
                 self.commit(request, accepted, change, cx)
@@ -256,9 +295,13 @@ impl Actor {
     }
 
     fn refuse_send(&mut self, request: &Request, delivery: &Delivery, cx: &mut Context<'_>) -> Ran {
-        let reply = SendReply::Decided(ReceiptOutcome::Refused(String::new())).outcome();
         let epoch = cx.conditions.epoch_of(self.gen_);
-        let marked = Committed::of(delivery, SendOutcome::Refused, epoch);
+        let mut marked = Committed::of(delivery, SendOutcome::Refused, epoch);
+        let reply = if delivery.wants_result {
+            returning(&mut marked, Kind::OrElse)
+        } else {
+            SendReply::Decided(ReceiptOutcome::Refused(String::new())).outcome()
+        };
         self.commit(
             request,
             reply,
@@ -303,6 +346,7 @@ impl Actor {
     fn collect(&mut self, request: &Request, mut asked: Collect, cx: &mut Context<'_>) -> Ran {
         let (now_ms, mut data) = (cx.now_ms, None);
         if !asked.receipts.is_empty() && !self.send_state().outbox.is_empty() {
+            self.count_ignored_failures(&asked, cx);
             let change = changing(SendChange::Settle(Box::new(Settlement {
                 actor: self.key.clone(),
                 receipts: std::mem::take(&mut asked.receipts),
@@ -328,8 +372,8 @@ impl Actor {
         let (table, planted) = (self.backup.jobs(), cx.plan.planted);
         let (gone, superseded) = ((JobReply::Gone, None), JobReply::Wait(0, String::new()));
         let (reply, change) = match asked {
-            JobRequest::End(attempt, call) => match table.current(attempt, planted) {
-                Some(job) => {
+            JobRequest::End(..) | JobRequest::Deliver(_) => match table.last_call(asked, planted) {
+                Some((job, call)) => {
                     let mut handler = Handler::of(decode(call), Candidate::request(request));
                     handler.jobs.extend(job.end(planted));
                     handler.reply = replied(&JobReply::Gone);
@@ -338,9 +382,18 @@ impl Actor {
                 None => (superseded, None),
             },
             JobRequest::Fail(attempt, reason) => match table.current(attempt, planted) {
-                Some(job) => job.fail(POLICY, reason, cx.now_ms),
+                Some(job) => job.fail(POLICY, cx.conditions, reason, cx.now_ms),
                 None => (superseded, None),
             },
+            JobRequest::Keep(attempt, result) => {
+                let failed = self.backup.dead_letters().jobs();
+                let job = table.current(attempt, planted);
+                match job.map(|job| table.keep(job, result, failed, planted)) {
+                    Some(Ok(decision)) => decision,
+                    Some(Err(_)) => return Turn::Done(self.fail(request, Failure::TooLarge, cx)),
+                    None => (superseded, None),
+                }
+            }
             JobRequest::Begin(_) | JobRequest::BeginIsolated(_) | JobRequest::Release(_)
                 if request.is_forwarded() =>
             {
@@ -355,8 +408,8 @@ impl Actor {
                 table.get(*id).map_or(gone, |job| {
                     let owner = (self.gen_, cx.conditions);
                     let when = (cx.now_ms, matches!(asked, JobRequest::BeginIsolated(_)));
-                    let decision = job.begin(POLICY, owner, when, planted);
-                    report_verdict(&decision, decode::<Call>(&job.input).message, cx);
+                    let decision = table.begin(job, POLICY, owner, when, planted);
+                    report_verdict(&decision, message_in(&job.input), cx);
                     decision
                 })
             }
@@ -369,11 +422,11 @@ impl Actor {
         Turn::Done(self.commit(request, replied(&reply), change, cx))
     }
 
-    fn reply(&mut self, request: &Request, reply: Blob, cx: &mut Context<'_>) -> Ran {
+    pub(super) fn reply(&mut self, request: &Request, reply: Blob, cx: &mut Context<'_>) -> Ran {
         self.commit(request, reply, BackupChange::default(), cx)
     }
 
-    fn commit(
+    pub(super) fn commit(
         &mut self,
         request: &Request,
         reply: Blob,
@@ -385,10 +438,10 @@ impl Actor {
                 NoHeadroom::Full => "writes refused as full",
                 NoHeadroom::NoCredit => "writes without credit",
             });
-            let reply = Failure::Transient.outcome();
+            let reply = Failure::BackPressure.outcome();
             let data = self
                 .backup
-                .fail(request, &reply, FailureKind::NoHeadroom, || cx.now_ms);
+                .fail(request, &reply, FailureKind::NoHeadroom, "", || cx.now_ms);
             return Ran::Unchanged { reply, data };
         }
         let of_history = change.history.as_ref();
@@ -439,10 +492,13 @@ impl Actor {
     fn fail(&mut self, request: &Request, failure: Failure, cx: &Context<'_>) -> Ran {
         let kind = match failure {
             Failure::Transient => FailureKind::Transient,
-            Failure::Final | Failure::Quarantined | Failure::Forgotten => FailureKind::Final,
+            Failure::BackPressure => FailureKind::BackPressure,
+            Failure::Final | Failure::TooLarge | Failure::Quarantined | Failure::Forgotten => {
+                FailureKind::Final
+            }
         };
         let reply = failure.outcome();
-        let data = self.backup.fail(request, &reply, kind, || cx.now_ms);
+        let data = self.backup.fail(request, &reply, kind, "", || cx.now_ms);
         Ran::Done { reply, data }
     }
 }
@@ -482,12 +538,16 @@ impl Handler {
 fn report_verdict((reply, _): &JobDecision, message: Message, cx: &mut Context<'_>) {
     match reply {
         JobReply::Report(job) if job.has_lost_nodes() => cx.quarantine(message),
-        JobReply::Dropped(_) => {
-            cx.quarantine(message);
-            cx.checker.effects.job_is_dropped(message);
-        }
+        JobReply::Dropped(_) => cx.quarantine(message),
         _ => {}
     }
+}
+
+/// Stores the result of a send, and returns the outcome that carries it. The result is the kind of
+/// the call that the sender gets.
+fn returning(committed: &mut Committed, result: Kind) -> Blob {
+    let reply = committed.set_result(encode(&result));
+    reply.expect("a send has arrived").outcome()
 }
 
 fn changing(send_change: SendChange) -> BackupChange {

@@ -50,14 +50,15 @@ impl Cluster {
         processes.map(|it| it.number).collect()
     }
 
-    /// Makes a call whose handler sends, sets a timer, starts a job or emits events.
+    /// Makes a call whose handler sends, emits events, or starts or cancels a timer or a job.
     pub(super) fn call_any(&mut self) {
-        let work = match self.rng.between(0, 10) {
+        let work = match self.rng.between(0, 11) {
             0..=2 if self.plan.fills_memory => Work::Send(self.rng.between(10, 40) as u8),
             0..=2 => Work::Send(1),
             3 => Work::Send(self.rng.between(2, 8) as u8),
             4 | 5 => Work::Timer,
             6 => Work::Job,
+            7 => Work::Cancel(self.rng.pick(&[Kind::Timer, Kind::Job]).expect("a kind")),
             _ => Work::Emit(self.rng.between(1, 4) as u8),
         };
         let call = Call {
@@ -204,7 +205,7 @@ impl Cluster {
         self.read_events(at);
     }
 
-    fn any_account(&mut self) -> usize {
+    pub(super) fn any_account(&mut self) -> usize {
         self.rng.between(0, ACCOUNTS as u64) as usize
     }
 

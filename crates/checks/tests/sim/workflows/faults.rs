@@ -13,6 +13,9 @@ const NODES_MAX: usize = 5;
 /// From this pause on, in milliseconds, a process counts as hung.
 const HUNG_FROM_MS: u64 = 1_000;
 
+/// How long some power losses last, by the wall clocks.
+pub const DOWNTIME_MS: u64 = 3_600_000;
+
 /// A fault or an operation that hits a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
@@ -63,7 +66,14 @@ impl Run {
         let may_evict = cluster.serving().len() == running.len() || cluster.rng.percent(20);
         match cluster.rng.pick(faults).expect("a fault") {
             Fault::Crash => cluster.crash_and_restart(p),
-            Fault::PowerLoss if has_disks => self.lose_power(),
+            Fault::PowerLoss if has_disks => {
+                self.lose_power();
+                if self.cluster.rng.percent(60) {
+                    self.cluster
+                        .log(|| "the power is off for an hour".to_owned());
+                    self.cluster.downtime_ms += DOWNTIME_MS;
+                }
+            }
             Fault::HungDisk if has_disks => {
                 cluster.hang_disk(p);
                 if may_evict && cluster.rng.percent(60) {

@@ -2,6 +2,7 @@
 //! reports what it does to the checker, and its state only names the last of these facts.
 
 use serde::{Deserialize, Serialize};
+use statekeeper_protocol::dead_letters::FailedWork;
 use statekeeper_protocol::history::{
     EditContext, HistoryEdit, NewEvent, PageOrder, Retention, StoredHistory,
 };
@@ -9,15 +10,21 @@ use statekeeper_protocol::jobs::{JobChange, JobId, StoredJob};
 use statekeeper_protocol::sends::{Committed, Delivery, QueuedSend, SendChange, SendOutcome};
 use statekeeper_protocol::shard::{Backup, BackupChange, HistoryChange, StateChange, TimerChange};
 use statekeeper_protocol::snapshot::StoredTimer;
-use statekeeper_protocol::types::Epoch;
+use statekeeper_protocol::types::{Epoch, Key};
 
 use super::actor::{Actor, Context, Handler, number_at};
-use super::messages::{ACCOUNT, ACCOUNTS, Call, Kind, Message, Work, account};
+use super::dead_letters::messages_in;
+use super::messages::{
+    ACCOUNT, ACCOUNTS, Call, Kind, Message, OnFailure, Trouble, Work, account, message_in,
+};
 use crate::sim::calls::{decode, encode, padded};
-use crate::sim::invariants::{EventData, Fact, FactId};
+use crate::sim::invariants::{EventData, Fact, FactId, Lane};
 
 /// About four events fill a page.
 const PAGE_BYTES: usize = 64;
+
+/// The name that many timers and jobs of an actor share. The others have their id as their name.
+const SHARED_NAME: &str = "shared";
 
 /// The state of an actor.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -34,7 +41,11 @@ impl State {
         backup.state().map(|it| decode(it)).unwrap_or_default()
     }
 
-    fn record(&mut self, fact: Fact, cx: &mut Context<'_>) {
+    pub fn as_change(&self, cx: &Context<'_>) -> StateChange {
+        StateChange::State(padded(&encode(self), cx.plan.padding()))
+    }
+
+    pub fn record(&mut self, fact: Fact, cx: &mut Context<'_>) {
         self.last_fact = cx.checker.effects.record(self.last_fact, fact);
     }
 }
@@ -56,6 +67,7 @@ impl Actor {
             Kind::Request => "requests handled",
             Kind::Send => "sends handled",
             Kind::OrElse => "or_else calls handled",
+            Kind::Result => "results handled",
             Kind::Timer => "timers fired",
             Kind::Job => "jobs ended",
         });
@@ -64,47 +76,52 @@ impl Actor {
             Work::Timer => (Kind::Timer, 1),
             Work::Job => (Kind::Job, 1),
             Work::Poison(kind) => (kind, 1),
+            Work::Cancel(kind) => (kind, 0),
             Work::None | Work::Emit(_) => (Kind::Request, 0),
         };
-        let to = match kind {
-            Kind::Send => account(cx.rng.between(0, ACCOUNTS as u64) as usize),
-            _ => self.key.clone(),
-        };
+        // The work that the handler ends by its name.
+        let mut cancelled = Vec::new();
+        if let Work::Cancel(_) = work {
+            cancelled = self.cancel(kind, SHARED_NAME, &mut change, cx);
+        }
+        let to = account(cx.rng.between(0, ACCOUNTS as u64) as usize);
         for _ in 0..count {
             let call = new_call(kind, matches!(work, Work::Poison(_)), cx);
-            let Message(_, id) = call.message;
-            let has_or_else = kind == Kind::Send && cx.rng.percent(50);
-            let (to, name) = (to.clone(), id.to_string().into());
+            let name = if !call.is_poison && cx.rng.percent(50) {
+                SHARED_NAME.to_owned()
+            } else {
+                call.message.1.to_string()
+            };
+            let (lane, on_failure) = match kind {
+                Kind::Timer => {
+                    cancelled = self.set_timer(&name, call, &mut change, cx);
+                    (None, OnFailure::DeadLetter)
+                }
+                Kind::Job => {
+                    cancelled = self.start_job(&name, call, &mut change, cx);
+                    (Some(Lane::JobsNamed(name)), OnFailure::DeadLetter)
+                }
+                _ => {
+                    let (send, on_failure) = new_send(to.clone(), call, cx);
+                    sends.push(send);
+                    (Some(Lane::SendsTo(to.clone())), on_failure)
+                }
+            };
             let made = Fact::Made {
-                call,
-                to: to.clone(),
-                has_or_else,
+                message: call.message,
+                lane,
+                on_failure,
             };
             state.record(made, cx);
-            match kind {
-                Kind::Timer => {
-                    let after = cx.rng.between(0, 3_000);
-                    let timer = StoredTimer::new(cx.now_ms + after, after, encode(&call));
-                    let timer = StoredTimer { name, ..timer };
-                    change.timers.push(TimerChange::Set(timer));
-                }
-                Kind::Job => change.jobs.push(JobChange::Put(Box::new(StoredJob {
-                    name,
-                    id: JobId(u128::from(id).to_le_bytes()),
-                    input: encode(&call),
-                    started_ms: cx.now_ms,
-                    ..StoredJob::default()
-                }))),
-                _ => sends.push(QueuedSend {
-                    to,
-                    number: 0,
-                    made_ms: 0,
-                    epoch: Epoch(0),
-                    call: encode(&call),
-                    or_else: has_or_else.then(|| encode(&Call::plain(Message(Kind::OrElse, id)))),
-                    result_at: None,
-                }),
-            }
+        }
+        for other in cancelled.into_iter().filter(|other| *other != message) {
+            cx.count(match (work, kind) {
+                (Work::Cancel(_), Kind::Timer) => "timers cancelled",
+                (Work::Cancel(_), _) => "jobs cancelled",
+                (_, Kind::Timer) => "timers replaced",
+                _ => "jobs replaced",
+            });
+            state.record(Fact::Cancelled(other), cx);
         }
         if let Work::Emit(count) = work {
             let events = (0..count).map(|_| emit(&mut state, cx)).collect();
@@ -115,8 +132,89 @@ impl Actor {
             change.history = self.edit_history(HistoryEdit::Append(events, retention), cx);
         }
         change.send_change = self.send_change(sends, handler.delivery.as_ref(), cx);
-        change.state = StateChange::State(padded(&encode(&state), cx.plan.padding()));
+        change.state = state.as_change(cx);
         change
+    }
+
+    /// Sets a timer. Returns the work that this must replace.
+    fn set_timer(
+        &self,
+        name: &str,
+        call: Call,
+        change: &mut BackupChange,
+        cx: &mut Context<'_>,
+    ) -> Vec<Message> {
+        let after = cx.rng.between(0, 3_000);
+        change.timers.push(TimerChange::Set(StoredTimer {
+            name: name.into(),
+            ..StoredTimer::new(cx.now_ms + after, after, encode(&call))
+        }));
+        self.work_named(Kind::Timer, name, cx)
+    }
+
+    /// Starts a job. Returns the work that this must replace.
+    fn start_job(
+        &self,
+        name: &str,
+        call: Call,
+        change: &mut BackupChange,
+        cx: &mut Context<'_>,
+    ) -> Vec<Message> {
+        let mut replaced = self.work_named(Kind::Job, name, cx);
+        if !cx.conditions.keeps_failed_work() {
+            change.jobs.push(JobChange::Cancel(name.into()));
+        } else if let Some(begun) = self.backup.jobs().named(name).find(|job| job.attempt > 0) {
+            cx.count("jobs that wait for one of their name");
+            replaced.retain(|message| *message != message_in(&begun.input));
+        }
+        change.jobs.push(JobChange::Start(Box::new(StoredJob {
+            name: name.into(),
+            id: JobId(u128::from(call.message.1).to_le_bytes()),
+            input: encode(&call),
+            started_ms: cx.now_ms,
+            ..StoredJob::default()
+        })));
+        replaced
+    }
+
+    /// Cancels a timer or a job. Returns the work that this must end.
+    fn cancel(
+        &self,
+        kind: Kind,
+        name: &str,
+        change: &mut BackupChange,
+        cx: &mut Context<'_>,
+    ) -> Vec<Message> {
+        match kind {
+            Kind::Timer => change.timers.push(TimerChange::Cancel(name.into())),
+            _ => change.jobs.push(JobChange::Cancel(name.into())),
+        }
+        self.work_named(kind, name, cx)
+    }
+
+    /// The timers or the jobs with this name, also those in dead letters.
+    fn work_named(&self, kind: Kind, name: &str, cx: &mut Context<'_>) -> Vec<Message> {
+        let timers = self
+            .backup
+            .timers()
+            .iter()
+            .filter(|timer| timer.name == name);
+        let jobs = self.backup.jobs().named(name).map(|job| &job.input);
+        let calls = timers.map(|timer| &timer.call).chain(jobs);
+        let mut messages: Vec<_> = calls.map(|call| message_in(call)).collect();
+        messages.retain(|message| message.0 == kind);
+        for letter in &self.backup.dead_letters().0 {
+            let has_name = match (&letter.work, kind) {
+                (FailedWork::Timer(timer), Kind::Timer) => timer.name == name,
+                (FailedWork::Job(job, _), Kind::Job) => job.name == name,
+                _ => false,
+            };
+            if has_name {
+                cx.count("dead letters discarded by their name");
+                messages.extend(messages_in(letter));
+            }
+        }
+        messages
     }
 
     /// The change of a page that gets an order: see `gen_server/history/pages.rs`.
@@ -171,15 +269,62 @@ impl Actor {
             return SendChange::None;
         }
         let epoch = cx.conditions.epoch_of(self.gen_);
-        for send in &mut sends {
-            (send.number, send.made_ms, send.epoch) = (number_at(cx.now_ms), cx.now_ms, epoch);
-        }
+        sends.iter_mut().for_each(|send| send.made_ms = cx.now_ms);
+        let stream = self.stamp(&mut sends, cx);
         let arrival = delivery.map(|it| Committed::of(it, SendOutcome::Accepted, epoch));
         SendChange::Commit(Box::new(Committed {
             sends,
-            stream: cx.rng.between(1, 1 << 32),
+            stream,
             ..arrival.unwrap_or_default()
         }))
+    }
+
+    /// Gives sends their number and their epoch. Returns an id for their stream.
+    pub(super) fn stamp(&self, sends: &mut [QueuedSend], cx: &mut Context<'_>) -> u64 {
+        for send in sends {
+            send.number = number_at(cx.now_ms);
+            send.epoch = cx.conditions.epoch_of(self.gen_);
+        }
+        cx.rng.between(1, 1 << 32)
+    }
+}
+
+/// A send of this call, with a random way to handle its failure.
+fn new_send(to: Key, call: Call, cx: &mut Context<'_>) -> (QueuedSend, OnFailure) {
+    let on_failure = match cx.rng.between(0, 10) {
+        0..=3 => OnFailure::DeadLetter,
+        4 => OnFailure::Ignore,
+        // The space for a result would take much of so small a budget.
+        5 | 6 if !cx.plan.fills_memory => OnFailure::Result,
+        _ => OnFailure::OrElse,
+    };
+    let or_else = matches!(on_failure, OnFailure::OrElse | OnFailure::Result).then(|| Call {
+        trouble: new_trouble(3, cx),
+        ..Call::plain(Message(Kind::OrElse, call.message.1))
+    });
+    let send = QueuedSend {
+        to,
+        number: 0,
+        made_ms: 0,
+        epoch: Epoch(0),
+        call: encode(&call),
+        or_else: or_else.as_ref().map(encode),
+        result_at: (on_failure == OnFailure::Result).then_some((0, 1)),
+        ignores_failure: on_failure == OnFailure::Ignore,
+    };
+    (send, on_failure)
+}
+
+/// A random trouble. It is one that ends by itself with this chance.
+fn new_trouble(temporary_percent: u64, cx: &mut Context<'_>) -> Trouble {
+    if cx.rng.percent(temporary_percent) {
+        let until = cx.uptime_ms + cx.rng.between(0, 10_000);
+        let troubles = [Trouble::Busy(until), Trouble::BackPressure(until)];
+        cx.rng.pick(&troubles).expect("a trouble")
+    } else if cx.rng.percent(12) {
+        Trouble::Refuses
+    } else {
+        Trouble::None
     }
 }
 
@@ -194,15 +339,21 @@ fn new_call(kind: Kind, is_poison: bool, cx: &mut Context<'_>) -> Call {
     if is_poison {
         return call;
     }
-    call.refuses = kind != Kind::Timer && rng.percent(12);
-    if rng.percent(if kind == Kind::Send { 3 } else { 15 }) {
-        call.busy_until_ms = cx.now_ms + rng.between(0, 10_000);
+    call.trouble = match kind {
+        Kind::Send => new_trouble(3, cx),
+        Kind::Timer => new_trouble(30, cx),
+        _ => new_trouble(15, cx),
+    };
+    if kind == Kind::Job && cx.rng.percent(50) {
+        call.last_trouble = new_trouble(15, cx);
     }
-    call.work = match rng.between(0, 10) {
+    call.work = match cx.rng.between(0, 10) {
         // A handler that adds more than it frees may wait for good.
         _ if cx.plan.fills_memory => Work::None,
         0 | 1 => Work::Send(1),
         2 => Work::Emit(1),
+        3 if kind == Kind::Timer => Work::Timer,
+        3 if kind == Kind::Job => Work::Job,
         _ => Work::None,
     };
     call

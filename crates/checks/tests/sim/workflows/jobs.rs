@@ -1,11 +1,13 @@
 //! The tasks that run the jobs of a node's actors. This mirrors `runtime/jobs/driver.rs`.
 
 use statekeeper_protocol::blob::Blob;
-use statekeeper_protocol::jobs::{AttemptId, JobId, JobReply, JobRequest, JobTable};
+use statekeeper_protocol::jobs::{
+    AttemptId, BLOCKED_POLL_MS, JobId, JobReply, JobRequest, JobTable,
+};
 use statekeeper_protocol::types::{DurableSince, Key};
 
-use super::messages::{Call, Message, job_request, reply_in};
-use super::node::{Asker, NodeEvent, Outcome};
+use super::messages::{Call, Failure, Message, job_request, reply_in};
+use super::node::{Asker, CallError, NodeEvent, Outcome};
 use super::probation::{HOLD_MAX_MS, POLL_MS, WAIT_MAX_MS};
 use crate::sim::calls::{decode, encode};
 use crate::sim::cluster::Cluster;
@@ -23,6 +25,8 @@ pub struct Task {
     pub id: JobId,
     input: Call,
     is_running: bool,
+    /// Whether an attempt is open that only has the last call left.
+    is_delivering: bool,
 }
 
 /// The next step of a task. The steps that follow a request or a wait get its outcome.
@@ -34,11 +38,16 @@ pub enum TaskStep {
     Begun(Option<DurableSince>),
     /// The task has waited this long for the turn of an isolated attempt.
     Isolate(Option<DurableSince>, u64),
-    /// The attempt is durable. With `true` it only reports a failure.
-    Run(AttemptId, bool),
-    /// The job's own code ends.
+    /// The attempt is durable, and runs the job's own code.
+    Run(AttemptId),
+    /// That code ends.
     Ran(AttemptId),
-    /// The task reports the end of its attempt.
+    /// The task offers the result of an attempt that has ended at that time.
+    Keep(AttemptId, u64),
+    Kept(AttemptId, u64),
+    /// The handler has got a result that the actor could not store.
+    Offered(AttemptId, u64),
+    /// The task delivers a last call that the actor can give again, or reports a failure.
     Report(JobRequest),
     Reported(JobRequest),
 }
@@ -49,13 +58,9 @@ impl Task {
         self.is_running.then_some(self.input.message)
     }
 
-    /// The request with the last call of the job.
-    fn end(&self, attempt: AttemptId) -> JobRequest {
-        let call = Call {
-            work: self.input.work,
-            ..Call::plain(self.input.message)
-        };
-        JobRequest::End(attempt, encode(&call))
+    /// The job, while an attempt delivers its last call.
+    pub fn delivering(&self) -> Option<Message> {
+        self.is_delivering.then_some(self.input.message)
     }
 }
 
@@ -75,6 +80,7 @@ impl Cluster {
                     id: job.id,
                     input: decode(&job.input),
                     is_running: false,
+                    is_delivering: false,
                 };
                 let number = self.clients.token();
                 node.tasks.insert(number, task);
@@ -101,6 +107,8 @@ impl Cluster {
 
     /// Takes the next step of a task, unless it was stopped.
     pub(super) fn step_task(&mut self, p: u64, number: u64, step: TaskStep, outcome: Outcome) {
+        self.report_step(p, number, &step, &outcome);
+        let now = self.now;
         let (now_ms, since) = (self.wall_clock_ms(), self.begin_durable(p));
         let Some(node) = self.node(p) else {
             return;
@@ -118,9 +126,12 @@ impl Cluster {
         };
         match step {
             TaskStep::Begin | TaskStep::Ran(_) => node.job_isolation.hold(number, now_ms, 0),
-            TaskStep::Run(..) => node.job_isolation.hold(number, now_ms, HOLD_MAX_MS),
+            TaskStep::Run(_) | TaskStep::Report(_) => {
+                node.job_isolation.hold(number, now_ms, HOLD_MAX_MS)
+            }
             _ => {}
         }
+        task.is_delivering &= !matches!(step, TaskStep::Begin);
         let (delay, next) = match (step, outcome) {
             (TaskStep::Begin, _) if node.conditions.has_stores && since.is_none() => {
                 (RETRY_PAUSE_MS, TaskStep::Begin)
@@ -137,19 +148,41 @@ impl Cluster {
                 }
                 (POLL_MS, TaskStep::Isolate(since, waited + POLL_MS))
             }
-            (TaskStep::Report(request), _) => {
+            (TaskStep::Report(request), Ok(_)) => {
                 return ask(self, &request, TaskStep::Reported(request.clone()));
             }
+            (TaskStep::Keep(attempt, ended_at), _) if node.conditions.keeps_failed_work() => {
+                let request = JobRequest::Keep(attempt.clone(), last_call(input));
+                return ask(self, &request, TaskStep::Kept(attempt, ended_at));
+            }
+            (TaskStep::Keep(attempt, ended_at), _)
+            | (
+                TaskStep::Kept(attempt, ended_at),
+                Err(CallError::Failed(Failure::BackPressure | Failure::TooLarge)),
+            ) => {
+                self.count("results offered without being stored");
+                let request = JobRequest::End(attempt.clone(), last_call(input));
+                return ask(self, &request, TaskStep::Offered(attempt, ended_at));
+            }
+            (TaskStep::Kept(attempt, ended_at) | TaskStep::Offered(attempt, ended_at), Err(_)) => {
+                (RETRY_PAUSE_MS, TaskStep::Keep(attempt, ended_at))
+            }
+            (
+                TaskStep::Reported(JobRequest::End(attempt, _) | JobRequest::Deliver(attempt)),
+                Err(CallError::Failed(Failure::Final | Failure::Quarantined)),
+            ) => (
+                0,
+                TaskStep::Report(JobRequest::Fail(attempt, String::new())),
+            ),
             (TaskStep::Reported(request), Err(_)) => (RETRY_PAUSE_MS, TaskStep::Report(request)),
             (_, Err(_)) => (RETRY_PAUSE_MS, TaskStep::Begin),
             (TaskStep::Begun(since), Ok(reply)) => {
                 return self.follow_reply(p, number, &reply, since);
             }
-            (TaskStep::Reported(_), Ok(reply)) => {
+            (TaskStep::Kept(..) | TaskStep::Offered(..) | TaskStep::Reported(_), Ok(reply)) => {
                 return self.follow_reply(p, number, &reply, None);
             }
-            (TaskStep::Run(attempt, true), Ok(_)) => (0, TaskStep::Report(task.end(attempt))),
-            (TaskStep::Run(attempt, false), Ok(_)) => {
+            (TaskStep::Run(attempt), Ok(_)) => {
                 task.is_running = input.ms > 0 || input.is_poison;
                 self.log(|| format!("process {p} runs attempt {} of {input:?}", attempt.number));
                 self.count(match attempt.number {
@@ -161,31 +194,83 @@ impl Cluster {
             (TaskStep::Ran(_), Ok(_)) if input.is_poison => return self.die_of(p, input.message),
             (TaskStep::Ran(attempt), Ok(_)) => {
                 task.is_running = false;
-                let request = match input.refuses || input.busy_until_ms > now_ms {
-                    true => JobRequest::Fail(attempt, String::new()),
-                    false => task.end(attempt),
-                };
-                (0, TaskStep::Report(request))
+                match input.trouble.failure(now, false) {
+                    Some(_) => (
+                        0,
+                        TaskStep::Report(JobRequest::Fail(attempt, String::new())),
+                    ),
+                    None => (0, TaskStep::Keep(attempt, now)),
+                }
             }
         };
         self.after_on(p, delay, NodeEvent::Task(number, next));
     }
 
+    /// Tells the checker if a task learns that its result is stored, or runs the job's code.
+    fn report_step(&mut self, p: u64, number: u64, step: &TaskStep, outcome: &Outcome) {
+        let Some(task) = self.node(p).and_then(|node| node.tasks.get(&number)) else {
+            return;
+        };
+        let job = task.input.message;
+        let checker = &mut self.checker;
+        match (step, outcome) {
+            (TaskStep::Kept(attempt, ended_at), Ok(reply))
+                if matches!(reply_in(reply), JobReply::Deliver(_)) =>
+            {
+                checker
+                    .stored_work
+                    .has_result(job, attempt.number, *ended_at);
+            }
+            // No result of these jobs is too large.
+            (TaskStep::Kept(attempt, ended_at), Err(CallError::Failed(Failure::TooLarge))) => {
+                checker
+                    .stored_work
+                    .has_result(job, attempt.number, *ended_at);
+            }
+            (TaskStep::Run(attempt), Ok(_)) => {
+                let may_be_gone = |since| checker.effects.may_have_rolled_back(since);
+                if let Err(violation) = checker.stored_work.runs(job, attempt.number, may_be_gone) {
+                    checker.unless_lost(violation);
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// Does what the actor has replied. An attempt first waits for the disks, if there are any.
     fn follow_reply(&mut self, p: u64, number: u64, reply: &Blob, since: Option<DurableSince>) {
-        let (delay, next) = match reply_in(reply) {
-            JobReply::Run(job) => (0, TaskStep::Run(job.attempt_id(), false)),
-            JobReply::Report(job) => (0, TaskStep::Run(job.attempt_id(), true)),
+        let reply = reply_in(reply);
+        let task = self.node(p).and_then(|node| node.tasks.get_mut(&number));
+        let task = task.expect("the task runs");
+        task.is_delivering = matches!(reply, JobReply::Report(_) | JobReply::Deliver(_));
+        let (delay, next) = match reply {
+            JobReply::Run(job) => (0, TaskStep::Run(job.attempt_id())),
+            JobReply::Report(job) => {
+                let end = JobRequest::End(job.attempt_id(), last_call(task.input));
+                (0, TaskStep::Report(end))
+            }
+            JobReply::Deliver(attempt) => (0, TaskStep::Report(JobRequest::Deliver(attempt))),
             JobReply::Isolate => (0, TaskStep::Isolate(since, 0)),
+            // A real node wakes a job that waits for another.
+            JobReply::Wait(BLOCKED_POLL_MS, _) => (RETRY_PAUSE_MS, TaskStep::Begin),
             JobReply::Wait(ms, _) => (ms, TaskStep::Begin),
             JobReply::Gone | JobReply::Dropped(_) => {
                 self.node(p).map(|it| it.tasks.remove(&number));
                 return;
             }
         };
-        match since.filter(|_| matches!(next, TaskStep::Run(..))) {
+        match since.filter(|_| matches!(next, TaskStep::Run(_) | TaskStep::Report(_))) {
             Some(since) => self.await_disks(p, since, Asker::Task(number, next)),
             None => self.after_on(p, delay, NodeEvent::Task(number, next)),
         }
     }
+}
+
+/// The last call of the job with this input.
+fn last_call(input: Call) -> Blob {
+    encode(&Call {
+        trouble: input.last_trouble,
+        work: input.work,
+        ..Call::plain(input.message)
+    })
 }

@@ -12,9 +12,11 @@ use statekeeper_protocol::types::{ActorKind, Key, RequestId};
 
 use crate::sim::calls::{decode, encode};
 
-/// The first bytes of a client's call, and of a job's request. The protocol uses neither.
+/// The first bytes of a client's call, a job's request and an operator's order. The protocol uses
+/// none of them.
 const CALL: u8 = 100;
 const JOB: u8 = 101;
+const ORDER: u8 = 102;
 
 /// The first byte of a query about a history, and the length of the header of its reply: see
 /// `engine/replication/committed_read.rs`.
@@ -41,8 +43,10 @@ pub fn account(n: usize) -> Key {
 pub enum Kind {
     Request,
     Send,
-    /// The `or_else` call of the send with the same id.
+    /// The call that reports the failure of the send with the same id.
     OrElse,
+    /// The call that reports its success.
+    Result,
     Timer,
     /// The attempts of a job, and its last call.
     Job,
@@ -55,16 +59,48 @@ pub struct Message(pub Kind, pub u64);
 /// A call, or the input of a job.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Call {
+    /// This is the first field, so that the result of a send can replace the kind in its call.
     pub message: Message,
     /// For how long the handler runs. 0 stands for microseconds, in which no fault can occur.
     pub ms: u64,
     /// The handler kills its node.
     pub is_poison: bool,
-    /// The handler fails for good.
-    pub refuses: bool,
-    /// Until this Unix time the handler fails with a temporary error.
-    pub busy_until_ms: u64,
+    /// How the handler fails, or the code of a job.
+    pub trouble: Trouble,
+    /// How the last call of a job fails.
+    pub last_trouble: Trouble,
     pub work: Work,
+}
+
+/// How a handler fails. The times are those of the simulation, so no downtime ends a trouble.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Trouble {
+    None,
+    /// It fails for good, until an operator fixes it.
+    Refuses,
+    /// It has a temporary error until then.
+    Busy(u64),
+    /// It meets back pressure until then.
+    BackPressure(u64),
+}
+
+/// What becomes of work that fails.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OnFailure {
+    DeadLetter,
+    /// A send ignores its failure.
+    Ignore,
+    /// Its sender gets a call.
+    OrElse,
+    /// Its sender gets a call, also after a success.
+    Result,
+}
+
+/// What an operator does with the dead letter that has this id.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum Order {
+    Retry(u64),
+    Discard(u64),
 }
 
 /// A handler's work besides recording its call.
@@ -79,6 +115,31 @@ pub enum Work {
     Emit(u8),
     /// Makes a poison message of this kind.
     Poison(Kind),
+    /// Cancels the timer or the job with the name that many share.
+    Cancel(Kind),
+}
+
+impl Trouble {
+    /// The failure of a handler that ends now.
+    pub fn failure(self, now: u64, is_fixed: bool) -> Option<Failure> {
+        match self {
+            Self::Refuses if !is_fixed => Some(Failure::Final),
+            Self::Busy(until) if now < until => Some(Failure::Transient),
+            Self::BackPressure(until) if now < until => Some(Failure::BackPressure),
+            _ => None,
+        }
+    }
+}
+
+impl Order {
+    pub fn request(self) -> Request {
+        requests::plain(encode(&(ORDER, self)))
+    }
+}
+
+/// The message of a serialized call.
+pub fn message_in(call: &[u8]) -> Message {
+    decode::<Call>(call).message
 }
 
 impl Call {
@@ -88,8 +149,8 @@ impl Call {
             message,
             ms: 0,
             is_poison: false,
-            refuses: false,
-            busy_until_ms: 0,
+            trouble: Trouble::None,
+            last_trouble: Trouble::None,
             work: Work::None,
         }
     }
@@ -113,6 +174,7 @@ pub enum Operation {
     Call(Call),
     Sends(SendRequest),
     Job(JobRequest),
+    Order(Order),
     Timer,
     History,
 }
@@ -123,6 +185,7 @@ impl Operation {
         match request.call() {
             [CALL, call @ ..] => Self::Call(decode(call)),
             [JOB, asked @ ..] => Self::Job(codec::read(asked).expect("a request of a job")),
+            [ORDER, order @ ..] => Self::Order(decode(order)),
             [HISTORY_READ, ..] => Self::History,
             other if requests::time_of(other).is_some() => Self::Timer,
             other => Self::Sends(requests::send_request_of(other).expect("a request about sends")),
@@ -135,6 +198,9 @@ impl Operation {
 pub enum Failure {
     Final,
     Transient,
+    BackPressure,
+    /// The result of a job exceeds a limit.
+    TooLarge,
     Quarantined,
     /// The request is a duplicate, and its reply is evicted.
     Forgotten,

@@ -15,6 +15,7 @@
 //! | `handlers.rs` | the handlers of the application and of pages |
 //! | `node.rs` | runs the actors and the courier of a node, and makes their requests |
 //! | `jobs.rs` | the tasks of jobs |
+//! | `dead_letters.rs` | failed work, and the operator who retries or discards it |
 //! | `shutdown.rs` | graceful restarts and full shutdowns |
 //! | `budget.rs` | the memory budgets |
 //! | `clients.rs` | callers, and readers of events |
@@ -27,6 +28,7 @@
 mod actor;
 mod budget;
 mod clients;
+mod dead_letters;
 mod faults;
 mod handlers;
 mod jobs;
@@ -49,6 +51,7 @@ use super::run::{Counts, Failure, catch_panic, describe, judged};
 use faults::Fault::{self, Crash, Eviction, HungDisk, Operation, PowerLoss};
 use handlers::State;
 use messages::{ACCOUNTS, Kind, account};
+use node::Asker;
 
 pub use clients::Reader;
 pub use node::{CALL_TIMEOUT_MS, Node, NodeEvent};
@@ -168,7 +171,10 @@ impl Run {
         }
         self.restart_beside_hung_disk()?;
         self.heal()?;
-        self.settle()?;
+        self.finish_work()?;
+        self.cluster.tend_dead_letters();
+        self.finish_work()?;
+        self.finish_reading()?;
         self.cluster.judge_effects(scenario)
     }
 
@@ -183,6 +189,9 @@ impl Run {
             if cluster.rng.percent(10) {
                 let reader = cluster.rng.between(0, ACCOUNTS as u64);
                 cluster.read_events(reader as usize);
+            }
+            if cluster.rng.percent(3) {
+                cluster.tend_any_dead_letter();
             }
             self.pass(STEP_MS)?;
         }
@@ -233,15 +242,21 @@ impl Run {
         Err(format!("hung disks: a node is not admitted: {nodes}"))
     }
 
-    /// Without clients, all sends, timers and jobs end, and each reader reaches the last event.
-    fn settle(&mut self) -> Result<(), String> {
+    /// Without clients, all sends, timers and jobs end.
+    fn finish_work(&mut self) -> Result<(), String> {
         let end = self.cluster.now + SETTLE_MAX_MS;
         while let Some(left) = self.cluster.leftover() {
             if self.cluster.now >= end {
                 return Err(format!("{left}: {}", describe(&self.cluster)));
             }
+            self.cluster.unblock_work();
             self.pass(500)?;
         }
+        Ok(())
+    }
+
+    /// Each reader reaches the last event.
+    fn finish_reading(&mut self) -> Result<(), String> {
         self.cluster.add_readers();
         let since = self.cluster.now;
         while let Some(late) = self.cluster.readers.iter().find(|it| it.at_end < since) {
@@ -280,7 +295,9 @@ impl Cluster {
             .processes
             .values()
             .flat_map(|it| it.node.pending.values());
-        if let Some(call) = pending.find(|it| matches!(it.asker, node::Asker::Client(_))) {
+        if let Some(call) =
+            pending.find(|it| matches!(it.asker, Asker::Client(_) | Asker::Operator))
+        {
             return Some(format!("I4: {call:?} has no outcome"));
         }
         if self.is_full() {
@@ -313,9 +330,17 @@ impl Cluster {
         }
         let backups = Vec::from_iter((0..ACCOUNTS).map(|at| self.newest(&account(at))));
         let states = Vec::from_iter(backups.iter().map(State::of));
-        let ends = (0..ACCOUNTS).map(|at| (account(at), states[at].last_fact));
-        let (effects, poison) = (&self.checker.effects, &self.checker.poison);
-        effects.verdict(ends, poison, !is_poison)?;
+        let ends: Vec<_> = states.iter().map(|state| state.last_fact).collect();
+        let effects = &self.checker.effects;
+        effects.verdict(&ends, !is_poison)?;
+        let letters = backups.iter().flat_map(|backup| &backup.dead_letters().0);
+        let failed = letters.flat_map(dead_letters::messages_in);
+        self.checker
+            .stored_work
+            .verdict(effects.surviving(&ends), failed)?;
+        for (at, backup) in backups.iter().enumerate() {
+            self.check_index(&account(at), backup)?;
+        }
         for (reader, state) in self.readers.iter().zip(states.iter().cycle()) {
             if reader.seen.is_some_and(|(id, _)| id != state.last_event) {
                 return Err(format!("E1: {reader:?} has not read the end of {state:?}"));
@@ -329,11 +354,11 @@ impl Cluster {
             }
         }
         if let Scenario::Poison(kind) = scenario
-            && poison.has_stopped_poison()
+            && self.checker.poison.has_stopped_poison()
         {
             self.count(match kind {
                 Kind::Request => "poison requests stopped",
-                Kind::Send | Kind::OrElse => "poison sends stopped",
+                Kind::Send | Kind::OrElse | Kind::Result => "poison sends stopped",
                 Kind::Timer => "poison timers stopped",
                 Kind::Job => "poison jobs stopped",
             });

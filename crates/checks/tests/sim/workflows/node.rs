@@ -66,6 +66,7 @@ pub enum Asker {
     Cast,
     Client(ClientCall),
     Reader(usize),
+    Operator,
     Courier(Purpose, DurableSince),
     /// The courier waits for the disks.
     Stable,
@@ -140,7 +141,11 @@ impl Node {
             Asker::TurnEnd(_, message) => Some(message),
             _ => None,
         });
-        begun.map(|it| it.call.message).chain(ended)
+        let deliveries = self.tasks.values().filter_map(Task::delivering);
+        begun
+            .map(|it| it.call.message)
+            .chain(ended)
+            .chain(deliveries)
     }
 
     /// Stops the actors of a shard whose incarnation has ended, and their jobs.
@@ -265,11 +270,11 @@ impl Cluster {
     /// Makes a request. The asker gets exactly one outcome, unless its process ends.
     pub(super) fn call(&mut self, p: u64, key: Key, mut request: Request, asker: Asker) {
         request.kind = match Operation::of(&request) {
-            Operation::Call(_) => request.kind,
+            Operation::Call(_) | Operation::Order(_) => request.kind,
             Operation::Timer | Operation::Sends(_) | Operation::Job(_) => RequestKind::Stored,
             Operation::History => RequestKind::Cast,
         };
-        let is_inside = !matches!(asker, Asker::Client(_) | Asker::Reader(_));
+        let is_inside = !matches!(asker, Asker::Client(_) | Asker::Reader(_) | Asker::Operator);
         let Some(token) = self.register(p, asker, Some(key.clone())) else {
             return;
         };
@@ -365,7 +370,7 @@ impl Cluster {
         }
         let reason = |error| format!("{error:?}");
         match asker {
-            Asker::Cast => {}
+            Asker::Cast | Asker::Operator => {}
             Asker::Client(call) => self.answer_caller(p, call, outcome),
             Asker::Reader(reader) => self.answer_reader(reader, outcome),
             Asker::Courier(purpose, since) => {
@@ -419,7 +424,6 @@ impl Cluster {
                     None if has_stores => self.end_stable_wait(p, Err(CallError::NotExecuted)),
                     None => self.end_stable_wait(p, Ok(Blob::EMPTY)),
                 },
-                CourierEffect::Dropped { .. } => self.count("sends dropped"),
                 CourierEffect::InDoubt { .. } => self.count("sends in doubt"),
             }
         }
@@ -452,6 +456,8 @@ impl Cluster {
             isolation: &mut node.isolation,
             ledger: &mut node.ledger,
             now_ms,
+            uptime_ms: self.now,
+            fixed: &self.fixed,
             plan: &self.plan,
             rng: &mut self.rng,
             checker: &mut self.checker,
@@ -473,6 +479,7 @@ impl Cluster {
             }
             turn => turn,
         };
+        actor.report_failures(&mut cx);
         let (wakes, next) = (cx.wakes, NodeEvent::Turn(key.clone(), instance, true));
         match turn {
             Turn::Runs(handler) => {
