@@ -11,6 +11,7 @@ mod change_tracking;
 mod data;
 mod drain;
 mod durability;
+mod failed_timers;
 mod hashing;
 mod history;
 mod ids;

@@ -13,6 +13,7 @@ impl Config {
             faults,
             restart,
             wants_result: false,
+            retries: None,
             planted: Planted::NONE,
         }
     }
@@ -22,11 +23,16 @@ impl Config {
         self
     }
 
+    const fn with_retry(mut self) -> Self {
+        self.retries = Some(1);
+        self
+    }
+
     /// The situations that this configuration must reach.
     pub(super) fn situations(self) -> impl Iterator<Item = Property<Sends>> {
         let situations: [Situation<Sends>; _] = [
             (
-                true,
+                self.retries.is_none(),
                 "the sender gets the `or_else` call of its last send",
                 |model, s| model.ends_at(s, SENDER),
             ),
@@ -55,6 +61,28 @@ impl Config {
                 self.wants_result,
                 "the result of an accepted send arrives",
                 |_, s| s.actors[SENDER].result == Some(1),
+            ),
+            (
+                self.retries.is_some(),
+                "a retried send takes effect",
+                |_, s| {
+                    let [sender, receiver] = &s.actors;
+                    sender
+                        .retried
+                        .iter()
+                        .any(|id| receiver.handled.contains(&(*id, true)))
+                },
+            ),
+            (
+                self.retries.is_some(),
+                "a retried send fails again",
+                |_, s| {
+                    let sender = &s.actors[SENDER];
+                    sender
+                        .failed
+                        .iter()
+                        .any(|send| sender.tries(send.call[0]) > 1)
+                },
             ),
         ];
         applicable(situations)
@@ -142,6 +170,17 @@ fn a_result_arrives_once_through_an_export() {
     check(
         Config::new(1, 0, Some(Restart::Export)).with_result(),
         Small,
+    );
+}
+
+#[test]
+fn a_refused_send_becomes_one_dead_letter_and_its_retry_takes_effect_once() {
+    check(Config::new(1, 0, None).with_retry(), Small);
+    check(Config::new(1, 1, None).with_retry(), Medium);
+    check(Config::new(2, 0, None).with_retry(), Medium);
+    check(
+        Config::new(1, 0, Some(Restart::PowerLoss)).with_retry(),
+        Medium,
     );
 }
 

@@ -1,6 +1,7 @@
 //! Reliable sends, model-checked: a send that survives takes effect exactly once and in order, or
 //! its sender gets the `or_else` call exactly once. No effect survives without its cause. A send
-//! that wants its result gets the outcome that its receiver has decided, exactly once.
+//! that wants its result gets the outcome that its receiver has decided, exactly once. A refused send
+//! without a call becomes one dead letter, and takes effect once if an operator retries it.
 //!
 //! The [`SendState`]s and the [`Courier`]s are the shipped code. A sender and a receiver begin on
 //! different nodes. Requests arrive in any order, and the receiver may refuse any send. A reply
@@ -28,12 +29,14 @@ use stateright::{Model, Property};
 use crate::hashing::{Fingerprints, fingerprint};
 
 mod checks;
+mod dead_letters;
 
 const ONCE: &str = "no send is handled twice";
 const ORDER: &str = "sends are handled in order";
 const CAUSE: &str = "no effect lacks its cause";
 const KEPT: &str = "a send is in the outbox until it has ended";
 const RESULT: &str = "a result is what the receiver has decided";
+const FAILED: &str = "a dead letter is the only copy of a send that was refused";
 const ENDS: &str = "without further faults, both send states become empty";
 
 /// The indexes of the actors, and of the nodes on which they begin.
@@ -52,6 +55,8 @@ struct Config {
     restart: Option<Restart>,
     /// Whether the first send wants its result.
     wants_result: bool,
+    /// If the sends have no `or_else` call: how many dead letters an operator retries.
+    retries: Option<u8>,
     planted: Planted,
 }
 
@@ -80,6 +85,9 @@ struct Actor {
     /// The second byte of the call that takes the result: 1 if accepted, 0 if refused, and 2 for
     /// the placeholder.
     result: Option<u8>,
+    /// Its dead letters, and the ids of those that were retried.
+    failed: Vec<QueuedSend>,
+    retried: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -119,12 +127,14 @@ struct State {
     epoch: Epoch,
     phase: Phase,
     sends: u8,
+    retries: u8,
     faults: u8,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Action {
     Send,
+    Retry,
     /// The open request of that node with that index arrives. If true, its handler accepts.
     Arrive(usize, usize, bool),
     ArriveLate(usize, bool),
@@ -215,7 +225,8 @@ impl State {
     fn has_each_send(&self, wants_result: bool) -> bool {
         let [sender, receiver] = &self.actors;
         sender.sent.iter().all(|id| {
-            sender.send_state.outbox.iter().any(|it| it.call[0] == *id)
+            let mut kept = sender.send_state.outbox.iter().chain(&sender.failed);
+            kept.any(|send| send.call[0] == *id)
                 || receiver.handled.contains(&(*id, true)) && !(wants_result && *id == 1)
                 || sender.handled.iter().any(|(other, _)| other == id)
         })
@@ -265,7 +276,7 @@ impl Sends {
         faults
     }
 
-    /// A tombstone stays while it has sends or marks, and until it is durable. Each
+    /// A tombstone stays while it has sends, marks or dead letters, and until it is durable. Each
     /// request restarts its grace period, which outlasts a delivery, and a receipt that relies on
     /// its floor.
     fn may_purge(&self, s: &State, actor: usize) -> bool {
@@ -276,6 +287,7 @@ impl Sends {
         let mut open = s.nodes.iter().flat_map(|it| &it.open);
         let mut pairs = s.nodes.iter().flat_map(|it| it.courier.report().pairs);
         !s.actors[actor].send_state.is_pending()
+            && s.actors[actor].failed.is_empty()
             && s.copies[actor].is_none()
             && !s.late.iter().any(|(to, it)| relies(*to, it))
             && !open.any(|(to, it, _)| relies(*to, it))
@@ -302,7 +314,7 @@ impl Sends {
                     node.open.push((to, request, purpose));
                 }
                 CourierEffect::AwaitStable { .. } => node.wait = Some(wait),
-                CourierEffect::Dropped { .. } | CourierEffect::InDoubt { .. } => {}
+                CourierEffect::InDoubt { .. } => {}
             }
         }
         node.courier.forget_history();
@@ -337,11 +349,12 @@ impl Sends {
             number: 0,
             made_ms: 0,
             epoch: s.epoch,
-            or_else: Some(if wants_result {
-                vec![1, 2].into()
-            } else {
-                call.clone()
-            }),
+            or_else: match self.config.retries {
+                _ if wants_result => Some(vec![1, 2].into()),
+                Some(_) => None,
+                None => Some(call.clone()),
+            },
+            ignores_failure: false,
             result_at: wants_result.then_some((1, 2)),
             call,
         };
@@ -361,15 +374,18 @@ impl Sends {
     /// Lets an actor serve a request.
     fn serve(&self, s: &mut State, to: usize, it: SendRequest, accepts: bool) -> Option<SendReply> {
         let (conditions, me) = (s.conditions(), &self.keys[to]);
-        let send_state = &mut s.actors[to].send_state;
+        let Actor {
+            send_state, failed, ..
+        } = &mut s.actors[to];
         match it {
             SendRequest::Collect(asked) => {
-                send_state.apply(SendChange::Settle(Box::new(Settlement {
+                let refused = send_state.apply(SendChange::Settle(Box::new(Settlement {
                     actor: me.clone(),
                     receipts: asked.receipts.clone(),
                     epoch: s.epoch,
                     now_ms: 0,
                 })));
+                failed.extend(refused.into_iter().map(|(send, _)| send));
                 let (owner, planted) = ((me, s.owners[to].1), self.config.planted);
                 let collected = send_state.collect(owner, &asked, 0..0, &conditions, planted);
                 Some(SendReply::Collected(collected))
@@ -506,6 +522,7 @@ impl Model for Sends {
             epoch: Epoch(1),
             phase: Phase::Before,
             sends: 0,
+            retries: 0,
             faults: 0,
         }]
     }
@@ -529,6 +546,9 @@ impl Model for Sends {
         if s.sends < self.config.sends {
             actions.push(Action::Send);
         }
+        if Some(s.retries) < self.config.retries && !s.actors[SENDER].failed.is_empty() {
+            actions.push(Action::Retry);
+        }
         if s.faults < self.config.faults {
             actions.extend(self.faults(s).into_iter().map(Action::Fault));
         }
@@ -546,6 +566,7 @@ impl Model for Sends {
         let mut s = before.clone();
         match action {
             Action::Send => self.send(&mut s),
+            Action::Retry => self.retry(&mut s),
             Action::Arrive(at, index, accepts) => {
                 let (to, request, purpose) = s.nodes[at].open.remove(index);
                 let reply = self.serve(&mut s, to, request, accepts);
@@ -575,7 +596,7 @@ impl Model for Sends {
                 send_state.apply(SendChange::Import(exported.unwrap_or_default().into()));
                 *live = Actor { send_state, ..copy };
             }
-            Action::Resume(actor) => s.actors[actor].send_state.apply(SendChange::Resume),
+            Action::Resume(actor) => _ = s.actors[actor].send_state.apply(SendChange::Resume),
         }
         let is_paused = s.actors.iter().any(|it| it.send_state.is_paused);
         if s.phase == Phase::Importing && !s.is_incomplete() && !is_paused {
@@ -586,11 +607,9 @@ impl Model for Sends {
 
     fn properties(&self) -> Vec<Property<Self>> {
         let invariants = [
-            Property::always(ONCE, |_, s: &State| {
-                s.actors.iter().all(|Actor { handled, .. }| {
-                    let times = |id| handled.iter().filter(|it| it.0 == id).count();
-                    handled.iter().all(|it| times(it.0) == 1)
-                })
+            Property::always(ONCE, |_, s: &State| s.has_each_effect_once()),
+            Property::always(FAILED, |_, s: &State| {
+                s.is_incomplete() || s.has_true_dead_letters()
             }),
             Property::always(ORDER, |_, s: &State| {
                 let [sender, receiver] = &s.actors;

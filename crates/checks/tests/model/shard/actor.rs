@@ -195,7 +195,9 @@ impl Actor {
         let ran = match timer.call[0] {
             ROUND if timer.time() < DUE_MS => {
                 let reply = self.state().encode();
-                let data = self.backup.fail(request, &reply, FailureKind::Final, || 0);
+                let data = self
+                    .backup
+                    .fail(request, &reply, FailureKind::Final, "", || 0);
                 self.ran(Ran::Done { reply, data })
             }
             ROUND => self.reply(request, Some(ROUND), vec![TimerChange::Cancel(timer.name)]),
