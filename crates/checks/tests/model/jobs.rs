@@ -19,7 +19,7 @@ use statekeeper_protocol::shard::{Backup, BackupChange, StateChange, failed_work
 use statekeeper_protocol::types::{Epoch, NodeId};
 use stateright::{Model, Property};
 
-use super::search::Size::Small;
+use super::search::Size::{Medium, Small};
 use super::search::{Searchable, Situation, applicable, check};
 
 const ONCE: &str = "the end of a job counts once";
@@ -558,9 +558,10 @@ fn with_results(starts: u8, faults: u8, refusals: u8, planted: Planted) -> Jobs 
 
 #[test]
 fn a_stored_result_is_delivered_once_or_becomes_a_dead_letter() {
-    for (starts, faults, refusals) in [(1, 3, 1), (1, 1, 2), (2, 1, 1), (3, 0, 1)] {
+    for (starts, faults, refusals) in [(1, 2, 1), (1, 1, 2), (2, 1, 1), (3, 0, 1)] {
         check(with_results(starts, faults, refusals, Planted::NONE), Small);
     }
+    check(with_results(1, 3, 1, Planted::NONE), Medium);
 }
 
 #[test]

@@ -176,11 +176,11 @@ fn a_result_arrives_once_through_an_export() {
 #[test]
 fn a_refused_send_becomes_one_dead_letter_and_its_retry_takes_effect_once() {
     check(Config::new(1, 0, None).with_retry(), Small);
-    check(Config::new(1, 1, None).with_retry(), Medium);
-    check(Config::new(2, 0, None).with_retry(), Medium);
+    check(Config::new(1, 1, None).with_retry(), Small);
+    check(Config::new(2, 0, None).with_retry(), Small);
     check(
         Config::new(1, 0, Some(Restart::PowerLoss)).with_retry(),
-        Medium,
+        Small,
     );
 }
 

@@ -1,41 +1,9 @@
-//! The dead letters of a sender whose sends have no `or_else` call, and their retries.
+//! An operator retries the dead letter of a send that has no `or_else` call.
 
 use statekeeper_protocol::dead_letters::{DeadLetters, FailedWork, StoredDeadLetter};
 use statekeeper_protocol::shard::{Backup, BackupChange, failed_work, requests};
 
 use super::*;
-
-impl Actor {
-    /// How often a send may have reached the handler of its receiver.
-    pub(super) fn tries(&self, id: u8) -> usize {
-        1 + self.retried.iter().filter(|other| **other == id).count()
-    }
-}
-
-impl State {
-    /// Whether a send is accepted at most once, and handled at most once for each try.
-    pub(super) fn has_each_effect_once(&self) -> bool {
-        self.actors.iter().all(|Actor { handled, .. }| {
-            handled.iter().all(|(id, _)| {
-                let outcomes = handled.iter().filter(|(other, _)| other == id);
-                outcomes.clone().count() <= self.actors[SENDER].tries(*id)
-                    && outcomes.filter(|(_, is_accepted)| *is_accepted).count() <= 1
-            })
-        })
-    }
-
-    /// Whether each dead letter is the only copy of its send, and each try of that was refused.
-    pub(super) fn has_true_dead_letters(&self) -> bool {
-        let [sender, receiver] = &self.actors;
-        sender.failed.iter().all(|send| {
-            let id = send.call[0];
-            let copies = sender.send_state.outbox.iter().chain(&sender.failed);
-            let refusals = receiver.handled.iter().filter(|call| **call == (id, false));
-            copies.filter(|other| other.call == send.call).count() == 1
-                && refusals.count() == sender.tries(id)
-        })
-    }
-}
 
 impl Sends {
     /// An operator retries the oldest dead letter.

@@ -1,7 +1,7 @@
 //! Reliable sends, model-checked: a send that survives takes effect exactly once and in order, or
 //! its sender gets the `or_else` call exactly once. No effect survives without its cause. A send
-//! that wants its result gets the outcome that its receiver has decided, exactly once. A refused send
-//! without a call becomes one dead letter, and takes effect once if an operator retries it.
+//! that wants its result gets the outcome that its receiver has decided, exactly once. A refused
+//! send without a call becomes one dead letter, and takes effect once if an operator retries it.
 //!
 //! The [`SendState`]s and the [`Courier`]s are the shipped code. A sender and a receiver begin on
 //! different nodes. Requests arrive in any order, and the receiver may refuse any send. A reply
@@ -30,6 +30,7 @@ use crate::hashing::{Fingerprints, fingerprint};
 
 mod checks;
 mod dead_letters;
+mod invariants;
 
 const ONCE: &str = "no send is handled twice";
 const ORDER: &str = "sends are handled in order";
@@ -204,32 +205,6 @@ impl State {
     /// Whether an actor is missing, because the import has not reached it.
     fn is_incomplete(&self) -> bool {
         self.phase == Phase::Importing && self.copies.iter().any(Option::is_some)
-    }
-
-    fn has_cause_of_each_effect(&self) -> bool {
-        let [sender, receiver] = &self.actors;
-        let was_sent = |(id, _): &(u8, bool)| sender.sent.contains(id);
-        let was_refused = |(id, _): &(u8, bool)| {
-            receiver.handled.contains(&(*id, false)) || (*id, sender.result.is_some()) == (1, true)
-        };
-        receiver.handled.iter().all(was_sent) && sender.handled.iter().all(was_refused)
-    }
-
-    fn has_true_result(&self) -> bool {
-        let [sender, receiver] = &self.actors;
-        let first = receiver.handled.iter().find(|it| it.0 == 1);
-        sender.result.is_none() || sender.result == first.map(|it| it.1.into())
-    }
-
-    /// The sender refuses its other call only as a poison message.
-    fn has_each_send(&self, wants_result: bool) -> bool {
-        let [sender, receiver] = &self.actors;
-        sender.sent.iter().all(|id| {
-            let mut kept = sender.send_state.outbox.iter().chain(&sender.failed);
-            kept.any(|send| send.call[0] == *id)
-                || receiver.handled.contains(&(*id, true)) && !(wants_result && *id == 1)
-                || sender.handled.iter().any(|(other, _)| other == id)
-        })
     }
 }
 

@@ -243,10 +243,8 @@ impl Actor {
 
     /// The case that the failure of a handler covers.
     fn case_of(&self, message: Message, failure: Failure, now_ms: u64) -> &'static str {
-        let mut timers = self.backup.timers().iter();
-        let is_overdue = timers
-            .next()
-            .is_some_and(|timer| timer.time() + DOWNTIME_MS / 2 < now_ms);
+        let first = self.backup.timers().first();
+        let is_overdue = first.is_some_and(|timer| timer.time() + DOWNTIME_MS / 2 < now_ms);
         match (message.0, failure) {
             (Kind::Timer, Failure::Transient) if is_overdue => "temporary errors of overdue timers",
             (Kind::Timer, Failure::BackPressure) if is_overdue => "back pressure on overdue timers",
