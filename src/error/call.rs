@@ -71,7 +71,7 @@ pub enum CallError {
     #[error("not carried out: {0}")]
     Invalid(String),
     /// A job has called its actor, although its attempt is no longer the latest. Not carried out.
-    #[error("not carried out: the job was cancelled, or a later attempt has begun")]
+    #[error("not carried out: the job was cancelled or replaced, or a later attempt has begun")]
     Superseded,
     /// Deadlock: a handler called an actor that waits for this handler's answer, perhaps through
     /// others. Not carried out. If the actors called each other at the same moment, only one of the

@@ -328,6 +328,11 @@ mod tests {
             disk_sync_ms: Some(62),
             ..with_lag.clone()
         };
+        let with_dead_letters = Vitals {
+            alarms: vec![alarm(&AlarmKind::DeadLetters)],
+            dead_letters: 63,
+            ..with_missing.clone()
+        };
         let write = |vitals: &Vitals| {
             let mut bytes = Vec::new();
             encoding::append(vitals, &mut bytes).unwrap();
@@ -340,6 +345,7 @@ mod tests {
                 _ if vitals.unreadable == 0 => "unreadable",
                 _ if vitals.work_behind_ms == 0 => "work_behind_ms",
                 _ if vitals.missing_members.is_empty() => "missing_members",
+                _ if vitals.dead_letters == 0 => "dead_letters",
                 _ => return bytes,
             };
             if let rmpv::Value::Map(fields) = encoding::read(&bytes).unwrap() {
@@ -363,6 +369,7 @@ mod tests {
                 ("with unreadable items", with_unreadable),
                 ("with work behind", with_lag),
                 ("with a missing member", with_missing),
+                ("with dead letters", with_dead_letters),
             ],
             write,
             |bytes| encoding::read(bytes).ok(),

@@ -134,7 +134,7 @@ pub(crate) struct NodeOptions {
     /// How long the platform lets this node stop before it kills the process. Running jobs may
     /// finish until 9s before that, and a node without any stops at once. At least --http-drain
     /// plus 7s [default: --http-drain plus 9s]
-    #[arg(help_heading = FAILURES, long, value_name = "DURATION", env = "STATEKEEPER_STOP_TIME", hide_env_values = true,
+    #[arg(help_heading = FAILURES, id = "statekeeper-stop-time", long = "stop-time", value_name = "DURATION", env = "STATEKEEPER_STOP_TIME", hide_env_values = true,
         value_parser = |text: &str| milliseconds(text, 7_000..=86_400_000))]
     pub(crate) stop_time: Option<u64>,
 

@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use rmpv::Value;
 use serde::Serialize;
 
 use super::actor::InspectedCopy;
@@ -10,6 +11,7 @@ use super::*;
 use crate::admin::Question;
 use crate::call::unreadable::UnreadableKind;
 use crate::encoding;
+use crate::inspect::work::{DeadLetter, DeadLetterKind};
 use crate::inspect::{ActorTimer, MethodInfo, RunningHandler};
 use crate::util::clock;
 use crate::wire::tests::recorded::check;
@@ -117,8 +119,43 @@ fn check_replies<T: Serialize + DeserializeOwned + PartialEq + Debug>(replies: T
     let write = |replies: &T| {
         let mut bytes = Vec::new();
         encoding::append(replies, &mut bytes).unwrap();
+        let mut value = encoding::read(&bytes).unwrap();
+        remove_new_fields(&mut value);
+        bytes.clear();
+        rmpv::encode::write_value(&mut bytes, &value).unwrap();
         bytes
     };
     let read = |bytes: &[u8]| encoding::read(bytes).ok();
     check("inspect_replies", &[("one of each", replies)], write, read);
+}
+
+/// Removes the fields that 0.2.19 does not write, and skips when it reads.
+fn remove_new_fields(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(remove_new_fields),
+        Value::Map(fields) => fields.retain_mut(|(name, value)| {
+            remove_new_fields(value);
+            !matches!(name.as_str(), Some("dead_letters" | "dead_letters_omitted"))
+        }),
+        _ => {}
+    }
+}
+
+#[test]
+fn a_dead_letter_is_written_as_recorded() {
+    let letter = DeadLetter {
+        id: "5f0c2a91d37be648".into(),
+        kind: DeadLetterKind::Send,
+        actor_type: "till".into(),
+        key: "bob".into(),
+        method: "credit".into(),
+        name: String::new(),
+        sender_type: Some("till".into()),
+        sender: Some("ann".into()),
+        since: clock::from_ms(1),
+        error: "refused".into(),
+    };
+    let write = |letter: &DeadLetter| encoding::write(letter).unwrap().to_vec();
+    let read = |bytes: &[u8]| encoding::read(bytes).ok();
+    check("inspect_dead_letters", &[("a send", letter)], write, read);
 }

@@ -132,8 +132,8 @@ async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
 }
 
 #[tokio::test]
-async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachable() {
-    for (age, stays) in [(0, true), (REMEMBERED_MS + 1_000, false)] {
+async fn even_an_overdue_timer_fires_again_while_the_other_actor_is_unreachable() {
+    for age in [0, REMEMBERED_MS + 1_000] {
         let now = clock::now_ms();
         let call = encoding::write(&()).expect("it is written");
         let state = encoding::write_state(0, &7_usize).expect("it is written");
@@ -149,11 +149,9 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
         let Ran::Done { data, .. } = served.ran else {
             panic!("it is no retry");
         };
-        // Without a new backup, the old one still has the timer.
-        assert_eq!(
-            data.map(|data| snapshot::due(&data)),
-            (!stays).then_some(None)
-        );
+        let data = data.expect("the time of the first attempt is stored");
+        assert!(snapshot::due(&data).is_some());
+        assert_eq!(snapshot::dead_letter_count(&data), 0);
     }
 }
 

@@ -254,7 +254,7 @@ impl JobDriver {
         let mut tries = 0;
         loop {
             match self.ask(request, DurableSince::default()).await {
-                Err(error) if may_pass(&error) && tries < TRIES_MAX => {
+                Err(error) if error.is_back_pressure() || may_pass(&error) && tries < TRIES_MAX => {
                     tries += usize::from(!error.is_back_pressure());
                     self.pause_after(&error, RETRY_PAUSE).await;
                 }

@@ -86,7 +86,7 @@ mod tests {
 
         pair.call(requests::plain(Blob::EMPTY), Some(resume(&mut backup, 900)));
         pair.settle();
-        let (key, request) = (pair.key.clone(), requests::timer(900, 900));
+        let (key, request) = (pair.key.clone(), requests::timer(500, 900));
         let effects = pair.step(Input::Tick { now_ms: 900 });
         assert_eq!(effects, [Effect::Cast(Cast { key, request })]);
         assert_eq!(pair.owner.engine().paused_actors().len(), 0);
@@ -102,21 +102,6 @@ mod tests {
         assert!(!fires(Planted::NONE));
         #[cfg(debug_assertions)]
         assert!(fires(crate::defect::Defect::PausedTimerFires.into()));
-    }
-
-    #[test]
-    fn overdue_timers_keep_their_order_and_get_their_whole_time_for_retries() {
-        let (mut backup, _) = imported(&[90, 100, 2_000_000]);
-        resume(&mut backup, 1_000_000);
-        let timers = backup.timers().iter().map(|it| (&*it.name, it.time()));
-        assert_eq!(
-            Vec::from_iter(timers),
-            [
-                ("90", 1_000_000),
-                ("100", 1_000_000),
-                ("2000000", 2_000_000)
-            ]
-        );
     }
 
     #[test]
