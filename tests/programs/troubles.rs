@@ -86,7 +86,7 @@ impl Account {
     /// Makes a send that becomes a dead letter.
     #[public]
     pub fn resume(&mut self, cx: &Context<Self>, session: String) -> Result<(), BoxError> {
-        cx.actor::<Session>(session).refuse().send(cx)?;
+        cx.actor::<Session>(&session).refuse().send(cx)?;
         Ok(())
     }
 

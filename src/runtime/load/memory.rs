@@ -330,7 +330,7 @@ impl NodeMemory {
     pub(crate) fn install(&self, me: &NodeId, view: &View) {
         let mut state = lock(&self.state);
         state.ledger.install(me, view);
-        state.backups = view.cluster_config.backups.into();
+        state.backups = view.cluster_config.backups;
     }
 
     pub(crate) fn on_synced(&self) {

@@ -116,7 +116,7 @@ mod tests {
     }
 
     fn key(number: usize) -> Key {
-        Key::new(ActorKind(1), &number.to_string())
+        Key::new(ActorKind(1), number.to_string())
     }
 
     /// Appends until an append is refused, and returns the bytes that wait then.

@@ -71,6 +71,7 @@ pub enum CourierInput {
 /// An action that the driver must perform for a courier.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
+#[expect(clippy::large_enum_variant, reason = "most effects are requests")]
 pub enum CourierEffect {
     /// Make a request, after all earlier ones, and answer it exactly once.
     Ask {
