@@ -60,3 +60,70 @@ fn take(
     };
     (chosen, change)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::requests;
+    use super::*;
+    use crate::blob::Blob;
+    use crate::defect::{Defect, breaks};
+    use crate::sends::{Receipt, ReceiptOutcome, Settlement};
+    use crate::types::{ActorKind, Epoch, Key};
+
+    const STREAM: u64 = 7;
+
+    fn commit(backup: &mut Backup, send_change: SendChange) {
+        let change = BackupChange {
+            send_change,
+            ..BackupChange::default()
+        };
+        let written = backup.write_with(&requests::plain(Blob::EMPTY), b"", change, || 0);
+        written.expect("the backup is small");
+    }
+
+    fn outbox(backup: &Backup) -> &[QueuedSend] {
+        &backup.send_state().expect("it has sent").outbox
+    }
+
+    #[test]
+    fn a_refused_send_is_a_dead_letter_from_which_a_retry_makes_the_same_send() {
+        breaks(Defect::FailedSendDropped, |planted| {
+            let backup = Backup::read(&[], 0).expect("it is new");
+            let mut backup = backup.for_checks(1, planted);
+            let [actor, to] = ["ann", "bob"].map(|name| Key::new(ActorKind(1), name));
+            let send = QueuedSend {
+                to: to.clone(),
+                number: 1,
+                made_ms: 0,
+                epoch: Epoch(1),
+                call: Blob::from(b"credit"),
+                or_else: None,
+                result_at: None,
+                ignores_failure: false,
+            };
+            let sent = Committed {
+                sends: vec![send],
+                stream: STREAM,
+                ..Committed::default()
+            };
+            commit(&mut backup, SendChange::Commit(Box::new(sent)));
+            let queued = outbox(&backup).to_vec();
+            let refusal = Receipt {
+                to,
+                stream: STREAM,
+                number: queued[0].number,
+                outcome: ReceiptOutcome::Refused("closed".to_owned()),
+            };
+            let settlement = Settlement {
+                actor,
+                receipts: vec![refusal],
+                epoch: Epoch(1),
+                now_ms: 0,
+            };
+            commit(&mut backup, SendChange::Settle(Box::new(settlement)));
+            assert_eq!(outbox(&backup), []);
+            let change = retry(&backup, |letter| letter.error == "closed", |_| STREAM);
+            matches!(change.send_change, SendChange::Commit(retried) if retried.sends == queued)
+        });
+    }
+}

@@ -20,10 +20,9 @@
 
 use std::collections::BTreeMap;
 
-use super::super::engine::{Engine, Msg, Request};
+use super::super::engine::{Engine, Msg, Request, TICK_MS};
 use super::super::types::{Epoch, Key, NodeId, NodeName, spread};
 use super::super::view::View;
-use super::TICK_MS;
 use super::effect::Effect;
 use super::out::Out;
 use super::requests;

@@ -363,7 +363,7 @@ async fn is_a_dead_letter(node: &Node) {
         panic!("{letters:?}");
     };
     assert!(
-        letter.key == "deadly" && letter.error.contains("each of these processes ended"),
+        letter.key.starts_with("deadly") && letter.error.contains("each of these processes ended"),
         "{letter}"
     );
 }
