@@ -91,6 +91,8 @@ pub(crate) struct Throttles {
     pub(super) sends: Throttle,
     /// Work that has failed with nobody to tell.
     pub(super) dead_letters: Throttle,
+    /// Dead letters that are discarded.
+    pub(super) discards: Throttle,
     /// New actors and writes that were refused for lack of capacity.
     refused: Throttle,
 }

@@ -192,6 +192,15 @@ impl DeadLetters {
         (!all_stay).then(|| Self(self.0.iter().filter(stays).cloned().collect()))
     }
 
+    /// Replaces the dead letters by `remaining`, which has some of them in their order. Returns the
+    /// others.
+    pub(crate) fn reduce_to(&mut self, remaining: Self) -> Vec<StoredDeadLetter> {
+        let mut removed = std::mem::replace(self, remaining).0;
+        let mut staying = self.0.iter().peekable();
+        removed.retain(|letter| staying.next_if_eq(&letter).is_none());
+        removed
+    }
+
     /// Adds these dead letters, as far as the mode allows.
     pub(crate) fn add(&mut self, letters: &[StoredDeadLetter], mode: DeadLetterMode) {
         if mode == DeadLetterMode::Drop {

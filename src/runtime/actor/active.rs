@@ -23,7 +23,7 @@ use super::failures::report_error;
 use super::hosting::{HandlerInput, Hosting};
 use super::live::{Live, made_ms};
 use super::poison::attempt_context::{Announce, AttemptContext};
-use super::{dead_letters, history, sends};
+use super::{history, sends};
 use crate::runtime::jobs::list;
 use crate::runtime::this_node::ThisNode;
 
@@ -155,9 +155,7 @@ impl ActiveActor {
                     let bytes = ran.data().map_or(instance.bytes(), |data| data.len());
                     list::update_tasks(&self.hosting, (instance, bytes), this_node, table);
                 }
-                for letter in live.backup.take_failures() {
-                    dead_letters::report(self.hosting.name, (instance, this_node), &letter);
-                }
+                live.report_dead_letters(self.hosting.name, (instance, this_node));
                 live.backup.ver()
             }
             ActorContent::Encoded(_, ver) => *ver,

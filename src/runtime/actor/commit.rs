@@ -9,7 +9,6 @@ use crate::util::discard::discard;
 
 use super::activation::Instance;
 use super::admission::WriteAdmission;
-use super::dead_letters;
 use super::done::Done;
 use super::failures::report_error;
 use super::live::{Live, state_error};
@@ -59,9 +58,6 @@ impl Live {
             Err(failure) => return Ok(self.fail(at, request, failure)),
         };
         let (is_read, has_sends) = (request.once && done.is_read(&self.backup), done.has_sends());
-        if !done.change.jobs.is_empty() {
-            dead_letters::report_replaced_jobs(at, self.backup.dead_letters(), &done.change.jobs);
-        }
         let (reply, now_ms) = (done.reply, || this_node.transport.now_ms());
         let data = self.backup.write_with(request, &reply, done.change, now_ms);
         if has_sends {

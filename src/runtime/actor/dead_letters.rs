@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use crate::encoding;
 use crate::error::CallError;
 use crate::inspect::work::{DeadLetter, DeadLetterKind};
+use crate::log::throttle::Throttle;
 use crate::log::{one_line, warn};
-use crate::protocol::dead_letters::{DeadLetterMode, DeadLetters, FailedWork, StoredDeadLetter};
-use crate::protocol::jobs::JobChange;
+use crate::protocol::dead_letters::{DeadLetterMode, FailedWork, StoredDeadLetter};
 use crate::protocol::shard::{BackupChange, failed_work};
 use crate::protocol::types::Key;
 use crate::util::clock;
@@ -52,10 +52,31 @@ impl Live {
     /// Discards the dead letters with these ids, and answers how many the actor had.
     pub(super) fn discard_dead_letters(
         &self,
-        instance: &Instance,
+        actor_type: &str,
+        at @ (instance, _): (&Instance, &ThisNode),
         ids: &[u64],
     ) -> Result<Done, CallError> {
-        self.answer_with_count(failed_work::discard(&self.backup, has_id(instance, ids)))
+        let is_chosen = has_id(instance, ids);
+        let letters = self.backup.dead_letters().0.iter();
+        for letter in letters.filter(|letter| is_chosen(letter)) {
+            report_discard(actor_type, at, letter, "an operator");
+        }
+        self.answer_with_count(failed_work::discard(&self.backup, is_chosen))
+    }
+
+    /// Logs the dead letters that the latest request has discarded, and those that it has added.
+    pub(super) fn report_dead_letters(&mut self, actor_type: &str, at: (&Instance, &ThisNode)) {
+        for letter in self.backup.take_superseded() {
+            report_discard(
+                actor_type,
+                at,
+                &letter,
+                "a later use of its name, or a deletion",
+            );
+        }
+        for letter in self.backup.take_failures() {
+            report_failure(actor_type, at, &letter);
+        }
     }
 
     /// The outcome that answers how many dead letters a change removes.
@@ -91,7 +112,7 @@ pub(crate) fn describe(
     };
     let sender = (kind == DeadLetterKind::Send).then_some(holder);
     DeadLetter {
-        id: format!("{:016x}", letter.id(holder)),
+        id: id_text(holder, letter),
         kind,
         actor_type: type_name(actor),
         key: actor.name().to_owned(),
@@ -106,13 +127,34 @@ pub(crate) fn describe(
 
 /// Logs work of an actor of this type that has just failed.
 #[cold]
-pub(super) fn report(
+fn report_failure(actor_type: &str, at: (&Instance, &ThisNode), letter: &StoredDeadLetter) {
+    let fate = if at.1.transport.conditions().keeps_failed_work() {
+        "is kept as a dead letter"
+    } else {
+        "is dropped, since a member runs an earlier release"
+    };
+    report(&at.1.throttles.dead_letters, (actor_type, at), letter, fate);
+}
+
+/// Logs a dead letter that is discarded for this reason.
+#[cold]
+fn report_discard(
     actor_type: &str,
-    (instance, this_node): (&Instance, &ThisNode),
+    at: (&Instance, &ThisNode),
     letter: &StoredDeadLetter,
+    reason: &str,
 ) {
-    let is_kept = this_node.transport.conditions().keeps_failed_work();
-    let Some(suppressed) = this_node.throttles.dead_letters.pass() else {
+    let fate = format!("its dead letter is discarded by {reason}");
+    report(&at.1.throttles.discards, (actor_type, at), letter, &fate);
+}
+
+fn report(
+    throttle: &Throttle,
+    (actor_type, (instance, this_node)): (&str, (&Instance, &ThisNode)),
+    letter: &StoredDeadLetter,
+    fate: &str,
+) {
+    let Some(suppressed) = throttle.pass() else {
         return;
     };
     let work = match &letter.work {
@@ -122,33 +164,17 @@ pub(super) fn report(
         }
         FailedWork::Job(job, _) => format!("the last call of the job '{}'", job.name),
     };
-    let fate = if is_kept {
-        "is kept as a dead letter"
-    } else {
-        "is dropped, since a member runs an earlier release"
-    };
-    let key = one_line(instance.shown_key());
+    let (key, id) = (
+        one_line(instance.shown_key()),
+        id_text(&instance.key, letter),
+    );
     let text = format!("{work} has failed, and {fate}: {}", letter.error);
     let text = one_line(&instance.shown_text(&text));
-    warn!(node = %this_node.name, %actor_type, %key, suppressed, "{actor_type} '{key}': {text}");
+    warn!(node = %this_node.name, %actor_type, %key, %id, suppressed, "{actor_type} '{key}': {text}");
 }
 
-/// Logs each dead letter of a job that these changes discard by starting another job of its name.
-/// The actor never learns how that job has ended.
-pub(super) fn report_replaced_jobs(
-    (instance, this_node): (&Instance, &ThisNode),
-    letters: &DeadLetters,
-    changes: &[JobChange],
-) {
-    for change in changes {
-        if let JobChange::Start(new) = change
-            && let Some(old) = letters.jobs().find(|job| job.name == new.name)
-        {
-            let (key, name) = (one_line(instance.shown_key()), one_line(&old.name));
-            let id = old.idempotency_key();
-            warn!(node = %this_node.name, %key, %id, "a new job '{name}' discards the dead letter of the previous one");
-        }
-    }
+fn id_text(holder: &Key, letter: &StoredDeadLetter) -> String {
+    format!("{:016x}", letter.id(holder))
 }
 
 fn has_id(instance: &Instance, ids: &[u64]) -> impl Fn(&StoredDeadLetter) -> bool {

@@ -70,7 +70,9 @@ impl Live {
                     .any(|table| table.has_page(&page)),
             ),
             Maintenance::RetryDeadLetters(ids) => self.retry_dead_letters(at, &ids),
-            Maintenance::DiscardDeadLetters(ids) => self.discard_dead_letters(at.0, &ids),
+            Maintenance::DiscardDeadLetters(ids) => {
+                self.discard_dead_letters(hosting.name, at, &ids)
+            }
             Maintenance::Lookup => Err(CallError::OtherRelease),
         }
     }

@@ -82,6 +82,8 @@ struct OptionalFields {
     dead_letters: DeadLetters,
     /// The work that has failed in the latest request: see [`Backup::take_failures`].
     failures: Vec<StoredDeadLetter>,
+    /// The dead letters that it has superseded: see [`Backup::take_superseded`].
+    superseded: Vec<StoredDeadLetter>,
     /// Whether the tasks of the actor's node may differ from the jobs.
     are_tasks_outdated: bool,
     /// Unknown fields that a node of a later release has written beside the state.
@@ -209,6 +211,7 @@ impl Backup {
             tables,
             dead_letters,
             failures: Vec::new(),
+            superseded: Vec::new(),
             later,
         };
         Ok(Self {
@@ -360,6 +363,13 @@ impl Backup {
     pub fn take_failures(&mut self) -> Vec<StoredDeadLetter> {
         let optional = self.optional.as_mut();
         optional.map_or(Vec::new(), |it| std::mem::take(&mut it.failures))
+    }
+
+    /// Takes the dead letters that the latest request has discarded by their name, or by deleting
+    /// the actor. They are for the log.
+    pub fn take_superseded(&mut self) -> Vec<StoredDeadLetter> {
+        let optional = self.optional.as_mut();
+        optional.map_or(Vec::new(), |it| std::mem::take(&mut it.superseded))
     }
 
     /// The attempts that have not ended.
@@ -668,6 +678,7 @@ impl Backup {
         let error = failure.map_or("", |(_, error)| error);
         let mut failures = self.new_dead_letters(error, &changes.jobs, &now_ms);
         let replaced = changes.dead_letters.take().map(|letters| *letters);
+        let supersedes = replaced.is_none();
         let dead_letters = replaced.or_else(|| self.remaining_dead_letters(&changes));
         let remaining = dead_letters.as_ref().unwrap_or(self.dead_letters());
         let BackupChange {
@@ -783,7 +794,12 @@ impl Backup {
             }
         }
         if let Some(dead_letters) = dead_letters {
-            self.optional.get_or_insert_default().dead_letters = dead_letters;
+            let optional = self.optional.get_or_insert_default();
+            if supersedes {
+                optional.superseded = optional.dead_letters.reduce_to(dead_letters);
+            } else {
+                optional.dead_letters = dead_letters;
+            }
         }
         if !failures.is_empty() {
             let optional = self.optional.get_or_insert_default();

@@ -63,11 +63,12 @@ fn take(
 
 #[cfg(test)]
 mod tests {
-    use super::super::requests;
+    use super::super::{StateChange, requests};
     use super::*;
     use crate::blob::Blob;
     use crate::defect::{Defect, breaks};
     use crate::sends::{Receipt, ReceiptOutcome, Settlement};
+    use crate::timer::StoredTimer;
     use crate::types::{ActorKind, Epoch, Key};
 
     const STREAM: u64 = 7;
@@ -83,6 +84,34 @@ mod tests {
 
     fn outbox(backup: &Backup) -> &[QueuedSend] {
         &backup.send_state().expect("it has sent").outbox
+    }
+
+    #[test]
+    fn a_cancellation_hands_the_dead_letter_of_its_name_to_the_log() {
+        let letters = ["first", "second", "third"].map(|name| {
+            let timer = StoredTimer {
+                name: name.into(),
+                ..StoredTimer::new(1, 0, Blob::EMPTY)
+            };
+            StoredDeadLetter::new(FailedWork::Timer(timer), "closed", 0)
+        });
+        let mut backup = Backup::read(&[], 0).expect("it is new");
+        let request = requests::plain(Blob::EMPTY);
+        let import = BackupChange {
+            state: StateChange::State(Blob::EMPTY),
+            dead_letters: Some(Box::new(DeadLetters(letters.to_vec()))),
+            ..BackupChange::default()
+        };
+        assert!(backup.write_with(&request, b"", import, || 0).is_ok());
+        let cancel = vec![TimerChange::Cancel("second".into())];
+        assert!(
+            backup
+                .write(&request, b"", StateChange::None, cancel, || 0)
+                .is_ok()
+        );
+        let [first, second, third] = letters;
+        assert_eq!(backup.take_superseded(), [second]);
+        assert_eq!(backup.dead_letters().0, [first, third]);
     }
 
     #[test]
