@@ -47,7 +47,7 @@ struct Expected {
     handled: Option<u64>,
     /// The time of the tick in the dead letter.
     failed: Option<u64>,
-    /// When the due tick had its first temporary error.
+    /// When the due tick had its first temporary error, since any back pressure.
     first_error: Option<u64>,
 }
 
@@ -100,7 +100,10 @@ impl FailingActor {
         next.run_handler(timer, outcome);
         let next_tick = next.backup.timers().first().map(StoredTimer::time);
         let stays = match outcome {
-            Outcome::BackPressure => true,
+            Outcome::BackPressure => {
+                next.expected.first_error = None;
+                true
+            }
             Outcome::TemporaryError => {
                 let first_error = *next.expected.first_error.get_or_insert(self.now);
                 self.now < end_of_retries(timer, first_error)
