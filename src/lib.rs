@@ -129,6 +129,7 @@ mod node;
 mod round_trip;
 mod runtime;
 mod storage;
+mod stored;
 mod supervisor;
 pub mod testing;
 mod trace;
@@ -164,7 +165,6 @@ pub use gen_server::method_error::{MethodError, Refusal, Reply};
 pub use gen_server::request::ActorRequest;
 pub use gen_server::send::Sent;
 pub use gen_server::send_result::{SendFailure, SendResult};
-pub use gen_server::stored::StoredValue;
 pub use gen_server::table::definition::{Table, TableIndex, TableKey, TableRow};
 pub use gen_server::table::handle::TableHandle;
 pub use gen_server::table::index::IndexHandle;
@@ -172,6 +172,7 @@ pub use gen_server::table::rows::Rows;
 pub use gen_server::table::table_type::TableType;
 pub use gen_server::timeout::TimedOut;
 pub use gen_server::timer::Timer;
+pub use gen_server::value_types::{EventType, ReplyType};
 pub use gen_server::{Accepts, Answer, BoxError, CallFilter, Context, GenServer, JobType, ReplyTo};
 pub use info::{ClusterDurability, DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};
 #[doc(inline)]
@@ -198,6 +199,7 @@ pub use protocol::types::{ClusterId, Epoch, NodeName};
 pub use statekeeper_macros::actor;
 #[doc(hidden)]
 pub use statekeeper_protocol as protocol;
+pub use stored::decoder::StoredValue;
 pub use supervisor::{Restart, RestartKind};
 pub use trace::CallLayer;
 pub use vitals::{

@@ -11,7 +11,8 @@ use erased_serde::Serialize as ErasedValue;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::encoding::{read, write};
+use crate::encoding::hidden_null::{HIDDEN_NULL, has_hidden_null};
+use crate::encoding::{append_own, collect, read, write};
 use crate::error::CallError;
 use crate::log::warn;
 use crate::protocol::blob::Blob;
@@ -21,32 +22,35 @@ use crate::util::sync::lock;
 /// The MessagePack header of a 16-byte string. A 128-bit integer has it too.
 const WIDE: [u8; 2] = [0xc4, 16];
 
-/// Checks that a state or an event equals `again`, its deserialized copy. `discard` gets the copy,
-/// since its destructor is user code.
+/// Checks that a state, a row or an event equals `again`, its deserialized copy. `discard` gets the
+/// copy, since its destructor is user code.
 pub(crate) fn check_state<T: Serialize>(
     state: &T,
+    written: &[u8],
     again: T,
     discard: impl FnOnce(T),
 ) -> Result<(), String> {
     let differs = differs(state, &again);
     discard(again);
-    if differs {
-        return Err(
-            "it is read back as another value, as `Some(None)` is, or a skipped field with another default; \
-             change its type"
-                .to_owned(),
-        );
+    if !differs {
+        Ok(())
+    } else if has_hidden_null(state, written) {
+        Err(HIDDEN_NULL.to_owned())
+    } else {
+        Err("it is read back as another value; give its type the same serde attributes for both directions".to_owned())
     }
-    Ok(())
 }
 
-/// Checks a call that the `written` bytes contain. Only a changed 128-bit integer is an error. A
-/// debug build warns of any other change.
+/// Checks a call that the `written` bytes contain. A changed 128-bit integer and a lost `Some` are
+/// errors. A debug build warns of any other change.
 pub(crate) fn check_call<T: Serialize + DeserializeOwned>(
     call: &T,
     written: &[u8],
 ) -> Result<(), CallError> {
     check_wide(call, written).map_err(CallError::Codec)?;
+    if has_hidden_null(call, written) && !survives(call) {
+        return Err(CallError::Codec(HIDDEN_NULL.to_owned()));
+    }
     if cfg!(debug_assertions) {
         warn_of_change::<T>(call);
     }
@@ -69,7 +73,7 @@ pub(crate) fn reads_as<T: Serialize + DeserializeOwned>(
 /// Serializes a value that is stored for later, and reads it back. Otherwise it might wait for ever
 /// for a release that can read it.
 pub(crate) fn write_checked<T: Serialize + DeserializeOwned>(value: &T) -> Result<Blob, CallError> {
-    let bytes = write(value)?;
+    let bytes = collect(|to| append_own(value, to))?;
     check_call(value, &bytes)?;
     read::<T>(&bytes).map_err(|reason| {
         CallError::Codec(format!("{reason}; change its type or its serde attributes"))
@@ -93,14 +97,16 @@ fn check_wide<T: Serialize + DeserializeOwned>(value: &T, written: &[u8]) -> Res
     if !written.contains(&WIDE[0]) || !written.windows(2).any(|start| start == WIDE) {
         return Ok(());
     }
-    let again = write(value).ok().and_then(|alone| read::<T>(&alone).ok());
-    match again {
-        Some(again) if !differs(value, &again) => Ok(()),
-        Some(_) | None => Err(
-            "a number of 128 bits is not read back inside of `flatten`, `tag` or `untagged`; serialize it as text there"
-                .to_owned(),
-        ),
+    if survives(value) {
+        return Ok(());
     }
+    Err("a number of 128 bits is not read back inside of `flatten`, `tag` or `untagged`; serialize it as text there".to_owned())
+}
+
+/// Whether a value is read back as it is.
+#[cold]
+fn survives<T: Serialize + DeserializeOwned>(value: &T) -> bool {
+    write(value).is_ok_and(|written| reads_as::<T>(&written, value) == Some(true))
 }
 
 /// The reader of the value reports an error or a panic, so both are ignored here.
@@ -113,7 +119,7 @@ fn warn_unless_equal(
     let is_equal = caught(|| reads_as(&write(&value).ok()?, value));
     if is_equal.flatten() == Some(false) && lock(&REPORTED).insert(name) {
         warn!(
-            "a value of `{name}` is read back as another value, as `Some(None)` is; \
+            "a value of `{name}` is read back as another value; \
              give its type the same serde attributes for both directions"
         );
     }
@@ -187,7 +193,7 @@ mod tests {
     fn what_is_not_read_back_as_it_was_is_found() {
         let check = |value: &Option<Option<u8>>| {
             let written = write(value).expect("it is written");
-            check_state(value, read(&written).expect("it is read"), drop)
+            check_state(value, &written, read(&written).expect("it is read"), drop)
         };
         assert_eq!(check(&Some(Some(1))), Ok(()));
         assert!(check(&Some(None)).is_err());
@@ -219,7 +225,6 @@ mod tests {
         assert_eq!(check(&(u128::MAX, i128::MIN)), Ok(()));
     }
 
-    /// A state that preserves fields added by later releases.
     #[derive(Serialize, Deserialize)]
     struct Flat {
         odd: Option<Option<u8>>,
@@ -239,7 +244,7 @@ mod tests {
             };
             let written = write(&state).expect("it is written");
             assert_eq!(
-                check_state(&state, read(&written).expect("it is read"), drop).is_ok(),
+                check_state(&state, &written, read(&written).expect("it is read"), drop).is_ok(),
                 is_valid
             );
         }

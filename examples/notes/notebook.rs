@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use statekeeper::{BoxError, CallError, Context, Refusal, Reply, Table, TableIndex};
+use statekeeper::{BoxError, CallError, Context, Refusal, Reply, Retention, Table, TableIndex};
 
 const NOTES_MAX: usize = 200_000;
 const CHARS_MAX: usize = 500;
@@ -70,6 +70,8 @@ impl Refusal for NoteError {
 /// The notes of one user. Its key is the user's name.
 #[statekeeper::actor(name = "notebook", tables(NOTES), event = Change, openapi)]
 impl Notebook {
+    const RETENTION: Retention = Retention::DEFAULT;
+
     /// Adds a note, and returns its id.
     #[public]
     async fn add(

@@ -15,7 +15,7 @@ impl Player {
     }
 
     pub fn reward(&mut self, cx: &Context<Self>, table: &Table, more: i64) -> Result<(), BoxError> {
-        self.0 += more;
+        self.0 = self.0.checked_add(more).ok_or("too many points")?;
         // UPDATE players SET points = …, version = … WHERE name = … AND version <= …
         table.update(cx.key(), cx.version(), self.0)
     }

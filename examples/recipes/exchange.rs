@@ -10,7 +10,7 @@
 
 use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
-use statekeeper::{BoxError, Context, Reply, SendResult};
+use statekeeper::{BoxError, Context, Reply, Retention, SendResult};
 
 #[derive(Serialize, Deserialize)]
 pub struct Trader {
@@ -22,6 +22,8 @@ type Decision = Result<(), String>;
 
 #[statekeeper::actor(name = "trader", event = Decision)]
 impl Trader {
+    const RETENTION: Retention = Retention::UNLIMITED.count(1_000);
+
     fn init() -> Self {
         let (gold, swords) = (100, 1);
         Self { gold, swords }
@@ -35,7 +37,7 @@ impl Trader {
 
     fn sell(&mut self, price: u64) -> Result<(), String> {
         self.swords = self.swords.checked_sub(1).ok_or("sold out")?;
-        self.gold += price;
+        self.gold = self.gold.checked_add(price).ok_or("too much gold")?;
         (price >= 30).then_some(()).ok_or("too low, bid 30".into())
     }
 
@@ -47,8 +49,8 @@ impl Trader {
     ) -> Result<u64, BoxError> {
         let decision = result.into_result().unwrap_or_else(|it| Err(it.reason));
         match decision {
-            Ok(()) => self.swords += 1,
-            Err(_) => self.gold += price,
+            Ok(()) => self.swords = self.swords.checked_add(1).ok_or("too many swords")?,
+            Err(_) => self.gold = self.gold.checked_add(price).ok_or("too much gold")?,
         }
         Ok(cx.emit(&decision)?)
     }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::job::SavedJob;
 use super::sends::SavedSend;
 use super::timer::SavedTimer;
+use crate::protocol::blob::Blob;
 use crate::protocol::dead_letters::{FailedWork, StoredDeadLetter};
 use crate::protocol::types::ActorKind;
 
@@ -65,6 +66,18 @@ impl SavedDeadLetter {
             SavedWork::Timer(_) | SavedWork::Send(_) => [None; 2],
         };
         jobs.into_iter().flatten()
+    }
+
+    /// The serialized values of its work.
+    pub(super) fn values_mut(&mut self) -> Vec<&mut Blob> {
+        match &mut self.work {
+            SavedWork::Timer(timer) => vec![&mut timer.call],
+            SavedWork::Send(send) => send.values_mut().collect(),
+            SavedWork::Job(job, next) => {
+                let jobs = [job].into_iter().chain(next);
+                jobs.flat_map(|job| job.values_mut()).collect()
+            }
+        }
     }
 
     /// The approximate size in bytes.

@@ -35,6 +35,11 @@ pub struct SavedJob {
 }
 
 impl SavedJob {
+    /// Its input, and its result if it has one.
+    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut Blob> {
+        [&mut self.input].into_iter().chain(&mut self.result)
+    }
+
     pub(crate) fn of(job: StoredJob) -> Self {
         Self {
             name: job.name.into(),

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::dead_letter::SavedDeadLetter;
 use super::history::SavedHistory;
 use super::job::SavedJob;
-use super::sends::SavedSendState;
+use super::sends::{SavedSend, SavedSendState};
 use super::table::SavedTable;
 use super::timer::SavedTimer;
 use super::type_names::name_of;
@@ -75,6 +75,10 @@ pub struct SavedContent {
     /// Its dead letters, the oldest first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub dead_letters: Vec<SavedDeadLetter>,
+    /// Whether a person or a tool has written or changed its values. Only then does an import apply
+    /// all conversions to them. An export never sets this.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_edited: bool,
 }
 
 /// The state of a [`Saved`], for a check whether its type can read it.
@@ -86,6 +90,9 @@ pub struct SavedState {
     pub state_version: u32,
     /// As in [`SavedContent`].
     pub state: Blob,
+    /// As in [`SavedContent`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_edited: bool,
 }
 
 impl Saved {
@@ -236,6 +243,38 @@ impl SavedContent {
     pub fn histories(&self) -> impl Iterator<Item = &SavedHistory> {
         let journals = self.tables.iter().map(|table| &table.journal);
         self.history.as_deref().into_iter().chain(journals)
+    }
+
+    /// Its events, and the entries of its journals.
+    pub(crate) fn entries_mut(&mut self) -> impl Iterator<Item = &mut Blob> {
+        let journals = self.tables.iter_mut().map(|table| &mut table.journal);
+        let histories = self.history.as_deref_mut().into_iter().chain(journals);
+        histories.flat_map(|history| history.events.iter_mut().map(|event| &mut event.value))
+    }
+
+    /// Visits each serialized value of the application, the state first. Exports rely on the order.
+    pub fn for_each_value(&mut self, mut visit: impl FnMut(&mut Blob)) {
+        visit(&mut self.state);
+        self.timers
+            .iter_mut()
+            .for_each(|timer| visit(&mut timer.call));
+        if let Some(send_state) = &mut self.send_state {
+            let sends = send_state.sends.iter_mut();
+            sends.flat_map(SavedSend::values_mut).for_each(&mut visit);
+            send_state
+                .marks
+                .iter_mut()
+                .for_each(|mark| visit(&mut mark.result));
+        }
+        self.jobs
+            .iter_mut()
+            .flat_map(SavedJob::values_mut)
+            .for_each(&mut visit);
+        let letters = self.dead_letters.iter_mut();
+        letters
+            .flat_map(SavedDeadLetter::values_mut)
+            .for_each(&mut visit);
+        self.entries_mut().for_each(visit);
     }
 
     /// The approximate size in bytes.

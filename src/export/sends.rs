@@ -160,6 +160,11 @@ impl SavedSendState {
 }
 
 impl SavedSend {
+    /// Its call, and its `or_else` call if it has one.
+    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut Blob> {
+        [&mut self.call].into_iter().chain(&mut self.or_else)
+    }
+
     pub(super) fn of(send: QueuedSend, types: &BTreeMap<ActorKind, String>) -> Self {
         Self {
             actor_type: name_of(send.to.kind(), types),

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::history::SavedHistory;
+use crate::protocol::codec::is_default;
 use crate::protocol::history::{Retention, StoredHistory};
 use crate::protocol::tables::{StoredTable, TableSize};
 use crate::protocol::types::Key;
@@ -18,6 +19,9 @@ pub struct SavedTable {
     pub bytes: u64,
     /// Its edits. Each event is `[key, row]`, or `[key]` for a removal.
     pub journal: SavedHistory,
+    /// Whether a release after 0.2.19 has edited it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_marked: bool,
 }
 
 impl SavedTable {
@@ -27,6 +31,7 @@ impl SavedTable {
             rows: table.size.rows,
             bytes: table.size.bytes,
             journal: SavedHistory::of(&table.journal, actor)?,
+            is_marked: table.is_marked,
         })
     }
 
@@ -37,6 +42,7 @@ impl SavedTable {
             rows,
             bytes,
             journal,
+            is_marked,
         } = self;
         Key::check(&name).map_err(|reason| format!("bad name of a table: {reason}"))?;
         let journal = journal.into_stored(actor);
@@ -55,6 +61,7 @@ impl SavedTable {
                 retention: Retention::UNLIMITED,
                 ..journal
             },
+            is_marked,
             later: Default::default(),
         })
     }

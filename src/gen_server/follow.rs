@@ -114,9 +114,8 @@ impl<G: GenServer> Server<G> {
         needed: Option<Version>,
     ) -> Result<Option<G::State>, CallError> {
         let request = (self.raw.key()?, call::state());
-        Self::decode_state(decode_reply(
-            &self.raw.for_reads().shared_read(request, needed).await?,
-        )?)
+        let reply = self.raw.for_reads().shared_read(request, needed).await?;
+        self.decode_state(decode_reply(&reply)?).await
     }
 }
 

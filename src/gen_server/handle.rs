@@ -140,7 +140,8 @@ impl<G: GenServer> Server<G> {
     /// # Errors
     /// See [`CallError`].
     pub async fn state(&self) -> Result<Option<G::State>, CallError> {
-        Self::decode_state(self.raw.read_without_handler(call::state()).await?)
+        let written = self.raw.read_without_handler(call::state()).await?;
+        self.decode_state(written).await
     }
 
     /// The actor's latest committed state, without waiting for a running handler or for the calls
@@ -153,11 +154,23 @@ impl<G: GenServer> Server<G> {
     /// # Errors
     /// See [`CallError`].
     pub async fn committed_state(&self) -> Result<Option<G::State>, CallError> {
-        Self::decode_state(self.raw.committed_state().await?)
+        self.decode_state(self.raw.committed_state().await?).await
     }
 
-    pub(super) fn decode_state(written: Option<Blob>) -> Result<Option<G::State>, CallError> {
-        written.map(|it| state_for_client::<G>(&it)).transpose()
+    pub(super) async fn decode_state(
+        &self,
+        mut written: Option<Blob>,
+    ) -> Result<Option<G::State>, CallError> {
+        let mut is_stored = false;
+        while let Some(bytes) = written {
+            match state_for_client::<G>(&bytes)? {
+                Some(state) => return Ok(Some(state)),
+                None if is_stored => return Err(CallError::OtherRelease),
+                None => is_stored = true,
+            }
+            written = self.raw.migrated_state(G::VERSION).await?;
+        }
+        Ok(None)
     }
 
     /// Calls and deletions through the returned handle are retried until the actor answers, for

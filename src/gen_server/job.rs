@@ -20,6 +20,8 @@ use crate::protocol::jobs::{
 use crate::protocol::shard::Backup;
 use crate::protocol::types::Key;
 use crate::round_trip;
+use crate::stored::decoder::{Decoder, Purpose};
+use crate::stored::shapes;
 use crate::util::clock;
 use crate::util::sync::lock;
 
@@ -392,8 +394,11 @@ impl<G: GenServer> JobType<G> {
                 lost_nodes: J::LOST_NODES,
                 concurrency: J::CONCURRENCY,
                 stop_time: J::STOP_TIME,
-                check: |input| encoding::read::<J>(input).map(drop),
-                fit: encoding::read_or_convert::<J>,
+                check: |input| Decoder::<J>::new(G::DROPPED).consume(input).map(drop),
+                fit: |input, is_edited| {
+                    Decoder::<J>::new(G::DROPPED).fit(input, Purpose::Consume, is_edited)
+                },
+                shapes: shapes::of::<J>,
             },
             run: run::<J>,
         }

@@ -10,6 +10,7 @@ use crate::call::CallTransport;
 use crate::protocol::blob::Blob;
 use crate::protocol::jobs::{RetryPolicy, StoredJob};
 use crate::protocol::types::Key;
+use crate::stored::shapes::Shapes;
 use crate::util::clock;
 
 /// An entry of [`GenServer::JOBS`](crate::GenServer::JOBS).
@@ -28,8 +29,9 @@ pub(crate) struct JobSpec {
     pub(crate) stop_time: Duration,
     /// Checks that an input can be deserialized.
     pub(crate) check: fn(&[u8]) -> Result<(), String>,
-    /// Converts an imported input if it does not deserialize as it is.
-    pub(crate) fit: fn(&Blob) -> Result<Blob, String>,
+    /// See [`Decoder::fit`](crate::stored::decoder::Decoder::fit).
+    pub(crate) fit: fn(&Blob, bool) -> Result<Blob, String>,
+    pub(crate) shapes: fn() -> Shapes,
 }
 
 /// A running attempt. It ends with the job's last call, serialized, or with its error.

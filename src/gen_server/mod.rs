@@ -16,7 +16,7 @@
 //! | `job.rs`, `job_type.rs` | jobs, and the list of an actor type's job types |
 //! | `history/` | events: how a handler emits them, and how clients read them |
 //! | `table/` | tables: how a handler reads and edits them, and how they are loaded |
-//! | `stored.rs` | the migration of stored states, events and rows |
+//! | `value_types.rs` | the types of the events and the replies, for the checks of a deploy |
 //! | `timeout.rs` | a timeout for handlers and jobs |
 //! | `timer.rs` | how a handler sets and cancels timers |
 
@@ -35,10 +35,10 @@ mod retry;
 pub(crate) mod send;
 pub(crate) mod send_result;
 pub(crate) mod signatures;
-pub(crate) mod stored;
 pub(crate) mod table;
 pub(crate) mod timeout;
 pub(crate) mod timer;
+pub(crate) mod value_types;
 
 use std::fmt;
 use std::future::Future;
@@ -54,7 +54,7 @@ use smol_str::SmolStr;
 use crate::call::method_meter::TypeSpec;
 use crate::call::mode::CallMode;
 use crate::call::{CallChain, CallTransport, Handler, Version};
-use crate::encoding;
+use crate::encoding::{self, Conversions};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::history::HistoryEdit;
@@ -62,15 +62,17 @@ use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::QueuedSend;
 use crate::protocol::shard::{Cast, TimerChange};
 use crate::protocol::types::{DurabilityMode, Key};
+use crate::stored::decoder::{Decoder, NoMigration, Purpose, StoredValue};
 use crate::supervisor::Restart;
 use crate::trace::variants;
 use crate::util::clock;
+use crate::util::discard::discard;
 use crate::util::panics::caught;
 use crate::util::sync::lock;
 
-use self::stored::{Decoder, StoredValue};
 use self::table::session::TableSession;
-use self::table::table_type::TableType;
+use self::table::table_type::{TableList, TableType};
+use self::value_types::{EventType, ReplyType};
 
 pub use filter::CallFilter;
 pub use job_type::JobType;
@@ -85,8 +87,8 @@ pub use reply::{Answer, BoxError, ReplyTo};
 ///
 /// A block with the attribute `actor` may have these items of this trait and of
 /// [`History`](crate::History), without `self`: the constants `DURABLE`, `WRITE_BEHIND`, `ON_DISK`,
-/// `SECRET_KEYS`, `VERSION`, `EVENT_VERSION` and `RETENTION`, and the functions `migrate`,
-/// `migrate_event`, `migrate_call`, `redact` and `restart`.
+/// `SECRET_KEYS`, `VERSION`, `DROPPED`, `EVENT_VERSION` and `RETENTION`, and the functions
+/// `migrate`, `migrate_event`, `migrate_call`, `redact` and `restart`.
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
@@ -173,6 +175,15 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// unknown outcome.
     const VERSION: u32 = 0;
 
+    /// The stored names of the fields, arguments and tables that the program has removed. A node
+    /// keeps any other field that it does not know, since another release may need it.
+    ///
+    /// A name counts at any depth of the type's states, rows, events, stored calls and inputs of
+    /// jobs, wherever this release has no such field. The next write of a value removes it, and the
+    /// command `type migrate` does so for all states and rows. Keep the name while you may still
+    /// restore an older backup, or retention keeps events with it. Give it to no new field.
+    const DROPPED: &'static [&'static str] = &[];
+
     /// Whether nodes with a [disk](crate::NodeBuilder::disk) persist the actors of this type. Set
     /// it to false if [`init`](Self::init) reads a database: after a power loss, the disk may have
     /// an older state than the database, and would restore that.
@@ -257,6 +268,14 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// ```
     const TABLES: &'static [TableType] = &[];
 
+    /// The type of the events, so that [`assert_compatible`](crate::testing::assert_compatible) and
+    /// [`ok_to_stop`](crate::Node::ok_to_stop) check them. The attribute `actor` sets it. If you
+    /// implement [`History`](crate::History) yourself, write `Some(EventType::of::<Self>())`.
+    const EVENTS: Option<EventType> = None;
+
+    /// The types of the replies, for `assert_compatible`. The attribute `actor` lists them.
+    const REPLIES: &'static [ReplyType] = &[];
+
     /// Reads a state that was serialized as null. With None, serde decides. If the state is an
     /// `Option` that is never stored as `None`, this can restore a `Some` whose content is null.
     const NULL_STATE: fn(StoredValue<'_>) -> Option<Self::State> = |_| None;
@@ -268,14 +287,12 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// The replicated state of an actor. Serialized, it may have at most
     /// [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX) bytes.
     ///
-    /// All serde attributes work. But **some values do not survive a failover**, since they are
-    /// serialized alike: `Some(None)`, `Some(())` and `Some(serde_json::Value::Null)` come back as
-    /// `None`. A debug build fails each call that leaves such a state. A release build checks only
-    /// the 1st, 2nd, 4th, 8th … state of the type, and acknowledges the others.
+    /// All serde attributes work. `Some(None)`, `Some(())` and `Some(serde_json::Value::Null)`
+    /// would come back as `None`, so a call that leaves such a state fails.
     ///
     /// A `#[serde(skip)]` field comes back as its default, and an `untagged` variant that resembles
-    /// an earlier one as that variant. The check misses both. A `u128` or `i128` inside `flatten`,
-    /// `tag` or `untagged` comes back as an error or as another value, so use a string there.
+    /// an earlier one as that variant. A `u128` or `i128` inside `flatten`, `tag` or `untagged`
+    /// comes back as an error or as another value, so use a string there.
     ///
     /// From 4 KiB on, only the changed bytes are replicated. A rollback deserializes the state,
     /// which reorders a `HashMap`, so the next change replicates all of it. To avoid that, refuse a
@@ -289,10 +306,10 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// of its answer. Give the variants named fields: a tuple variant cannot gain a value in a
     /// rolling upgrade.
     ///
-    /// The values that change in a [state](Self::State) also change in a call from Rust, a reply, a
-    /// send, a timer and a job's input. So does a value whose serde attributes differ by direction.
-    /// A debug build logs a warning, once for each type. Calls over HTTP, from Erlang and from the
-    /// shell make no such round trip.
+    /// A `Some` of null is refused as in a [state](Self::State): in a call from Rust, a reply to
+    /// Rust, a send, a timer and a job's input. A value whose serde attributes differ by direction
+    /// changes on its way, and a debug build logs a warning, once for each type. Calls over HTTP,
+    /// from Erlang and from the shell make no such round trip.
     type Call: Serialize + DeserializeOwned + Send + 'static;
 
     /// Creates the state of an actor that was never called before, or was deleted. After an error
@@ -328,15 +345,17 @@ pub trait GenServer: Sized + Send + Sync + 'static {
         state: &mut Self::State,
     ) -> impl Future<Output = Result<Answer, BoxError>> + Send;
 
-    /// Reads a state that has an earlier [`VERSION`](Self::VERSION). The default deserializes it as
-    /// it is. The result is stored with the actor's next change, or by the shell command `migrate`.
-    /// Until then this runs at each read, on any node, so it must depend only on its arguments.
+    /// Reads a state that has an earlier [`VERSION`](Self::VERSION). By default it is read like one
+    /// of this version. The result is stored with the actor's next change, or by the command `type
+    /// migrate`. Until then this runs twice at each read, on any node. If the two results differ,
+    /// as with a random id, one is stored before anybody sees it. Two readings of a clock may not
+    /// differ, so use none.
     ///
     /// # Errors
     /// The state then stays as it is, and is reported as [unreadable](crate::Node::unreadable).
     #[doc(alias = "upcast", alias = "code_change")]
-    fn migrate(_from_version: u32, stored: StoredValue<'_>) -> Result<Self::State, BoxError> {
-        stored.read()
+    fn migrate(_from_version: u32, _stored: StoredValue<'_>) -> Result<Self::State, BoxError> {
+        Err(NoMigration.into())
     }
 
     /// Reads a call that does not deserialize as a [`Call`](Self::Call): a timer or a send that an
@@ -356,8 +375,8 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// # Errors
     /// The call is then [unreadable](crate::guide::migrations#what-a-release-cannot-read), as it is
     /// by default.
-    fn migrate_call(stored: StoredValue<'_>) -> Result<Self::Call, BoxError> {
-        stored.read()
+    fn migrate_call(_stored: StoredValue<'_>) -> Result<Self::Call, BoxError> {
+        Err(NoMigration.into())
     }
 
     /// Removes secrets from the state and the call before they are written to a crash file: see
@@ -431,41 +450,58 @@ pub(crate) fn states<G: GenServer>() -> Decoder<G::State> {
         version: G::VERSION,
         migrate: G::migrate,
         of_null: G::NULL_STATE,
+        discard,
+        ..Decoder::new(G::DROPPED)
+    }
+}
+
+/// What an actor type says about its tables.
+pub(crate) const fn tables<G: GenServer>() -> TableList {
+    TableList {
+        listed: G::TABLES,
+        dropped: G::DROPPED,
     }
 }
 
 /// Deserializes a call, or else migrates it. The error is that of the deserialization.
 pub(crate) fn read_call<G: GenServer>(call: &[u8]) -> Result<G::Call, String> {
-    encoding::read(call).or_else(|reason| {
-        let migrated = caught(|| G::migrate_call(StoredValue::of(call)).ok());
+    Decoder::new(G::DROPPED).consume(call).or_else(|reason| {
+        let migrated = caught(|| G::migrate_call(StoredValue::parse(call).ok()?).ok());
         migrated.flatten().ok_or(reason)
     })
 }
 
 /// Deserializes a call with [`CallMode::OF_CLIENT`].
 pub(crate) fn read_client_call<G: GenServer>(call: &[u8]) -> Result<G::Call, String> {
-    let call = read_call::<G>(call).or_else(|reason| encoding::convert(call).or(Err(reason)))?;
+    let convert = |reason| encoding::convert(call, Conversions::All).or(Err(reason));
+    let call = read_call::<G>(call).or_else(convert)?;
     match G::PUBLIC_CALLS.is_public {
         Some(is_public) if !is_public(&call) => Err("it is not public in this release".to_owned()),
         _ => Ok(call),
     }
 }
 
-/// An imported call that [`read_call`] accepts: these bytes, or else their conversion.
-pub(crate) fn convert_call<G: GenServer>(call: &Blob) -> Result<Blob, String> {
+/// An imported call that [`read_call`] accepts: see [`Decoder::fit`].
+pub(crate) fn convert_call<G: GenServer>(call: &Blob, is_edited: bool) -> Result<Blob, String> {
     match read_call::<G>(call) {
         Ok(_) => Ok(call.clone()),
-        Err(_) => encoding::read_or_convert::<G::Call>(call),
+        Err(_) => Decoder::<G::Call>::new(G::DROPPED).fit(call, Purpose::Consume, is_edited),
     }
 }
 
-/// Deserializes a state for a client. Another node may be able to read a later version.
-pub(crate) fn state_for_client<G: GenServer>(state: &[u8]) -> Result<G::State, CallError> {
+/// Deserializes a state for a client. None if each read gives another value, so that its actor must
+/// store one first. Another node may be able to read a later version.
+pub(crate) fn state_for_client<G: GenServer>(state: &[u8]) -> Result<Option<G::State>, CallError> {
     let error = |reason| match encoding::is_later(state, G::VERSION) {
         true => CallError::OtherRelease,
         false => CallError::Codec(reason),
     };
-    states::<G>().read(state).map_err(error)
+    let stored = StoredValue::parse(state).map_err(error)?;
+    let decoded = states::<G>().decode(stored, Purpose::Show).map_err(error)?;
+    let is_unsteady = decoded
+        .rewritten
+        .is_some_and(|rewritten| rewritten.is_unsteady);
+    Ok((!is_unsteady).then_some(decoded.value))
 }
 
 /// The time, as one handler sees it.

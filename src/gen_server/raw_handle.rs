@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use futures_util::future::{Either, ready, select};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -120,6 +121,18 @@ impl RawHandle {
         // The read waits for no handler, so it needs no call chain to detect a deadlock.
         let request = self.key().map(|key| (key, call::committed_state()));
         decode_reply(&self.for_reads().encoded_reply(request).await?)
+    }
+
+    /// Lets the actor store its state as this schema version reads it, and returns the result.
+    pub(super) fn migrated_state(
+        &self,
+        version: u32,
+    ) -> BoxFuture<'_, Result<Option<Blob>, CallError>> {
+        Box::pin(async move {
+            let migrate = call::Maintenance::Migrate(version).request();
+            self.read_without_handler::<bool>(migrate).await?;
+            self.committed_state().await
+        })
     }
 
     /// Sends a request that has no id yet, with the options of this handle.

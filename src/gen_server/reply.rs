@@ -8,6 +8,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::call::{self, mode::CallMode};
+use crate::encoding::hidden_null::has_hidden_null;
 use crate::protocol::blob::Blob;
 use crate::round_trip;
 
@@ -28,7 +29,7 @@ impl<T: Serialize> ReplyTo<T> {
     /// # Errors
     /// The answer cannot be serialized, or is too large.
     pub fn reply(self, answer: &T) -> Result<Answer, BoxError> {
-        Ok(Answer::new(call::answered(answer)?, json_of(answer)))
+        Ok(Answer::new(call::answered(answer)?, answer))
     }
 }
 
@@ -47,7 +48,7 @@ impl<T: Serialize, E: Serialize> ReplyTo<Result<T, E>> {
     #[doc(alias = "rollback")]
     pub fn refuse(self, error: E) -> Result<Answer, BoxError> {
         let refusal = Err::<T, E>(error);
-        Ok(Answer::new(call::refused(&refusal)?, json_of(&refusal)))
+        Ok(Answer::new(call::refused(&refusal)?, &refusal))
     }
 
     /// [Replies](Self::reply) with an `Ok`, and [refuses](Self::refuse) with an `Err`. So the
@@ -107,11 +108,18 @@ pub struct Answer {
     /// The answer for a client of the typed API.
     json: Option<String>,
     pub(crate) is_unchanged: bool,
+    /// Whether a caller in Rust would read a `Some` of it as `None`.
+    pub(crate) has_hidden_null: bool,
 }
 
 impl Answer {
     /// No answer: for calls that are [cast](crate::Server::cast).
-    pub const NONE: Self = Self::new(Blob::EMPTY, None);
+    pub const NONE: Self = Self {
+        outcome: Blob::EMPTY,
+        json: None,
+        is_unchanged: false,
+        has_hidden_null: false,
+    };
 
     /// Declares that the handler has not changed the state. This makes reads of large states fast:
     /// otherwise the whole state is serialized after each call, to detect a change.
@@ -125,10 +133,11 @@ impl Answer {
         self
     }
 
-    const fn new(outcome: Blob, json: Option<String>) -> Self {
+    fn new(outcome: Blob, answer: &impl Serialize) -> Self {
         Self {
+            has_hidden_null: has_hidden_null(answer, &outcome),
             outcome,
-            json,
+            json: json_of(answer),
             is_unchanged: false,
         }
     }

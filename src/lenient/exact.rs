@@ -8,6 +8,8 @@
 //!   boolean      "true", "False"
 //! ```
 
+use std::str::FromStr;
+
 use rmpv::Value;
 
 /// Below this, a 64-bit float holds each integer.
@@ -72,6 +74,18 @@ pub(super) fn string(value: &Value) -> Option<String> {
         Value::Integer(number) => Some(number.to_string()),
         _ => None,
     }
+}
+
+/// Whether the number or the boolean that a string stands for prints as that string. `"007"` does
+/// not.
+pub(super) fn is_reversible(text: &str) -> bool {
+    fn prints_alike<T: FromStr + ToString>(text: &str) -> bool {
+        text.parse().is_ok_and(|value: T| value.to_string() == text)
+    }
+    prints_alike::<i128>(text)
+        || prints_alike::<u128>(text)
+        || prints_alike::<f64>(text)
+        || prints_alike::<bool>(text)
 }
 
 /// The boolean that a string stands for.

@@ -103,7 +103,7 @@ impl<'a> Loose<'a> {
         visit: fn(V, T) -> Result<V::Value, Mismatch>,
     ) -> Result<V::Value, Mismatch> {
         let start = self.1.position();
-        let visited = match converted {
+        let visited = match converted.filter(|_| self.1.may_convert(self.0)) {
             Some(converted) => visit(visitor, self.1.record(converted)),
             None => self.deserialize_any(visitor),
         };

@@ -52,8 +52,16 @@ pub(crate) fn read<T: DeserializeOwned>(
 
 /// Deserializes a value that has no `ReplyTo`, such as a state.
 pub fn convert<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
-    let converted = first_pass(&mut |buffered| T::deserialize(Loose(value, &Pass::new(buffered))));
-    converted.map_err(|error| error.to_string())
+    convert_with(value, false)
+}
+
+/// Like [`convert`]. If `is_reversible`, a string is converted only if its result prints as it.
+pub(crate) fn convert_with<T: DeserializeOwned>(
+    value: &Value,
+    is_reversible: bool,
+) -> Result<T, String> {
+    let mut run = |buffered| T::deserialize(Loose(value, &Pass::new(buffered, is_reversible)));
+    first_pass(&mut run).map_err(|error| error.to_string())
 }
 
 /// A value that hardly any type accepts, unless it ignores its input.

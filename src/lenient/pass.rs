@@ -9,6 +9,8 @@ use rmp::encode;
 use rmpv::Value;
 use serde::Serialize;
 
+use super::exact;
+
 /// Where a call comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CallOrigin {
@@ -44,6 +46,8 @@ pub(crate) struct PassRecord {
 pub(super) struct Pass {
     origin: CallOrigin,
     buffered: Buffered,
+    /// Whether it makes only conversions that can be made backwards.
+    is_reversible: bool,
     /// The address of the latest key of a map.
     key: Cell<*const Value>,
     /// The address of the latest value that a struct reads.
@@ -54,10 +58,11 @@ pub(super) struct Pass {
 
 impl Pass {
     /// A pass that records nothing.
-    pub(super) fn new(buffered: Buffered) -> Self {
+    pub(super) fn new(buffered: Buffered, is_reversible: bool) -> Self {
         Self {
             origin: CallOrigin::Value,
             buffered,
+            is_reversible,
             key: Cell::new(ptr::null()),
             fields: Cell::new(ptr::null()),
             may_have_unknown_names: Cell::new(false),
@@ -69,7 +74,7 @@ impl Pass {
         Self {
             origin,
             record: RefCell::new(Some(Vec::with_capacity(128))),
-            ..Self::new(buffered)
+            ..Self::new(buffered, false)
         }
     }
 
@@ -85,6 +90,11 @@ impl Pass {
         self.origin == CallOrigin::Query
     }
 
+    /// Whether this value may be converted to a number or a boolean.
+    pub(super) fn may_convert(&self, value: &Value) -> bool {
+        !self.is_reversible || value.as_str().is_none_or(exact::is_reversible)
+    }
+
     pub(super) fn abandon_record(&self) {
         self.record.take();
     }
@@ -92,7 +102,11 @@ impl Pass {
     pub(super) fn presents_as_integer(&self, value: &Value) -> bool {
         match value {
             Value::F64(_) => self.buffered != Buffered::Unchanged,
-            _ => self.buffered == Buffered::IntegerKeys && self.is_key(value),
+            _ => {
+                self.buffered == Buffered::IntegerKeys
+                    && self.is_key(value)
+                    && self.may_convert(value)
+            }
         }
     }
 

@@ -22,6 +22,7 @@ use crate::util::duration::parse_duration;
 use crate::vitals::{Alarm, MissingMember};
 
 use super::Node;
+use super::stop_check::StopCheckError;
 use super::upgrades::{item_of, why_not_discarded};
 
 /// The timeout of `wait_safe`, after which it reports what is still missing.
@@ -304,7 +305,11 @@ impl Node {
     }
 
     async fn ok_to_stop_command(&self, arguments: &[&str]) -> Answer {
-        let words = Vec::from_iter(arguments.iter().flat_map(|word| word.split('=')));
+        let mut words = Vec::from_iter(arguments.iter().flat_map(|word| word.split('=')));
+        let allows_unreadable = words
+            .extract_if(.., |word| *word == "--allow-unreadable")
+            .count()
+            > 0;
         let (nodes, wait) = match &words[..] {
             [nodes @ .., "--wait", wait] | ["--wait", wait, nodes @ ..] => (nodes, *wait),
             nodes => (nodes, "0"),
@@ -312,10 +317,17 @@ impl Node {
         let node = match nodes {
             [] => self.name().as_str(),
             [node] if !node.starts_with("--") => node,
-            _ => return Err(failed("usage: node ok-to-stop [NODE] [--wait DURATION]")),
+            _ => {
+                return Err(failed(
+                    "usage: node ok-to-stop [NODE] [--wait DURATION] [--allow-unreadable]",
+                ));
+            }
         };
         let wait = parse_duration(wait, Duration::from_secs(1)).map_err(failed)?;
-        done(self.ok_to_stop(node, wait).await)
+        done(match self.ok_to_stop(node, wait).await {
+            Err(StopCheckError::Unreadable { .. }) if allows_unreadable => Ok(()),
+            checked => checked,
+        })
     }
 
     /// Begins an erasure, or with `--status` reports the last one.

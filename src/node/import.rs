@@ -67,6 +67,7 @@ impl Node {
     /// Converts the calls of an imported actor's sends, as far as this node hosts their receivers.
     /// Returns why the first of them does not fit. Such a send waits at its receiver.
     fn convert_sends(&self, content: &mut SavedContent) -> Option<String> {
+        let is_edited = content.is_edited;
         let mut unreadable = None;
         let failed = content
             .dead_letters
@@ -79,7 +80,7 @@ impl Node {
             .chain(failed)
         {
             let receiver = self.shared.types.get(&kind_of(&send.actor_type));
-            match receiver.map(|it| it.convert_call(&send.call)) {
+            match receiver.map(|it| it.hosting().convert_call(&send.call, is_edited)) {
                 Some(Ok(call)) => send.call = call,
                 Some(Err(why)) => {
                     let (name, key) = (&send.actor_type, &send.key);
@@ -121,8 +122,7 @@ impl Node {
         let mut reasons = Vec::new();
         for saved in states {
             let hosted = self.shared.types.get(&kind_of(&saved.actor_type));
-            let checked =
-                hosted.map(|hosted| hosted.check_state(saved.state_version, &saved.state));
+            let checked = hosted.map(|hosted| hosted.hosting().check_import(saved));
             reasons.push(checked.and_then(Result::err));
             tokio::task::yield_now().await;
         }

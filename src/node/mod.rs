@@ -8,6 +8,7 @@
 //! | `shutdown/`, `stop_schedule.rs` | the shutdown, graceful or after a failure, and its times |
 //! | `disks.rs` | disk status, safe rolling restarts, and the full shutdown |
 //! | `stop_check.rs` | checks whether a given member may stop |
+//! | `samples.rs` | reads a sample of the records, for that check |
 //! | `names.rs` | key scans |
 //! | `rebalance.rs` | rebalancing on request |
 //! | `sends.rs` | the list of waiting sends, and the cause of their alarm |
@@ -41,6 +42,7 @@ pub(crate) mod names;
 mod platform;
 pub(crate) mod rebalance;
 mod restore_mode;
+mod samples;
 mod sends;
 mod shutdown;
 mod slow_handlers;
@@ -276,11 +278,16 @@ impl Node {
         &self,
     ) -> Result<Vec<LocalServer<<G::Actor as GenServer>::State>>, CallError> {
         let kind = ActorKind::of(G::Actor::NAME);
-        let found = self.read_listed(kind, |local| Box::new(read_local::<G::Actor>(local)));
-        *found
-            .await?
-            .downcast()
-            .expect("it is the result of `read_local`")
+        for _ in 0..2 {
+            let found = self.read_listed(kind, |local| Box::new(read_local::<G::Actor>(local)));
+            let found = found.await?.downcast::<Result<LocalActors<_>, CallError>>();
+            let (actors, unsteady) = (*found.expect("it is the result of `read_local`"))?;
+            if unsteady.is_empty() {
+                return Ok(actors);
+            }
+            self.migrate_states(unsteady, G::Actor::VERSION).await?;
+        }
+        Err(CallError::OtherRelease)
     }
 
     /// Gives `read` the local actors of a type, sorted by key. Its result is type-erased, since
@@ -546,11 +553,13 @@ fn key_of<G: GenServer>(name: &str) -> Result<KeyRef<'_>, CallError> {
     Ok(KeyRef::new(ActorKind::of(G::NAME), name))
 }
 
+/// Deserialized actors, and the keys of those that must store their migrated state first.
+type LocalActors<S> = (Vec<LocalServer<S>>, Vec<Key>);
+
 /// Deserializes the actors that the shards have listed.
-fn read_local<G: GenServer>(
-    local: Vec<ListedActor>,
-) -> Result<Vec<LocalServer<G::State>>, CallError> {
+fn read_local<G: GenServer>(local: Vec<ListedActor>) -> Result<LocalActors<G::State>, CallError> {
     let mut found = Vec::with_capacity(local.len());
+    let mut unsteady = Vec::new();
     for (key, data, version, keepers) in local {
         if data.is_empty() {
             continue;
@@ -560,7 +569,10 @@ fn read_local<G: GenServer>(
         let Some(state) = snapshot.content.state() else {
             continue;
         };
-        let state = state_for_client::<G>(state)?;
+        let Some(state) = state_for_client::<G>(state)? else {
+            unsteady.push(key);
+            continue;
+        };
         let keepers = keepers.into_iter().map(|id| id.name).collect();
         found.push(LocalServer {
             key: key.name().to_owned(),
@@ -569,5 +581,5 @@ fn read_local<G: GenServer>(
             version,
         });
     }
-    Ok(found)
+    Ok((found, unsteady))
 }

@@ -2,15 +2,19 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use futures_util::future::try_join_all;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Node;
 use super::alarms::members;
+use super::inspect::query::NodeQuery;
+use super::unreadable::Unreadable;
 use crate::error::Failure;
+use crate::export::kind_of;
 use crate::info::ViewInfo;
 use crate::inspect::UnansweredNode;
 use crate::log::one_line;
-use crate::protocol::types::{Epoch, NodeName};
+use crate::protocol::types::{Epoch, Key, NodeName, is_page};
 use crate::protocol::view::SERVING_MIN;
 use crate::vitals::{AlarmKind, Vitals};
 
@@ -22,6 +26,13 @@ const FLUSH_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 
 /// The pause between two checks.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A sample has so many actors of each type, and at most so many that a node lists as unreadable.
+const SAMPLED_PER_TYPE: usize = 32;
+const SAMPLED_LISTED_MAX: usize = 256;
+
+/// The timeout for a member's reading of a sample.
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The alarms of a member that cannot take over the share of another.
 const NO_HEADROOM: [AlarmKind; 3] = [
@@ -46,6 +57,20 @@ pub enum StopCheckError {
         /// The cause and the advice. The text is for people, and may change.
         reason: String,
     },
+    /// The node may stop, but a rollout should not go on: a member that has started after it cannot
+    /// read something that it can. That is usual in a rollback, and a mistake in an upgrade.
+    #[error(
+        "do not stop {node} now: {member} has started after it, and cannot read {item}; roll {member} back, or add --allow-unreadable if this is a rollback"
+    )]
+    #[non_exhaustive]
+    Unreadable {
+        /// The node in question.
+        node: NodeName,
+        /// The member that cannot read the item.
+        member: NodeName,
+        /// The item.
+        item: Box<Unreadable>,
+    },
 }
 
 impl Node {
@@ -59,6 +84,8 @@ impl Node {
     ///   copy of every actor, as three do with two backups, one copy is missing during the stop.
     /// - Each of them answers now, is not leaving, and has the memory and the disk space to take
     ///   over.
+    /// - Those that have started after `node` can read what it can, in a sample of each actor type.
+    ///   They list what they cannot read. This condition comes last, and is not waited for.
     ///
     /// The check runs at least once, so it can exceed `max_wait` by some seconds. It reserves
     /// nothing: stop one node at a time. An unknown node may be restarting, so the check waits for
@@ -91,13 +118,18 @@ impl Node {
                     if !self.flush(remaining.max(FLUSH_TIMEOUT_MIN)).await {
                         return Err("the disks lack the latest changes; look for a slow disk in 'cluster status', and ask again".to_owned());
                     }
-                    // A member may have failed while the disks wrote.
-                    self.check_without(&node, &view).await
+                    let unreadable = self.only_readable_by(&node, &view).await?;
+                    // A member may have failed meanwhile.
+                    self.check_without(&node, &view).await.map(|()| unreadable)
                 };
-                let Err(reason) = Box::pin(check).await else {
-                    return Ok(());
-                };
-                StopCheckError::NotSafe { node, reason }
+                match Box::pin(check).await {
+                    Ok(None) => return Ok(()),
+                    Ok(Some((member, item))) => {
+                        let item = Box::new(item);
+                        return Err(StopCheckError::Unreadable { node, member, item });
+                    }
+                    Err(reason) => StopCheckError::NotSafe { node, reason },
+                }
             };
             if began.elapsed() >= max_wait || self.is_leaving() {
                 return Err(error);
@@ -172,6 +204,87 @@ impl Node {
         }
         let mut replies = vitals.items.iter();
         replies.try_for_each(|reply| check_member(&reply.node, &reply.item, view))
+    }
+
+    /// An item that `node` can read, with a member that has started later and cannot. What neither
+    /// can read does not count, or no fix could be deployed.
+    async fn only_readable_by(
+        &self,
+        node: &NodeName,
+        view: &ViewInfo,
+    ) -> Result<Option<(NodeName, Unreadable)>, String> {
+        let conditions = self.shared.members.conditions();
+        let members = conditions.members.iter();
+        let own = members.clone().find(|member| member.name == *node);
+        let later =
+            members.filter(|member| own.is_some_and(|own| member.incarnation > own.incarnation));
+        let later: Vec<_> = later.map(|member| &member.name).collect();
+        if later.is_empty() || !conditions.guards_stored_values() {
+            return Ok(None);
+        }
+        let query = NodeQuery::ReadSample(self.sample(node, view).await?);
+        let reads: Vec<_> = later
+            .iter()
+            .map(|member| self.ask_to_read(member, &query))
+            .collect();
+        let failed = try_join_all(reads).await?;
+        if failed.iter().all(Vec::is_empty) {
+            return Ok(None);
+        }
+        let of_node = self.ask_to_read(node, &query).await?;
+        let is_readable = |item: &Unreadable| {
+            of_node.iter().all(|own| {
+                (&own.actor_type, &own.key, own.kind, &own.name)
+                    != (&item.actor_type, &item.key, item.kind, &item.name)
+            })
+        };
+        Ok(later.into_iter().zip(failed).find_map(|(member, items)| {
+            Some((member.clone(), items.into_iter().find(is_readable)?))
+        }))
+    }
+
+    /// The hashes of some actors of each type that `node` hosts.
+    async fn sample(&self, node: &NodeName, view: &ViewInfo) -> Result<Vec<u64>, String> {
+        let listed = self
+            .inspect()
+            .timeout(VITALS_TIMEOUT)
+            .unreadable()
+            .await
+            .items;
+        let mut hashes = Vec::new();
+        for (actor_type, hosts) in &view.hosts {
+            let kind = kind_of(actor_type);
+            if is_page(kind) || !hosts.contains(node) {
+                continue;
+            }
+            let names = self.names_of(actor_type, "");
+            let keys = names.page("", SAMPLED_PER_TYPE).await;
+            let keys = keys.map_err(|error| format!("its actors cannot be listed: {error}"))?;
+            let listed = listed
+                .iter()
+                .filter(|listed| listed.item.actor_type == *actor_type);
+            let listed = listed
+                .map(|listed| &listed.item.key)
+                .take(SAMPLED_LISTED_MAX);
+            hashes.extend(
+                keys.iter()
+                    .chain(listed)
+                    .map(|key| Key::new(kind, key.as_str()).hash()),
+            );
+        }
+        Ok(hashes)
+    }
+
+    async fn ask_to_read(
+        &self,
+        member: &NodeName,
+        query: &NodeQuery,
+    ) -> Result<Vec<Unreadable>, String> {
+        let reply = timeout(SAMPLE_TIMEOUT, query.ask(self, member)).await;
+        let reply = reply.unwrap_or_else(|elapsed| Err(elapsed.to_string()));
+        reply.map_err(|why| {
+            format!("{member} has not read a sample of the actors: {why}; ask again")
+        })
     }
 
     /// The reason and the advice, if the cluster can spare no member.

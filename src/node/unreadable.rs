@@ -1,15 +1,15 @@
 //! The list of what this release cannot read, its log lines, and the cause of its alarm.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
-use crate::call::unreadable::UnreadableKind;
+use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
 use crate::export::{kind_of, name_of};
 use crate::log::{one_line, warn};
-use crate::protocol::types::Key;
+use crate::protocol::types::{ActorKind, Key};
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shared::Shared;
 use crate::util::clock::{self, Utc};
@@ -72,19 +72,27 @@ pub(super) fn list(shared: &Shared) -> Vec<Unreadable> {
     if items.is_empty() {
         return Vec::new();
     }
-    let (names, mut list) = (shared.type_names(), Vec::new());
-    for (item, seen) in items {
-        list.push(Unreadable {
-            actor_type: name_of(item.key.kind(), &names),
-            key: item.key.name().to_owned(),
-            kind: item.kind,
-            name: item.name.into(),
-            since: clock::from_ms(seen.since_ms),
-            error: seen.error,
-            is_damaged: seen.is_damaged,
-        });
+    let names = shared.type_names();
+    let items = items.into_iter();
+    items
+        .map(|(item, seen)| describe(item, seen, &names))
+        .collect()
+}
+
+pub(super) fn describe(
+    item: UnreadableItem,
+    seen: ReadFailure,
+    type_names: &BTreeMap<ActorKind, String>,
+) -> Unreadable {
+    Unreadable {
+        actor_type: name_of(item.key.kind(), type_names),
+        key: item.key.name().to_owned(),
+        kind: item.kind,
+        name: item.name.into(),
+        since: clock::from_ms(seen.since_ms),
+        error: seen.error,
+        is_damaged: seen.is_damaged,
     }
-    list
 }
 
 /// The items as the log and the alarm may show them.

@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 
 use futures_util::TryStreamExt;
+use futures_util::future::try_join_all;
 
 use crate::call::Maintenance;
 use crate::call::unreadable::{UnreadableItem, UnreadableKind};
 use crate::error::CallError;
-use crate::export::{kind_of, name_of};
+use crate::export::{BATCH_ACTORS_MAX, kind_of, name_of};
 use crate::log::{one_line, warn};
 use crate::protocol::engine::{ListedBackup, Selection};
 use crate::protocol::snapshot;
@@ -117,8 +118,24 @@ impl Node {
         Ok(counts.into_iter().map(line).chain(lost).collect())
     }
 
-    /// Stores all states and rows of a type in the schema versions of this node. The lines say how
-    /// many states and tables it has rewritten.
+    /// Lets these actors store their states as this schema version reads them.
+    pub(super) async fn migrate_states(
+        &self,
+        keys: Vec<Key>,
+        version: u32,
+    ) -> Result<(), CallError> {
+        for batch in keys.chunks(BATCH_ACTORS_MAX) {
+            let request = || Maintenance::Migrate(version).request();
+            let asked = batch
+                .iter()
+                .map(|key| self.ask::<bool>(key.borrowed(), request()));
+            try_join_all(asked.collect::<Vec<_>>()).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores all states and rows of a type as this node writes them, without what it has dropped.
+    /// The lines say how many states and tables it has rewritten.
     pub(super) async fn migrate(&self, actor_type: &str) -> Result<Vec<String>, String> {
         let kind = kind_of(actor_type);
         let hosted = self.shared.types.get(&kind).ok_or_else(|| {
@@ -130,10 +147,10 @@ impl Node {
             return Err(format!("nothing was migrated, since {reason}"));
         }
         let version = hosted.schema().version;
-        let request = |it: &ListedBackup| {
-            let is_earlier = snapshot::schema_version(&it.data) < version;
-            (it.key.kind() == kind && is_earlier && !snapshot::is_stateless(&it.data))
-                .then(|| Maintenance::Migrate(version).request())
+        let hosting = hosted.hosting();
+        let request = |listed: &ListedBackup| {
+            let state = snapshot::state(&listed.data).filter(|_| listed.key.kind() == kind)?;
+            (hosting.needs_migration(state)).then(|| Maintenance::Migrate(version).request())
         };
         let (count, failed) = self.ask_each(request).await.map_err(|error| {
             format!("some states are not migrated: {error}; fix that, and repeat this command")

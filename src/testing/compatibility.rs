@@ -1,17 +1,24 @@
-//! Compares the calls of an actor type with a file that the application has checked in.
+//! Compares the serialized types of an actor type with a file that the application has checked in.
+//!
+//! ```text
+//!   cart.put.item: string, required       a call, and an argument
+//!   cart state.lines.item.note: option    the state; also `event`, `key TABLE`, `row TABLE`,
+//!                                         `input JOB` and `reply METHOD`
+//!   cart version state: 2                 a schema version, unless it is 0
+//!   cart table orders: table              a name; also `job JOB`
+//! ```
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
 
-use crate::gen_server::GenServer;
 use crate::gen_server::actor_type::ActorType;
-
-use super::shapes::{self, Shape};
+use crate::gen_server::{GenServer, states};
+use crate::stored::shapes::{self, Shape, Shapes};
 
 /// The first line of a file.
 const HEADER: &str =
-    "# The stored calls of an actor type. `testing::assert_compatible` writes this file.";
+    "# The stored types of an actor type. `testing::assert_compatible` writes this file.";
 /// The ends of the lines, by [`Shape::is_required`].
 const ENDS: [(Option<bool>, &str); 3] = [
     (Some(true), ", required"),
@@ -19,111 +26,367 @@ const ENDS: [(Option<bool>, &str); 3] = [
     (Some(false), ""),
 ];
 
-/// The shapes by their paths, which are joined with dots.
-type Shapes = BTreeMap<String, Shape>;
+/// The lines of a file: the shapes by their paths, which are joined with dots.
+type Lines = BTreeMap<String, Shape>;
 
-/// Checks that this release and the one that wrote `file` can read each other's calls. Give each
+/// Checks that this release and the one that wrote `file` can read each other's values. Give each
 /// actor type a file of its own, and check it in.
 ///
 /// ```no_run
 /// # fn test<Wallet: statekeeper::ActorType>() {
-/// statekeeper::testing::assert_compatible::<Wallet>("tests/calls/wallet.txt");
+/// statekeeper::testing::assert_compatible::<Wallet>("tests/types/wallet.txt");
 /// # }
 /// ```
 ///
-/// The file has the name of the type, the names of its jobs and tables, and each call with its
-/// arguments, down to their fields and variants. It does not cover replies, states, rows, events or
-/// the inputs of jobs. Nor does it see into a type with serde's `flatten`, `tag` or `untagged`, and
-/// it takes an `alias` for a field or a variant of its own.
+/// The file has the type's name, calls, replies, state, events, tables and jobs, down to their
+/// fields and variants. A `GenServer` that is written by hand names its [events](GenServer::EVENTS)
+/// and [replies](GenServer::REPLIES) itself. The check does not see into a type with serde's
+/// `flatten`, `tag` or `untagged`, and it takes an `alias` for a field or a variant of its own.
 ///
 /// # Panics
 /// - A change is incompatible: something was removed or renamed, has another type, or is new and
-///   has no default. The file stays as it is. To accept the change, delete the file.
+///   has no default. The message says what to write, and the file stays as it is.
 /// - The file is missing, or lacks a compatible change. It is then written, so the next run passes.
 #[track_caller]
 pub fn assert_compatible<A: ActorType>(file: impl AsRef<Path>) {
-    let (file, now) = (file.as_ref(), shapes_of::<A::Actor>());
-    let (name, shown) = (A::Actor::NAME, file.display());
-    let recorded = match fs::read_to_string(file) {
-        Ok(text) => parse(&text).unwrap_or_else(|line| {
-            panic!("{shown} has the malformed line '{line}'; restore the file, or name another one")
-        }),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Shapes::new(),
-        Err(error) => panic!("{shown} cannot be read: {error}"),
-    };
-    let breaks = incompatibilities(&recorded, &now);
-    assert!(
-        breaks.is_empty(),
-        "the calls of '{name}' are incompatible with {shown}:\n  {}\nDelete a line, or the file, only once no stored timer or send and no old node uses it.",
-        breaks.join("\n  ")
-    );
-    if recorded != now {
-        let created = file.parent().map_or(Ok(()), fs::create_dir_all);
-        match created.and_then(|()| fs::write(file, format(&now))) {
-            Ok(()) => panic!(
-                "{shown} lacked calls of '{name}', and has them now; check it in, and run the test again"
-            ),
-            Err(error) => panic!("{shown} lacks calls of '{name}', and cannot be written: {error}"),
+    Release::of::<A::Actor>().check(file.as_ref());
+}
+
+/// The types of one actor type in this release.
+struct Release {
+    name: &'static str,
+    dropped: &'static [&'static str],
+    roots: Vec<Root>,
+}
+
+/// One type, such as that of the state.
+struct Root {
+    /// The beginning of its paths.
+    path: String,
+    role: Role,
+    shapes: Shapes,
+}
+
+enum Role {
+    /// The names of a table and of a job, which have no shapes.
+    Table,
+    Job,
+    Calls,
+    Reply,
+    /// A key, or the input of a job.
+    Unversioned,
+    Versioned(Versioning),
+}
+
+struct Versioning {
+    /// The path of the version's line.
+    path: String,
+    version: u32,
+    has_migration: bool,
+    /// What to write for the next version, and for its migration.
+    next: String,
+    migration: &'static str,
+}
+
+impl Release {
+    fn of<G: GenServer>() -> Self {
+        let name = G::NAME;
+        let mut roots = Vec::new();
+        let mut add = |path: &str, role, shapes| {
+            let path = format!("{name}{path}");
+            roots.push(Root { path, role, shapes });
+        };
+        let raise = format!("`const VERSION: u32 = {};`", G::VERSION.saturating_add(1));
+        let versioned = |path: &str, version, has_migration, next, migration| {
+            Role::Versioned(Versioning {
+                path: format!("{name} version {path}"),
+                version,
+                has_migration,
+                next,
+                migration,
+            })
+        };
+        add("", Role::Calls, shapes::of::<G::Call>());
+        let has_migration = states::<G>().has_migration();
+        let role = versioned(
+            "state",
+            G::VERSION,
+            has_migration,
+            raise.clone(),
+            " with `fn migrate`",
+        );
+        add(" state", role, shapes::of::<G::State>());
+        if let Some(events) = G::EVENTS {
+            let next = events.version.saturating_add(1);
+            let next = format!("{raise} and `const EVENT_VERSION: u32 = {next};`");
+            let has_migration = (events.has_migration)();
+            let role = versioned(
+                "event",
+                events.version,
+                has_migration,
+                next,
+                " with `fn migrate_event`",
+            );
+            add(" event", role, (events.shapes)());
         }
+        for table in G::TABLES {
+            let name = table.name();
+            let [key, row] = table.shapes();
+            let next = format!(
+                "{raise} and the table's `.version({}, ..)`",
+                table.version.saturating_add(1)
+            );
+            let role = versioned(&format!("row {name}"), table.version, true, next, "");
+            add(&format!(" table {name}"), Role::Table, Shapes::new());
+            add(&format!(" key {name}"), Role::Unversioned, key);
+            add(&format!(" row {name}"), role, row);
+        }
+        for job in G::JOBS {
+            let name = job.spec.name;
+            add(&format!(" job {name}"), Role::Job, Shapes::new());
+            add(
+                &format!(" input {name}"),
+                Role::Unversioned,
+                (job.spec.shapes)(),
+            );
+        }
+        for reply in G::REPLIES {
+            add(
+                &format!(" reply {}", reply.call),
+                Role::Reply,
+                (reply.shapes)(),
+            );
+        }
+        let dropped = G::DROPPED;
+        Self {
+            name,
+            dropped,
+            roots,
+        }
+    }
+
+    #[track_caller]
+    fn check(&self, file: &Path) {
+        let name = self.name;
+        let shown = file.display();
+        let recorded = match fs::read_to_string(file) {
+            Ok(text) => parse(&text).unwrap_or_else(|line| {
+                panic!(
+                    "{shown} has the malformed line '{line}'; restore the file, or name another one"
+                )
+            }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Lines::new(),
+            Err(error) => panic!("{shown} cannot be read: {error}"),
+        };
+        let now: Lines = self.roots.iter().flat_map(Root::lines).collect();
+        let breaks = self.incompatibilities(&recorded, &now);
+        assert!(
+            breaks.is_empty(),
+            "'{name}' is incompatible with {shown}:\n  {}\nDelete a line, or the file, only once nothing that is stored and no old node uses it.",
+            breaks.join("\n  ")
+        );
+        if recorded == now {
+            return;
+        }
+        let created = file.parent().map_or(Ok(()), fs::create_dir_all);
+        let written = created.and_then(|()| fs::write(file, format(&now)));
+        // Release 0.2.19 wrote only these lines. Its file passes, and gets the others if it can.
+        let is_early = |root: &&Root| matches!(root.role, Role::Calls | Role::Table | Role::Job);
+        if recorded
+            == self
+                .roots
+                .iter()
+                .filter(is_early)
+                .flat_map(Root::lines)
+                .collect()
+        {
+            return;
+        }
+        match written {
+            Ok(()) => panic!(
+                "{shown} lacked types of '{name}', and has them now; check it in, and run the test again"
+            ),
+            Err(error) => panic!("{shown} lacks types of '{name}', and cannot be written: {error}"),
+        }
+    }
+
+    /// Each change that one of the two releases cannot read, with advice.
+    fn incompatibilities(&self, before: &Lines, now: &Lines) -> Vec<String> {
+        if let Some(first) = before.keys().next()
+            && !before.contains_key(self.name)
+        {
+            return vec![format!(
+                "{first} is gone; keep its stored name: `name = \"{first}\"`"
+            )];
+        }
+        let gone = before.iter().filter(|(path, _)| !now.contains_key(*path));
+        let names = gone.filter_map(|(path, shape)| {
+            let name = path.strip_prefix(&format!("{} {} ", self.name, shape.kind))?;
+            let advice = match &*shape.kind {
+                "job" => format!("a renamed job keeps its stored name: `name = \"{name}\"`"),
+                "table" if !self.dropped.contains(&name) => format!(
+                    "keep its stored name with `Table::new(\"{name}\")`, or write {}",
+                    self.dropping(name)
+                ),
+                _ => return None,
+            };
+            Some(format!("{path} is gone; {advice}"))
+        });
+        let changes = self
+            .roots
+            .iter()
+            .flat_map(|root| self.changes(root, before, now));
+        names.chain(changes).collect()
+    }
+
+    /// The incompatible changes of one type. What lies below such a change is not listed.
+    fn changes(&self, root: &Root, before: &Lines, now: &Lines) -> Vec<String> {
+        let mut is_raised = false;
+        if let Role::Versioned(versioning) = &root.role {
+            let recorded = before
+                .get(&versioning.path)
+                .and_then(|line| line.kind.parse().ok());
+            let recorded: u32 = recorded.unwrap_or(0);
+            if versioning.version < recorded {
+                return vec![format!(
+                    "{} was {recorded}, and must not fall",
+                    versioning.path
+                )];
+            }
+            is_raised = versioning.version > recorded;
+            if is_raised && versioning.has_migration {
+                return Vec::new();
+            }
+        }
+        if !before.contains_key(&root.path) {
+            return Vec::new();
+        }
+        let is_below = |path: &&String| {
+            let rest = path.strip_prefix(&root.path);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        };
+        let kind = |lines: &Lines, path: &str| lines.get(path).map(|shape| shape.kind.clone());
+        let is_parent_kept = |path: &&String| {
+            let mut parents = path.rmatch_indices('.').map(|(at, _)| &path[..at]);
+            parents.all(|parent| kind(before, parent) == kind(now, parent))
+        };
+        let added = now.keys().filter(|path| !before.contains_key(*path));
+        let paths = before
+            .keys()
+            .chain(added)
+            .filter(is_below)
+            .filter(is_parent_kept);
+        let check = |path: &String| {
+            let (parent, name) = path.rsplit_once('.').unwrap_or(("", path));
+            let change = Change {
+                role: &root.role,
+                path,
+                name,
+                is_variant: kind(before, parent).is_some_and(|kind| kind == "enum"),
+                is_raised,
+            };
+            let problem = match (before.get(path), now.get(path)) {
+                (Some(old), None) => self.removal(&change, old),
+                (old, Some(new)) => self.addition_or_change(&change, old, new),
+                (None, None) => None,
+            };
+            Some(format!("{path} {}", problem?))
+        };
+        paths.filter_map(check).collect()
+    }
+
+    fn removal(&self, change: &Change<'_>, old: &Shape) -> Option<String> {
+        let name = change.name;
+        let rename = format!("if it is renamed, write `#[serde(rename = \"{name}\")]`");
+        let is_dropped = self.dropped.contains(&name) || matches!(change.role, Role::Reply);
+        let otherwise = if change.is_variant {
+            "otherwise delete its lines from the file".to_owned()
+        } else if old.is_required == Some(true) {
+            "otherwise first deploy a release that gives it `#[serde(default)]`".to_owned()
+        } else if is_dropped {
+            return None;
+        } else {
+            format!("otherwise write {}", self.dropping(name))
+        };
+        Some(format!("is gone; {rename}; {otherwise}"))
+    }
+
+    fn addition_or_change(
+        &self,
+        change: &Change<'_>,
+        old: Option<&Shape>,
+        new: &Shape,
+    ) -> Option<String> {
+        Some(match (old, change.role) {
+            (Some(old), role) if old.kind != new.kind => {
+                let advice = match role {
+                    Role::Versioned(Versioning { next, migration, .. }) => format!("write {next}{migration}"),
+                    Role::Calls | Role::Reply => "add a method or a field instead".to_owned(),
+                    _ => "keep it, and add a table or a job with the new type".to_owned(),
+                };
+                format!("was {}, and is {}; {advice}", old.kind, new.kind)
+            }
+            (Some(old), _) if old.is_required == Some(true) || old == new => return None,
+            (None, Role::Versioned(Versioning { next, .. })) if change.is_variant && !change.is_raised => {
+                format!("is a new variant, which old nodes cannot read; write {next}")
+            }
+            (None, _) if !change.is_variant && self.dropped.contains(&change.name) => {
+                "is new, but old nodes would remove it, since `DROPPED` has its name; choose another".to_owned()
+            }
+            _ => match new.is_required {
+                Some(true) => "is required now; give it `#[serde(default)]`".to_owned(),
+                Some(false) => return None,
+                None => format!(
+                    "may be required now; if it has a default, write this line into the file: {}",
+                    line(change.path, new)
+                ),
+            },
+        })
+    }
+
+    /// The constant that also drops this name.
+    fn dropping(&self, name: &str) -> String {
+        format!(
+            "`const DROPPED: &[&str] = &{:?};`",
+            [self.dropped, &[name]].concat()
+        )
     }
 }
 
-fn shapes_of<G: GenServer>() -> Shapes {
-    let name = [G::NAME.to_owned()];
-    let calls = shapes::of::<G::Call>().into_iter();
-    let calls = calls.map(|(path, shape)| ([&name[..], &path].concat().join("."), shape));
-    let jobs = G::JOBS.iter().map(|job| ("job", job.spec.name));
-    let tables = G::TABLES.iter().map(|table| ("table", table.name()));
-    let named = jobs.chain(tables).map(|(kind, name)| {
-        let shape = Shape {
-            kind: kind.to_owned(),
-            is_required: Some(false),
-        };
-        (format!("{} {kind} {name}", G::NAME), shape)
-    });
-    calls.chain(named).collect()
+/// A path at which the two releases may differ.
+struct Change<'a> {
+    role: &'a Role,
+    path: &'a str,
+    /// The last name of the path.
+    name: &'a str,
+    is_variant: bool,
+    /// Whether the schema version of its type has risen.
+    is_raised: bool,
 }
 
-/// Each change that one of the two releases cannot read, with advice. What lies below such a change
-/// is not listed.
-fn incompatibilities(before: &Shapes, now: &Shapes) -> Vec<String> {
-    let is_parent_kept = |path: &str| {
-        let mut parents = path.rmatch_indices('.').map(|(at, _)| &path[..at]);
-        parents.all(|it| before.get(it).map(|it| &it.kind) == now.get(it).map(|it| &it.kind))
-    };
-    let added = now.keys().filter(|path| !before.contains_key(*path));
-    let paths = before
-        .keys()
-        .chain(added)
-        .filter(|path| is_parent_kept(path));
-    let check = |path: &String| {
-        let problem = match (before.get(path), now.get(path)) {
-            (Some(old), None) if old.kind == "job" => {
-                "is gone; a renamed job keeps its stored name with the option `name`".to_owned()
-            }
-            (Some(old), None) if old.kind == "table" => {
-                "is gone; under another name a table is empty, so copy its rows first".to_owned()
-            }
-            (Some(_), None) => "is gone; keep a stored name with `#[serde(rename = \"..\")]`, or delete its lines from the file".to_owned(),
-            (Some(old), Some(new)) if old.kind != new.kind => {
-                format!(
-                    "was {}, and is {}; add a method or an argument instead",
-                    old.kind, new.kind
-                )
-            }
-            (Some(old), Some(new)) if old.is_required == Some(true) || old == new => return None,
-            (_, Some(new)) if new.is_required == Some(true) => "is required now; give it `#[serde(default)]`".to_owned(),
-            (_, Some(new)) if new.is_required.is_none() => {
-                format!("may be required now; if it has a default, write this line into the file: {}", line(path, new))
-            }
-            _ => return None,
+impl Root {
+    fn lines(&self) -> Lines {
+        let word = |path: &String, kind: String| {
+            let is_required = Some(false);
+            (path.clone(), Shape { kind, is_required })
         };
-        Some(format!("{path} {problem}"))
-    };
-    paths.filter_map(check).collect()
+        let own = match &self.role {
+            Role::Table => Some(word(&self.path, "table".to_owned())),
+            Role::Job => Some(word(&self.path, "job".to_owned())),
+            Role::Versioned(Versioning { path, version, .. }) if *version > 0 => {
+                Some(word(path, version.to_string()))
+            }
+            _ => None,
+        };
+        let shapes = self.shapes.iter().map(|(path, shape)| {
+            let path = [std::slice::from_ref(&self.path), path].concat().join(".");
+            (path, shape.clone())
+        });
+        shapes.chain(own).collect()
+    }
 }
 
-fn format(shapes: &Shapes) -> String {
+fn format(shapes: &Lines) -> String {
     let lines = shapes.iter().map(|(path, shape)| line(path, shape) + "\n");
     format!("{HEADER}\n{}", String::from_iter(lines))
 }
@@ -138,7 +401,7 @@ fn line(path: &str, shape: &Shape) -> String {
 }
 
 /// The error is a line that [`format()`] has not written.
-fn parse(text: &str) -> Result<Shapes, &str> {
+fn parse(text: &str) -> Result<Lines, &str> {
     let lines = text
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with("# "));

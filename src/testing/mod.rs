@@ -11,13 +11,12 @@
 // | `simulation.rs` | the public API of the simulator |
 // | `world/` | the simulator |
 // | `simulate.rs`, `linear.rs` | a ready-made linearizability test, and its checker |
-// | `compatibility.rs`, `shapes.rs` | the comparison of an actor type's calls with a file |
+// | `compatibility.rs` | the comparison of an actor type with a file |
 // | `sleep.rs` | a sleep for mocks, in virtual time |
 
 mod cluster;
 mod compatibility;
 mod linear;
-mod shapes;
 mod simulate;
 mod simulation;
 mod sleep;

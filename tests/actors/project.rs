@@ -64,6 +64,8 @@ pub(crate) struct Project {
 
 #[statekeeper::actor(name = "project", tables(TICKETS, LABELS), event = u64)]
 impl Project {
+    const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
+
     /// Returns the number of tickets after the steps.
     pub(crate) async fn edit(
         &mut self,

@@ -300,10 +300,7 @@ async fn a_state_that_could_not_be_read_back_is_refused() {
     let (_node, desk) = start().await;
     assert_eq!(put(&desk, "a").await, Ok(1));
     let odd = desk.call(Call::Odd).await.expect_err("it is refused");
-    assert!(
-        odd.to_string().contains("read back as another value"),
-        "{odd}"
-    );
+    assert!(odd.to_string().contains("read back as `None`"), "{odd}");
     let half = "x".repeat(VALUE_BYTES_MAX / 2);
     assert_eq!(put(&desk, &half).await, Ok(2));
     let large = put(&desk, &half).await.expect_err("it is refused");

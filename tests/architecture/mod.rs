@@ -14,7 +14,7 @@ use syn::visit::Visit;
 
 /// The modules from the bottom to the top. A file may import from its own module and from those
 /// listed before it.
-const LAYERS: [&str; 33] = [
+const LAYERS: [&str; 34] = [
     "allocator",
     "util",
     "log",
@@ -29,6 +29,7 @@ const LAYERS: [&str; 33] = [
     "lenient",
     "encoding",
     "round_trip",
+    "stored",
     "call",
     "trace",
     "export",

@@ -19,6 +19,8 @@ pub struct Account {
 
 #[statekeeper::actor(name = "account", event = String)]
 impl Account {
+    const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
+
     #[public]
     pub fn deposit(&mut self, cx: &Context<Self>, amount: u64) -> Result<u64, BoxError> {
         self.balance += amount;
@@ -133,6 +135,8 @@ pub struct Ledger(Vec<String>);
 
 #[statekeeper::actor(name = "ledger", event = String)]
 impl Ledger {
+    const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
+
     fn record(&mut self, cx: &Context<Self>, text: String) -> Result<(), BoxError> {
         cx.emit(&text)?;
         self.0.push(text);

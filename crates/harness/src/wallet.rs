@@ -84,6 +84,7 @@ pub mod first {
 
     impl History for Wallet {
         type Event = u64;
+        const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
     }
 
     impl GenServer for Wallet {
@@ -188,6 +189,7 @@ pub mod later {
 
     impl<const RELEASE: u8> History for Wallet<RELEASE> {
         type Event = u64;
+        const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
         const EVENT_VERSION: u32 = 1;
 
         fn migrate_event(_: u32, stored: StoredValue<'_>) -> Result<u64, BoxError> {

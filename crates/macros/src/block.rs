@@ -26,7 +26,7 @@ const JOB_OPTIONS: [&str; 8] = [
 ];
 
 /// The constants whose misspellings are refused. A further one would break existing blocks, so
-/// `SECRET_KEYS` and `WRITE_BEHIND` are absent.
+/// `DROPPED`, `SECRET_KEYS` and `WRITE_BEHIND` are absent.
 const CONSTANTS: [&str; 5] = [
     "DURABLE",
     "EVENT_VERSION",
@@ -100,6 +100,8 @@ impl Block {
                 // With another type, this is the application's own constant.
                 ImplItem::Const(own)
                     if own.ident == "SECRET_KEYS" && last_name(&own.ty) != "bool" => {}
+                ImplItem::Const(own)
+                    if own.ident == "DROPPED" && !matches!(own.ty, Type::Reference(_)) => {}
                 ImplItem::Const(it) => block.others.push((it.ident.clone(), it.attrs.clone())),
                 ImplItem::Type(it) => {
                     return fail(
@@ -116,6 +118,14 @@ impl Block {
             }
         }
         block.check_names()?;
+        if let Some(event) = &block.event
+            && block.others("RETENTION").next().is_none()
+        {
+            return fail(
+                event,
+                "say in this block which events to keep: `const RETENTION: Retention = Retention::UNLIMITED;` for all, or `Retention::DEFAULT` for the latest 16 MiB of each actor",
+            );
+        }
         block.functions.iter().try_for_each(|it| block.check(it))?;
         Ok(block)
     }

@@ -40,6 +40,11 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
     let (init, jobs, checks) = (init(block), jobs::list(block), alias_checks(block));
     let (items, history) = (trait_items(block), history(block));
     let tables = &block.tables;
+    let replies = block.calls().map(|function| {
+        let (cfg, name) = (function.attributes("cfg"), function.stored_name());
+        let reply = block.reply(function);
+        quote!(#(#cfg)* ::statekeeper::ReplyType::of::<#reply>(#name))
+    });
     let about = |what: &str| format!("The {what} of the actor type `{}`.", last_name(state));
     let (about_handlers, about_call) = (about("`GenServer`"), about("stored calls"));
     quote! {
@@ -77,6 +82,7 @@ pub(crate) fn generate(block: &Block) -> TokenStream {
             const NAME: &'static str = #name;
             const JOBS: &'static [::statekeeper::JobType<Self>] = &[#jobs];
             const TABLES: &'static [::statekeeper::TableType] = &[#(::statekeeper::TableType::of(&#tables)),*];
+            const REPLIES: &'static [::statekeeper::ReplyType] = &[#(#replies),*];
             const PUBLIC_CALLS: ::statekeeper::CallFilter<#call> =
                 ::statekeeper::CallFilter::only(|#request| match #request { #(#public,)* })
                     .explaining(&[#(#public_names),*]);
@@ -266,11 +272,19 @@ fn trait_items(block: &Block) -> TokenStream {
         const NULL_STATE: fn(::statekeeper::StoredValue<'_>) -> ::core::option::Option<Self::State> =
             |#stored| #stored.read().ok() #wrap;
     });
+    let events = block.event.as_ref().map(|_| {
+        quote! {
+            const EVENTS: ::core::option::Option<::statekeeper::EventType> =
+                ::core::option::Option::Some(::statekeeper::EventType::of::<Self>());
+        }
+    });
     let has_redact = block.others("redact").next().is_some();
     TokenStream::from_iter([
         null_state.unwrap_or_default(),
+        events.unwrap_or_default(),
         quote!(const MAY_REDACT: bool = #has_redact;),
         constant(block, "VERSION", quote!(u32)),
+        constant(block, "DROPPED", quote!(&'static [&'static str])),
         constant(block, "ON_DISK", quote!(bool)),
         constant(block, "DURABLE", quote!(bool)),
         constant(block, "WRITE_BEHIND", quote!(bool)),

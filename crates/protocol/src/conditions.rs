@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use crate::restore_mode::LatestRestore;
-use crate::types::{ActorKind, ClusterId, Epoch, NodeId, NodeName};
+use crate::types::{ActorKind, ClusterId, Epoch, NodeId, NodeName, Schema};
 use crate::view::View;
 
 /// How many members are remembered that have left, and how many that have outlived an eviction.
@@ -48,6 +48,9 @@ pub struct ClusterConditions {
     pub restored_at: Epoch,
     /// The actor types whose schema differs between members, as during an upgrade.
     pub mixed: Vec<ActorKind>,
+    /// The pairs of actor types that have the same calls and no common host. One of each may be the
+    /// new name of the other.
+    pub lookalikes: Vec<(ActorKind, ActorKind)>,
     /// See [`View::backup_id`].
     pub backup_id: ClusterId,
     /// The latest restore from a backup.
@@ -87,6 +90,7 @@ impl ClusterConditions {
         let mixed = pairs.filter(|(one, next)| one.kind == next.kind);
         Self {
             mixed: mixed.map(|(one, _)| one.kind).collect(),
+            lookalikes: lookalikes(view, &schemas),
             epoch: view.epoch,
             is_repairing: view.members.len() > 1,
             are_residents_repaired: false,
@@ -141,6 +145,11 @@ impl ClusterConditions {
         self.has_level(3)
     }
 
+    /// Whether all members read the mark of an imported value, and check samples of the records.
+    pub fn guards_stored_values(&self) -> bool {
+        self.has_level(3)
+    }
+
     /// The current epoch for an actor whose owner has the generation `gen_`. Its shard may have
     /// installed a view before these conditions.
     pub fn epoch_of(&self, gen_: Epoch) -> Epoch {
@@ -186,4 +195,25 @@ impl ClusterConditions {
         let is_off_disk = kinds.iter().any(|kind| self.off_disk.contains(kind));
         since < self.lost_at || is_off_disk && since < self.restored_at
     }
+}
+
+/// See [`ClusterConditions::lookalikes`].
+fn lookalikes(view: &View, schemas: &BTreeSet<&Schema>) -> Vec<(ActorKind, ActorKind)> {
+    let has_both = |one: ActorKind, other: ActorKind| {
+        let mut members = view.members.iter();
+        members.any(|member| {
+            member
+                .schemas
+                .get(one)
+                .and(member.schemas.get(other))
+                .is_some()
+        })
+    };
+    let pairs = schemas
+        .iter()
+        .flat_map(|one| schemas.iter().map(move |other| (one, other)));
+    pairs
+        .filter(|(one, other)| one.calls == other.calls && !has_both(one.kind, other.kind))
+        .map(|(one, other)| (one.kind, other.kind))
+        .collect()
 }

@@ -75,6 +75,7 @@ impl ExportTable {
             rows: self.rows,
             bytes: self.bytes,
             journal: *self.journal.into_saved()?,
+            is_marked: false,
         })
     }
 }

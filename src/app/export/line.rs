@@ -4,7 +4,8 @@
 //! `docs/reference/formats.md` describes the fields that users write. These are the others:
 //!
 //! - `version` has `generation` and `number`. In the first line it also has `export_start`, and in
-//!   the last `export_end` with the `count` of lines: see `trailer.rs`.
+//!   the last `export_end` with the `count` of lines: see `trailer.rs`. Its `forms` and `checksum`
+//!   are in `forms.rs`.
 //! - `history` has the recent `events`, and the `segments` that list the archived pages.
 //! - `tables` has for each its `name`, `rows`, `bytes`, and the `journal` of its edits.
 //! - `sends`, `stream` and `last_send` are the sends under way, and their numbering.
@@ -15,9 +16,9 @@
 //!
 //! An import also reads what other tools make of an export: UTF-16 with a byte order mark, `null`
 //! for a missing field, and values of other types, such as `5.0` for an integer. A state, a call or
-//! an input that needs such a conversion is stored as this release serializes it, so it loses
-//! unknown fields. An event is converted when it is read, and the call of a send if the importing
-//! node hosts its receiver. The node needs the feature `app`, `http`, `erlang` or `cli` for that.
+//! an input is converted at once, an event or a row when it is read, and the call of a send if the
+//! importing node hosts its receiver. The node needs the feature `app`, `http`, `erlang` or `cli`
+//! for that. Only a line without `version`, or with another checksum, gets all conversions.
 
 use std::collections::BTreeSet;
 
@@ -27,6 +28,7 @@ use rmpv::Value;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::dead_letter::ExportDeadLetter;
+use super::forms::ValueForms;
 use super::history::{ExportEvents, ExportTable};
 use super::job::ExportJob;
 use super::sends::{ExportHighWaterMark, ExportSend, ExportStream};
@@ -90,7 +92,18 @@ struct DelimitedVersion {
     #[serde(flatten)]
     version: Version,
     #[serde(flatten)]
+    forms: ValueForms,
+    #[serde(flatten)]
     delimiters: Delimiters,
+}
+
+/// The field `version` as an import reads it. `flatten` would convert no values.
+#[derive(Default, Deserialize)]
+struct ImportedVersion {
+    generation: u64,
+    number: u64,
+    forms: Option<String>,
+    checksum: Option<u32>,
 }
 
 /// Serializes an actor, and appends it as a line with its newline.
@@ -99,8 +112,9 @@ pub(crate) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> R
         actor_type,
         key,
         version,
-        content,
+        mut content,
     } = saved;
+    let forms = ValueForms::take(&mut content);
     let unreadable = |reason| format!("{actor_type} '{key}' cannot be read: {reason}");
     let value = |bytes: &[u8]| json::of_packed(bytes).map_err(unreadable);
     let timers = content.timers.into_iter().map(ExportTimer::of);
@@ -133,6 +147,7 @@ pub(crate) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> R
         key,
         version: DelimitedVersion {
             version,
+            forms,
             delimiters,
         },
     };
@@ -212,7 +227,15 @@ pub(crate) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
     let jobs = jobs.into_iter().map(ExportJob::into_saved);
     let timers = timers.into_iter().map(ExportTimer::into_saved);
     let dead_letters = dead_letters.into_iter().map(ExportDeadLetter::into_saved);
-    let content = SavedContent {
+    let ImportedVersion {
+        generation,
+        number,
+        forms,
+        checksum,
+    } = version;
+    let version = Version { generation, number };
+    let mut content = SavedContent {
+        is_edited: version == Version::default(),
         state_version,
         state: state.into(),
         jobs: jobs.collect::<Result<_, _>>()?,
@@ -223,6 +246,7 @@ pub(crate) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
         dead_letters: dead_letters.collect::<Result<_, _>>()?,
         ..SavedContent::default()
     };
+    ValueForms { forms, checksum }.restore(&mut content);
     content.check_jobs()?;
     // A longer request would not reach the node, which then could not refuse this line alone.
     if content.approx_bytes() > CONTENT_BYTES_MAX
@@ -243,7 +267,7 @@ pub(crate) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
 
 /// Parses a line that another tool has written: its values are converted, and null stands for a
 /// missing field.
-fn converted(text: &[u8], first: u64) -> Result<ExportLine<Version>, String> {
+fn converted(text: &[u8], first: u64) -> Result<ExportLine<ImportedVersion>, String> {
     let mut line = serde_json::from_slice(text).map_err(|error| syntax(&error, first))?;
     remove_nulls(&mut line);
     untyped::convert(&line).map_err(|reason| reason.chars().take(REASON_MAX).collect())

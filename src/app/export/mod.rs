@@ -10,6 +10,7 @@
 //! | `timer.rs`, `job.rs`, `dead_letter.rs` | the timers, the jobs and the dead letters in a line |
 //! | `history.rs` | the events and the tables in a line |
 //! | `sends.rs` | the sends and the high-water marks in such a line |
+//! | `forms.rs` | what JSON does not show of its values |
 //! | `reader.rs` | reads an export in batches |
 //! | `split.rs` | finds the actors in a file that another tool may have reformatted |
 //! | `trailer.rs` | the header and the trailer, which reveal an incomplete export |
@@ -22,6 +23,7 @@
 pub(crate) mod client;
 mod dead_letter;
 pub(crate) mod fetch;
+mod forms;
 mod history;
 pub(crate) mod import;
 mod job;

@@ -278,12 +278,14 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         name: "node ok-to-stop",
         supersedes: &["wait_safe"],
         group: Nodes,
-        arguments: "[NODE] [--wait DURATION]",
+        arguments: "[NODE] [--wait DURATION] [--allow-unreadable]",
         example: "node ok-to-stop node2 --wait 2m",
         about: "checks whether a node may stop now",
         details: "Prints 'ok' if both the data and the service are safe without that node, by \
                   default the one that is asked. Otherwise it fails with the reason. With --wait, \
-                  it waits that long for the reason to end. Stop only one node after each check.",
+                  it waits that long for the reason to end. It also fails if a node that has started \
+                  later cannot read a stored value that this one can; --allow-unreadable accepts \
+                  that, for a rollback. Stop only one node after each check.",
         scope: NamedOrAskedNode,
         completes: &[Member],
         ..READ_ONLY

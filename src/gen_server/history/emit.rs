@@ -6,12 +6,15 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::encoding;
+use crate::encoding::hidden_null::has_hidden_null;
 use crate::error::CallError;
 use crate::protocol::history::{EVENT_BYTES_MAX, HistoryEdit, NewEvent, Retention};
 use crate::round_trip;
+use crate::stored::decoder::{Decoder, NoMigration, Purpose, StoredValue};
+use crate::stored::shapes;
 use crate::util::sync::lock;
 
-use super::super::stored::StoredValue;
+use super::super::value_types::EventType;
 use super::super::{BoxError, Context, GenServer, type_spec};
 
 /// The most bytes of the events that one call emits, and what each counts beside its data. Their
@@ -67,23 +70,52 @@ pub trait History: GenServer {
     /// [`OtherRelease`](crate::CallError::OtherRelease) for such an event, and do not skip it.
     const EVENT_VERSION: u32 = 0;
 
-    /// Which events each actor keeps. An actor adopts a change of this with its next event.
+    /// Which events each actor keeps. A type that emits events does not compile without this.
     ///
-    /// That works in a full cluster too. To apply a lower limit, the actor reads the events that it
-    /// keeps once, in the background.
-    const RETENTION: Retention = Retention::DEFAULT;
+    /// An actor adopts a change with its next event. That works in a full cluster too. To apply a
+    /// lower limit, the actor reads the events that it keeps once, in the background.
+    const RETENTION: Retention = panic!(
+        "say which events to keep: `const RETENTION: Retention = Retention::UNLIMITED;` for all, or `Retention::DEFAULT` for the latest 16 MiB of each actor"
+    );
 
     /// Like [`GenServer::migrate`], for an event. Stored events are never rewritten, so keep each
     /// case while retention keeps such events.
     ///
-    /// This runs at each read, so it must be deterministic. The HTTP API shows events as they were
-    /// stored, so serve a changed event type from the typed API or from a route of your own.
+    /// This runs twice at each read, and both results must be equal. The HTTP API shows events as
+    /// they were stored, so serve a changed event type from the typed API or a route of your own.
     ///
     /// # Errors
     /// The event is then [unreadable](crate::HistoryError::Unreadable).
     #[doc(alias = "upcast")]
-    fn migrate_event(_from_version: u32, stored: StoredValue<'_>) -> Result<Self::Event, BoxError> {
-        stored.read()
+    fn migrate_event(
+        _from_version: u32,
+        _stored: StoredValue<'_>,
+    ) -> Result<Self::Event, BoxError> {
+        Err(NoMigration.into())
+    }
+}
+
+impl EventType {
+    /// The events of this actor type.
+    pub const fn of<G: History>() -> Self {
+        Self {
+            version: G::EVENT_VERSION,
+            has_migration: || events::<G>().has_migration(),
+            shapes: shapes::of::<G::Event>,
+            check: |event| {
+                let decoded = events::<G>().decode_entry(StoredValue::parse(event)?, Purpose::Show);
+                decoded.map(drop)
+            },
+        }
+    }
+}
+
+/// The decoder of an actor type's events.
+pub(super) fn events<G: History>() -> Decoder<G::Event> {
+    Decoder {
+        version: G::EVENT_VERSION,
+        migrate: G::migrate_event,
+        ..Decoder::new(G::DROPPED)
     }
 }
 
@@ -117,9 +149,9 @@ impl<G: GenServer> Context<G> {
         }
         // An event that cannot be read would stop every reader, and is never rewritten.
         let unreadable = |reason| about(CallError::Codec(reason));
-        let again = encoding::read_state(G::EVENT_VERSION, &data).map_err(unreadable)?;
-        if cfg!(debug_assertions) {
-            round_trip::check_state(event, again, drop).map_err(unreadable)?;
+        let again = events::<G>().read(&data).map_err(unreadable)?;
+        if cfg!(debug_assertions) || has_hidden_null(event, &data) {
+            round_trip::check_state(event, &data, again, drop).map_err(unreadable)?;
         }
         let nonce = self.transport().random() as u64;
         let mut emitted = lock(&self.emitted);

@@ -17,11 +17,11 @@ use crate::protocol::types::{ActorKind, DurabilityMode, Key};
 
 use super::super::GenServer;
 use super::super::handle::Server;
-use super::super::stored::Decoder;
-use super::emit::History;
+use super::emit::{self, History};
 use super::event::{Event, EventPage, HistoryError};
 use super::source::HistorySource;
 use super::stream;
+use crate::stored::decoder::Decoder;
 
 /// A handle to the [history](History) of one actor: see [`Server::events`].
 ///
@@ -53,14 +53,9 @@ impl<G: History> Server<G> {
     /// [timeout](Self::timeout) of this handle, for each record that it reads. It returns only
     /// events that are on the disks, unless it is [write-behind](Self::write_behind).
     pub fn events(&self) -> Events<G::Event> {
-        let (version, migrate) = (G::EVENT_VERSION, G::migrate_event);
         Events {
-            decoder: Decoder {
-                version,
-                migrate,
-                of_null: |_| None,
-            },
-            ..self.events_as(version)
+            decoder: emit::events::<G>(),
+            ..self.events_as(G::EVENT_VERSION)
         }
     }
 }
@@ -85,11 +80,7 @@ impl<G: GenServer> Server<G> {
 
 impl<E: DeserializeOwned> Events<E> {
     fn unmigrated(source: HistorySource, version: u32) -> Self {
-        let decoder = Decoder {
-            version,
-            migrate: |_, stored| stored.read(),
-            of_null: |_| None,
-        };
+        let decoder = Decoder::untyped(version);
         Self { source, decoder }
     }
 

@@ -17,8 +17,8 @@ use crate::protocol::types::{DurabilityMode, Key};
 use crate::util::clock;
 
 use super::super::retry;
-use super::super::stored::Decoder;
 use super::event::{Event, HistoryError};
+use crate::stored::decoder::{Decoder, Purpose, StoredValue};
 
 /// The history of one actor, with the options of a reader.
 #[derive(Clone)]
@@ -41,8 +41,8 @@ impl HistorySource {
         feeds.reads.admit(bytes.min(VALUE_BYTES_MAX)).await
     }
 
-    /// Deserializes an event. An import does not know the type of events, so they are converted
-    /// here. An unreadable event is reported, unless a member with another release may read it.
+    /// Deserializes an event. An unreadable one is reported, unless a member with another release
+    /// may read it.
     pub(super) fn decode<E: DeserializeOwned>(
         &self,
         decoder: Decoder<E>,
@@ -53,11 +53,11 @@ impl HistorySource {
         let is_newer = |reason: &str| {
             encoding::is_later(data, decoder.version) || encoding::is_unknown_variant(reason)
         };
-        match decoder.read(data).or_else(|_| decoder.convert(data)) {
-            Ok(value) => Ok(Event {
+        match StoredValue::parse(data).and_then(|data| decoder.decode_entry(data, Purpose::Show)) {
+            Ok(decoded) => Ok(Event {
                 position,
                 time: clock::from_ms(stored.time_ms),
-                value,
+                value: decoded.value,
             }),
             Err(reason) if is_newer(&reason) && is_mixed() => Err(CallError::OtherRelease.into()),
             Err(reason) => {

@@ -22,9 +22,9 @@ use crate::protocol::history::{
 use crate::protocol::types::Key;
 
 use super::super::follow::later;
-use super::super::stored::Decoder;
 use super::event::{Event, HistoryError};
 use super::source::HistorySource;
+use crate::stored::decoder::Decoder;
 
 /// The state of one stream.
 struct LiveReader {

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::super::reply::BoxError;
-use super::super::stored::{Decoder, StoredValue};
+use crate::stored::decoder::{Decoder, StoredValue};
 
 /// A table: an ordered map from `K` to `V` that each actor of a type has beside its state. A write
 /// stores only the rows that it changes, so a table can be far larger than a state. A handler opens
@@ -97,11 +97,7 @@ impl<V: Serialize + DeserializeOwned + 'static> TableRow for V {}
 impl<K: TableKey, V: TableRow> Table<K, V> {
     /// The table with this name. The rows are stored under the name, so it must not change.
     pub const fn new(name: &'static str) -> Self {
-        let rows = Decoder {
-            version: 0,
-            migrate: |_, stored| stored.read(),
-            of_null: |_| None,
-        };
+        let rows = Decoder::new(&[]);
         let key = PhantomData;
         Self { name, rows, key }
     }
@@ -111,8 +107,9 @@ impl<K: TableKey, V: TableRow> Table<K, V> {
     /// Keys are not migrated. A migrated row may have 128 KiB with its key. If one is larger, the
     /// whole table is [unreadable](crate::guide::tables#unreadable-tables).
     ///
-    /// Rows are migrated at each load, until the command `type migrate` has rewritten the journals.
-    /// That also drops overwritten and removed rows, so run it before you erase deleted data.
+    /// Rows are migrated twice at each load, and both results must be equal. That ends once the
+    /// command `type migrate` has rewritten the journals. It also drops overwritten and removed
+    /// rows, so run it before you erase deleted data.
     ///
     /// Raise [`GenServer::VERSION`](crate::GenServer::VERSION) too. An actor that has written a new
     /// row then stays on the nodes that can read it. With a lower `VERSION` than that of a table,

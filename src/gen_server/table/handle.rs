@@ -1,19 +1,22 @@
 //! The API with which a handler reads and edits a table.
 
+use std::any::TypeId;
 use std::borrow::Borrow;
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::RangeBounds;
 
+use crate::encoding::hidden_null::has_hidden_null;
 use crate::error::CallError;
 use crate::protocol::tables::{KeyChange, LoadedJournal, ROW_BYTES_MAX};
 use crate::round_trip;
 
-use super::super::{Context, GenServer};
+use super::super::{Context, GenServer, tables};
 use super::definition::{Table, TableKey, TableRow};
 use super::entry;
 use super::load::table_error;
 use super::maps::TableMaps;
+use super::reader;
 use super::rows::{RangeCursor, Rows};
 use super::session::TableSession;
 use super::table_type::TableType;
@@ -48,8 +51,9 @@ impl<G: GenServer> Context<G> {
         table: Table<K, V>,
     ) -> Result<TableHandle<'_, K, V>, CallError> {
         const { TableType::check(G::TABLES, G::VERSION) };
-        let listed =
-            TableType::find(G::TABLES, table.name).and_then(|listed| match listed.is::<K, V>() {
+        let listed = tables::<G>()
+            .find(table.name)
+            .and_then(|listed| match listed.is::<K, V>() {
                 _ if self.is_replay => Err("a crash file has no tables".to_owned()),
                 true => Ok(listed),
                 false => Err("another table has this name; give each its own".to_owned()),
@@ -60,7 +64,9 @@ impl<G: GenServer> Context<G> {
         let session = self.tables.get_or_init(begin);
         Ok(TableHandle {
             session,
-            place: session.open(listed, !self.waiting.is_empty()).await?,
+            place: session
+                .open(tables::<G>(), listed, !self.waiting.is_empty())
+                .await?,
             types: PhantomData,
         })
     }
@@ -135,13 +141,25 @@ impl<'a, K: TableKey, V: TableRow> TableHandle<'a, K, V> {
                 "a key is read back as another; change its type".to_owned(),
             ));
         }
-        if cfg!(debug_assertions) {
-            let checked = round_trip::check_state(row, read_back()?.1, drop);
+        if cfg!(debug_assertions) || has_hidden_null(row, &entry) {
+            let checked = round_trip::check_state(row, &entry, read_back()?.1, drop);
             checked.map_err(|reason| unfit(format!("a row: {reason}")))?;
         }
         let state = &mut *self.session.lock();
         let (journal, maps) = state.tables[self.place].typed::<K, V>();
         let replaced = maps.keys.get(&key).copied();
+        let edits = &mut state.unknown_fields;
+        let entry = match replaced.filter(|_| maps.unknown.is_some()) {
+            Some(replaced) => reader::keep_unknown(maps.decoder, journal.entry(replaced), &entry)
+                .unwrap_or_else(|reason| {
+                    edits.unplaced = Some((name, reason));
+                    entry.clone()
+                }),
+            None => entry,
+        };
+        if replaced.is_none() && !edits.inserted.contains(&TypeId::of::<V>()) {
+            edits.inserted.push(TypeId::of::<V>());
+        }
         if replaced.is_some_and(|replaced| *journal.entry(replaced) == *entry) {
             return Ok(());
         }
@@ -165,14 +183,22 @@ impl<'a, K: TableKey, V: TableRow> TableHandle<'a, K, V> {
         K: Borrow<Q>,
     {
         let state = &mut *self.session.lock();
+        let name = state.tables[self.place].name;
         let (journal, maps) = state.tables[self.place].typed::<K, V>();
         let Some(removed) = maps.keys.get(key).copied() else {
             return Ok(None);
         };
         let (key, row) = entry::read_again(journal.entry(removed));
         let tombstone = entry::tombstone_of(journal.entry(removed));
+        let unknown = maps.unknown.as_ref().and_then(|_| {
+            reader::check_row::<K, V>(maps.decoder, journal.entry(removed))
+                .ok()?
+                .unknown
+        });
         let change = KeyChange::Remove(Some(removed));
         self.session.edit(state, self.place, &tombstone, change)?;
+        let removed = unknown.map(|reason| (TypeId::of::<V>(), (name, reason)));
+        state.unknown_fields.removed.extend(removed);
         let (_, maps) = state.tables[self.place].typed::<K, V>();
         maps.remove(&key, &row);
         Ok(Some(row))
@@ -181,7 +207,12 @@ impl<'a, K: TableKey, V: TableRow> TableHandle<'a, K, V> {
     /// Removes all rows, however many there are.
     #[doc(alias = "truncate")]
     pub fn clear(&mut self) {
-        self.session.lock().clear(self.place);
+        let state = &mut *self.session.lock();
+        let table = &mut state.tables[self.place];
+        let unknown = table.typed::<K, V>().1.unknown.clone();
+        let removed = unknown.map(|reason| (TypeId::of::<V>(), (table.name, reason)));
+        state.unknown_fields.removed.extend(removed);
+        state.clear(self.place);
     }
 
     pub(super) fn with<T>(

@@ -1,5 +1,6 @@
 //! The API with which a handler reads a table in the order of an index.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::{Bound, RangeBounds};
@@ -7,12 +8,14 @@ use std::ops::{Bound, RangeBounds};
 use tokio::task::yield_now;
 
 use crate::error::CallError;
+use crate::protocol::tables::{KeyChange, LoadedJournal, RowId};
 
 use super::definition::{IndexId, TableIndex, TableKey, TableRow};
+use super::entry;
 use super::handle::TableHandle;
 use super::load::ROWS_AT_ONCE;
-use super::maps::{IndexMap, KeyBound};
-use super::rows::{RangeCursor, Rows};
+use super::maps::{IndexMap, IndexValue, KeyBound, TableMaps};
+use super::rows::{RangeCursor, RangeSide, Rows};
 use super::session::TableSession;
 
 /// An open [`TableIndex`] with the values `I`: see [`TableHandle::index`]. Its rows are ordered by
@@ -122,12 +125,88 @@ impl<'a, K: TableKey, V: TableRow, I: Ord + Clone + Send + 'static> IndexHandle<
         let end = end.into_iter().chain(self.before.clone()).min();
         let [start, end] =
             [start, end].map(|bound| bound.map_or(Bound::Unbounded, Bound::Excluded));
-        let mut cursor = RangeCursor::new(start, end);
-        let id = self.id;
+        let range = RangeCursor::new(start, end);
+        let mut cursor = IndexCursor {
+            id: self.id,
+            rest: range.clone(),
+            range,
+            edit_count: None,
+            passed: BTreeSet::new(),
+            missed: BTreeSet::new(),
+        };
         Rows::new(self.session, self.place, move |journal, maps, side| {
-            let index = maps.index::<I>(id).expect("only a panic drops an index");
-            cursor.step(journal, &index.rows, side)
+            cursor.step(journal, maps, side)
         })
+    }
+}
+
+/// Gives each row of a range once, although edits move rows across its position.
+struct IndexCursor<K, I> {
+    id: IndexId,
+    range: RangeCursor<(I, KeyBound<K>)>,
+    rest: RangeCursor<(I, KeyBound<K>)>,
+    /// How many pending edits it has seen. None before its first step.
+    edit_count: Option<usize>,
+    /// The keys of the rows that it has given, and that were edited since.
+    passed: BTreeSet<K>,
+    /// The keys of the rows that were moved behind it before it has reached them.
+    missed: BTreeSet<K>,
+}
+
+impl<K: TableKey, I: IndexValue> IndexCursor<K, I> {
+    fn step<V: TableRow>(
+        &mut self,
+        journal: &LoadedJournal,
+        maps: &TableMaps<K, V>,
+        side: RangeSide,
+    ) -> Option<RowId> {
+        let index = maps
+            .index::<I>(self.id)
+            .expect("only a panic drops an index");
+        let edits = journal.pending_edits();
+        let seen = self.edit_count.replace(edits.len()).unwrap_or(edits.len());
+        for (entry, change) in edits.skip(seen) {
+            self.follow_edit(journal, index, entry, change);
+        }
+        while let Some(key) = self.missed.pop_first() {
+            if let Some(row) = maps.keys.get(&key) {
+                self.passed.insert(key);
+                return Some(*row);
+            }
+        }
+        loop {
+            let row = self.rest.step(journal, &index.rows, side)?;
+            let key = || entry::read_again::<K, V>(journal.entry(row)).0;
+            if self.passed.is_empty() || !self.passed.contains(&key()) {
+                return Some(row);
+            }
+        }
+    }
+
+    fn follow_edit<V: TableRow>(
+        &mut self,
+        journal: &LoadedJournal,
+        index: &IndexMap<K, V, I>,
+        entry: RowId,
+        change: KeyChange,
+    ) {
+        let locate = |id| {
+            let (key, row) = entry::read_again(journal.entry(id));
+            (index.position(&key, &row), key)
+        };
+        let Some((before, key)) = change.replaced().map(locate) else {
+            return;
+        };
+        let is_behind = |position| self.range.contains(position) && !self.rest.contains(position);
+        if self.missed.contains(&key) || self.passed.contains(&key) {
+            return;
+        }
+        let after = matches!(change, KeyChange::Put(_)).then(|| locate(entry).0);
+        if is_behind(&before) {
+            self.passed.insert(key);
+        } else if self.rest.contains(&before) && after.as_ref().is_some_and(is_behind) {
+            self.missed.insert(key);
+        }
     }
 }
 

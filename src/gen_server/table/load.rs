@@ -12,11 +12,11 @@ use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Request, WorkClass};
 use crate::protocol::history::{HistoryPage, HistoryQuery};
 use crate::protocol::sends::QueuedSend;
-use crate::protocol::tables::{JournalPage, ReplayError, StoredTable};
+use crate::protocol::tables::{JournalPage, LoadedJournal, ReplayError, StoredTable};
 use crate::protocol::types::Key;
 
 use super::super::retry;
-use super::maps::LoadedTable;
+use super::maps::{KEYS_COLLIDE, LoadedTable};
 
 /// How many pages are fetched at once.
 const PAGES_AT_ONCE: usize = 16;
@@ -56,29 +56,18 @@ impl TableLoad<'_> {
     pub(super) async fn run(
         &self,
         table: &mut LoadedTable,
-        on_page: impl Fn(&LoadedTable),
+        on_page: impl Fn(&LoadedTable) + Sync,
     ) -> Result<(), TableFailure> {
-        let mut pages: Box<dyn Iterator<Item = JournalPage> + Send> =
-            Box::new(self.stored.pages(self.outbox, Planted::NONE));
-        let mut fetches = FuturesOrdered::new();
-        loop {
-            while fetches.len() < PAGES_AT_ONCE
-                && let Some(page) = pages.next()
-            {
-                fetches.push_back(self.fetch(page));
-            }
-            let Some(page) = fetches.next().await else {
-                break;
-            };
-            let LoadedTable { journal, maps, .. } = table;
-            let replayed = journal.replay(self.stored, page?.as_ref(), |entry, id| {
-                maps.link(entry, id)
-            });
-            replayed.map_err(|error| self.failure(error, false))?;
-            on_page(table);
-            yield_now().await;
+        let mut replayed = self.replay(table, &on_page).await?;
+        if matches!(replayed, Err(ReplayError::OtherCount(_))) {
+            table.journal = LoadedJournal::new(Some(self.stored), Planted::NONE);
+            table.maps = table.maps.emptied();
+            table.maps.link_by_bytes();
+            replayed = self.replay(table, &on_page).await?;
         }
-        let ended = table.journal.end_replay(self.stored);
+        let LoadedTable { journal, maps, .. } = table;
+        let ended =
+            replayed.and_then(|()| maps.end_replay(journal).map_err(ReplayError::Unreadable));
         ended.map_err(|error| self.failure(error, false))?;
         let rows = Vec::from_iter(table.journal.live_rows().map(|(_, row)| row));
         for rows in rows.chunks(ROWS_AT_ONCE) {
@@ -96,6 +85,36 @@ impl TableLoad<'_> {
             yield_now().await;
         }
         Ok(())
+    }
+
+    /// The outer error is a page that has not answered.
+    async fn replay(
+        &self,
+        table: &mut LoadedTable,
+        on_page: &(dyn Fn(&LoadedTable) + Sync),
+    ) -> Result<Result<(), ReplayError>, CallError> {
+        let mut pages: Box<dyn Iterator<Item = JournalPage> + Send> =
+            Box::new(self.stored.pages(self.outbox, Planted::NONE));
+        let mut fetches = FuturesOrdered::new();
+        loop {
+            while fetches.len() < PAGES_AT_ONCE
+                && let Some(page) = pages.next()
+            {
+                fetches.push_back(self.fetch(page));
+            }
+            let Some(page) = fetches.next().await else {
+                return Ok(table.journal.end_replay(self.stored));
+            };
+            let LoadedTable { journal, maps, .. } = table;
+            let replayed = journal.replay(self.stored, page?.as_ref(), |entry, id| {
+                maps.link(entry, id)
+            });
+            if replayed.is_err() {
+                return Ok(replayed);
+            }
+            on_page(table);
+            yield_now().await;
+        }
     }
 
     /// None if the record of the page does not exist.
@@ -145,7 +164,7 @@ impl TableLoad<'_> {
                 "the page after its entry {position} is lost; restore the actor from a point before the loss (--at), or discard the table"
             ),
             ReplayError::OtherCount(rows) => format!(
-                "its journal gives {rows} rows instead of {}; the type of its keys must keep different keys apart",
+                "its journal gives {rows} rows instead of {}; {KEYS_COLLIDE}",
                 self.stored.size.rows
             ),
             ReplayError::Unreadable(reason) => reason,

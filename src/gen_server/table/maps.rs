@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 use std::mem::{needs_drop, take};
 use std::ops::Bound;
 
-use crate::encoding;
+use crate::encoding::origin::Origin;
 use crate::protocol::blob::Blob;
 use crate::protocol::tables::{KeyChange, LoadedJournal, RowId, TableSize};
 
-use super::super::stored::Decoder;
 use super::definition::{IndexId, TableIndex, TableKey, TableRow};
 use super::entry::{self, JournalEntry};
+use super::reader;
+use crate::stored::decoder::Decoder;
 
 /// The memory that a [`LoadedJournal`] and the allocator add to each entry, in bytes.
 const ROW_OVERHEAD_BYTES: usize = 56;
@@ -23,8 +24,8 @@ const ROW_OVERHEAD_BYTES: usize = 56;
 /// A key or an indexed value with a destructor is assumed to own an allocation of this size.
 const OWNED_BYTES: usize = 48;
 
-/// A migration may take a row beyond the limit of an insertion, or one row would fail the load.
-const MIGRATED_BYTES_MAX: usize = 128 * 1024;
+/// Why a table is unreadable whose release takes two of its keys for one.
+pub(super) const KEYS_COLLIDE: &str = "the type of its keys must keep different keys apart";
 
 /// A table in memory.
 pub(super) struct LoadedTable {
@@ -39,8 +40,12 @@ pub(super) trait AnyMaps: Any + Send {
     fn version(&self) -> u32;
     /// Applies an entry of a replay. If it is a row, that has this id.
     fn link(&mut self, entry: &[u8], id: RowId) -> Result<KeyChange, String>;
-    /// Checks that a replayed row is readable. Returns its new entry if it had to be converted.
-    fn migrate(&self, entry: &[u8]) -> Result<Option<Blob>, String>;
+    /// Lets a replay compare keys by their bytes. The type may have told them apart back then.
+    fn link_by_bytes(&mut self);
+    /// Ends a replay, and deserializes the live keys that it has linked by their bytes.
+    fn end_replay(&mut self, journal: &LoadedJournal) -> Result<(), String>;
+    /// Checks that a live row is readable. Returns its new entry if it is outdated.
+    fn migrate(&mut self, entry: &[u8]) -> Result<Option<Blob>, String>;
     /// Takes back an edit with this entry.
     fn undo(&mut self, journal: &LoadedJournal, entry: RowId, change: KeyChange);
     /// The same maps without rows.
@@ -50,8 +55,13 @@ pub(super) trait AnyMaps: Any + Send {
 }
 
 pub(super) struct TableMaps<K, V> {
-    decoder: Decoder<V>,
+    pub(super) decoder: Decoder<V>,
     pub(super) keys: BTreeMap<K, RowId>,
+    /// During a replay, the keys that are not deserialized. A removed one need not be readable.
+    key_bytes: BTreeMap<Vec<u8>, RowId>,
+    links_by_bytes: bool,
+    /// Why a write waits that would lose an unknown field. None if no loaded row had one.
+    pub(super) unknown: Option<String>,
     indexes: Vec<(IndexId, Box<dyn AnyIndex<K, V>>)>,
 }
 
@@ -110,6 +120,9 @@ impl<K: TableKey, V: TableRow> TableMaps<K, V> {
         Self {
             decoder,
             keys: BTreeMap::new(),
+            key_bytes: BTreeMap::new(),
+            links_by_bytes: false,
+            unknown: None,
             indexes: Vec::new(),
         }
     }
@@ -192,30 +205,44 @@ impl<K: TableKey, V: TableRow> AnyMaps for TableMaps<K, V> {
     }
 
     fn link(&mut self, entry: &[u8], id: RowId) -> Result<KeyChange, String> {
-        let JournalEntry { key, row, .. } = JournalEntry::parse(entry)?;
-        let key = read_key(key)?;
-        Ok(match row {
-            Some(_) => KeyChange::Put(self.keys.insert(key, id)),
-            None => KeyChange::Remove(self.keys.remove(&key)),
-        })
+        fn link<K: Ord>(keys: &mut BTreeMap<K, RowId>, key: K, row: Option<RowId>) -> KeyChange {
+            match row {
+                Some(row) => KeyChange::Put(keys.insert(key, row)),
+                None => KeyChange::Remove(keys.remove(&key)),
+            }
+        }
+        let JournalEntry { key, row } = JournalEntry::parse(entry)?;
+        let row = row.map(|_| id);
+        Ok(
+            match (!self.links_by_bytes).then(|| reader::read_key(key)) {
+                Some(Ok(key)) => link(&mut self.keys, key, row),
+                _ => link(
+                    &mut self.key_bytes,
+                    Origin::Unmarked.of_copy(key.bytes()),
+                    row,
+                ),
+            },
+        )
     }
 
-    fn migrate(&self, entry: &[u8]) -> Result<Option<Blob>, String> {
-        let JournalEntry { version, key, row } = JournalEntry::parse(entry)?;
-        if version == self.decoder.version && entry::read::<K, V>(entry).is_ok() {
-            return Ok(None);
+    fn link_by_bytes(&mut self) {
+        self.links_by_bytes = true;
+    }
+
+    fn end_replay(&mut self, journal: &LoadedJournal) -> Result<(), String> {
+        for id in take(&mut self.key_bytes).into_values() {
+            let (key, _) = JournalEntry::parse_row(journal.entry(id));
+            if self.keys.insert(reader::read_key(key)?, id).is_some() {
+                return Err(format!("two of its rows have one key; {KEYS_COLLIDE}"));
+            }
         }
-        // An import does not know the types, so its values are converted here.
-        let stored = encoding::join_state(version, row.unwrap_or_default())
-            .map_err(|error| error.reason())?;
-        let row = self.decoder.read(&stored);
-        let row = row.or_else(|reason| self.decoder.convert(&stored).or(Err(reason)));
-        let row = row.map_err(|reason| format!("a row: {reason}"))?;
-        let key = read_key::<K>(key)?;
-        let migrated = entry::write(self.decoder.version, &key, &row, MIGRATED_BYTES_MAX)
-            .map_err(|error| error.reason())?;
-        entry::read::<K, V>(&migrated).map_err(|reason| format!("a migrated row: {reason}"))?;
-        Ok(Some(migrated))
+        Ok(())
+    }
+
+    fn migrate(&mut self, entry: &[u8]) -> Result<Option<Blob>, String> {
+        let checked = reader::check_row::<K, V>(self.decoder, entry)?;
+        self.unknown = self.unknown.take().or(checked.unknown);
+        Ok(checked.replacement)
     }
 
     fn undo(&mut self, journal: &LoadedJournal, entry: RowId, change: KeyChange) {
@@ -247,7 +274,7 @@ impl<K: TableKey, V: TableRow, I: IndexValue> IndexMap<K, V, I> {
     /// The memory of the index for each row, in bytes.
     pub(super) const ROW_BYTES: usize = map_entry_bytes::<I>() + map_entry_bytes::<KeyBound<K>>();
 
-    fn position(&self, key: &K, row: &V) -> (I, KeyBound<K>) {
+    pub(super) fn position(&self, key: &K, row: &V) -> (I, KeyBound<K>) {
         ((self.index.value_of)(row), KeyBound::At(key.clone()))
     }
 }
@@ -282,11 +309,6 @@ impl<K: TableKey, V: TableRow, I: IndexValue> AnyIndex<K, V> for IndexMap<K, V, 
     fn row_bytes(&self) -> usize {
         Self::ROW_BYTES
     }
-}
-
-fn read_key<K: TableKey>(key: &[u8]) -> Result<K, String> {
-    let read = encoding::read(key).or_else(|reason| encoding::convert(key).or(Err(reason)));
-    read.map_err(|reason| format!("a key: {reason}"))
 }
 
 /// The memory of a value in a `BTreeMap`, whose nodes may be half empty.

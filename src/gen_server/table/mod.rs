@@ -10,6 +10,7 @@
 //! | `session.rs` | the tables of one handler: their limits, and their next version |
 //! | `load.rs` | fetches and replays a journal |
 //! | `maps.rs` | the keys and indexes of a loaded table |
+//! | `reader.rs` | reads the keys and rows of another release |
 //! | `entry.rs` | the format of a journal's entry |
 
 pub(crate) mod definition;
@@ -18,6 +19,7 @@ pub(crate) mod handle;
 pub(crate) mod index;
 mod load;
 mod maps;
+mod reader;
 pub(crate) mod rows;
 pub(crate) mod session;
 pub(crate) mod table_type;

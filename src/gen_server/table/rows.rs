@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hint::black_box;
-use std::ops::Bound;
+use std::ops::{Bound, RangeBounds};
 
 use crate::protocol::tables::{LoadedJournal, RowId};
 
@@ -21,8 +21,8 @@ const PREFETCHED_ROWS: usize = 50;
 /// `take` costs only the rows that it takes. `count` and `skip` deserialize none, but still take a
 /// step for each row.
 ///
-/// The table may be edited during the iteration, which then sees the edits ahead of it. So a row
-/// that an edit moves ahead in an index comes again.
+/// The table may be edited during the iteration, which then sees the edits ahead of it. Each row
+/// comes once, also if an edit moves it within the range of an index.
 #[must_use = "an iterator reads nothing until it is consumed"]
 pub struct Rows<'a, K, V> {
     session: &'a TableSession,
@@ -41,6 +41,7 @@ pub(super) enum RangeSide {
 }
 
 /// The remainder of a range of a map.
+#[derive(Clone)]
 pub(super) struct RangeCursor<P> {
     start: Bound<P>,
     end: Bound<P>,
@@ -51,6 +52,10 @@ impl<P: Ord + Clone> RangeCursor<P> {
     pub(super) fn new(start: Bound<P>, end: Bound<P>) -> Self {
         let steps = 0;
         Self { start, end, steps }
+    }
+
+    pub(super) fn contains(&self, position: &P) -> bool {
+        (self.start.as_ref(), self.end.as_ref()).contains(position)
     }
 
     pub(super) fn step(

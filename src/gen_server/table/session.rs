@@ -4,13 +4,14 @@
 //! Its drop puts the tables back, with their pending edits. The next session finds out from its
 //! backup whether those were committed. So a failed request needs no further step.
 
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::mem::{replace, take};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use smallvec::SmallVec;
 
 use crate::call::CallTransport;
 use crate::call::tables::TableLease;
@@ -29,7 +30,7 @@ use crate::util::sync::lock;
 
 use super::load::{TableFailure, TableLoad, table_error};
 use super::maps::LoadedTable;
-use super::table_type::TableType;
+use super::table_type::{TableList, TableType};
 
 /// The most bytes that one call adds to the journals of its actor.
 const CALL_BYTES_MAX: usize = 192 * 1024;
@@ -76,7 +77,22 @@ pub(super) struct SessionState {
     edit_count: usize,
     edited_bytes: usize,
     failure: Option<TableFailure>,
+    pub(super) unknown_fields: UnknownFieldEdits,
 }
+
+/// What the edits of a request have done to fields that this release does not know.
+#[derive(Default)]
+pub(super) struct UnknownFieldEdits {
+    /// A replaced row whose fields had no place in the new one.
+    pub(super) unplaced: Option<UnkeptField>,
+    /// The removed rows that had such fields, by their type.
+    pub(super) removed: Vec<(TypeId, UnkeptField)>,
+    /// The types of the rows that were inserted. A removed row may have become one of them.
+    pub(super) inserted: SmallVec<TypeId, 2>,
+}
+
+/// The table of a field that an edit would lose, and the reason for the registry.
+pub(crate) type UnkeptField = (&'static str, String);
 
 /// What the cache keeps of an actor.
 #[derive(Default)]
@@ -118,6 +134,7 @@ impl TableSession {
                 edit_count: 0,
                 edited_bytes: 0,
                 failure: None,
+                unknown_fields: UnknownFieldEdits::default(),
             }),
         });
         // A rollback runs user code. If that panics, the table is lost, and the lease still ends.
@@ -138,7 +155,12 @@ impl TableSession {
 
     /// Loads a table unless it is in memory, and returns its place. `is_nested` is whether another
     /// handler waits for this one.
-    pub(crate) async fn open(&self, table: TableType, is_nested: bool) -> Result<usize, CallError> {
+    pub(crate) async fn open(
+        &self,
+        list: TableList,
+        table: TableType,
+        is_nested: bool,
+    ) -> Result<usize, CallError> {
         let place = {
             let mut state = self.lock();
             state.lease.is_nested = is_nested;
@@ -146,8 +168,16 @@ impl TableSession {
         };
         match place {
             Some(place) => Ok(place),
-            None => self.load(table).await.map_err(|failure| self.fail(failure)),
+            None => (self.load(list, table).await).map_err(|failure| self.fail(failure)),
         }
+    }
+
+    /// Why the edits must wait for another release, if they may lose an unknown field.
+    pub(crate) fn unkept_field(&self) -> Option<UnkeptField> {
+        let edits = &self.lock().unknown_fields;
+        let mut removed = edits.removed.iter();
+        let moved = removed.find_map(|(row, field)| edits.inserted.contains(row).then_some(field));
+        edits.unplaced.as_ref().or(moved).cloned()
     }
 
     /// Why the last table could not be opened, or else why an edit was rejected.
@@ -295,13 +325,44 @@ impl TableSession {
         sizes.fold(0, |sum, size| size.counted_bytes().saturating_add(sum))
     }
 
-    fn load(&self, table: TableType) -> BoxFuture<'_, Result<usize, TableFailure>> {
+    /// Lists the table that this one may have been renamed from. An unmarked table may have been
+    /// removed from the program long ago, so it fails no call.
+    fn check_rename(&self, list: TableList, name: &str) -> Result<(), TableFailure> {
+        let Some((old, reason)) = list.renamed(&self.stored, name) else {
+            return Ok(());
+        };
+        let item = UnreadableItem::new(UnreadableKind::Table, &self.actor, &old.name);
+        let seen = ReadFailure::not_retried(self.transport.now_ms(), &reason);
+        self.transport.unreadable().record(item, seen);
+        if !old.is_marked {
+            return Ok(());
+        }
+        let is_mixed = self
+            .transport
+            .conditions()
+            .mixed
+            .contains(&self.actor.kind());
+        let error = if is_mixed {
+            CallError::OtherRelease
+        } else {
+            CallError::Codec(reason.clone())
+        };
+        let unreadable = Some(reason);
+        Err(TableFailure { error, unreadable })
+    }
+
+    fn load(
+        &self,
+        list: TableList,
+        table: TableType,
+    ) -> BoxFuture<'_, Result<usize, TableFailure>> {
         Box::pin(async move {
+            self.check_rename(list, table.name())?;
             let stored = self.stored(table.name());
             let mut table = LoadedTable {
                 name: table.name(),
                 journal: LoadedJournal::new(stored, Planted::NONE),
-                maps: table.new_maps(),
+                maps: list.new_maps(table),
             };
             if let Some(stored) = stored
                 && let Err(failure) = self.replay(stored, &mut table).await

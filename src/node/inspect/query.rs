@@ -41,6 +41,8 @@ pub(crate) enum NodeQuery {
     WakeJobs(String, String),
     /// Why it cannot read each of these imported states.
     CheckStates(Vec<SavedState>),
+    /// What it cannot read of the records with these hashes.
+    ReadSample(Vec<u64>),
 }
 
 impl NodeQuery {
@@ -92,6 +94,10 @@ impl NodeQuery {
                 encode(&actor::local_copy(shared, key_of(actor_type, key)?).await)
             }
             Self::CheckStates(states) => encode(&node.check_hosted_states(states).await),
+            Self::ReadSample(hashes) => match node.read_sample(hashes).await {
+                Ok(unreadable) => encode(&unreadable),
+                Err(error) => return Err(error.to_string()),
+            },
             Self::WakeJobs(actor_type, key) => {
                 shared.jobs().wake(&key_of(actor_type, key)?);
                 encode(&())

@@ -12,7 +12,7 @@ use crate::log::{blocked, one_line, warn};
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::cpu_cache;
-use crate::protocol::engine::{Ran, Request};
+use crate::protocol::engine::{Ran, Request, RequestKind};
 use crate::protocol::shard::{Backup, Cast, FailureKind, FinalSnapshot, MailboxShares, Retry};
 use crate::trace::CallSpan;
 use crate::util::discard::discard;
@@ -218,7 +218,7 @@ impl ActiveActor {
                 backup,
                 transport: None,
                 state: None,
-                unreadable_table: None,
+                release_needed: None,
             });
         }
         let ActorContent::Live(live) = &mut self.content else {
@@ -233,7 +233,7 @@ impl ActiveActor {
             };
             return Dispatched::Ready((ran, Vec::new()));
         }
-        live.unreadable_table = None;
+        live.release_needed = None;
         let now_ms = || this_node.transport.now_ms();
         let done = match Operation::read(request.call()) {
             Some(Operation::Call { .. }) if self.refuses => {
@@ -255,6 +255,7 @@ impl ActiveActor {
                     waiting,
                     caller,
                     mode,
+                    is_awaited: request.kind != RequestKind::Cast,
                     ..HandlerInput::new(call, made_ms(request).unwrap_or_else(now_ms))
                 };
                 if request.is_on_probation || !live.backup.attempts().0.is_empty() {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::call;
 use crate::call::mode::{CallMode, READ_ONLY_REFUSAL};
 use crate::encoding;
+use crate::encoding::hidden_null::HIDDEN_NULL;
 use crate::error::CallError;
 use crate::gen_server::table::session::TableSession;
 use crate::gen_server::{BoxError, Context, GenServer, HandlerTime, read_call, read_client_call};
@@ -54,6 +55,7 @@ impl Live {
             caller,
             mut mode,
             now_ms,
+            is_awaited,
             delivery,
             job_end,
         }: HandlerInput<'_>,
@@ -62,7 +64,7 @@ impl Live {
             backup,
             transport,
             state,
-            unreadable_table,
+            release_needed,
         } = self;
         let handlers: &G = <dyn Any>::downcast_ref(&hosting.handlers).expect(OF_ITS_TYPE);
         instance.usage.begin(encoded);
@@ -102,8 +104,8 @@ impl Live {
                     .suspensions
                     .track(names, &instance.key, encoded, init);
                 let value = init.await.map_err(|error| failed(&cx, instance, &error))?;
-                let written = None;
-                state.insert(Box::new(DecodedState { written, value }))
+                let rewritten = None;
+                state.insert(Box::new(DecodedState { rewritten, value }))
             }
             (None, Some(backup)) => match hosting.handlers.read_state(backup) {
                 Ok(decoded) => state.insert(decoded),
@@ -138,9 +140,13 @@ impl Live {
         };
         let answer = handled.map_err(|error| {
             let session = cx.tables.get().map(Box::as_ref);
-            let of_table = of_unreadable_table(session, &error, backup, unreadable_table);
+            let of_table = of_unreadable_table(session, &error, backup, release_needed);
             of_table.unwrap_or_else(|| failed(&cx, instance, &error))
         })?;
+        // JSON and Erlang terms have only one null, so their clients expect no more.
+        if answer.has_hidden_null && is_awaited && !mode.contains(CallMode::OF_CLIENT) {
+            return Err(CallError::Codec(format!("the reply: {HIDDEN_NULL}")));
+        }
         let is_unchanged = answer.is_unchanged;
         let reply = answer.into_outcome(mode);
         if counts_before.is_some_and(|before| before != cx.change_counts())
@@ -210,13 +216,20 @@ impl Live {
             deletes,
         } = output;
         let Self { backup, state, .. } = self;
-        let DecodedState { value, written } = state.as_deref_mut().expect("a handler has run");
+        let DecodedState { value, rewritten } = state.as_deref_mut().expect("a handler has run");
+        let known = rewritten.as_ref().map(|rewritten| &rewritten.known);
+        let before = known.or(backup.state());
+        // The reply may show a value that the next read of the backup would not give again.
+        let unsteady = rewritten.as_ref().filter(|rewritten| rewritten.is_unsteady);
         let is_read_only = mode.contains(CallMode::READ_ONLY);
         if call::is_refusal(&reply) {
             instance.usage.record_refusal();
+            if let Some(migrated) = unsteady.map(|rewritten| rewritten.to_store().clone()) {
+                discard(state.take());
+                return Ok(Done::plain(reply, StateChange::State(migrated)));
+            }
             // If the handler has changed the state, the next call reloads it from the backup. That
             // is slow, and reorders a `HashMap`, so that the next patch has the whole state.
-            let before = written.as_deref().or(backup.state());
             let is_same =
                 |before: &Blob| value.rewrite(hosting.version, Some(before)).as_ref() == Ok(before);
             // A refused first call must leave no actor.
@@ -263,22 +276,24 @@ impl Live {
         if let Some(edit) = history {
             editor.edit(&mut done, edit)?;
         }
-        let mut is_outdated = false;
+        let mut is_outdated = unsteady.is_some();
         if let Some(session) = tables {
+            if let Some((table, reason)) = session.unkept_field() {
+                return Err(self.await_release((instance, this_node), Some(table), reason));
+            }
             editor.edit_tables(&mut done, session)?;
             // The version of the state keeps the actor on the nodes that can read its new rows.
             let is_earlier = |state: &Blob| encoding::is_earlier(state, hosting.version);
-            is_outdated = done.change.tables.is_some() && backup.state().is_some_and(is_earlier);
+            is_outdated |= done.change.tables.is_some() && backup.state().is_some_and(is_earlier);
         }
         let is_read = is_unchanged && backup.state().is_some() && !is_outdated;
         if is_read && !cfg!(debug_assertions) && !hosting.checks_read() {
             return Ok(done);
         }
-        let before = written.as_deref().or(backup.state());
         let now = value.rewrite(hosting.version, before);
         let now = now.map_err(|error| state_error(instance, error))?;
         // The first call always writes the state.
-        let is_changed = before != Some(&now) || is_outdated;
+        let is_changed = before != Some(&now);
         if is_read && is_changed {
             let reason = "the handler has changed it, and says that it has not";
             return Err(unreadable_state(instance, reason.to_owned()));
@@ -294,9 +309,17 @@ impl Live {
         }
         let checked = hosting.check(&*value, &now, is_changed);
         checked.map_err(|reason| unreadable_state(instance, reason))?;
-        if is_changed {
-            *written = None;
-            done.change.state = StateChange::State(now);
+        if is_changed || is_outdated {
+            if let Some(before) = rewritten {
+                *rewritten = match before.after_write(&now) {
+                    Ok(after) => after,
+                    Err(reason) => {
+                        return Err(self.await_release((instance, this_node), None, reason));
+                    }
+                };
+            }
+            let complete = rewritten.as_ref().map(|after| after.to_store().clone());
+            done.change.state = StateChange::State(complete.unwrap_or(now));
         }
         Ok(done)
     }
@@ -333,11 +356,11 @@ fn of_unreadable_table(
     session: Option<&TableSession>,
     error: &BoxError,
     backup: &mut Backup,
-    unreadable_table: &mut Option<Box<str>>,
+    release_needed: &mut Option<Box<str>>,
 ) -> Option<CallError> {
     let failure = session?.failure();
     let failure = failure.filter(|failure| call::failure::repeats(&**error, &failure.error))?;
-    *unreadable_table = Some(format!("a table: {}", failure.unreadable?).into());
+    *release_needed = Some(format!("a table: {}", failure.unreadable?).into());
     backup.keep_timer();
     Some(failure.error)
 }

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use ractor::ActorCell;
 
 use crate::call::method_meter::TypeMeter;
-use crate::encoding;
-use crate::gen_server::{GenServer, convert_call, signatures, type_spec};
+use crate::gen_server::{GenServer, signatures, type_spec};
 use crate::inspect::TypeInfo;
 use crate::protocol::blob::Blob;
 use crate::protocol::types::{ActorKind, DurabilityMode, Schema};
@@ -17,7 +16,7 @@ use crate::util::panics::caught;
 
 use super::activation::Instance;
 use super::active::ActiveActor;
-use super::hosting::{AnyHandlers, Hosting};
+use super::hosting::Hosting;
 use super::slot::ActorSlot;
 use crate::runtime::shard::handle::ShardHandle;
 use crate::runtime::shard::residents::Resident;
@@ -37,10 +36,8 @@ pub(crate) trait HostedType: Send + Sync {
     fn info(&self) -> TypeInfo;
     /// See [`Node::redact`](crate::Node::redact).
     fn redact(&self, state: &mut dyn Any) -> Result<(), &'static str>;
-    /// Converts an imported call if it does not deserialize as it is.
-    fn convert_call(&self, call: &Blob) -> Result<Blob, String>;
-    /// Checks that an imported state can be read or converted, unless its version is later.
-    fn check_state(&self, version: u32, state: &[u8]) -> Result<(), String>;
+    /// Its handlers, which read its stored values.
+    fn hosting(&self) -> Arc<Hosting>;
     /// The figures of its methods.
     fn meter(&self) -> &Arc<TypeMeter>;
     /// The restart policy of its actors.
@@ -49,7 +46,7 @@ pub(crate) trait HostedType: Send + Sync {
     fn is_on_disk(&self) -> bool;
     /// What the outputs of its actors wait for.
     fn durability(&self) -> DurabilityMode;
-    /// Whether its actors may have tables.
+    /// Whether its actors may have tables, also dropped ones.
     fn has_tables(&self) -> bool;
     /// The memory of each active actor of this type, without its state.
     fn active_bytes(&self) -> usize;
@@ -135,18 +132,8 @@ impl<G: GenServer> HostedType for Hosted<G> {
         redacted.unwrap_or(Err("`redact` or the deserialization of a call panics"))
     }
 
-    fn convert_call(&self, call: &Blob) -> Result<Blob, String> {
-        let fitted = caught(|| convert_call::<G>(call));
-        fitted.unwrap_or_else(|| Err("its deserialization panics".to_owned()))
-    }
-
-    fn check_state(&self, version: u32, state: &[u8]) -> Result<(), String> {
-        if version > G::VERSION {
-            return Ok(());
-        }
-        let state = encoding::join_state(version, state).map_err(|error| error.reason())?;
-        let checked = caught(|| self.hosting.handlers.convert_state(&state).map(drop));
-        checked.unwrap_or_else(|| Err("its deserialization panics".to_owned()))
+    fn hosting(&self) -> Arc<Hosting> {
+        self.hosting.clone()
     }
 
     fn meter(&self) -> &Arc<TypeMeter> {
@@ -166,7 +153,7 @@ impl<G: GenServer> HostedType for Hosted<G> {
     }
 
     fn has_tables(&self) -> bool {
-        !G::TABLES.is_empty()
+        !G::TABLES.is_empty() || !G::DROPPED.is_empty()
     }
 
     fn active_bytes(&self) -> usize {

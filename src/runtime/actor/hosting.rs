@@ -14,13 +14,15 @@ use crate::call::mode::CallMode;
 use crate::encoding;
 use crate::error::CallError;
 use crate::gen_server::job_type::{AttemptFuture, AttemptStart, JobSpec, JobType};
-use crate::gen_server::table::table_type::TableType;
-use crate::gen_server::{GenServer, convert_call, durability, read_call, states};
+use crate::gen_server::table::table_type::TableList;
+use crate::gen_server::value_types::EventType;
+use crate::gen_server::{GenServer, convert_call, durability, read_call, states, tables};
 use crate::protocol::blob::Blob;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::Delivery;
 use crate::protocol::types::DurabilityMode;
 use crate::round_trip;
+use crate::stored::decoder::{Decoded, Purpose, StoredValue};
 use crate::trace::variants::{self, VariantOf};
 use crate::util::discard::discard;
 
@@ -28,7 +30,7 @@ use super::activation::Instance;
 use super::costs::MethodCosts;
 use super::done::Done;
 use super::failures::report_error;
-use super::live::{DecodedState, Live};
+use super::live::{AnyState, DecodedState, Live, RewrittenState};
 use crate::runtime::this_node::ThisNode;
 
 /// Why the downcast of a state or of the handlers succeeds.
@@ -56,19 +58,17 @@ pub(crate) trait AnyHandlers: Any + Send + Sync {
     fn variants(&self) -> &'static [&'static str];
     /// Checks that a call can be deserialized.
     fn check_call(&self, call: &[u8]) -> Result<(), String>;
-    /// Converts an imported call if it does not deserialize as it is.
-    fn convert_call(&self, call: &Blob) -> Result<Blob, String>;
-    /// Checks that a state can be deserialized.
-    fn check_state(&self, state: &[u8]) -> Result<(), String>;
-    /// Converts an imported state. The bytes stay as they are if they can be deserialized, since
-    /// they may have fields that only another release knows.
-    fn convert_state(&self, state: &Blob) -> Result<Blob, String>;
+    /// See [`Decoder::fit`](crate::stored::decoder::Decoder::fit).
+    fn convert_call(&self, call: &Blob, is_edited: bool) -> Result<Blob, String>;
+    /// Like [`convert_call`](Self::convert_call), for a state.
+    fn convert_state(&self, state: &Blob, is_edited: bool) -> Result<Blob, String>;
     /// Deserializes the state of a backup.
-    fn read_state(&self, backup: &Blob) -> Result<Box<DecodedState>, String>;
+    fn read_state(&self, backup: &[u8]) -> Result<Box<DecodedState>, String>;
     fn check_round_trip(&self, state: &dyn Any, written: &[u8]) -> Result<(), String>;
     /// The state and the call for a crash file, redacted by the actor type.
     fn redacted(&self, state: Option<&Blob>, call: &[u8]) -> Result<(Option<Blob>, Blob), String>;
-    fn tables(&self) -> &'static [TableType];
+    fn tables(&self) -> TableList;
+    fn events(&self) -> Option<EventType>;
     fn job_spec(&self, kind: &str) -> Option<&'static JobSpec>;
     /// Starts an attempt of a job that has a [`job_spec`](Self::job_spec).
     fn run_job(&self, start: AttemptStart) -> AttemptFuture<'_>;
@@ -92,6 +92,8 @@ pub(super) struct HandlerInput<'a> {
     pub(super) caller: Option<&'a str>,
     pub(super) mode: CallMode,
     pub(super) now_ms: u64,
+    /// Whether anybody gets the reply.
+    pub(super) is_awaited: bool,
     /// The send that brings the call, if one does.
     pub(super) delivery: Option<&'a Delivery>,
     /// The removal of the job whose last call this is. It precedes the changes of the handler.
@@ -108,6 +110,7 @@ impl<'a> HandlerInput<'a> {
             caller: None,
             mode: CallMode::empty(),
             now_ms,
+            is_awaited: false,
             delivery: None,
             job_end: None,
         }
@@ -135,16 +138,23 @@ impl<G: GenServer> Hosting<G> {
 }
 
 impl Hosting {
+    /// Checks that a state is readable.
+    pub(super) fn check_state(&self, state: &[u8]) -> Result<(), String> {
+        self.handlers.read_state(state).map(discard)
+    }
+
     /// Checks that a serialized state survives a round trip. Release builds check a sample of the
-    /// changed states; debug builds check all states.
+    /// changed states, and each that has a `Some` of null. Debug builds check all states.
     #[inline]
     pub(super) fn check(
         &self,
-        state: &dyn Any,
+        state: &dyn AnyState,
         written: &[u8],
         is_changed: bool,
     ) -> Result<(), String> {
-        if cfg!(debug_assertions) || is_changed && is_sampled(&self.states) {
+        if cfg!(debug_assertions)
+            || is_changed && (is_sampled(&self.states) || state.has_hidden_null(written))
+        {
             self.handlers.check_round_trip(state, written)?;
         }
         Ok(())
@@ -166,37 +176,28 @@ impl<G: GenServer> AnyHandlers for G {
         read_call::<G>(call).map(drop)
     }
 
-    fn convert_call(&self, call: &Blob) -> Result<Blob, String> {
-        convert_call::<G>(call)
+    fn convert_call(&self, call: &Blob, is_edited: bool) -> Result<Blob, String> {
+        convert_call::<G>(call, is_edited)
     }
 
-    fn check_state(&self, state: &[u8]) -> Result<(), String> {
-        states::<G>().read(state).map(discard)
+    fn convert_state(&self, state: &Blob, is_edited: bool) -> Result<Blob, String> {
+        states::<G>().fit(state, Purpose::Edit, is_edited)
     }
 
-    fn convert_state(&self, state: &Blob) -> Result<Blob, String> {
-        if self.check_state(state).is_ok() {
-            return Ok(state.clone());
-        }
-        let value = states::<G>().convert(state)?;
-        let written = encoding::write_state(G::VERSION, &value);
-        discard(value);
-        written.map_err(|error| error.reason())
-    }
-
-    fn read_state(&self, backup: &Blob) -> Result<Box<DecodedState>, String> {
-        let value = states::<G>().read(backup)?;
+    fn read_state(&self, backup: &[u8]) -> Result<Box<DecodedState>, String> {
+        let stored = StoredValue::parse(backup)?;
+        let Decoded { value, rewritten } = states::<G>().decode(stored, Purpose::Edit)?;
+        let rewritten = rewritten.map(|rewritten| RewrittenState::new(G::VERSION, rewritten));
         // The advice at the end keeps a node of 0.2.19 from taking this for a call that is too
         // large.
-        let written = encoding::write_state(G::VERSION, &value)
+        let rewritten = (rewritten.transpose())
             .map_err(|error| error.reason() + "; fix its type or its migration")?;
-        let written = (written != *backup).then(|| Box::new(written));
-        Ok(Box::new(DecodedState { written, value }))
+        Ok(Box::new(DecodedState { rewritten, value }))
     }
 
     fn check_round_trip(&self, state: &dyn Any, written: &[u8]) -> Result<(), String> {
         let state: &G::State = state.downcast_ref().expect(OF_ITS_TYPE);
-        round_trip::check_state(state, states::<G>().read(written)?, discard)
+        round_trip::check_state(state, written, states::<G>().read(written)?, discard)
     }
 
     fn redacted(&self, state: Option<&Blob>, call: &[u8]) -> Result<(Option<Blob>, Blob), String> {
@@ -212,8 +213,12 @@ impl<G: GenServer> AnyHandlers for G {
         written().map_err(|error: CallError| error.reason())
     }
 
-    fn tables(&self) -> &'static [TableType] {
-        G::TABLES
+    fn tables(&self) -> TableList {
+        tables::<G>()
+    }
+
+    fn events(&self) -> Option<EventType> {
+        G::EVENTS
     }
 
     fn job_spec(&self, kind: &str) -> Option<&'static JobSpec> {

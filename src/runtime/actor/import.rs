@@ -1,9 +1,10 @@
 //! Applies the state, the stored work, the dead letters, the history and the tables of an import to
-//! an actor. No handler runs. A value that does not deserialize as it is gets an exact conversion.
+//! an actor. No handler runs. A value that does not fit gets the conversions that its origin allows.
 //! If that fails too, an exported actor keeps the value as it is, and any other line is refused. An
 //! unreadable state of a known schema version replaces a readable one only if the import allows it.
 
 use crate::encoding;
+use crate::encoding::origin::Origin;
 use crate::error::CallError;
 use crate::export::{SavedContent, SavedDeadLetter, SavedJob, SavedTimer, SavedWork};
 use crate::gen_server::send_result;
@@ -33,6 +34,8 @@ use crate::runtime::this_node::ThisNode;
 struct UnreadableValues {
     actor_type: &'static str,
     are_kept: bool,
+    /// See [`SavedContent::is_edited`].
+    are_edited: bool,
     /// Why the first of them does not fit.
     first: Option<String>,
 }
@@ -43,9 +46,9 @@ impl UnreadableValues {
         &mut self,
         what: impl FnOnce() -> String,
         value: &mut Blob,
-        fit: impl FnOnce(&Blob) -> Result<Blob, String>,
+        fit: impl FnOnce(&Blob, bool) -> Result<Blob, String>,
     ) -> Result<(), CallError> {
-        match fit(value)
+        match fit(value, self.are_edited)
             .map_err(|why| format!("{} does not fit '{}': {why}", what(), self.actor_type))
         {
             Ok(fitting) => *value = fitting,
@@ -88,8 +91,14 @@ impl Live {
         let mut values = UnreadableValues {
             actor_type: hosting.name,
             are_kept,
+            are_edited: content.is_edited,
             first,
         };
+        if content.is_edited && this_node.transport.conditions().guards_stored_values() {
+            for entry in content.entries_mut() {
+                *entry = Origin::Outside.of_copy(entry).into();
+            }
+        }
         let epoch = this_node.transport.conditions().epoch_of(instance.gen_);
         let history = content
             .history
@@ -104,10 +113,10 @@ impl Live {
             .map_err(CallError::Codec)?;
         let mut done = changes(hosting, &self.backup, content, epoch, &mut values)?;
         let unreadable_state = match (&values.first, &done.change.state) {
-            (Some(_), StateChange::State(state)) => hosting.handlers.check_state(state).err(),
+            (Some(_), StateChange::State(state)) => hosting.check_state(state).err(),
             _ => None,
         };
-        let is_readable = |state: &Blob| hosting.handlers.check_state(state).is_ok();
+        let is_readable = |state: &Blob| hosting.check_state(state).is_ok();
         if let Some(reason) = &unreadable_state
             && is_guarded
             && self.backup.state().is_some_and(is_readable)
@@ -198,7 +207,7 @@ fn changes(
         values.fit(
             || "an 'or_else' call".to_owned(),
             call,
-            |call| hosting.handlers.convert_call(call),
+            |call, is_edited| hosting.convert_call(call, is_edited),
         )?;
     }
     let imported = saved.into_stored(epoch, send_result::placeholder_in);
@@ -224,7 +233,7 @@ fn changes(
     values.fit(
         || "the state".to_owned(),
         &mut state,
-        |state| hosting.handlers.convert_state(state),
+        |state, is_edited| hosting.handlers.convert_state(state, is_edited),
     )?;
     let cancels = backup
         .timers()
@@ -270,9 +279,13 @@ fn job(
 ) -> Result<StoredJob, CallError> {
     let mut job = saved.into_stored().map_err(CallError::Codec)?;
     let (found, what) = (type_of(hosting, &job), || format!("the job '{}'", job.name));
-    values.fit(what, &mut job.input, |input| (found?.fit)(input))?;
+    values.fit(what, &mut job.input, |input, is_edited| {
+        (found?.fit)(input, is_edited)
+    })?;
     if let Some(result) = &mut job.result {
-        values.fit(what, result, |call| hosting.handlers.convert_call(call))?;
+        values.fit(what, result, |call, is_edited| {
+            hosting.convert_call(call, is_edited)
+        })?;
     }
     Ok(job)
 }
@@ -284,8 +297,8 @@ fn timer(
 ) -> Result<StoredTimer, CallError> {
     let mut timer = saved.into_stored().map_err(CallError::Invalid)?;
     let what = || format!("the call of the timer '{}'", timer.name);
-    values.fit(what, &mut timer.call, |call| {
-        hosting.handlers.convert_call(call)
+    values.fit(what, &mut timer.call, |call, is_edited| {
+        hosting.convert_call(call, is_edited)
     })?;
     Ok(timer)
 }

@@ -37,7 +37,10 @@ impl Live {
         let done = match &asked {
             Some(JobRequest::Call(attempt, call)) => match table.current(attempt, Planted::NONE) {
                 Some(_) => {
-                    let input = HandlerInput::new(call, now_ms);
+                    let input = HandlerInput {
+                        is_awaited: true,
+                        ..HandlerInput::new(call, now_ms)
+                    };
                     self.try_request(hosting, at, (request, cx), input).await
                 }
                 None => Err(CallError::Superseded),

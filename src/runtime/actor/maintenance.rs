@@ -142,7 +142,8 @@ impl Live {
         Ok(done)
     }
 
-    /// Stores the state in the schema version of this release, if that is at least `version`.
+    /// Stores the state as this release writes it, if its schema version is at least `version`.
+    /// Answers whether the state is up to date.
     fn migrate(
         &mut self,
         hosting: &Hosting,
@@ -150,9 +151,10 @@ impl Live {
         version: u32,
     ) -> Result<Done, CallError> {
         let state = self.backup.state();
-        let state = state.filter(|state| encoding::is_earlier(state, version));
         let Some(state) = state.filter(|_| hosting.version >= version) else {
-            return Done::answering(&state.is_none());
+            return Done::answering(
+                &state.is_none_or(|state| !encoding::is_earlier(state, version)),
+            );
         };
         let decoded = hosting.handlers.read_state(state);
         let Ok(decoded) =
@@ -160,7 +162,10 @@ impl Live {
         else {
             return Done::answering(&false);
         };
-        let migrated = decoded.written.as_deref().unwrap_or(state).clone();
+        let Some(migrated) = decoded.migrated().cloned() else {
+            discard(decoded);
+            return Done::answering(&true);
+        };
         let checked = hosting.check(&decoded.value, &migrated, true);
         // The next call reloads the state from the backup.
         discard((decoded, self.state.take()));

@@ -24,6 +24,7 @@
 //! | `admission.rs` | checks that there is memory for a write |
 //! | `import.rs` | applies an imported state |
 //! | `unreadable.rs` | finds and records what this release cannot read |
+//! | `records.rs` | reads the values of a record without an actor |
 //! | `unhosted.rs` | stands in for an actor type that no member hosts |
 //! | `maintenance.rs` | deletes an actor, discards what is unreadable, and stores a migrated state |
 //! | `sends.rs` | handles the sends that arrive, and answers the courier |
@@ -56,6 +57,7 @@ mod jobs;
 mod live;
 mod maintenance;
 pub(crate) mod poison;
+pub(crate) mod records;
 mod sends;
 mod slot;
 pub(crate) mod suspensions;

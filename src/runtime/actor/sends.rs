@@ -176,6 +176,7 @@ impl Live {
                 instance.record_call(Some(Caller::of(request.id)));
                 let input = HandlerInput {
                     delivery: Some(delivery),
+                    is_awaited: delivery.wants_result,
                     ..HandlerInput::new(&delivery.call, delivery.made_ms)
                 };
                 let conditions = this_node.transport.conditions();

@@ -4,7 +4,6 @@
 use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
 use crate::error::CallError;
 use crate::gen_server::table::session::TableSession;
-use crate::gen_server::table::table_type::TableType;
 use crate::protocol::history::EditContext;
 use crate::protocol::sends::QueuedSend;
 use crate::protocol::shard::{Backup, TablesChange};
@@ -83,6 +82,10 @@ impl HistoryEditor<'_> {
         if self.backup.tables().iter().all(|table| table.name != name) {
             return Done::answering(&true);
         }
+        if self.hosting.handlers.tables().has_dropped(name) {
+            let mut done = Done::answering(&false)?;
+            return self.remove_table(&mut done, name).map(|()| done);
+        }
         let session = begin(self.backup, self.instance, self.this_node);
         let place = self.open(&session, name).await?.map_err(CallError::Codec)?;
         let mut done = Done::answering(&!session.rewrite(place, until))?;
@@ -92,17 +95,22 @@ impl HistoryEditor<'_> {
 
     /// Removes a table if it is unreadable, and answers whether it was.
     pub(super) async fn discard_table(self, name: &str) -> Result<Done, CallError> {
-        let mut next = self.backup.tables().to_vec();
-        next.retain(|table| table.name != name);
+        let is_stored = self.backup.tables().iter().any(|table| table.name == name);
         let session = begin(self.backup, self.instance, self.this_node);
-        if next.len() == self.backup.tables().len() || self.open(&session, name).await?.is_ok() {
+        if !is_stored || self.open(&session, name).await?.is_ok() {
             return Done::answering(&false);
         }
         drop(session);
         let mut done = Done::answering(&true)?;
-        self.replace_tables(&mut done, next, Vec::new())?;
+        self.remove_table(&mut done, name).map(|()| done)
+    }
+
+    fn remove_table(self, done: &mut Done, name: &str) -> Result<(), CallError> {
+        let mut next = self.backup.tables().to_vec();
+        next.retain(|table| table.name != name);
+        self.replace_tables(done, next, Vec::new())?;
         self.this_node.unreadable.remove(self.item_of(name));
-        Ok(done)
+        Ok(())
     }
 
     /// Returns the place of a stored table in the session, or why it is unreadable.
@@ -117,8 +125,9 @@ impl HistoryEditor<'_> {
         if is_unhosted(self.hosting) {
             return Err(CallError::NotHosted);
         }
-        let reason = match TableType::find(self.hosting.handlers.tables(), name) {
-            Ok(table) => match session.open(table, false).await {
+        let list = self.hosting.handlers.tables();
+        let reason = match list.find(name) {
+            Ok(table) => match session.open(list, table, false).await {
                 Ok(place) => return Ok(Ok(place)),
                 Err(error) => {
                     let reason = session.failure().and_then(|failure| failure.unreadable);
@@ -126,6 +135,7 @@ impl HistoryEditor<'_> {
                 }
             },
             Err(reason) => {
+                let reason = reason + "; or name it in `DROPPED`, to remove its rows";
                 let seen = ReadFailure::not_retried(self.this_node.transport.now_ms(), &reason);
                 self.this_node.unreadable.record(self.item_of(name), seen);
                 reason

@@ -81,8 +81,26 @@ pub(super) fn record_if_waiting(
 }
 
 impl Live {
+    /// Records that a write to the state or to this table would lose an unknown field, and returns
+    /// its failure. The timer, the send or the job that has made the write is kept.
+    #[cold]
+    pub(super) fn await_release(
+        &mut self,
+        (instance, this_node): (&Instance, &ThisNode),
+        table: Option<&str>,
+        reason: String,
+    ) -> CallError {
+        let kind = table.map_or(UnreadableKind::State, |_| UnreadableKind::Table);
+        let item = UnreadableItem::new(kind, &instance.key, table.unwrap_or(""));
+        let seen = ReadFailure::not_retried(this_node.transport.now_ms(), &reason);
+        this_node.unreadable.record(item, seen);
+        self.release_needed = Some(reason.into());
+        self.backup.keep_timer();
+        CallError::OtherRelease
+    }
+
     /// Why the last handler has not run to its end: this release cannot read its call, the state or
-    /// a table. None if the failure has another cause.
+    /// a table, or would lose a field. None if the failure has another cause.
     pub(super) fn why_unhandled(
         &self,
         hosting: &Hosting,
@@ -90,7 +108,7 @@ impl Live {
         call: &[u8],
         failure: &CallError,
     ) -> Option<String> {
-        if let Some(reason) = &self.unreadable_table {
+        if let Some(reason) = &self.release_needed {
             return Some(reason.to_string());
         }
         let may_be = matches!(

@@ -24,6 +24,7 @@ fn what_stores_tables_is_read_and_written_as_recorded() {
             revision: 0xabcd,
             size: TableSize { rows: 1, bytes: 5 },
             journal: StoredHistory::of_page(HistoryPage::new(1, Position::START, &[row])),
+            is_marked: false,
             later: Default::default(),
         }],
         ..Snapshot::default()

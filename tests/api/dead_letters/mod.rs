@@ -70,6 +70,8 @@ struct Shop {
 
 #[statekeeper::actor(name = "shop", services = Outside, tables(ROWS), event = String)]
 impl Shop {
+    const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
+
     fn begin(&mut self, cx: &Context<Self>, work: Vec<Work>) -> Result<(), CallError> {
         let (me, bob) = (cx.me(), cx.actor::<Self>("bob"));
         for work in work {

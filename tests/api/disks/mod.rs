@@ -11,13 +11,13 @@ mod long_repair;
 mod offloading;
 mod outages;
 mod patches;
-mod recorded;
+pub(crate) mod recorded;
 mod recorded_patches;
 mod recorded_tables;
 mod recorded_work;
 mod restore_mode;
 mod sizes;
-mod solo;
+pub(crate) mod solo;
 mod stops;
 mod types;
 

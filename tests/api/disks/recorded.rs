@@ -9,6 +9,7 @@
 //!   tests/stores/3/work                     format 3: see `recorded_work.rs`
 //!   tests/stores/4/patches                  format 4: see `recorded_patches.rs`
 //!   tests/stores/4/tables                   with tables: see `recorded_tables.rs`
+//!   tests/stores/4/imported                 with imported values: see `upgrades/imports.rs`
 //! ```
 //! **These files never change**, and neither do [`Player`] and what [`check`] expects of them. If
 //! this test fails, the product is wrong. Each set has a deleted actor, timers, several files, and
@@ -106,7 +107,7 @@ fn player(node: &Node, number: u64) -> Server<Player> {
     actor(node, &format!("player{number}"))
 }
 
-pub(super) fn fixtures_dir() -> PathBuf {
+pub(crate) fn fixtures_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores")
 }
 
@@ -120,7 +121,7 @@ fn recorded(kind: &str) -> Res<Vec<PathBuf>> {
 }
 
 /// Copies all stores in `from`, without their lock files.
-pub(super) fn copy(from: &Path, to: &Path) -> Res {
+pub(crate) fn copy(from: &Path, to: &Path) -> Res {
     for file in files_in(from) {
         let name = file.strip_prefix(from)?;
         if name.iter().count() > 1 && !name.ends_with("lock") {

@@ -18,7 +18,7 @@ use super::{ACTORS, add_to_all, flush, records_in, three_with_data, with_disk, w
 use crate::actors::counter::{Counter, add};
 use crate::actors::{Res, actor};
 
-pub(super) fn config(name: &str, data: &Path) -> Config {
+pub(crate) fn config(name: &str, data: &Path) -> Config {
     let mut config = Config::new(name);
     config.data = Some(data.to_owned());
     config

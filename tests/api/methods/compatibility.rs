@@ -1,4 +1,4 @@
-//! The comparison of an actor type's calls with a file.
+//! The comparison of an actor type with a file.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -93,6 +93,9 @@ fn the_first_run_records_each_call_down_to_its_fields() {
     );
     let expected = [
         ": enum",
+        " reply bid: unit",
+        " reply close: unit",
+        " state: unit",
         ".bid: struct",
         ".bid.count: u32, required",
         ".bid.offer: struct, required",
@@ -162,4 +165,116 @@ fn a_default_that_cannot_be_seen_is_confirmed_with_the_line_that_the_message_giv
     let recorded = fs::read_to_string(&file).expect("the file");
     fs::write(&file, recorded + line.expect("the advice").1).expect("the file");
     assert_eq!(failure::<tipped::Auction>(&file), None);
+}
+
+/// Defines a release that has `Item` in its state, its rows, its events and a reply.
+macro_rules! stored {
+    ($name:ident, $key:ty, { $($item:tt)* } $(, $($constants:tt)*)?) => {
+        mod $name {
+            use statekeeper::{Retention, Table};
+
+            use super::*;
+
+            #[derive(Serialize, Deserialize)]
+            pub(super) $($item)*
+
+            #[derive(Default, Serialize, Deserialize)]
+            pub(super) struct Shelf(Vec<Item>);
+
+            const ITEMS: Table<$key, Item> = Table::new("items");
+
+            #[statekeeper::actor(name = "shelf", tables(ITEMS), event = Item)]
+            impl Shelf {
+                const RETENTION: Retention = Retention::UNLIMITED;
+                $($($constants)*)?
+
+                fn take(&mut self) -> Option<Item> {
+                    self.0.pop()
+                }
+            }
+        }
+    };
+}
+
+stored!(shelf, String, {
+    struct Item {
+        zip: String,
+        email: Option<String>,
+    }
+});
+stored!(renamed, u64, {
+    struct Item {
+        zip: u32,
+        mail: Option<String>,
+    }
+});
+stored!(
+    dropping,
+    String,
+    {
+        struct Item {
+            zip: String,
+        }
+    },
+    const DROPPED: &[&str] = &["email"];
+);
+stored!(one_variant, String, {
+    enum Item {
+        Book,
+    }
+});
+stored!(
+    two_variants,
+    String,
+    {
+        enum Item {
+            Book,
+            Film,
+        }
+    },
+    const VERSION: u32 = 1;
+);
+
+#[test]
+fn a_change_of_a_stored_type_is_named_with_the_line_to_write() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("shelf.txt");
+    assert!(failure::<shelf::Shelf>(&file).is_some());
+    let text = failure::<renamed::Shelf>(&file).expect("it is incompatible");
+    for wanted in [
+        r#"shelf state.item.email is gone; if it is renamed, write `#[serde(rename = "email")]`; otherwise write `const DROPPED: &[&str] = &["email"];`"#,
+        "shelf state.item.zip was string, and is u32; write `const VERSION: u32 = 1;` with `fn migrate`",
+        "shelf event.zip was string, and is u32; write `const VERSION: u32 = 1;` and `const EVENT_VERSION",
+        "shelf row items.email is gone",
+        "shelf key items was string, and is u64",
+        "shelf reply take.some.zip was string, and is u32",
+    ] {
+        assert!(text.contains(wanted), "{wanted} in {text}");
+    }
+    let dropped = failure::<dropping::Shelf>(&file).expect("the file is outdated");
+    assert!(dropped.contains("check it in"), "{dropped}");
+}
+
+#[test]
+fn a_new_variant_needs_the_version_of_each_type_that_has_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("shelf.txt");
+    assert!(failure::<one_variant::Shelf>(&file).is_some());
+    let text = failure::<two_variants::Shelf>(&file).expect("it is incompatible");
+    let named = text
+        .lines()
+        .filter_map(|line| line.split_once(" is a new variant"));
+    let named: Vec<_> = named.map(|(path, _)| path.trim()).collect();
+    assert_eq!(named, ["shelf event.Film", "shelf row items.Film"]);
+}
+
+#[test]
+fn a_file_of_the_previous_release_passes_and_gets_the_other_types() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("shelf.txt");
+    let earlier =
+        "# The stored calls.\nshelf: enum\nshelf table items: table\nshelf.take: struct\n";
+    fs::write(&file, earlier).expect("the file");
+    assert_eq!(failure::<shelf::Shelf>(&file), None);
+    assert!(failure::<renamed::Shelf>(&file).is_some_and(|text| text.contains("state.item.zip")));
 }

@@ -45,6 +45,8 @@ macro_rules! take_step {
 
 #[statekeeper::actor(name = "desk", event = String, tables(ROWS))]
 impl Desk {
+    const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
+
     async fn boxed(
         &mut self,
         cx: &Context<Self>,

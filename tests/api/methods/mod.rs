@@ -10,7 +10,8 @@
 //! | `callers.rs` | the name of the caller |
 //! | `followers.rs` | many followers of one actor |
 //! | `upgrades.rs` | stored names, migrations, and the move from a `GenServer` |
-//! | `compatibility.rs` | the comparison of the calls with a file |
+//! | `compatibility.rs` | the comparison of the types with a file |
+//! | `nulls.rs` | a `Some` of null, in each place |
 
 mod callers;
 mod compatibility;
@@ -18,5 +19,6 @@ mod deliveries;
 mod errors;
 mod followers;
 mod names;
+mod nulls;
 mod signatures;
 mod upgrades;

@@ -40,6 +40,8 @@ mod wallet {
 
     #[statekeeper::actor(name = "wallet", services = Uses, event = u64, missing = Refusal::NotFound)]
     impl Wallet {
+        const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
+
         const DURABLE: bool = true;
 
         #[create(exists = Refusal::Taken)]

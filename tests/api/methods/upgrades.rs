@@ -23,6 +23,7 @@ enum WrittenCall {
 
 impl History for Written {
     type Event = u64;
+    const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
 }
 
 impl GenServer for Written {
@@ -60,6 +61,8 @@ mod first {
 
     #[statekeeper::actor(name = "purse", event = u64)]
     impl Purse {
+        const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
+
         fn migrate_call(stored: StoredValue<'_>) -> Result<PurseCall, BoxError> {
             Ok(match stored.read()? {
                 WrittenCall::Add { euros, .. } | WrittenCall::Tuple(euros, _) => {
@@ -91,6 +94,8 @@ mod second {
 
     #[statekeeper::actor(name = "purse", event = String)]
     impl Purse {
+        const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
+
         const VERSION: u32 = 1;
         const EVENT_VERSION: u32 = 1;
 

@@ -3,6 +3,7 @@
 mod export;
 mod handlers;
 mod limits;
+mod loops;
 mod survival;
 mod upgrades;
 

@@ -1,13 +1,11 @@
 //! Schema evolution without a new version: a rolling upgrade of an application and a rollback,
-//! under load. The next release adds, renames and removes fields, and has new calls.
+//! under load. The next release adds and renames fields, and has new calls.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use statekeeper::testing::Cluster;
 use statekeeper::{Answer, CallError, Context, GenServer, Node, ReplyTo, Server, Version};
 use statekeeper_harness::WAIT_TIMEOUT;
@@ -26,12 +24,6 @@ struct First;
 #[derive(Serialize, Deserialize, Default)]
 struct FirstState {
     sum: u64,
-    /// The next release removes this.
-    #[serde(default)]
-    retired: bool,
-    /// Preserves the fields that later releases add.
-    #[serde(flatten)]
-    unknown: BTreeMap<String, Value>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -4,13 +4,19 @@
 //! | file | rows |
 //! | --- | --- |
 //! | `fields.rs` | fields, variants and calls that are added, renamed or removed |
+//! | `values.rs`, `random.rs` | what a release that does not fit makes of the values of `holder.rs` |
+//! | `imports.rs` | the same for exported and imported values |
 //! | `versions.rs` | schema versions of states and events, and rollbacks |
 //! | `serde_only.rs` | a schema version without a migration hook |
 //! | `unreadable.rs` | calls, jobs and actor types that are gone; their export and import |
 
 mod fields;
+mod holder;
+mod imports;
+mod random;
 mod serde_only;
 mod unreadable;
+mod values;
 mod versions;
 
 use statekeeper::config::Config;

@@ -14,7 +14,7 @@ const LIMITS: &str = "
 | Key length | protocol/src/types/key.rs | KEY_BYTES_MAX |
 | Size of a serialized event | protocol/src/history/stored.rs | EVENT_BYTES_MAX |
 | Size of a serialized state | protocol/src/blob.rs | VALUE_BYTES_MAX |
-| Nesting of arrays | encoding.rs | DEPTH_MAX |
+| Nesting of arrays | encoding/packed.rs | DEPTH_MAX |
 | Mailbox | protocol/src/engine/calls/backpressure.rs | waiting_max / SHARDS / KEY_SHARE |
 | Time for a call | config/mod.rs | call_timeout |
 | Named timers | protocol/src/shard/schedule.rs | TIMERS_MAX |

@@ -23,6 +23,8 @@ impl statekeeper::Refusal for SoldOut {}
 
 #[statekeeper::actor(name = "shop", event = u32)]
 impl Shop {
+    const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
+
     fn init() -> Self {
         Self { stock: 10 }
     }

@@ -95,6 +95,7 @@ impl LoadedJournal {
                 retention: Retention::UNLIMITED,
                 ..StoredHistory::default()
             },
+            is_marked: true,
             later: Default::default(),
         });
         let (copied, mut first_needed) = self.choose_copies(&table.journal, &commit);
@@ -118,6 +119,7 @@ impl LoadedJournal {
         }
         table.revision = commit.random.max(1);
         table.size = self.size;
+        table.is_marked = true;
         self.prepared = Some(PreparedVersion {
             revision: table.revision,
             floor: table.journal.floor,

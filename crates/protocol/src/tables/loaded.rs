@@ -217,6 +217,11 @@ impl LoadedJournal {
         entry
     }
 
+    /// The pending edits, the oldest first, each with its entry.
+    pub fn pending_edits(&self) -> impl ExactSizeIterator<Item = (RowId, KeyChange)> {
+        self.edits.iter().map(|edit| (edit.entry, edit.change))
+    }
+
     /// Whether any edit is pending.
     pub fn has_edits(&self) -> bool {
         !self.edits.is_empty()

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use crate::codec::UnknownFields;
+use crate::codec::{UnknownFields, is_default};
 use crate::defect::{Defect, Planted};
 use crate::history::{EditContext, HistoryEdit, HistoryPage, StoredHistory};
 use crate::sends::QueuedSend;
@@ -38,6 +38,10 @@ pub struct StoredTable {
     pub size: TableSize,
     /// Its edits.
     pub journal: StoredHistory,
+    /// Whether a release after 0.2.19 has edited it. Such a table is not ignored if its actor type
+    /// stops listing it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_marked: bool,
     /// Unknown fields of later releases.
     #[serde(default)]
     pub later: UnknownFields,

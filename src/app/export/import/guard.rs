@@ -101,5 +101,6 @@ fn state_of(saved: &Saved) -> SavedState {
         actor_type: saved.actor_type.clone(),
         state_version: saved.content.state_version,
         state: saved.content.state.clone(),
+        is_edited: saved.content.is_edited,
     }
 }

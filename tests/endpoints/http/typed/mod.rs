@@ -73,6 +73,8 @@ enum Unit {
 /// Holds money.
 #[statekeeper::actor(name = "wallet", event = Deposited, openapi)]
 impl Wallet {
+    const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
+
     /// Adds money.
     ///
     /// It returns the balance.

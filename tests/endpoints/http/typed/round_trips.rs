@@ -17,13 +17,15 @@ const WARNING: &str = "is read back as another value";
 struct Profile(Option<String>);
 
 #[derive(Serialize, Deserialize)]
-struct LossyReply(Option<Option<u8>>);
+struct LossyReply(#[serde(deserialize_with = "present")] Option<Option<String>>);
 
 #[derive(Serialize, Deserialize)]
-struct LossyEvent(Option<Option<u8>>);
+struct LossyEvent(#[serde(deserialize_with = "present")] Option<Option<String>>);
 
 #[statekeeper::actor(name = "profile", event = LossyEvent)]
 impl Profile {
+    const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
+
     /// `None` is read back as `Some(None)`.
     #[public]
     fn edit(
@@ -35,11 +37,11 @@ impl Profile {
 
     #[public]
     fn age(&self, years: Option<u8>) -> LossyReply {
-        LossyReply(Some(years))
+        LossyReply(years.map(|years| Some(years.to_string())))
     }
 
     fn announce(&mut self, cx: &Context<Self>, years: Option<u8>) -> Result<(), BoxError> {
-        cx.emit(&LossyEvent(Some(years)))?;
+        cx.emit(&LossyEvent(years.map(|years| Some(years.to_string()))))?;
         Ok(())
     }
 

@@ -17,6 +17,8 @@ struct Attic(String);
 
 #[statekeeper::actor(name = "attic", event = String)]
 impl Attic {
+    const RETENTION: statekeeper::Retention = statekeeper::Retention::DEFAULT;
+
     #[public]
     fn fill(
         &mut self,

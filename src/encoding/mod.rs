@@ -2,25 +2,24 @@
 //! all serde attributes work, and a release may add fields. Messages between nodes use another
 //! codec: see `wire/mod.rs`.
 
+pub(crate) mod hidden_null;
+pub(crate) mod origin;
+pub(crate) mod packed;
+
 use rmp_serde::{Deserializer, Serializer};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use smallvec::SmallVec;
 
 use crate::error::CallError;
 use crate::protocol::blob::{self, Blob};
 use crate::protocol::snapshot::VERSIONED;
 
+use self::origin::Origin;
+use self::packed::{DEPTH_MAX, after_value, extent};
+
 /// The largest serialized state, call or answer, in bytes: 4 MiB. MessagePack stores a number in 1
 /// to 9 bytes, and field names in full.
 pub const VALUE_BYTES_MAX: usize = blob::VALUE_BYTES_MAX;
-
-/// The maximum nesting depth of arrays and maps. An element of a `Vec` of structs is two levels
-/// down.
-const DEPTH_MAX: usize = 128;
-
-/// The MessagePack of null, `None` and `()`.
-pub(crate) const NULL: u8 = 0xc0;
 
 /// Collects the bytes that `write` appends, within [`VALUE_BYTES_MAX`].
 pub(crate) fn collect(
@@ -54,6 +53,14 @@ pub(crate) fn append<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), Ca
     Ok(())
 }
 
+/// Like [`append`], for a value that is stored. It gets the mark of [`Origin::Own`].
+pub(crate) fn append_own<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), CallError> {
+    let start = to.len();
+    append(value, to)?;
+    Origin::Own.mark(to, start);
+    Ok(())
+}
+
 /// Deserializes a value. Trailing bytes are an error.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     if !is_valid(bytes) {
@@ -68,22 +75,26 @@ pub(crate) fn read_valid<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String>
     T::deserialize(&mut deserializer).map_err(|error| format!("it cannot be deserialized: {error}"))
 }
 
-/// Like [`read`], with the exact conversions and the messages for values from outside. Without
-/// these features, a node has no such values.
-pub(crate) fn convert<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    #[cfg(any(feature = "erlang", feature = "http"))]
-    return crate::lenient::convert(&read(bytes)?);
-    #[cfg(not(any(feature = "erlang", feature = "http")))]
-    read(bytes)
+/// Which of the conversions for values from outside a read may make: see `lenient/exact.rs`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Conversions {
+    None,
+    /// Only those that give the same value when they are made backwards.
+    Reversible,
+    All,
 }
 
-/// An imported value that deserializes as `T`: these bytes, or else their conversion.
-pub(crate) fn read_or_convert<T: Serialize + DeserializeOwned>(
-    bytes: &Blob,
-) -> Result<Blob, String> {
-    match read::<T>(bytes) {
-        Ok(_) => Ok(bytes.clone()),
-        Err(_) => write(&convert::<T>(bytes)?).map_err(|error| error.reason()),
+/// Like [`read`], with conversions. Without the features for values from outside, it makes none.
+pub(crate) fn convert<T: DeserializeOwned>(
+    bytes: &[u8],
+    conversions: Conversions,
+) -> Result<T, String> {
+    match conversions {
+        #[cfg(any(feature = "erlang", feature = "http"))]
+        Conversions::Reversible | Conversions::All => {
+            crate::lenient::convert_with(&read(bytes)?, conversions == Conversions::Reversible)
+        }
+        _ => read(bytes),
     }
 }
 
@@ -102,7 +113,9 @@ pub(crate) fn variant_name(call: &[u8]) -> Option<&str> {
 #[inline]
 pub(crate) fn variant_bytes(call: &[u8]) -> Option<&[u8]> {
     // MessagePack serializes a variant as its name, or as a map from its name to its contents.
-    let name = call.strip_prefix(&[0x81]).unwrap_or(call);
+    let name = match call {
+        [0x81, name @ ..] | [0xde, 0, 1, name @ ..] | name => name,
+    };
     let (len, tail) = match name {
         [marker @ 0xa0..=0xbf, tail @ ..] => (marker & 0x1f, tail),
         [0xd9, len, tail @ ..] => (*len, tail),
@@ -183,7 +196,7 @@ pub(crate) fn rewrite_state<T: Serialize>(
 ) -> Result<Blob, CallError> {
     blob::collect_about(before.map_or(0, |it| it.len()), VALUE_BYTES_MAX, |to| {
         begin_state(version, to);
-        append(state, to)
+        append_own(state, to)
     })
 }
 
@@ -196,7 +209,8 @@ pub(crate) fn join_state(version: u32, state: &[u8]) -> Result<Blob, CallError> 
     })
 }
 
-fn begin_state(version: u32, to: &mut Vec<u8>) {
+/// Appends the schema version with which a state, an event or a row begins.
+pub(crate) fn begin_state(version: u32, to: &mut Vec<u8>) {
     if version > 0 {
         to.push(VERSIONED);
         to.extend(version.to_le_bytes());
@@ -224,78 +238,10 @@ pub(crate) fn is_earlier(bytes: &[u8], version: u32) -> bool {
     split_state(bytes).is_ok_and(|(of_state, _)| of_state < version)
 }
 
-/// Deserializes a state, unless its schema version is later than that of the actor type here.
-pub(crate) fn read_state<T: DeserializeOwned>(version: u32, bytes: &[u8]) -> Result<T, String> {
-    let (of_state, bytes) = split_state(bytes)?;
-    if of_state > version {
-        return Err(format!(
-            "a later release wrote it: it has version {of_state}, and this node reads up to {version}; upgrade this node"
-        ));
-    }
-    read(bytes)
-}
-
 /// Whether these bytes are exactly one value that is not nested too deeply. rmp-serde does not
 /// check this: it ignores trailing bytes, and nested enums overflow its stack.
 fn is_valid(bytes: &[u8]) -> bool {
     after_value(bytes).is_some_and(<[u8]>::is_empty)
-}
-
-/// The bytes after the first value. None if the value is truncated or nested too deeply.
-pub(crate) fn after_value(mut tail: &[u8]) -> Option<&[u8]> {
-    // How many values remain in the innermost array or map, and in the enclosing ones.
-    let (mut missing, mut around) = (1, SmallVec::<u64, 8>::new());
-    loop {
-        while missing == 0 {
-            match around.pop() {
-                Some(outer) => missing = outer,
-                None => return Some(tail),
-            }
-        }
-        missing -= 1;
-        let (&marker, after) = tail.split_first()?;
-        let (bytes, values) = extent(marker, after)?;
-        tail = after.get(usize::try_from(bytes).ok()?..)?;
-        if values > 0 {
-            if around.len() == DEPTH_MAX {
-                return None;
-            }
-            around.push(missing);
-            missing = values;
-        }
-    }
-}
-
-/// What follows the marker of a MessagePack value: the number of its own bytes, and then the number
-/// of nested values.
-#[inline]
-fn extent(marker: u8, after: &[u8]) -> Option<(u64, u64)> {
-    let number = |bytes: usize| {
-        let bytes = after.get(..bytes)?.iter();
-        Some(bytes.fold(0, |number, byte| number << 8 | u64::from(*byte)))
-    };
-    let low = |bits: u8| u64::from(marker & bits);
-    Some(match marker {
-        0x80..=0x8f => (0, 2 * low(15)),
-        0x90..=0x9f => (0, low(15)),
-        0xa0..=0xbf => (low(31), 0),
-        0xc4 | 0xd9 => (1 + number(1)?, 0),
-        0xc5 | 0xda => (2 + number(2)?, 0),
-        0xc6 | 0xdb => (4 + number(4)?, 0),
-        0xc7 => (2 + number(1)?, 0),
-        0xc8 => (3 + number(2)?, 0),
-        0xc9 => (5 + number(4)?, 0),
-        0xcc | 0xd0 => (1, 0),
-        0xcd | 0xd1 => (2, 0),
-        0xca | 0xce | 0xd2 => (4, 0),
-        0xcb | 0xcf | 0xd3 => (8, 0),
-        0xd4..=0xd8 => (1 + (1 << (marker - 0xd4)), 0),
-        0xdc => (2, number(2)?),
-        0xdd => (4, number(4)?),
-        0xde => (2, 2 * number(2)?),
-        0xdf => (4, 2 * number(4)?),
-        0x00..=0x7f | 0xc0..=0xc3 | 0xe0..=0xff => (0, 0),
-    })
 }
 
 #[cfg(test)]
@@ -306,42 +252,17 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// A state in one release, and (below) in the next.
     #[derive(Serialize, Deserialize, PartialEq, Debug)]
-    struct Before {
-        title: String,
+    struct Flat {
         #[serde(flatten)]
-        unknown: BTreeMap<String, serde_json::Value>,
-    }
-
-    #[derive(Serialize, Deserialize, PartialEq, Debug)]
-    struct After {
-        #[serde(default)]
-        done: bool,
-        title: String,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        due: Option<u64>,
-        #[serde(default)]
-        from: Option<IpAddr>,
+        addresses: BTreeMap<String, IpAddr>,
     }
 
     #[test]
-    fn a_state_survives_the_next_release_and_the_way_back() {
-        let before = Before {
-            title: "Dentist".to_owned(),
-            unknown: BTreeMap::new(),
-        };
-        let written = write(&before).expect("it is written");
-        let mut after: After = read(&written).expect("it is read");
-        assert_eq!(
-            (after.done, after.due, &*after.title),
-            (false, None, "Dentist")
-        );
-        after.done = true;
-        after.from = Some(IpAddr::from([127, 0, 0, 1]));
-        let back: Before = read(&write(&after).expect("it is written")).expect("it is read");
-        let again: After = read(&write(&back).expect("it is written")).expect("it is read");
-        assert_eq!(again, after);
+    fn a_type_with_two_forms_has_the_same_inside_flatten() {
+        let addresses = [("from".to_owned(), IpAddr::from([127, 0, 0, 1]))].into();
+        let flat = Flat { addresses };
+        assert_eq!(read(&write(&flat).expect("it is written")), Ok(flat));
     }
 
     #[test]
@@ -356,15 +277,6 @@ mod tests {
         assert_eq!(show(&written[..5]), r#"{"a": [1,  …"#);
         let long = write(&vec!["long"; 1_000]).expect("it is written");
         assert!(show(&long).len() < 2 * SHOWN_MAX);
-    }
-
-    #[test]
-    fn a_state_of_a_later_version_is_not_read() {
-        for (written, here, is_read) in [(0, 0, true), (1, 2, true), (2, 2, true), (3, 2, false)] {
-            let state = write_state(written, &7).expect("it is written");
-            assert_eq!(read_state::<i32>(here, &state).is_ok(), is_read);
-        }
-        assert!(read_state::<i32>(1, &[VERSIONED, 1]).is_err());
     }
 
     #[test]
@@ -405,7 +317,7 @@ mod tests {
         #[test]
         fn no_bytes_make_the_reader_panic(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
             let _ = read::<Vec<serde_json::Value>>(&bytes);
-            let _ = read_state::<BTreeMap<String, Nested>>(1, &bytes);
+            let _ = read::<BTreeMap<String, Nested>>(&bytes);
         }
     }
 }

@@ -31,20 +31,27 @@ const TEXTS: [&str; 8] = [
 const DEPTH_MAX: usize = 32;
 
 /// The names of the variants, fields and elements that lead to a value.
-pub(super) type ShapePath = Vec<String>;
+pub(crate) type ShapePath = Vec<String>;
+
+/// The shape of a type, and of all that it contains.
+pub(crate) type Shapes = BTreeMap<ShapePath, Shape>;
 
 /// The shape of a type at one path.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Shape {
+pub(crate) struct Shape {
     /// A word such as `u64`, `struct` or `list`.
-    pub(super) kind: String,
+    pub(crate) kind: String,
     /// Whether it is a field that may not be left out. None if a probe cannot invent its siblings,
     /// and so cannot find out.
-    pub(super) is_required: Option<bool>,
+    pub(crate) is_required: Option<bool>,
 }
 
-/// The shape of `T` and of all that it contains.
-pub(super) fn of<T: DeserializeOwned>() -> BTreeMap<ShapePath, Shape> {
+/// The shapes of `T`.
+pub(crate) fn of<T: DeserializeOwned>() -> Shapes {
+    search_with(|probe| T::deserialize(probe).map(drop))
+}
+
+fn search_with(deserialize: fn(ShapeProbe<'_>) -> Result<(), ProbeError>) -> Shapes {
     let search = RefCell::new(ShapeSearch::default());
     let mut next = Some(ShapePath::new());
     while let Some(target) = next {
@@ -56,7 +63,7 @@ pub(super) fn of<T: DeserializeOwned>() -> BTreeMap<ShapePath, Shape> {
                 path: Vec::new(),
                 types: Vec::new(),
             };
-            match T::deserialize(probe) {
+            match deserialize(probe) {
                 Err(ProbeError::Learned) => {}
                 Err(_) if search.borrow_mut().try_next_text() => {}
                 _ => break,

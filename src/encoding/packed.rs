@@ -1,0 +1,132 @@
+//! Looks into MessagePack without its type, and without copying it.
+
+use std::iter::from_fn;
+
+use smallvec::SmallVec;
+
+/// The maximum nesting depth of arrays and maps. An element of a `Vec` of structs is two levels
+/// down.
+pub(super) const DEPTH_MAX: usize = 128;
+
+/// The beginning of an array or a map, however wide it is written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Header {
+    pub(crate) is_map: bool,
+    /// The number of its items or entries.
+    pub(crate) len: usize,
+}
+
+impl Header {
+    /// The header of a value, and the bytes after it. None for a scalar.
+    #[inline]
+    pub(crate) fn split(value: &[u8]) -> Option<(Self, &[u8])> {
+        let (&marker, after) = value.split_first()?;
+        let is_map = match marker {
+            0x80..=0x8f | 0xde | 0xdf => true,
+            0x90..=0x9f | 0xdc | 0xdd => false,
+            _ => return None,
+        };
+        let (own_bytes, values) = extent(marker, after)?;
+        let len = usize::try_from(values >> u8::from(is_map)).ok()?;
+        Some((Self { is_map, len }, after.get(own_bytes as usize..)?))
+    }
+
+    /// Appends the shortest form.
+    pub(crate) fn write(self, to: &mut Vec<u8>) {
+        // A write to a vector cannot fail.
+        if self.is_map {
+            _ = rmp::encode::write_map_len(to, self.len as u32);
+        } else {
+            _ = rmp::encode::write_array_len(to, self.len as u32);
+        }
+    }
+}
+
+/// The items of an array. None for any other value.
+pub(crate) fn items(value: &[u8]) -> Option<Vec<&[u8]>> {
+    let (header, mut tail) = Header::split(value).filter(|(header, _)| !header.is_map)?;
+    (0..header.len).map(|_| take_value(&mut tail)).collect()
+}
+
+/// The keys and the values of a map. None for any other value.
+pub(crate) fn entries(value: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
+    let (header, mut tail) = Header::split(value).filter(|(header, _)| header.is_map)?;
+    let entry = |_| Some((take_value(&mut tail)?, take_value(&mut tail)?));
+    (0..header.len).map(entry).collect()
+}
+
+/// Each scalar and each header of a value, in their order.
+pub(crate) fn tokens(mut tail: &[u8]) -> impl Iterator<Item = &[u8]> {
+    from_fn(move || {
+        let (&marker, after) = tail.split_first()?;
+        let (own_bytes, _) = extent(marker, after)?;
+        tail.split_off(..usize::try_from(own_bytes).ok()?.checked_add(1)?)
+    })
+}
+
+/// The text of a string. None for any other value.
+pub(crate) fn text(value: &[u8]) -> Option<&str> {
+    Some(rmp::decode::read_str_from_slice(value).ok()?.0)
+}
+
+/// Takes the first value off these bytes.
+pub(crate) fn take_value<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    bytes.split_off(..bytes.len() - after_value(bytes)?.len())
+}
+
+/// The bytes after the first value. None if the value is truncated or nested too deeply.
+pub(super) fn after_value(mut tail: &[u8]) -> Option<&[u8]> {
+    // How many values remain in the innermost array or map, and in the enclosing ones.
+    let (mut missing, mut around) = (1, SmallVec::<u64, 8>::new());
+    loop {
+        while missing == 0 {
+            match around.pop() {
+                Some(outer) => missing = outer,
+                None => return Some(tail),
+            }
+        }
+        missing -= 1;
+        let (&marker, after) = tail.split_first()?;
+        let (bytes, values) = extent(marker, after)?;
+        tail = after.get(usize::try_from(bytes).ok()?..)?;
+        if values > 0 {
+            if around.len() == DEPTH_MAX {
+                return None;
+            }
+            around.push(missing);
+            missing = values;
+        }
+    }
+}
+
+/// What follows the marker of a MessagePack value: the number of its own bytes, and then the number
+/// of nested values.
+#[inline]
+pub(super) fn extent(marker: u8, after: &[u8]) -> Option<(u64, u64)> {
+    let number = |bytes: usize| {
+        let bytes = after.get(..bytes)?.iter();
+        Some(bytes.fold(0, |number, byte| number << 8 | u64::from(*byte)))
+    };
+    let low = |bits: u8| u64::from(marker & bits);
+    Some(match marker {
+        0x80..=0x8f => (0, 2 * low(15)),
+        0x90..=0x9f => (0, low(15)),
+        0xa0..=0xbf => (low(31), 0),
+        0xc4 | 0xd9 => (1 + number(1)?, 0),
+        0xc5 | 0xda => (2 + number(2)?, 0),
+        0xc6 | 0xdb => (4 + number(4)?, 0),
+        0xc7 => (2 + number(1)?, 0),
+        0xc8 => (3 + number(2)?, 0),
+        0xc9 => (5 + number(4)?, 0),
+        0xcc | 0xd0 => (1, 0),
+        0xcd | 0xd1 => (2, 0),
+        0xca | 0xce | 0xd2 => (4, 0),
+        0xcb | 0xcf | 0xd3 => (8, 0),
+        0xd4..=0xd8 => (1 + (1 << (marker - 0xd4)), 0),
+        0xdc => (2, number(2)?),
+        0xdd => (4, number(4)?),
+        0xde => (2, 2 * number(2)?),
+        0xdf => (4, 2 * number(4)?),
+        0x00..=0x7f | 0xc0..=0xc3 | 0xe0..=0xff => (0, 0),
+    })
+}

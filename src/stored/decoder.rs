@@ -1,0 +1,441 @@
+//! Deserializes or migrates a stored value, and checks that nothing of it is lost.
+
+use std::error::Error;
+use std::fmt;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::encoding::hidden_null::NULL;
+use crate::encoding::origin::Origin;
+use crate::encoding::{self, Conversions};
+use crate::error::CallError;
+use crate::protocol::blob::Blob;
+use crate::util::panics::caught;
+
+use super::compare::Comparison;
+use super::merge::cannot_keep;
+
+/// Why a value is unreadable that cannot be stored before it is read.
+const UNSTEADY: &str = "its migration or a default gives another result at each read; leave such a field `None`, and let a handler fill it in";
+
+/// A state, an event, a row or a call as an earlier release has stored it: see
+/// [`GenServer::migrate`](crate::GenServer::migrate).
+#[derive(Clone, Copy)]
+pub struct StoredValue<'a> {
+    version: u32,
+    origin: Origin,
+    bytes: &'a [u8],
+    conversions: Conversions,
+}
+
+/// The error of the default migrations. The value is then read like one of the current version.
+#[derive(Debug, thiserror::Error)]
+#[error("there is no migration")]
+pub(crate) struct NoMigration;
+
+type Migration<T> = fn(u32, StoredValue<'_>) -> Result<T, Box<dyn Error + Send + Sync>>;
+type Serializer<T> = fn(&T, &mut Vec<u8>) -> Result<(), CallError>;
+
+/// What becomes of a value after its read. That decides about its unknown fields.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// It stays stored as it is.
+    Show,
+    /// It may be changed, and stored again with those fields.
+    Edit,
+    /// It is used up, like a call, or is a key. So it must have no such field, except for nulls.
+    Consume,
+}
+
+/// How this release reads one kind of the stored values of an actor type.
+pub(crate) struct Decoder<T> {
+    pub(crate) version: u32,
+    pub(crate) migrate: Migration<T>,
+    /// See [`GenServer::DROPPED`](crate::GenServer::DROPPED).
+    pub(crate) dropped: &'static [&'static str],
+    /// See [`GenServer::NULL_STATE`](crate::GenServer::NULL_STATE).
+    pub(crate) of_null: fn(StoredValue<'_>) -> Option<T>,
+    /// Drops a copy that only a check has needed.
+    pub(crate) discard: fn(T),
+    /// None for a type that takes any value, and needs no check.
+    pub(crate) serialize: Option<Serializer<T>>,
+}
+
+/// A deserialized value, and how it differs from the stored one.
+pub(crate) struct Decoded<T> {
+    pub(crate) value: T,
+    /// None if the value is serialized as the stored bytes.
+    pub(crate) rewritten: Option<Rewritten>,
+}
+
+/// The MessagePack of a value that is not serialized as it was stored.
+pub(crate) struct Rewritten {
+    /// The value as this release writes it.
+    pub(crate) known: Vec<u8>,
+    /// The same with the fields that it does not know. None if there are none to keep.
+    pub(crate) complete: Option<Vec<u8>>,
+    /// Whether it should replace the stored value: that has an earlier version, a dropped field or
+    /// no mark, or needs a conversion.
+    pub(crate) is_outdated: bool,
+    /// Whether two reads have given different values.
+    pub(crate) is_unsteady: bool,
+}
+
+impl<'a> StoredValue<'a> {
+    /// Deserializes the value as the type that it had in that release.
+    ///
+    /// # Errors
+    /// The value does not fit that type.
+    pub fn read<T: DeserializeOwned>(self) -> Result<T, Box<dyn Error + Send + Sync>> {
+        Ok(encoding::convert(self.bytes, self.conversions)?)
+    }
+
+    /// Splits off the schema version and the mark of a value.
+    pub(crate) fn parse(stored: &'a [u8]) -> Result<Self, String> {
+        let (version, marked) = encoding::split_state(stored)?;
+        let (origin, bytes) = Origin::split(marked);
+        Ok(Self {
+            version,
+            origin,
+            bytes,
+            conversions: Conversions::None,
+        })
+    }
+
+    /// The key or the row in this entry of a journal.
+    pub(crate) fn part(self, bytes: &'a [u8], version: u32) -> Self {
+        let origin = match self.origin {
+            Origin::Outside => Origin::Outside,
+            _ => Origin::split(bytes).0,
+        };
+        Self {
+            version,
+            origin,
+            bytes,
+            ..self
+        }
+    }
+
+    pub(crate) fn version(self) -> u32 {
+        self.version
+    }
+
+    /// Its MessagePack.
+    pub(crate) fn bytes(self) -> &'a [u8] {
+        self.bytes
+    }
+
+    /// The conversions that it gets if it does not fit as it is.
+    pub(crate) fn fallback(self) -> Conversions {
+        match self.origin {
+            Origin::Own | Origin::Unmarkable => Conversions::None,
+            Origin::Unmarked => Conversions::Reversible,
+            Origin::Outside => Conversions::All,
+        }
+    }
+}
+
+impl fmt::Debug for StoredValue<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StoredValue").finish_non_exhaustive()
+    }
+}
+
+impl Rewritten {
+    /// The MessagePack to store.
+    pub(crate) fn to_store(&self) -> &[u8] {
+        self.complete.as_deref().unwrap_or(&self.known)
+    }
+}
+
+impl<T: Serialize + DeserializeOwned> Decoder<T> {
+    /// The decoder of values that have no schema version.
+    pub(crate) const fn new(dropped: &'static [&'static str]) -> Self {
+        Self {
+            dropped,
+            serialize: Some(encoding::append_own),
+            ..Self::untyped(0)
+        }
+    }
+}
+
+impl<T: DeserializeOwned> Decoder<T> {
+    /// The decoder for a type that takes any value, up to this schema version.
+    pub(crate) const fn untyped(version: u32) -> Self {
+        Self {
+            version,
+            migrate: |_, stored| stored.read(),
+            dropped: &[],
+            of_null: |_| None,
+            discard: drop,
+            serialize: None,
+        }
+    }
+
+    /// Deserializes or migrates a value, and checks nothing.
+    pub(crate) fn read(self, stored: &[u8]) -> Result<T, String> {
+        Ok(self.deserialize(StoredValue::parse(stored)?)?.0)
+    }
+
+    /// Deserializes a call or the input of a job.
+    #[inline]
+    pub(crate) fn consume(self, stored: &[u8]) -> Result<T, String> {
+        if Origin::split(stored).0 == Origin::Unmarked {
+            return encoding::read(stored);
+        }
+        let decoded = self.decode(StoredValue::parse(stored)?, Purpose::Consume)?;
+        Ok(decoded.value)
+    }
+
+    /// Deserializes or migrates a value.
+    ///
+    /// # Errors
+    /// The value does not fit, or a part of it would be lost.
+    pub(crate) fn decode(
+        self,
+        stored: StoredValue<'_>,
+        purpose: Purpose,
+    ) -> Result<Decoded<T>, String> {
+        let (value, is_migrated) = self.deserialize(stored)?;
+        let Some(serialize) = self.serialize else {
+            let rewritten = None;
+            return Ok(Decoded { value, rewritten });
+        };
+        let mut known = Vec::with_capacity(stored.bytes.len() + 2);
+        let read_again = |bytes: &[u8], to: Option<&mut Vec<u8>>| {
+            let again = self.deserialize(StoredValue { bytes, ..stored });
+            again.is_ok_and(|(value, _)| {
+                let is_written = to.is_none_or(|to| serialize(&value, to).is_ok());
+                (self.discard)(value);
+                is_written
+            })
+        };
+        let check = LossCheck {
+            stored,
+            purpose,
+            is_migrated,
+            is_earlier: stored.version < self.version,
+            dropped: self.dropped,
+            read_again: &read_again,
+        };
+        let written = serialize(&value, &mut known).map_err(|error| error.reason());
+        match written.and_then(|()| check.run(known)) {
+            Ok(rewritten) => Ok(Decoded { value, rewritten }),
+            Err(reason) => {
+                (self.discard)(value);
+                Err(reason)
+            }
+        }
+    }
+
+    /// Like [`decode`](Self::decode), and if that fails, with these conversions.
+    pub(crate) fn convert(
+        self,
+        stored: StoredValue<'_>,
+        purpose: Purpose,
+        conversions: Conversions,
+    ) -> Result<Decoded<T>, String> {
+        let converted = StoredValue {
+            conversions,
+            ..stored
+        };
+        self.decode(stored, purpose)
+            .or_else(|reason| match conversions {
+                Conversions::None => Err(reason),
+                Conversions::Reversible => self.decode(converted, purpose).or(Err(reason)),
+                Conversions::All => self.decode(converted, purpose),
+            })
+    }
+
+    /// Decodes an event or a row. An import does not know their types, so they are converted here.
+    /// And no read can store them, so each must give the same value.
+    pub(crate) fn decode_entry(
+        self,
+        stored: StoredValue<'_>,
+        purpose: Purpose,
+    ) -> Result<Decoded<T>, String> {
+        let decoded = self.convert(stored, purpose, stored.fallback())?;
+        let must_be_steady = stored.origin == Origin::Own || stored.version < self.version;
+        match &decoded.rewritten {
+            Some(rewritten) if rewritten.is_unsteady && must_be_steady => Err(UNSTEADY.to_owned()),
+            _ => Ok(decoded),
+        }
+    }
+
+    /// An imported value that this release can read: these bytes, or else their conversion.
+    /// `is_edited` is whether a person or a tool may have written them.
+    pub(crate) fn fit(
+        self,
+        imported: &Blob,
+        purpose: Purpose,
+        is_edited: bool,
+    ) -> Result<Blob, String> {
+        let stored = StoredValue::parse(imported)?;
+        if let Ok(decoded) = self.decode(stored, purpose) {
+            (self.discard)(decoded.value);
+            return Ok(imported.clone());
+        }
+        let conversions = if is_edited {
+            Conversions::All
+        } else {
+            stored.fallback()
+        };
+        let Decoded { value, rewritten } = self.convert(stored, purpose, conversions)?;
+        (self.discard)(value);
+        let bytes = rewritten.as_ref().map_or(stored.bytes, Rewritten::to_store);
+        encoding::join_state(self.version, bytes).map_err(|error| error.reason())
+    }
+
+    /// Whether the program has a migration of its own.
+    pub(crate) fn has_migration(self) -> bool {
+        let null = StoredValue::parse(&[NULL]).expect("null has no version");
+        let migrated = caught(|| (self.migrate)(0, null).map(self.discard));
+        !matches!(migrated, Some(Err(error)) if error.is::<NoMigration>())
+    }
+
+    /// Also returns whether a migration of the program has made the value.
+    fn deserialize(self, stored: StoredValue<'_>) -> Result<(T, bool), String> {
+        let (from, version) = (stored.version, self.version);
+        if from > version {
+            return Err(format!(
+                "a later release wrote it: it has version {from}, and this node reads up to {version}; upgrade this node"
+            ));
+        } else if from < version {
+            let migrated = caught(|| (self.migrate)(from, stored));
+            match migrated.unwrap_or_else(|| Err("it panics".into())) {
+                Ok(value) => return Ok((value, true)),
+                Err(error) if error.is::<NoMigration>() => {}
+                Err(why) => return Err(format!("its migration from version {from} fails: {why}")),
+            }
+        }
+        let of_null = (stored.bytes == [NULL]).then(|| (self.of_null)(stored));
+        let value = match of_null.flatten() {
+            Some(value) => value,
+            None => encoding::convert(stored.bytes, stored.conversions)?,
+        };
+        Ok((value, false))
+    }
+}
+
+impl<T> Clone for Decoder<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<T> Copy for Decoder<T> {}
+
+/// Deserializes these bytes as the type, and serializes the result if it gets a buffer. Returns
+/// whether that has worked.
+type Reread<'a> = &'a dyn Fn(&[u8], Option<&mut Vec<u8>>) -> bool;
+
+/// The part of a read that needs no type: the table in `mod.rs`.
+struct LossCheck<'a> {
+    stored: StoredValue<'a>,
+    purpose: Purpose,
+    is_migrated: bool,
+    is_earlier: bool,
+    dropped: &'a [&'a str],
+    read_again: Reread<'a>,
+}
+
+impl LossCheck<'_> {
+    /// `known` is the serialization of the value that was read.
+    fn run(&self, known: Vec<u8>) -> Result<Option<Rewritten>, String> {
+        let StoredValue { origin, bytes, .. } = self.stored;
+        let needs_rewrite = self.is_earlier
+            || origin == Origin::Outside
+            || self.stored.conversions != Conversions::None;
+        if known == bytes && !needs_rewrite {
+            return Ok(None);
+        }
+        let mut comparison = if self.is_migrated {
+            Comparison::default()
+        } else {
+            Comparison::new(bytes, &known)
+        };
+        comparison.probe(bytes, &|bytes| (self.read_again)(bytes, None));
+        let has_dropped = comparison.remove(self.dropped);
+        if origin == Origin::Own {
+            self.refuse_losses(&comparison)?;
+        }
+        let complete = match origin {
+            Origin::Unmarked => None,
+            _ => self.keep_unknown(&comparison, &known)?,
+        };
+        // A rewrite of an unmarked value must not lose what a rollback could still read.
+        let can_be_marked = origin == Origin::Unmarked
+            && (Origin::split(&known).0 == Origin::Own || comparison.is_narrowed)
+            && comparison.structs.is_empty()
+            && !comparison.is_rounded
+            && !comparison.is_deduplicated;
+        let may_be_unsteady = self.is_migrated || comparison.has_defaults;
+        Ok(Some(Rewritten {
+            complete,
+            is_outdated: needs_rewrite || has_dropped || can_be_marked,
+            is_unsteady: may_be_unsteady && self.is_unsteady(&known),
+            known,
+        }))
+    }
+
+    fn refuse_losses(&self, comparison: &Comparison<'_>) -> Result<(), String> {
+        for short in &comparison.structs {
+            if let ([old, ..], [new, ..]) = (&short.fields[..], &short.missing[..]) {
+                let old = old.name;
+                return Err(format!(
+                    "it has the unknown field `{old}` and lacks `{new}`, which looks like a rename; write `#[serde(rename = \"{old}\")]`, or name `{old}` in `DROPPED`"
+                ));
+            }
+        }
+        // A value that is converted has been through JSON, which has only one kind of float.
+        let is_narrowed = comparison.is_narrowed && self.stored.conversions == Conversions::None;
+        let loss = if comparison.is_rounded || is_narrowed {
+            "a number would be rounded"
+        } else if comparison.is_deduplicated {
+            "a list would lose its duplicates"
+        } else {
+            return Ok(());
+        };
+        Err(format!(
+            "{loss}; restore its type, or raise the version and migrate it"
+        ))
+    }
+
+    /// The known value with the unknown fields, if it has any that a write must keep.
+    fn keep_unknown(
+        &self,
+        comparison: &Comparison<'_>,
+        known: &[u8],
+    ) -> Result<Option<Vec<u8>>, String> {
+        let lost = match self.purpose {
+            Purpose::Show => None,
+            Purpose::Consume => comparison.fields().find(|field| !field.is_null()),
+            Purpose::Edit => {
+                let mut unplaced = comparison.structs.iter().filter(|short| !short.is_placed);
+                unplaced.find_map(|short| short.fields.first())
+            }
+        };
+        if let Some(field) = lost {
+            return Err(cannot_keep(field.name));
+        }
+        let has_unknown = self.purpose == Purpose::Edit && !comparison.structs.is_empty();
+        Ok(has_unknown.then(|| Origin::Own.of_copy(&comparison.complete(known))))
+    }
+
+    /// Whether a second read gives other bytes. A `HashMap` has its entries in any order, so this
+    /// only counts them.
+    fn is_unsteady(&self, known: &[u8]) -> bool {
+        let count = |bytes: &[u8]| {
+            let mut counts = [0_u32; 256];
+            for byte in bytes {
+                counts[usize::from(*byte)] += 1;
+            }
+            counts
+        };
+        let mut again = Vec::with_capacity(known.len());
+        (self.read_again)(self.stored.bytes, Some(&mut again))
+            && again != known
+            && count(&again) != count(known)
+    }
+}

@@ -1,0 +1,264 @@
+//! Each case stores JSON as a node would, and reads and writes it with another release's type.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use proptest::prelude::*;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::decoder::{Decoded, Decoder, NoMigration, Purpose, StoredValue};
+use super::merge::merge;
+use crate::encoding::origin::Origin;
+use crate::encoding::{self, Conversions};
+
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(default)]
+struct Line {
+    count: u32,
+}
+
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+struct Cart {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lines: Vec<Line>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    bought: Vec<Line>,
+    #[serde(skip_serializing_if = "HashMap::is_empty")]
+    named: HashMap<String, Line>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gift: Option<Line>,
+}
+
+fn stored(origin: Origin, value: &Value) -> Vec<u8> {
+    origin.of_copy(&encoding::write(value).unwrap())
+}
+
+fn decode<T>(origin: Origin, value: &Value, purpose: Purpose) -> Result<Decoded<T>, String>
+where
+    T: Serialize + DeserializeOwned,
+{
+    let stored = stored(origin, value);
+    let stored = StoredValue::parse(&stored)?;
+    Decoder::new(&["dropped"]).convert(stored, purpose, stored.fallback())
+}
+
+/// What is stored after a handler has edited the value.
+fn edited<T>(value: &Value, edit: impl FnOnce(&mut T)) -> Result<Value, String>
+where
+    T: Serialize + DeserializeOwned,
+{
+    let mut decoded = decode::<T>(Origin::Own, value, Purpose::Edit)?;
+    edit(&mut decoded.value);
+    let mut new = encoding::write_state(0, &decoded.value).unwrap().to_vec();
+    if let Some(rewritten) = decoded.rewritten {
+        new = merge(rewritten.to_store(), &rewritten.known, &new)?;
+    }
+    assert_eq!(Origin::split(&new).0, Origin::Own);
+    encoding::read(&new)
+}
+
+fn refusal<T: Serialize + DeserializeOwned>(value: &Value) -> String {
+    let decoded = decode::<T>(Origin::Own, value, Purpose::Edit);
+    decoded.err().expect("it is unreadable")
+}
+
+fn line(count: u32, note: &str) -> Value {
+    json!({"count": count, "note": note})
+}
+
+#[test]
+fn unknown_fields_stay_with_their_struct_unless_they_are_dropped() {
+    let before =
+        json!({"new": 1, "dropped": 2, "gift": line(1, "a"), "named": {"x": line(2, "b")}});
+    let after = edited(&before, |cart: &mut Cart| {
+        cart.gift = Some(Line { count: 5 });
+        cart.named.insert("x".to_owned(), Line { count: 6 });
+        cart.named.insert("y".to_owned(), Line { count: 7 });
+    });
+    let named = json!({"x": line(6, "b"), "y": {"count": 7}});
+    assert_eq!(
+        after,
+        Ok(json!({"new": 1, "gift": line(5, "a"), "named": named}))
+    );
+}
+
+#[test]
+fn unchanged_items_keep_their_fields_and_removed_ones_take_them_along() {
+    let before = json!({"lines": [line(1, "a"), line(2, "b")], "gift": line(3, "c")});
+    let reordered = edited(&before, |cart: &mut Cart| {
+        cart.lines.push(Line { count: 9 });
+        cart.lines.reverse();
+    });
+    let lines = json!([{"count": 9}, line(2, "b"), line(1, "a")]);
+    assert_eq!(reordered.unwrap()["lines"], lines);
+    let removed = edited(&before, |cart: &mut Cart| {
+        cart.lines.remove(0);
+        cart.gift = None;
+    });
+    assert_eq!(removed, Ok(json!({"lines": [line(2, "b")]})));
+}
+
+#[test]
+fn a_write_waits_if_a_field_has_no_certain_place() {
+    let lines = json!([line(1, "a"), line(1, "b"), line(2, "c")]);
+    let before = json!({"lines": lines, "gift": line(3, "d"), "named": {"x": line(4, "e")}});
+    let edits: [fn(&mut Cart); 5] = [
+        |cart| cart.lines[2].count += 1,
+        |cart| _ = cart.lines.remove(0),
+        |cart| cart.bought = std::mem::take(&mut cart.lines),
+        |cart| cart.bought.extend(cart.gift.take()),
+        |cart| cart.named = [("y".to_owned(), Line { count: 5 })].into(),
+    ];
+    for edit in edits {
+        let reason = edited(&before, edit).unwrap_err();
+        assert!(reason.contains("the field `note`"), "{reason}");
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "kind")]
+enum Order {
+    Open {
+        #[serde(flatten)]
+        line: Line,
+    },
+    Paid {
+        cents: u64,
+    },
+}
+
+#[test]
+fn fields_are_kept_inside_tag_and_flatten_and_stay_out_of_another_variant() {
+    let before = json!({"kind": "Open", "count": 1, "note": "a"});
+    let line = Line { count: 2 };
+    let after = edited(&before, |order| *order = Order::Open { line });
+    assert_eq!(after, Ok(json!({"kind": "Open", "count": 2, "note": "a"})));
+    assert!(edited(&before, |order| *order = Order::Paid { cents: 5 }).is_err());
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Profile {
+    #[serde(alias = "e_mail")]
+    mail: Option<String>,
+}
+
+#[test]
+fn a_rename_is_unreadable_until_the_program_explains_it() {
+    let reason = refusal::<Vec<Profile>>(&json!([{"email": "a"}]));
+    assert!(reason.contains(r#"#[serde(rename = "email")]"#), "{reason}");
+    let explained = json!([{"e_mail": "a", "new": 1}, {"dropped": "b"}]);
+    let after = edited(&explained, |_: &mut Vec<Profile>| {});
+    assert_eq!(after, Ok(json!([{"mail": "a", "new": 1}, {"mail": null}])));
+}
+
+#[test]
+fn a_field_that_is_skipped_while_it_is_empty_is_not_unknown() {
+    let after = edited(&json!({"gift": null, "lines": []}), |_: &mut Cart| {});
+    assert_eq!(after, Ok(json!({})));
+}
+
+#[test]
+fn what_serde_would_round_or_merge_is_unreadable() {
+    assert!(refusal::<Vec<f32>>(&json!([0.1])).contains("rounded"));
+    assert!(refusal::<Vec<f64>>(&json!([u64::MAX - 1])).contains("rounded"));
+    assert!(refusal::<BTreeSet<u8>>(&json!([1, 2, 1])).contains("duplicates"));
+    let set = json!([line(2, "a"), line(1, "b")]);
+    assert!(refusal::<BTreeSet<Line>>(&set).contains("`note`"));
+    let exact = edited(&json!([0.5, 3]), |_: &mut Vec<f32>| {});
+    assert_eq!(exact, Ok(json!([0.5, 3.0])));
+}
+
+#[test]
+fn the_origin_of_a_value_decides_about_its_conversion() {
+    let read = |origin, text: &str| {
+        let decoded = decode::<BTreeMap<String, u32>>(origin, &json!({"zip": text}), Purpose::Edit);
+        decoded.ok().map(|decoded| decoded.value["zip"])
+    };
+    let both = |origin| [read(origin, "1234"), read(origin, "01234")];
+    assert_eq!(both(Origin::Own), [None, None]);
+    assert_eq!(both(Origin::Unmarked), [Some(1234), None]);
+    assert_eq!(both(Origin::Outside), [Some(1234), Some(1234)]);
+}
+
+#[test]
+fn an_unmarked_value_opens_as_before_and_is_rewritten_only_without_a_loss() {
+    let rewritten = |value| {
+        let decoded = decode::<Profile>(Origin::Unmarked, &value, Purpose::Edit).unwrap();
+        decoded.rewritten.map(|it| (it.complete, it.is_outdated))
+    };
+    assert_eq!(rewritten(json!({"email": "a"})), Some((None, false)));
+    assert_eq!(rewritten(json!({"mail": "a"})), Some((None, true)));
+}
+
+#[test]
+fn a_call_waits_for_a_release_that_knows_its_arguments() {
+    let decoder = Decoder::<Line>::new(&["dropped"]);
+    let is_run = |origin, call| decoder.consume(&stored(origin, &call)).is_ok();
+    assert!(!is_run(Origin::Own, line(1, "a")) && is_run(Origin::Unmarked, line(1, "a")));
+    assert!(is_run(
+        Origin::Own,
+        json!({"count": 1, "note": null, "dropped": 2})
+    ));
+}
+
+#[test]
+fn only_a_migration_of_the_program_explains_a_loss() {
+    let decoder = |migrate| Decoder::<Profile> {
+        version: 1,
+        migrate,
+        ..Decoder::new(&[])
+    };
+    let renamed = stored(Origin::Own, &json!({"email": "a"}));
+    let is_read = |migrate| {
+        let stored = StoredValue::parse(&renamed).unwrap();
+        decoder(migrate).decode(stored, Purpose::Edit).is_ok()
+    };
+    assert!(!is_read(|_, _| Err(NoMigration.into())) && is_read(|_, stored| stored.read()));
+    let later = encoding::join_state(2, &renamed).unwrap();
+    let reason = decoder(|_, stored| stored.read()).read(&later).unwrap_err();
+    assert!(reason.contains("a later release"), "{reason}");
+}
+
+#[derive(Serialize, Deserialize)]
+struct Ticket {
+    #[serde(default = "rand::random")]
+    id: u64,
+    tags: HashMap<u8, u8>,
+    #[serde(default)]
+    seat: u8,
+}
+
+#[test]
+fn a_random_default_is_unsteady_and_the_order_of_a_map_is_not() {
+    let tags: BTreeMap<u8, u8> = (0..50).map(|tag| (tag, tag)).collect();
+    let read = |ticket: &dyn erased_serde::Serialize| {
+        let stored = encoding::write_state(0, &ticket).unwrap();
+        let decoder = Decoder::<Ticket>::new(&[]);
+        let decoded = decoder.decode_entry(StoredValue::parse(&stored)?, Purpose::Show);
+        decoded.map(drop)
+    };
+    #[derive(Serialize)]
+    struct Earlier<'a> {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        id: Option<u64>,
+        tags: &'a BTreeMap<u8, u8>,
+    }
+    let earlier = |id| Earlier { id, tags: &tags };
+    assert_eq!(read(&earlier(Some(7))), Ok(()));
+    assert!(read(&earlier(None)).is_err_and(|why| why.contains("at each read")));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn no_bytes_make_a_read_panic(content in proptest::collection::vec(any::<u8>(), 0..24)) {
+        for header in [&[][..], &[0xde, 0, 1, 0xa1], &[0xc1], &[0xc2]] {
+            if let Ok(stored) = StoredValue::parse(&[header, &content].concat()) {
+                _ = Decoder::<Cart>::new(&[]).convert(stored, Purpose::Edit, Conversions::All);
+            }
+        }
+    }
+}
