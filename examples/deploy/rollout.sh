@@ -13,6 +13,9 @@
 # actor type, it waits at the last pod that hosts it: to drop that type, delete the pod yourself. A pod
 # that is deleted for any other reason also gets the new template.
 #
+# It also waits while a replaced pod cannot read something that the next one can. In a rollback that
+# may be intended: set ALLOW_UNREADABLE=1.
+#
 # It exits with 0 when all pods are up to date and ready, and with 1 if it has waited for TIMEOUT
 # seconds since its last step. You can interrupt it, and run it again. Do not run it twice at once,
 # or while you drain a machine: Kubernetes does not check a deletion against the disruption budget.
@@ -74,7 +77,7 @@ confirm() {
     # A broken pod serves nothing, so the service does not depend on it.
     if [ -n "$next" ] && [ -z "$broken" ]; then
         if ! answer=$(kubectl "$@" exec "$next" --container node -- \
-            statekeeper node ok-to-stop --wait 60s 2>&1); then
+            statekeeper node ok-to-stop --wait 60s ${ALLOW_UNREADABLE:+--allow-unreadable} 2>&1); then
             obstacle="$next may not stop: $answer"
             return 1
         fi

@@ -2,9 +2,10 @@
 //!
 //! MessagePack allows a header to be wider than its number needs, and no serializer makes use of
 //! that. So a node marks its own values with a wide outermost header, which every release reads. A
-//! scalar has no header and no fields, and stays unmarked.
+//! scalar has no header and no fields, and stays unmarked. So does an empty array, since a unit
+//! struct is read only from its shortest form.
 
-use super::packed::Header;
+use super::packed::ValueHeader;
 
 /// This byte precedes an event or a row from outside. Alone, it is the value `false`.
 const OUTSIDE: u8 = 0xc2;
@@ -38,7 +39,7 @@ impl Origin {
     #[inline]
     pub(crate) fn mark(self, bytes: &mut Vec<u8>, start: usize) {
         match (self, bytes.get(start).copied()) {
-            (Self::Own, Some(marker @ 0x80..=0x9f)) => {
+            (Self::Own, Some(marker @ (0x80..=0x8f | 0x91..=0x9f))) => {
                 let wide = if marker < 0x90 { 0xde } else { 0xdc };
                 replace_byte(bytes, start, [wide, 0, marker & 0x0f]);
             }
@@ -54,7 +55,7 @@ impl Origin {
     pub(crate) fn of_copy(self, stored: &[u8]) -> Vec<u8> {
         let (_, value) = Self::split(stored);
         let mut copy = Vec::with_capacity(value.len() + 2);
-        match Header::split(value) {
+        match ValueHeader::split(value) {
             Some((header, content)) => {
                 header.write(&mut copy);
                 copy.extend(content);
@@ -80,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_mark_changes_no_value_and_can_be_removed() {
-        for len in [0, 15, 16, 255, 256, 65_535, 65_536] {
+        for len in [1, 15, 16, 255, 256, 65_535, 65_536] {
             let list = vec![7_u8; len];
             let plain = rmp_serde::to_vec(&list).unwrap();
             let marked = Origin::Own.of_copy(&plain);
@@ -93,6 +94,14 @@ mod tests {
             assert_eq!(rmp_serde::from_slice::<Vec<u8>>(&marked).unwrap(), list);
             assert_eq!(Origin::Unmarked.of_copy(&marked), plain);
         }
+    }
+
+    #[test]
+    fn a_unit_struct_stays_readable() {
+        #[derive(serde::Serialize, serde::Deserialize)]
+        struct Unit;
+        let marked = Origin::Own.of_copy(&rmp_serde::to_vec(&Unit).unwrap());
+        assert!(rmp_serde::from_slice::<Unit>(&marked).is_ok());
     }
 
     #[test]

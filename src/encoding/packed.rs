@@ -10,13 +10,13 @@ pub(super) const DEPTH_MAX: usize = 128;
 
 /// The beginning of an array or a map, however wide it is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Header {
+pub(crate) struct ValueHeader {
     pub(crate) is_map: bool,
     /// The number of its items or entries.
     pub(crate) len: usize,
 }
 
-impl Header {
+impl ValueHeader {
     /// The header of a value, and the bytes after it. None for a scalar.
     #[inline]
     pub(crate) fn split(value: &[u8]) -> Option<(Self, &[u8])> {
@@ -44,13 +44,13 @@ impl Header {
 
 /// The items of an array. None for any other value.
 pub(crate) fn items(value: &[u8]) -> Option<Vec<&[u8]>> {
-    let (header, mut tail) = Header::split(value).filter(|(header, _)| !header.is_map)?;
+    let (header, mut tail) = ValueHeader::split(value).filter(|(header, _)| !header.is_map)?;
     (0..header.len).map(|_| take_value(&mut tail)).collect()
 }
 
 /// The keys and the values of a map. None for any other value.
 pub(crate) fn entries(value: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
-    let (header, mut tail) = Header::split(value).filter(|(header, _)| header.is_map)?;
+    let (header, mut tail) = ValueHeader::split(value).filter(|(header, _)| header.is_map)?;
     let entry = |_| Some((take_value(&mut tail)?, take_value(&mut tail)?));
     (0..header.len).map(entry).collect()
 }

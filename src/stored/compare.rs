@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::encoding::hidden_null::NULL;
-use crate::encoding::packed::{self, Header};
+use crate::encoding::packed::{self, ValueHeader};
 
 /// A MessagePack extension, which no ordinary type accepts.
 const INVALID: [u8; 3] = [0xd4, 0x7f, 0];
@@ -116,7 +116,7 @@ impl<'a> Comparison<'a> {
     /// The written value, with the fields that its structs lack.
     pub(super) fn complete(&self, written: &[u8]) -> Vec<u8> {
         let edits = self.structs.iter().filter_map(|short| {
-            let (mut header, content) = Header::split(short.written)?;
+            let (mut header, content) = ValueHeader::split(short.written)?;
             header.len += short.fields.len();
             let mut beginning = Vec::new();
             header.write(&mut beginning);
@@ -131,7 +131,7 @@ impl<'a> Comparison<'a> {
 
     /// Returns whether the two values are equal, apart from the fields that only one has.
     fn visit(&mut self, stored: &'a [u8], written: &'a [u8]) -> bool {
-        match (Header::split(stored), Header::split(written)) {
+        match (ValueHeader::split(stored), ValueHeader::split(written)) {
             (Some(one), Some(other)) if one == other => true,
             (Some((one, _)), Some((other, _))) if one.is_map && other.is_map => {
                 self.visit_map(stored, written)

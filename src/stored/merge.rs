@@ -15,7 +15,7 @@ use std::collections::HashMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::encoding::origin::Origin;
-use crate::encoding::packed::{self, Header};
+use crate::encoding::packed::{self, ValueHeader};
 
 use super::compare::Comparison;
 
@@ -56,7 +56,7 @@ struct Merge<'a> {
 
 impl<'a> Merge<'a> {
     fn value(&mut self, stored: &[u8], known: &'a [u8], new: &[u8]) -> Result<(), NoPlace> {
-        let is_map = |value| Header::split(value).map(|(header, _)| header.is_map);
+        let is_map = |value| ValueHeader::split(value).map(|(header, _)| header.is_map);
         if stored == known {
             self.merged.extend(new);
         } else if known == new {
@@ -93,7 +93,7 @@ impl<'a> Merge<'a> {
             return Err(NoPlace);
         }
         let len = new.len() + unknown.len();
-        Header { is_map: true, len }.write(&mut self.merged);
+        ValueHeader { is_map: true, len }.write(&mut self.merged);
         for (key, value) in new {
             self.merged.extend(key);
             match before.get(key) {
@@ -115,7 +115,7 @@ impl<'a> Merge<'a> {
             forms.entry(known).or_default().0.push(stored);
         }
         let len = new.len();
-        Header { is_map: false, len }.write(&mut self.merged);
+        ValueHeader { is_map: false, len }.write(&mut self.merged);
         let mut has_new_item = false;
         for item in new {
             let form = forms.get_mut(item).and_then(|(forms, taken)| {

@@ -18,7 +18,7 @@ use serde::Serialize;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::encoding::origin::Origin;
-use crate::encoding::packed::{self, Header};
+use crate::encoding::packed::{self, ValueHeader};
 use crate::export::SavedContent;
 
 const SINGLE: u8 = 0xca;
@@ -151,7 +151,7 @@ fn shaped(value: &[u8], origin: &str, details: &str) -> Vec<u8> {
 
 /// The key and the row of a value that has the form of a journal's entry.
 fn parts(value: &[u8]) -> Vec<&[u8]> {
-    let is_short = Header::split(value).is_some_and(|(header, _)| header.len <= PARTS.len());
+    let is_short = ValueHeader::split(value).is_some_and(|(header, _)| header.len <= PARTS.len());
     is_short
         .then(|| packed::items(value))
         .flatten()

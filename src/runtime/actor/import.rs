@@ -1,7 +1,8 @@
 //! Applies the state, the stored work, the dead letters, the history and the tables of an import to
-//! an actor. No handler runs. A value that does not fit gets the conversions that its origin allows.
-//! If that fails too, an exported actor keeps the value as it is, and any other line is refused. An
-//! unreadable state of a known schema version replaces a readable one only if the import allows it.
+//! an actor. No handler runs. A value that does not fit gets the conversions that its origin
+//! allows. If those fail too, an exported actor keeps the value as it is, and any other line is
+//! refused. An unreadable state of a known schema version replaces a readable one only if the
+//! import allows it.
 
 use crate::encoding;
 use crate::encoding::origin::Origin;

@@ -104,7 +104,7 @@ async fn each_place_is_kept_and_listed<R: Release>(zip: &str) -> Res {
     for (_, kind) in PLACES {
         reported(&cluster, kind.name(), kind).await;
     }
-    assert!(command(&node, "type migrate holder").await.is_err());
+    assert!(command(&node, "migrate holder").await.is_err());
     // All nodes are alike now, so a fix can be deployed.
     node.ok_to_stop(node.name().short(), WAIT_TIMEOUT).await?;
     Holder::<Original>::deploy(&cluster).await?;
@@ -151,7 +151,7 @@ async fn a_release_without_a_field_keeps_it_until_it_names_it_as_dropped() -> Re
     put(&node, "state", Place::State, &json!({"zip": "2"})).await?;
     put(&node, "table", Place::Row, &json!({"zip": "2"})).await?;
     put(&node, "event", Place::Event, &json!({"zip": "2"})).await?;
-    command(&node, "type migrate holder").await?;
+    command(&node, "migrate holder").await?;
     // Neither a moved row, nor a timer or a job could keep it.
     let moved = call(&node, "table", |to| {
         Call::Move("7".into(), Some("8".into()), to)
@@ -173,7 +173,7 @@ async fn a_release_without_a_field_keeps_it_until_it_names_it_as_dropped() -> Re
 
     Holder::<Dropping>::deploy(&cluster).await?;
     let node = cluster.node(0);
-    let lines = command(&node, "type migrate holder").await?;
+    let lines = command(&node, "migrate holder").await?;
     assert_eq!(lines, ["migrated: 1", "rewritten tables: 1"]);
     for line in export(&node).await?.lines() {
         let actor: Value = serde_json::from_str(line)?;
