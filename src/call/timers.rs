@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::info::TimerInfo;
-use crate::protocol::snapshot::StoredTimer;
+use crate::protocol::timer::StoredTimer;
 use crate::util::clock;
 
 /// A timer in that answer. The field names are serialized, so they must not change.

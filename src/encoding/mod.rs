@@ -14,7 +14,7 @@ use crate::error::CallError;
 use crate::protocol::blob::{self, Blob};
 use crate::protocol::snapshot::VERSIONED;
 
-use self::origin::Origin;
+use self::origin::ValueOrigin;
 use self::packed::{DEPTH_MAX, after_value, extent};
 
 /// The largest serialized state, call or answer, in bytes: 4 MiB. MessagePack stores a number in 1
@@ -53,11 +53,11 @@ pub(crate) fn append<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), Ca
     Ok(())
 }
 
-/// Like [`append`], for a value that is stored. It gets the mark of [`Origin::Own`].
+/// Like [`append`], for a value that is stored. It gets the mark of [`ValueOrigin::Own`].
 pub(crate) fn append_own<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), CallError> {
     let start = to.len();
     append(value, to)?;
-    Origin::Own.mark(to, start);
+    ValueOrigin::Own.mark(to, start);
     Ok(())
 }
 

@@ -12,7 +12,7 @@ const OUTSIDE: u8 = 0xc2;
 
 /// Where a stored value comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Origin {
+pub(crate) enum ValueOrigin {
     /// Release 0.2.19 or an earlier one has written or imported it, or it is a scalar.
     Unmarked,
     /// A later release has serialized it from its type.
@@ -23,7 +23,7 @@ pub(crate) enum Origin {
     Outside,
 }
 
-impl Origin {
+impl ValueOrigin {
     /// The origin of a value, and its MessagePack.
     #[inline]
     pub(crate) fn split(stored: &[u8]) -> (Self, &[u8]) {
@@ -84,15 +84,15 @@ mod tests {
         for len in [1, 15, 16, 255, 256, 65_535, 65_536] {
             let list = vec![7_u8; len];
             let plain = rmp_serde::to_vec(&list).unwrap();
-            let marked = Origin::Own.of_copy(&plain);
-            let origins = [&plain, &marked].map(|bytes| Origin::split(bytes).0);
+            let marked = ValueOrigin::Own.of_copy(&plain);
+            let origins = [&plain, &marked].map(|bytes| ValueOrigin::split(bytes).0);
             if len > usize::from(u16::MAX) {
-                assert_eq!(origins, [Origin::Unmarkable; 2]);
+                assert_eq!(origins, [ValueOrigin::Unmarkable; 2]);
             } else {
-                assert_eq!(origins, [Origin::Unmarked, Origin::Own]);
+                assert_eq!(origins, [ValueOrigin::Unmarked, ValueOrigin::Own]);
             }
             assert_eq!(rmp_serde::from_slice::<Vec<u8>>(&marked).unwrap(), list);
-            assert_eq!(Origin::Unmarked.of_copy(&marked), plain);
+            assert_eq!(ValueOrigin::Unmarked.of_copy(&marked), plain);
         }
     }
 
@@ -100,14 +100,20 @@ mod tests {
     fn a_unit_struct_stays_readable() {
         #[derive(serde::Serialize, serde::Deserialize)]
         struct Unit;
-        let marked = Origin::Own.of_copy(&rmp_serde::to_vec(&Unit).unwrap());
+        let marked = ValueOrigin::Own.of_copy(&rmp_serde::to_vec(&Unit).unwrap());
         assert!(rmp_serde::from_slice::<Unit>(&marked).is_ok());
     }
 
     #[test]
     fn false_is_no_mark() {
-        assert_eq!(Origin::split(&[0xc2]), (Origin::Unmarked, &[0xc2][..]));
-        let outside = Origin::Outside.of_copy(&[0xc2]);
-        assert_eq!(Origin::split(&outside), (Origin::Outside, &[0xc2][..]));
+        assert_eq!(
+            ValueOrigin::split(&[0xc2]),
+            (ValueOrigin::Unmarked, &[0xc2][..])
+        );
+        let outside = ValueOrigin::Outside.of_copy(&[0xc2]);
+        assert_eq!(
+            ValueOrigin::split(&outside),
+            (ValueOrigin::Outside, &[0xc2][..])
+        );
     }
 }

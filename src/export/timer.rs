@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::blob::Blob;
-use crate::protocol::snapshot::StoredTimer;
+use crate::protocol::timer::StoredTimer;
 use crate::protocol::types::Key;
 
 /// A timer of an exported actor.

@@ -20,7 +20,7 @@ use crate::protocol::jobs::{
 use crate::protocol::shard::Backup;
 use crate::protocol::types::Key;
 use crate::round_trip;
-use crate::stored::decoder::{Decoder, Purpose};
+use crate::stored::decoder::{Decoder, ReadPurpose};
 use crate::stored::shapes;
 use crate::util::clock;
 use crate::util::sync::lock;
@@ -396,7 +396,7 @@ impl<G: GenServer> JobType<G> {
                 stop_time: J::STOP_TIME,
                 check: |input| Decoder::<J>::new(G::DROPPED).consume(input).map(drop),
                 fit: |input, is_edited| {
-                    Decoder::<J>::new(G::DROPPED).fit(input, Purpose::Consume, is_edited)
+                    Decoder::<J>::new(G::DROPPED).fit(input, ReadPurpose::Consume, is_edited)
                 },
                 shapes: shapes::of::<J>,
             },

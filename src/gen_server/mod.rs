@@ -62,7 +62,7 @@ use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::QueuedSend;
 use crate::protocol::shard::{Cast, TimerChange};
 use crate::protocol::types::{DurabilityMode, Key};
-use crate::stored::decoder::{Decoder, NoMigration, Purpose, StoredValue};
+use crate::stored::decoder::{Decoder, NoMigration, ReadPurpose, StoredValue};
 use crate::supervisor::Restart;
 use crate::trace::variants;
 use crate::util::clock;
@@ -485,7 +485,7 @@ pub(crate) fn read_client_call<G: GenServer>(call: &[u8]) -> Result<G::Call, Str
 pub(crate) fn convert_call<G: GenServer>(call: &Blob, is_edited: bool) -> Result<Blob, String> {
     match read_call::<G>(call) {
         Ok(_) => Ok(call.clone()),
-        Err(_) => Decoder::<G::Call>::new(G::DROPPED).fit(call, Purpose::Consume, is_edited),
+        Err(_) => Decoder::<G::Call>::new(G::DROPPED).fit(call, ReadPurpose::Consume, is_edited),
     }
 }
 
@@ -497,7 +497,9 @@ pub(crate) fn state_for_client<G: GenServer>(state: &[u8]) -> Result<Option<G::S
         false => CallError::Codec(reason),
     };
     let stored = StoredValue::parse(state).map_err(error)?;
-    let decoded = states::<G>().decode(stored, Purpose::Show).map_err(error)?;
+    let decoded = states::<G>()
+        .decode(stored, ReadPurpose::Show)
+        .map_err(error)?;
     let is_unsteady = decoded
         .rewritten
         .is_some_and(|rewritten| rewritten.is_unsteady);

@@ -9,7 +9,7 @@ use smol_str::SmolStr;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::shard::TimerChange;
-use crate::protocol::snapshot;
+use crate::protocol::timer::StoredTimer;
 use crate::protocol::types::Key;
 use crate::round_trip;
 use crate::util::clock;
@@ -88,9 +88,7 @@ impl<G: GenServer> Context<G> {
         let after = clock::ms_of(after);
         let due = self.transport().now_ms().saturating_add(after);
         let call = self.timer_call(call)?;
-        lock(&self.timers).push(TimerChange::Set(snapshot::StoredTimer::new(
-            due, after, call,
-        )));
+        lock(&self.timers).push(TimerChange::Set(StoredTimer::new(due, after, call)));
         Ok(())
     }
 
@@ -202,10 +200,10 @@ impl<G: GenServer> Timer<'_, G> {
             }
             FirstFiring::At(time) => (clock::to_ms(time), u64::MAX),
         };
-        let timer = snapshot::StoredTimer {
+        let timer = StoredTimer {
             name,
             every: period.map_or(0, clock::ms_of),
-            ..snapshot::StoredTimer::new(due, after, call)
+            ..StoredTimer::new(due, after, call)
         };
         let made_ms = cx.time.now_ms;
         lock(&cx.timers).push(match (first, period) {

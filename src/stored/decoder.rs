@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::encoding::hidden_null::NULL;
-use crate::encoding::origin::Origin;
+use crate::encoding::origin::ValueOrigin;
 use crate::encoding::{self, Conversions};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
@@ -24,7 +24,7 @@ const UNSTEADY: &str = "its migration or a default gives another result at each 
 #[derive(Clone, Copy)]
 pub struct StoredValue<'a> {
     version: u32,
-    origin: Origin,
+    origin: ValueOrigin,
     bytes: &'a [u8],
     conversions: Conversions,
 }
@@ -39,7 +39,7 @@ type Serializer<T> = fn(&T, &mut Vec<u8>) -> Result<(), CallError>;
 
 /// What becomes of a value after its read. That decides about its unknown fields.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum ReadPurpose {
     /// It stays stored as it is.
     Show,
     /// It may be changed, and stored again with those fields.
@@ -94,7 +94,7 @@ impl<'a> StoredValue<'a> {
     /// Splits off the schema version and the mark of a value.
     pub(crate) fn parse(stored: &'a [u8]) -> Result<Self, String> {
         let (version, marked) = encoding::split_state(stored)?;
-        let (origin, bytes) = Origin::split(marked);
+        let (origin, bytes) = ValueOrigin::split(marked);
         Ok(Self {
             version,
             origin,
@@ -106,8 +106,8 @@ impl<'a> StoredValue<'a> {
     /// The key or the row in this entry of a journal.
     pub(crate) fn part(self, bytes: &'a [u8], version: u32) -> Self {
         let origin = match self.origin {
-            Origin::Outside => Origin::Outside,
-            _ => Origin::split(bytes).0,
+            ValueOrigin::Outside => ValueOrigin::Outside,
+            _ => ValueOrigin::split(bytes).0,
         };
         Self {
             version,
@@ -129,9 +129,9 @@ impl<'a> StoredValue<'a> {
     /// The conversions that it gets if it does not fit as it is.
     pub(crate) fn fallback(self) -> Conversions {
         match self.origin {
-            Origin::Own | Origin::Unmarkable => Conversions::None,
-            Origin::Unmarked => Conversions::Reversible,
-            Origin::Outside => Conversions::All,
+            ValueOrigin::Own | ValueOrigin::Unmarkable => Conversions::None,
+            ValueOrigin::Unmarked => Conversions::Reversible,
+            ValueOrigin::Outside => Conversions::All,
         }
     }
 }
@@ -181,10 +181,10 @@ impl<T: DeserializeOwned> Decoder<T> {
     /// Deserializes a call or the input of a job.
     #[inline]
     pub(crate) fn consume(self, stored: &[u8]) -> Result<T, String> {
-        if Origin::split(stored).0 == Origin::Unmarked {
+        if ValueOrigin::split(stored).0 == ValueOrigin::Unmarked {
             return encoding::read(stored);
         }
-        let decoded = self.decode(StoredValue::parse(stored)?, Purpose::Consume)?;
+        let decoded = self.decode(StoredValue::parse(stored)?, ReadPurpose::Consume)?;
         Ok(decoded.value)
     }
 
@@ -195,7 +195,7 @@ impl<T: DeserializeOwned> Decoder<T> {
     pub(crate) fn decode(
         self,
         stored: StoredValue<'_>,
-        purpose: Purpose,
+        purpose: ReadPurpose,
     ) -> Result<Decoded<T>, String> {
         let (value, is_migrated) = self.deserialize(stored)?;
         let Some(serialize) = self.serialize else {
@@ -233,7 +233,7 @@ impl<T: DeserializeOwned> Decoder<T> {
     pub(crate) fn convert(
         self,
         stored: StoredValue<'_>,
-        purpose: Purpose,
+        purpose: ReadPurpose,
         conversions: Conversions,
     ) -> Result<Decoded<T>, String> {
         let converted = StoredValue {
@@ -253,10 +253,10 @@ impl<T: DeserializeOwned> Decoder<T> {
     pub(crate) fn decode_entry(
         self,
         stored: StoredValue<'_>,
-        purpose: Purpose,
+        purpose: ReadPurpose,
     ) -> Result<Decoded<T>, String> {
         let decoded = self.convert(stored, purpose, stored.fallback())?;
-        let must_be_steady = stored.origin == Origin::Own || stored.version < self.version;
+        let must_be_steady = stored.origin == ValueOrigin::Own || stored.version < self.version;
         match &decoded.rewritten {
             Some(rewritten) if rewritten.is_unsteady && must_be_steady => Err(UNSTEADY.to_owned()),
             _ => Ok(decoded),
@@ -268,7 +268,7 @@ impl<T: DeserializeOwned> Decoder<T> {
     pub(crate) fn fit(
         self,
         imported: &Blob,
-        purpose: Purpose,
+        purpose: ReadPurpose,
         is_edited: bool,
     ) -> Result<Blob, String> {
         let stored = StoredValue::parse(imported)?;
@@ -333,7 +333,7 @@ type Reread<'a> = &'a dyn Fn(&[u8], Option<&mut Vec<u8>>) -> bool;
 /// The part of a read that needs no type: the table in `mod.rs`.
 struct LossCheck<'a> {
     stored: StoredValue<'a>,
-    purpose: Purpose,
+    purpose: ReadPurpose,
     is_migrated: bool,
     is_earlier: bool,
     dropped: &'a [&'a str],
@@ -345,7 +345,7 @@ impl LossCheck<'_> {
     fn run(&self, known: Vec<u8>) -> Result<Option<Rewritten>, String> {
         let StoredValue { origin, bytes, .. } = self.stored;
         let needs_rewrite = self.is_earlier
-            || origin == Origin::Outside
+            || origin == ValueOrigin::Outside
             || self.stored.conversions != Conversions::None;
         if known == bytes && !needs_rewrite {
             return Ok(None);
@@ -357,16 +357,16 @@ impl LossCheck<'_> {
         };
         comparison.probe(bytes, &|bytes| (self.read_again)(bytes, None));
         let has_dropped = comparison.remove(self.dropped);
-        if origin == Origin::Own {
+        if origin == ValueOrigin::Own {
             self.refuse_losses(&comparison)?;
         }
         let complete = match origin {
-            Origin::Unmarked => None,
+            ValueOrigin::Unmarked => None,
             _ => self.keep_unknown(&comparison, &known)?,
         };
         // A rewrite of an unmarked value must not lose what a rollback could still read.
-        let can_be_marked = origin == Origin::Unmarked
-            && (Origin::split(&known).0 == Origin::Own || comparison.is_narrowed)
+        let can_be_marked = origin == ValueOrigin::Unmarked
+            && (ValueOrigin::split(&known).0 == ValueOrigin::Own || comparison.is_narrowed)
             && comparison.structs.is_empty()
             && !comparison.is_rounded
             && !comparison.is_deduplicated;
@@ -409,9 +409,9 @@ impl LossCheck<'_> {
         known: &[u8],
     ) -> Result<Option<Vec<u8>>, String> {
         let lost = match self.purpose {
-            Purpose::Show => None,
-            Purpose::Consume => comparison.fields().find(|field| !field.is_null()),
-            Purpose::Edit => {
+            ReadPurpose::Show => None,
+            ReadPurpose::Consume => comparison.fields().find(|field| !field.is_null()),
+            ReadPurpose::Edit => {
                 let mut unplaced = comparison.structs.iter().filter(|short| !short.is_placed);
                 unplaced.find_map(|short| short.fields.first())
             }
@@ -419,8 +419,8 @@ impl LossCheck<'_> {
         if let Some(field) = lost {
             return Err(cannot_keep(field.name));
         }
-        let has_unknown = self.purpose == Purpose::Edit && !comparison.structs.is_empty();
-        Ok(has_unknown.then(|| Origin::Own.of_copy(&comparison.complete(known))))
+        let has_unknown = self.purpose == ReadPurpose::Edit && !comparison.structs.is_empty();
+        Ok(has_unknown.then(|| ValueOrigin::Own.of_copy(&comparison.complete(known))))
     }
 
     /// Whether a second read gives other bytes. A `HashMap` has its entries in any order, so this

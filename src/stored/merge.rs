@@ -14,7 +14,7 @@ use std::collections::HashMap;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::encoding::origin::Origin;
+use crate::encoding::origin::ValueOrigin;
 use crate::encoding::packed::{self, ValueHeader};
 
 use super::compare::Comparison;
@@ -24,9 +24,9 @@ use super::compare::Comparison;
 /// # Errors
 /// The reason why the write must wait, with advice.
 pub(crate) fn merge(stored: &[u8], known: &[u8], new: &[u8]) -> Result<Vec<u8>, String> {
-    let mut merge = Merge::default();
+    let mut merge = FieldMerge::default();
     if merge.value(stored, known, new).is_ok() && merge.has_only_removed(known, new) {
-        return Ok(Origin::Own.of_copy(&merge.merged));
+        return Ok(ValueOrigin::Own.of_copy(&merge.merged));
     }
     Err(would_lose(stored, known))
 }
@@ -48,13 +48,13 @@ pub(super) fn cannot_keep(name: &str) -> String {
 struct NoPlace;
 
 #[derive(Default)]
-struct Merge<'a> {
+struct FieldMerge<'a> {
     merged: Vec<u8>,
     /// The known values that have left their places, with unknown fields.
     vanished: Vec<&'a [u8]>,
 }
 
-impl<'a> Merge<'a> {
+impl<'a> FieldMerge<'a> {
     fn value(&mut self, stored: &[u8], known: &'a [u8], new: &[u8]) -> Result<(), NoPlace> {
         let is_map = |value| ValueHeader::split(value).map(|(header, _)| header.is_map);
         if stored == known {

@@ -5,7 +5,7 @@
 //!
 //! serde says nothing of what it skips or rounds. So each read serializes its result again, and
 //! compares that with the stored bytes. Usually they are equal. Otherwise the value's
-//! [`Origin`](crate::encoding::origin::Origin) decides:
+//! [`ValueOrigin`](crate::encoding::origin::ValueOrigin) decides:
 //!
 //! | origin | unknown field | rename, rounding, lost duplicates | another type |
 //! | --- | --- | --- | --- |

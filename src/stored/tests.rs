@@ -7,9 +7,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::decoder::{Decoded, Decoder, NoMigration, Purpose, StoredValue};
+use super::decoder::{Decoded, Decoder, NoMigration, ReadPurpose, StoredValue};
 use super::merge::merge;
-use crate::encoding::origin::Origin;
+use crate::encoding::origin::ValueOrigin;
 use crate::encoding::{self, Conversions};
 
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -31,11 +31,11 @@ struct Cart {
     gift: Option<Line>,
 }
 
-fn stored(origin: Origin, value: &Value) -> Vec<u8> {
+fn stored(origin: ValueOrigin, value: &Value) -> Vec<u8> {
     origin.of_copy(&encoding::write(value).unwrap())
 }
 
-fn decode<T>(origin: Origin, value: &Value, purpose: Purpose) -> Result<Decoded<T>, String>
+fn decode<T>(origin: ValueOrigin, value: &Value, purpose: ReadPurpose) -> Result<Decoded<T>, String>
 where
     T: Serialize + DeserializeOwned,
 {
@@ -49,18 +49,18 @@ fn edited<T>(value: &Value, edit: impl FnOnce(&mut T)) -> Result<Value, String>
 where
     T: Serialize + DeserializeOwned,
 {
-    let mut decoded = decode::<T>(Origin::Own, value, Purpose::Edit)?;
+    let mut decoded = decode::<T>(ValueOrigin::Own, value, ReadPurpose::Edit)?;
     edit(&mut decoded.value);
     let mut new = encoding::write_state(0, &decoded.value).unwrap().to_vec();
     if let Some(rewritten) = decoded.rewritten {
         new = merge(rewritten.to_store(), &rewritten.known, &new)?;
     }
-    assert_eq!(Origin::split(&new).0, Origin::Own);
+    assert_eq!(ValueOrigin::split(&new).0, ValueOrigin::Own);
     encoding::read(&new)
 }
 
 fn refusal<T: Serialize + DeserializeOwned>(value: &Value) -> String {
-    let decoded = decode::<T>(Origin::Own, value, Purpose::Edit);
+    let decoded = decode::<T>(ValueOrigin::Own, value, ReadPurpose::Edit);
     decoded.err().expect("it is unreadable")
 }
 
@@ -173,19 +173,20 @@ fn what_serde_would_round_or_merge_is_unreadable() {
 #[test]
 fn the_origin_of_a_value_decides_about_its_conversion() {
     let read = |origin, text: &str| {
-        let decoded = decode::<BTreeMap<String, u32>>(origin, &json!({"zip": text}), Purpose::Edit);
+        let decoded =
+            decode::<BTreeMap<String, u32>>(origin, &json!({"zip": text}), ReadPurpose::Edit);
         decoded.ok().map(|decoded| decoded.value["zip"])
     };
     let both = |origin| [read(origin, "1234"), read(origin, "01234")];
-    assert_eq!(both(Origin::Own), [None, None]);
-    assert_eq!(both(Origin::Unmarked), [Some(1234), None]);
-    assert_eq!(both(Origin::Outside), [Some(1234), Some(1234)]);
+    assert_eq!(both(ValueOrigin::Own), [None, None]);
+    assert_eq!(both(ValueOrigin::Unmarked), [Some(1234), None]);
+    assert_eq!(both(ValueOrigin::Outside), [Some(1234), Some(1234)]);
 }
 
 #[test]
 fn an_unmarked_value_opens_as_before_and_is_rewritten_only_without_a_loss() {
     let rewritten = |value| {
-        let decoded = decode::<Profile>(Origin::Unmarked, &value, Purpose::Edit).unwrap();
+        let decoded = decode::<Profile>(ValueOrigin::Unmarked, &value, ReadPurpose::Edit).unwrap();
         decoded.rewritten.map(|it| (it.complete, it.is_outdated))
     };
     assert_eq!(rewritten(json!({"email": "a"})), Some((None, false)));
@@ -196,9 +197,9 @@ fn an_unmarked_value_opens_as_before_and_is_rewritten_only_without_a_loss() {
 fn a_call_waits_for_a_release_that_knows_its_arguments() {
     let decoder = Decoder::<Line>::new(&["dropped"]);
     let is_run = |origin, call| decoder.consume(&stored(origin, &call)).is_ok();
-    assert!(!is_run(Origin::Own, line(1, "a")) && is_run(Origin::Unmarked, line(1, "a")));
+    assert!(!is_run(ValueOrigin::Own, line(1, "a")) && is_run(ValueOrigin::Unmarked, line(1, "a")));
     assert!(is_run(
-        Origin::Own,
+        ValueOrigin::Own,
         json!({"count": 1, "note": null, "dropped": 2})
     ));
 }
@@ -210,10 +211,10 @@ fn only_a_migration_of_the_program_explains_a_loss() {
         migrate,
         ..Decoder::new(&[])
     };
-    let renamed = stored(Origin::Own, &json!({"email": "a"}));
+    let renamed = stored(ValueOrigin::Own, &json!({"email": "a"}));
     let is_read = |migrate| {
         let stored = StoredValue::parse(&renamed).unwrap();
-        decoder(migrate).decode(stored, Purpose::Edit).is_ok()
+        decoder(migrate).decode(stored, ReadPurpose::Edit).is_ok()
     };
     assert!(!is_read(|_, _| Err(NoMigration.into())) && is_read(|_, stored| stored.read()));
     let later = encoding::join_state(2, &renamed).unwrap();
@@ -236,7 +237,7 @@ fn a_random_default_is_unsteady_and_the_order_of_a_map_is_not() {
     let read = |ticket: &dyn erased_serde::Serialize| {
         let stored = encoding::write_state(0, &ticket).unwrap();
         let decoder = Decoder::<Ticket>::new(&[]);
-        let decoded = decoder.decode_entry(StoredValue::parse(&stored)?, Purpose::Show);
+        let decoded = decoder.decode_entry(StoredValue::parse(&stored)?, ReadPurpose::Show);
         decoded.map(drop)
     };
     #[derive(Serialize)]
@@ -257,7 +258,7 @@ proptest! {
     fn no_bytes_make_a_read_panic(content in proptest::collection::vec(any::<u8>(), 0..24)) {
         for header in [&[][..], &[0xde, 0, 1, 0xa1], &[0xc1], &[0xc2]] {
             if let Ok(stored) = StoredValue::parse(&[header, &content].concat()) {
-                _ = Decoder::<Cart>::new(&[]).convert(stored, Purpose::Edit, Conversions::All);
+                _ = Decoder::<Cart>::new(&[]).convert(stored, ReadPurpose::Edit, Conversions::All);
             }
         }
     }

@@ -49,25 +49,25 @@ type Lines = BTreeMap<String, Shape>;
 /// - The file is missing, or lacks a compatible change. It is then written, so the next run passes.
 #[track_caller]
 pub fn assert_compatible<A: ActorType>(file: impl AsRef<Path>) {
-    Release::of::<A::Actor>().check(file.as_ref());
+    ReleaseTypes::of::<A::Actor>().check(file.as_ref());
 }
 
 /// The types of one actor type in this release.
-struct Release {
+struct ReleaseTypes {
     name: &'static str,
     dropped: &'static [&'static str],
-    roots: Vec<Root>,
+    roots: Vec<RootType>,
 }
 
 /// One type, such as that of the state.
-struct Root {
+struct RootType {
     /// The beginning of its paths.
     path: String,
-    role: Role,
+    role: RootRole,
     shapes: Shapes,
 }
 
-enum Role {
+enum RootRole {
     /// The names of a table and of a job, which have no shapes.
     Table,
     Job,
@@ -88,17 +88,17 @@ struct Versioning {
     migration: &'static str,
 }
 
-impl Release {
+impl ReleaseTypes {
     fn of<G: GenServer>() -> Self {
         let name = G::NAME;
         let mut roots = Vec::new();
         let mut add = |path: &str, role, shapes| {
             let path = format!("{name}{path}");
-            roots.push(Root { path, role, shapes });
+            roots.push(RootType { path, role, shapes });
         };
         let raise = format!("`const VERSION: u32 = {};`", G::VERSION.saturating_add(1));
         let versioned = |path: &str, version, has_migration, next, migration| {
-            Role::Versioned(Versioning {
+            RootRole::Versioned(Versioning {
                 path: format!("{name} version {path}"),
                 version,
                 has_migration,
@@ -106,7 +106,7 @@ impl Release {
                 migration,
             })
         };
-        add("", Role::Calls, shapes::of::<G::Call>());
+        add("", RootRole::Calls, shapes::of::<G::Call>());
         let has_migration = states::<G>().has_migration();
         let role = versioned(
             "state",
@@ -137,23 +137,23 @@ impl Release {
                 table.version.saturating_add(1)
             );
             let role = versioned(&format!("row {name}"), table.version, true, next, "");
-            add(&format!(" table {name}"), Role::Table, Shapes::new());
-            add(&format!(" key {name}"), Role::Unversioned, key);
+            add(&format!(" table {name}"), RootRole::Table, Shapes::new());
+            add(&format!(" key {name}"), RootRole::Unversioned, key);
             add(&format!(" row {name}"), role, row);
         }
         for job in G::JOBS {
             let name = job.spec.name;
-            add(&format!(" job {name}"), Role::Job, Shapes::new());
+            add(&format!(" job {name}"), RootRole::Job, Shapes::new());
             add(
                 &format!(" input {name}"),
-                Role::Unversioned,
+                RootRole::Unversioned,
                 (job.spec.shapes)(),
             );
         }
         for reply in G::REPLIES {
             add(
                 &format!(" reply {}", reply.call),
-                Role::Reply,
+                RootRole::Reply,
                 (reply.shapes)(),
             );
         }
@@ -178,7 +178,7 @@ impl Release {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Lines::new(),
             Err(error) => panic!("{shown} cannot be read: {error}"),
         };
-        let now: Lines = self.roots.iter().flat_map(Root::lines).collect();
+        let now: Lines = self.roots.iter().flat_map(RootType::lines).collect();
         let breaks = self.incompatibilities(&recorded, &now);
         assert!(
             breaks.is_empty(),
@@ -191,13 +191,15 @@ impl Release {
         let created = file.parent().map_or(Ok(()), fs::create_dir_all);
         let written = created.and_then(|()| fs::write(file, format(&now)));
         // Release 0.2.19 wrote only these lines. Its file passes, and gets the others if it can.
-        let is_early = |root: &&Root| matches!(root.role, Role::Calls | Role::Table | Role::Job);
+        let is_early = |root: &&RootType| {
+            matches!(root.role, RootRole::Calls | RootRole::Table | RootRole::Job)
+        };
         if recorded
             == self
                 .roots
                 .iter()
                 .filter(is_early)
-                .flat_map(Root::lines)
+                .flat_map(RootType::lines)
                 .collect()
         {
             return;
@@ -240,9 +242,9 @@ impl Release {
     }
 
     /// The incompatible changes of one type. What lies below such a change is not listed.
-    fn changes(&self, root: &Root, before: &Lines, now: &Lines) -> Vec<String> {
+    fn changes(&self, root: &RootType, before: &Lines, now: &Lines) -> Vec<String> {
         let mut is_raised = false;
-        if let Role::Versioned(versioning) = &root.role {
+        if let RootRole::Versioned(versioning) = &root.role {
             let recorded = before
                 .get(&versioning.path)
                 .and_then(|line| line.kind.parse().ok());
@@ -278,7 +280,7 @@ impl Release {
             .filter(is_parent_kept);
         let check = |path: &String| {
             let (parent, name) = path.rsplit_once('.').unwrap_or(("", path));
-            let change = Change {
+            let change = PathChange {
                 role: &root.role,
                 path,
                 name,
@@ -295,10 +297,10 @@ impl Release {
         paths.filter_map(check).collect()
     }
 
-    fn removal(&self, change: &Change<'_>, old: &Shape) -> Option<String> {
+    fn removal(&self, change: &PathChange<'_>, old: &Shape) -> Option<String> {
         let name = change.name;
         let rename = format!("if it is renamed, write `#[serde(rename = \"{name}\")]`");
-        let is_dropped = self.dropped.contains(&name) || matches!(change.role, Role::Reply);
+        let is_dropped = self.dropped.contains(&name) || matches!(change.role, RootRole::Reply);
         let otherwise = if change.is_variant {
             "otherwise delete its lines from the file".to_owned()
         } else if old.is_required == Some(true) {
@@ -313,21 +315,21 @@ impl Release {
 
     fn addition_or_change(
         &self,
-        change: &Change<'_>,
+        change: &PathChange<'_>,
         old: Option<&Shape>,
         new: &Shape,
     ) -> Option<String> {
         Some(match (old, change.role) {
             (Some(old), role) if old.kind != new.kind => {
                 let advice = match role {
-                    Role::Versioned(Versioning { next, migration, .. }) => format!("write {next}{migration}"),
-                    Role::Calls | Role::Reply => "add a method or a field instead".to_owned(),
+                    RootRole::Versioned(Versioning { next, migration, .. }) => format!("write {next}{migration}"),
+                    RootRole::Calls | RootRole::Reply => "add a method or a field instead".to_owned(),
                     _ => "keep it, and add a table or a job with the new type".to_owned(),
                 };
                 format!("was {}, and is {}; {advice}", old.kind, new.kind)
             }
             (Some(old), _) if old.is_required == Some(true) || old == new => return None,
-            (None, Role::Versioned(Versioning { next, .. })) if change.is_variant && !change.is_raised => {
+            (None, RootRole::Versioned(Versioning { next, .. })) if change.is_variant && !change.is_raised => {
                 format!("is a new variant, which old nodes cannot read; write {next}")
             }
             (None, _) if !change.is_variant && self.dropped.contains(&change.name) => {
@@ -354,8 +356,8 @@ impl Release {
 }
 
 /// A path at which the two releases may differ.
-struct Change<'a> {
-    role: &'a Role,
+struct PathChange<'a> {
+    role: &'a RootRole,
     path: &'a str,
     /// The last name of the path.
     name: &'a str,
@@ -364,16 +366,16 @@ struct Change<'a> {
     is_raised: bool,
 }
 
-impl Root {
+impl RootType {
     fn lines(&self) -> Lines {
         let word = |path: &String, kind: String| {
             let is_required = Some(false);
             (path.clone(), Shape { kind, is_required })
         };
         let own = match &self.role {
-            Role::Table => Some(word(&self.path, "table".to_owned())),
-            Role::Job => Some(word(&self.path, "job".to_owned())),
-            Role::Versioned(Versioning { path, version, .. }) if *version > 0 => {
+            RootRole::Table => Some(word(&self.path, "table".to_owned())),
+            RootRole::Job => Some(word(&self.path, "job".to_owned())),
+            RootRole::Versioned(Versioning { path, version, .. }) if *version > 0 => {
                 Some(word(path, version.to_string()))
             }
             _ => None,

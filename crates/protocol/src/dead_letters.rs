@@ -87,12 +87,12 @@ pub enum FailedWork {
 /// What an actor does with work that fails.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum DeadLetterMode {
-    /// It keeps a dead letter.
+    /// The actor keeps a dead letter.
     #[default]
     Keep,
-    /// It keeps one with a short error, since memory is short.
+    /// The actor keeps one with a short error, since memory is short.
     KeepShort,
-    /// It drops the work, since a member knows no dead letters.
+    /// The actor drops the work, since a member knows no dead letters.
     Drop,
 }
 

@@ -370,11 +370,12 @@ impl StoredJob {
         })
     }
 
-    /// Fails the job for good. Its running attempt ends, and the next one reports the failure.
+    /// Fails a job without a result for good. Its running attempt ends, and the next one reports
+    /// the failure.
     pub fn fail_permanently(&self, reason: &str) -> JobChange {
         let mut next = Box::new(self.clone());
         (next.runner, next.failures, next.retry_ms) = (None, FAILURES_OF_DISCARDED_JOB, 0);
-        (next.result, next.failed_deliveries) = (None, 0);
+        next.failed_deliveries = 0;
         next.error = reason.to_owned();
         next.forgive();
         JobChange::Put(next)
@@ -584,14 +585,11 @@ impl JobTable {
         &'a self,
         failed: impl Iterator<Item = &'a StoredJob>,
     ) -> Result<(), LimitError> {
-        let inputs: Vec<usize> = self
-            .0
-            .iter()
-            .chain(failed)
-            .map(|job| job.input.len())
-            .collect();
-        let bytes: usize = inputs.iter().sum();
-        if inputs.len() > JOBS_MAX {
+        let jobs = self.0.iter().chain(failed);
+        let (count, bytes) = jobs.fold((0, 0), |(count, bytes), job| {
+            (count + 1, bytes + job.input.len())
+        });
+        if count > JOBS_MAX {
             Err(LimitError::TooMany(format!(
                 "the actor would have more than {JOBS_MAX} jobs, with its dead letters; keep further work in its state, and start it when a job ends"
             )))

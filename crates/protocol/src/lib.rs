@@ -256,7 +256,7 @@
 //! - **Anti-replay window** (`dedup/anti_replay.rs`). An active actor knows exactly which of a
 //!   node's latest ids it has evicted. So it executes a request that later ones have overtaken.
 //! - **Ids of clients** (`dedup/old_ids.rs`). A client's id (an idempotency key) is remembered for
-//!   some minutes, even after its reply is evicted.
+//!   some minutes, even after its reply is evicted. A duplicate renews it.
 //! - **Commit** (`shard/backup.rs`). A change and its reply are committed atomically in one
 //!   version. A failure is a reply like any other. A request that changed nothing, and whose client
 //!   gave no id, makes no version.
@@ -444,7 +444,7 @@ pub mod site;
 pub mod snapshot;
 pub mod stub;
 pub mod tables;
-mod timer;
+pub mod timer;
 pub mod types;
 pub mod view;
 

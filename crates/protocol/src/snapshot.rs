@@ -16,7 +16,7 @@ use super::history::{HistoryQuery, HistorySlice, StoredHistory};
 use super::jobs::{JobTable, StoredJob};
 use super::sends::SendState;
 use super::tables::StoredTable;
-pub use super::timer::StoredTimer;
+use super::timer::StoredTimer;
 use super::types::RequestId;
 use crate::limit::LimitError;
 

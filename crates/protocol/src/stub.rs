@@ -252,7 +252,8 @@ pub(crate) fn has_value_of(old: &[u8], new: &[u8]) -> bool {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::snapshot::{Snapshot, SnapshotContent, StoredTimer};
+    use crate::snapshot::{Snapshot, SnapshotContent};
+    use crate::timer::StoredTimer;
 
     /// A snapshot that is large enough to be offloaded, with a timer.
     pub(crate) fn large(letter: u8) -> Blob {

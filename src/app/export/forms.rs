@@ -17,7 +17,7 @@
 use serde::Serialize;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::encoding::origin::Origin;
+use crate::encoding::origin::ValueOrigin;
 use crate::encoding::packed::{self, ValueHeader};
 use crate::export::SavedContent;
 
@@ -28,10 +28,10 @@ const DOUBLE: u8 = 0xcb;
 const TABLES: [char; 2] = ['n', 't'];
 
 /// The letters with which a value begins.
-const ORIGINS: [(char, Origin); 3] = [
-    ('u', Origin::Unmarked),
-    ('w', Origin::Own),
-    ('o', Origin::Outside),
+const ORIGINS: [(char, ValueOrigin); 3] = [
+    ('u', ValueOrigin::Unmarked),
+    ('w', ValueOrigin::Own),
+    ('o', ValueOrigin::Outside),
 ];
 
 /// The letters of the first two items of an array, if a node has written them.
@@ -55,7 +55,7 @@ impl ValueForms {
             .map(|table| TABLES[usize::from(table.is_marked)])
             .collect();
         content.for_each_value(|value| {
-            let (origin, bytes) = Origin::split(value);
+            let (origin, bytes) = ValueOrigin::split(value);
             describe(origin, bytes, &mut forms);
             *value = value.slice(bytes);
         });
@@ -94,7 +94,7 @@ impl ValueForms {
         } else {
             // The state is always the first value, and keeps its mark.
             if of_values.starts_with(ORIGINS[1].0) {
-                content.state = Origin::Own.of_copy(&content.state).into();
+                content.state = ValueOrigin::Own.of_copy(&content.state).into();
             }
             content.is_edited = true;
         }
@@ -102,11 +102,11 @@ impl ValueForms {
 }
 
 /// Appends the letters of one value.
-fn describe(origin: Origin, value: &[u8], forms: &mut String) {
+fn describe(origin: ValueOrigin, value: &[u8], forms: &mut String) {
     let found = ORIGINS.iter().find(|(_, known)| *known == origin);
     forms.push(found.unwrap_or(&ORIGINS[0]).0);
     for (letter, part) in PARTS.into_iter().zip(parts(value)) {
-        forms.extend((Origin::split(part).0 == Origin::Own).then_some(letter));
+        forms.extend((ValueOrigin::split(part).0 == ValueOrigin::Own).then_some(letter));
     }
     if value.contains(&SINGLE) && packed::tokens(value).any(|token| token[0] == SINGLE) {
         forms.extend(packed::tokens(value).filter_map(|token| match token[0] {
@@ -135,7 +135,7 @@ fn shaped(value: &[u8], origin: &str, details: &str) -> Vec<u8> {
         let mut entry = Vec::from(bytes.first_chunk::<1>().copied().unwrap_or_default());
         for (letter, part) in PARTS.into_iter().zip(parts(&bytes)) {
             if details.contains(letter) {
-                entry.extend(Origin::Own.of_copy(part));
+                entry.extend(ValueOrigin::Own.of_copy(part));
             } else {
                 entry.extend(part);
             }

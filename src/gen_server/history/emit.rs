@@ -10,7 +10,7 @@ use crate::encoding::hidden_null::has_hidden_null;
 use crate::error::CallError;
 use crate::protocol::history::{EVENT_BYTES_MAX, HistoryEdit, NewEvent, Retention};
 use crate::round_trip;
-use crate::stored::decoder::{Decoder, NoMigration, Purpose, StoredValue};
+use crate::stored::decoder::{Decoder, NoMigration, ReadPurpose, StoredValue};
 use crate::stored::shapes;
 use crate::util::sync::lock;
 
@@ -103,7 +103,8 @@ impl EventType {
             has_migration: || events::<G>().has_migration(),
             shapes: shapes::of::<G::Event>,
             check: |event| {
-                let decoded = events::<G>().decode_entry(StoredValue::parse(event)?, Purpose::Show);
+                let decoded =
+                    events::<G>().decode_entry(StoredValue::parse(event)?, ReadPurpose::Show);
                 decoded.map(drop)
             },
         }

@@ -18,7 +18,7 @@ use crate::util::clock;
 
 use super::super::retry;
 use super::event::{Event, HistoryError};
-use crate::stored::decoder::{Decoder, Purpose, StoredValue};
+use crate::stored::decoder::{Decoder, ReadPurpose, StoredValue};
 
 /// The history of one actor, with the options of a reader.
 #[derive(Clone)]
@@ -53,7 +53,9 @@ impl HistorySource {
         let is_newer = |reason: &str| {
             encoding::is_later(data, decoder.version) || encoding::is_unknown_variant(reason)
         };
-        match StoredValue::parse(data).and_then(|data| decoder.decode_entry(data, Purpose::Show)) {
+        match StoredValue::parse(data)
+            .and_then(|data| decoder.decode_entry(data, ReadPurpose::Show))
+        {
             Ok(decoded) => Ok(Event {
                 position,
                 time: clock::from_ms(stored.time_ms),

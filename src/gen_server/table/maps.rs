@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::mem::{needs_drop, take};
 use std::ops::Bound;
 
-use crate::encoding::origin::Origin;
+use crate::encoding::origin::ValueOrigin;
 use crate::protocol::blob::Blob;
 use crate::protocol::tables::{KeyChange, LoadedJournal, RowId, TableSize};
 
@@ -218,7 +218,7 @@ impl<K: TableKey, V: TableRow> AnyMaps for TableMaps<K, V> {
                 Some(Ok(key)) => link(&mut self.keys, key, row),
                 _ => link(
                     &mut self.key_bytes,
-                    Origin::Unmarked.of_copy(key.bytes()),
+                    ValueOrigin::Unmarked.of_copy(key.bytes()),
                     row,
                 ),
             },

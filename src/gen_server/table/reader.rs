@@ -2,7 +2,7 @@
 
 use crate::encoding::{self, Conversions};
 use crate::protocol::blob::Blob;
-use crate::stored::decoder::{Decoder, Purpose, Rewritten, StoredValue};
+use crate::stored::decoder::{Decoder, ReadPurpose, Rewritten, StoredValue};
 use crate::stored::merge;
 
 use super::definition::{TableKey, TableRow};
@@ -32,9 +32,9 @@ pub(super) fn check_row<K: TableKey, V: TableRow>(
     entry: &[u8],
 ) -> Result<CheckedRow, String> {
     let (key, row) = JournalEntry::parse_row(entry);
-    let new_key = Decoder::<K>::new(rows.dropped).decode_entry(key, Purpose::Consume);
+    let new_key = Decoder::<K>::new(rows.dropped).decode_entry(key, ReadPurpose::Consume);
     let new_key = new_key.map_err(|why| format!("a key: {why}"))?.rewritten;
-    let new_row = rows.decode_entry(row, Purpose::Edit);
+    let new_row = rows.decode_entry(row, ReadPurpose::Edit);
     let new_row = new_row.map_err(|why| format!("a row: {why}"))?.rewritten;
     let unknown = new_row.as_ref().and_then(why_it_is_kept);
     let [new_key, new_row] = [new_key, new_row].map(|part| part.filter(|part| part.is_outdated));
@@ -65,7 +65,7 @@ pub(super) fn keep_unknown<V: TableRow>(
     replaced: &[u8],
     new: &Blob,
 ) -> Result<Blob, String> {
-    let decoded = rows.decode(JournalEntry::parse_row(replaced).1, Purpose::Edit)?;
+    let decoded = rows.decode(JournalEntry::parse_row(replaced).1, ReadPurpose::Edit)?;
     let Some(Rewritten {
         known,
         complete: Some(complete),

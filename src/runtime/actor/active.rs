@@ -225,12 +225,17 @@ impl ActiveActor {
             unreachable!("it was just decoded");
         };
         if let Some(retry) = live.backup.deduplicate(request) {
-            let ran = match retry {
+            let mut ran = match retry {
                 Retry::Replied(first) if live.backup.is_reused(request) => {
                     of_reused_id(this_node, hosting.name, name, &first)
                 }
                 retry => of_retry(retry),
             };
+            if let Ran::Done { data, .. } = &mut ran {
+                *data = live
+                    .backup
+                    .renew_id(request, || this_node.transport.now_ms());
+            }
             return Dispatched::Ready((ran, Vec::new()));
         }
         live.release_needed = None;

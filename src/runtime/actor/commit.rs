@@ -91,7 +91,9 @@ impl Live {
         } else {
             FailureKind::Final
         };
-        let reason = error.reason();
+        // Only the dead letter of a timer needs the text.
+        let reason = self.backup.is_timer_firing().then(|| error.reason());
+        let reason = reason.unwrap_or_default();
         let (reply, now_ms) = (call::failed(error), || this_node.transport.now_ms());
         let data = self.backup.fail(request, &reply, failure, &reason, now_ms);
         self.with_next_timer(instance, request, (reply, data), Vec::new())

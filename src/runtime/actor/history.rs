@@ -18,7 +18,7 @@ use crate::protocol::history::{
 };
 use crate::protocol::sends::{Committed, QueuedSend, SendChange};
 use crate::protocol::shard::{Backup, HistoryChange, StateChange, TimerChange};
-use crate::protocol::snapshot::StoredTimer;
+use crate::protocol::timer::StoredTimer;
 use crate::protocol::types::Key;
 
 use super::activation::Instance;

@@ -22,7 +22,7 @@ use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::Delivery;
 use crate::protocol::types::DurabilityMode;
 use crate::round_trip;
-use crate::stored::decoder::{Decoded, Purpose, StoredValue};
+use crate::stored::decoder::{Decoded, ReadPurpose, StoredValue};
 use crate::trace::variants::{self, VariantOf};
 use crate::util::discard::discard;
 
@@ -181,12 +181,12 @@ impl<G: GenServer> AnyHandlers for G {
     }
 
     fn convert_state(&self, state: &Blob, is_edited: bool) -> Result<Blob, String> {
-        states::<G>().fit(state, Purpose::Edit, is_edited)
+        states::<G>().fit(state, ReadPurpose::Edit, is_edited)
     }
 
     fn read_state(&self, backup: &[u8]) -> Result<Box<DecodedState>, String> {
         let stored = StoredValue::parse(backup)?;
-        let Decoded { value, rewritten } = states::<G>().decode(stored, Purpose::Edit)?;
+        let Decoded { value, rewritten } = states::<G>().decode(stored, ReadPurpose::Edit)?;
         let rewritten = rewritten.map(|rewritten| RewrittenState::new(G::VERSION, rewritten));
         // The advice at the end keeps a node of 0.2.19 from taking this for a call that is too
         // large.

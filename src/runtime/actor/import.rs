@@ -5,7 +5,7 @@
 //! import allows it.
 
 use crate::encoding;
-use crate::encoding::origin::Origin;
+use crate::encoding::origin::ValueOrigin;
 use crate::error::CallError;
 use crate::export::{SavedContent, SavedDeadLetter, SavedJob, SavedTimer, SavedWork};
 use crate::gen_server::send_result;
@@ -17,7 +17,7 @@ use crate::protocol::history::{HistoryEdit, PageOrder, Segment, StoredHistory};
 use crate::protocol::jobs::{JobChange, JobTable, StoredJob};
 use crate::protocol::sends::{QueuedSend, SendChange, SendState};
 use crate::protocol::shard::{Backup, StateChange, TimerChange};
-use crate::protocol::snapshot::StoredTimer;
+use crate::protocol::timer::StoredTimer;
 use crate::protocol::types::{Epoch, Key, is_page};
 use crate::util::discard::discard;
 
@@ -97,7 +97,7 @@ impl Live {
         };
         if content.is_edited && this_node.transport.conditions().guards_stored_values() {
             for entry in content.entries_mut() {
-                *entry = Origin::Outside.of_copy(entry).into();
+                *entry = ValueOrigin::Outside.of_copy(entry).into();
             }
         }
         let epoch = this_node.transport.conditions().epoch_of(instance.gen_);

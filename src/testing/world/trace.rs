@@ -18,7 +18,7 @@ use crate::protocol::engine::Request;
 use crate::protocol::jobs::{JobRequest, JobTable};
 use crate::protocol::sends::SendRequest;
 use crate::protocol::shard::{Backup, requests};
-use crate::protocol::snapshot::StoredTimer;
+use crate::protocol::timer::StoredTimer;
 use crate::protocol::types::Key;
 
 use super::actors::SimTypes;

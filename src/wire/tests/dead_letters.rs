@@ -9,7 +9,8 @@ use crate::protocol::dead_letters::{DeadLetters, FailedWork, StoredDeadLetter};
 use crate::protocol::engine::Selection;
 use crate::protocol::jobs::{JobId, StoredJob};
 use crate::protocol::sends::QueuedSend;
-use crate::protocol::snapshot::{self, Snapshot, SnapshotContent, StoredTimer};
+use crate::protocol::snapshot::{self, Snapshot, SnapshotContent};
+use crate::protocol::timer::StoredTimer;
 use crate::protocol::types::{ActorKind, Epoch, Key};
 
 #[test]

@@ -8,7 +8,8 @@ use crate::protocol::sends::{
     ReceiptOutcome, SendBatch, SendOutcome, SendReply, SendRequest, SendState,
 };
 use crate::protocol::shard::requests;
-use crate::protocol::snapshot::{Snapshot, SnapshotContent, StoredTimer};
+use crate::protocol::snapshot::{Snapshot, SnapshotContent};
+use crate::protocol::timer::StoredTimer;
 use crate::protocol::types::{ActorKind, Epoch, Key, Member, NodeId};
 
 const STREAM: u64 = 1 << 31;

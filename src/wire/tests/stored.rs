@@ -12,7 +12,8 @@ use crate::protocol::durability::StoreLastWrite;
 use crate::protocol::engine::{DelegatedReply, Msg, Request};
 use crate::protocol::jobs::{JobTable, StoredJob};
 use crate::protocol::outage::{Absent, Outage};
-use crate::protocol::snapshot::{Snapshot, SnapshotContent, StoredTimer};
+use crate::protocol::snapshot::{Snapshot, SnapshotContent};
+use crate::protocol::timer::StoredTimer;
 use crate::protocol::types::{ActorKind, Epoch, Member, RequestId, Schema, Schemas, StoreId};
 
 #[test]

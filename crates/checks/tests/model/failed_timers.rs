@@ -12,7 +12,7 @@ use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::shard::{
     Backup, BackupChange, FailureKind, StateChange, TimerChange, failed_work, requests,
 };
-use statekeeper_protocol::snapshot::StoredTimer;
+use statekeeper_protocol::timer::StoredTimer;
 
 const STEP_MS: u64 = 100_000;
 const END_MS: u64 = 10 * STEP_MS;

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::shard::{Backup, StateChange, TimerChange, requests};
-use statekeeper_protocol::snapshot::StoredTimer;
+use statekeeper_protocol::timer::StoredTimer;
 
 const END_MS: u64 = 6;
 const PERIODS_MS: [u64; 2] = [2, 3];

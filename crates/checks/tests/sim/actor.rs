@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 use serde::{Deserialize, Serialize};
 use statekeeper_protocol::engine::{Ran, Request};
 use statekeeper_protocol::shard::{Backup, FailureKind, Retry, StateChange, TimerChange};
-use statekeeper_protocol::snapshot::StoredTimer;
+use statekeeper_protocol::timer::StoredTimer;
 use statekeeper_protocol::types::{ClusterId, DurabilityMode, Epoch};
 
 use super::calls::{

@@ -7,7 +7,7 @@ use statekeeper_protocol::shard::{
     Backup, Cast, Effect, Input, Leased, OpenLinks, Settings, Shard, ShardFrame, StateChange,
     TimerChange, requests,
 };
-use statekeeper_protocol::snapshot::StoredTimer;
+use statekeeper_protocol::timer::StoredTimer;
 use statekeeper_protocol::types::{ClusterId, Key, Member, NodeId};
 use statekeeper_protocol::view::View;
 

@@ -333,6 +333,23 @@ impl DedupWindow {
         }
     }
 
+    /// Renews the client id of a duplicate if it is aging, and returns whether it has.
+    pub(crate) fn renew(&mut self, once: RequestId, now: u64) -> bool {
+        let Some(evicted) = &mut self.evicted else {
+            return false;
+        };
+        let has_failed = evicted.of_clients.has_failed(once);
+        let Some(has_failed) = has_failed.filter(|_| evicted.of_clients.is_aging(once, now)) else {
+            return false;
+        };
+        evicted.change_old_ids(&mut self.entries, |ids| ids.advance_clock(now));
+        if !evicted.of_clients.is_open(once) {
+            evicted.replies.renew(&mut self.entries, once);
+            evicted.change_old_ids(&mut self.entries, |ids| ids.push(once, has_failed));
+        }
+        true
+    }
+
     /// Forgets all client ids with their replies, since a restore takes their changes back. The
     /// ids from nodes are evicted as usual, so no late duplicate of a forwarded request runs.
     pub(crate) fn forget_client_ids(&mut self) {

@@ -11,6 +11,9 @@
 //! large snapshot omits them (`engine/replication/patch.rs`). Batches are closed and evicted
 //! rarely, since that shifts the bytes behind them.
 //!
+//! *A duplicate renews its id* once half of its time or of its places are used up. So an id lasts
+//! for as long as it is retried, as by a timer that waits for back pressure.
+//!
 //! *Time* comes from the nodes that own the actor. Their clocks may be skewed or jump, so only
 //! elapsed time counts. A clock that is ahead shortens the retention of the current ids by its
 //! offset, at most once. A clock that is behind lengthens it. Neither affects later ids, and the
@@ -174,7 +177,30 @@ impl<B: Deref<Target = [u8]>> OldIds<B> {
 }
 
 impl OldIds {
-    /// Adds an id that is not stored yet.
+    /// Whether this id is stored, and has used up half of its time or of its places at `now`.
+    pub(super) fn is_aging(&self, id: RequestId, now: u64) -> bool {
+        let idle_ms = match self.last_reading {
+            0 => 0,
+            last_reading => now.saturating_sub(last_reading),
+        };
+        let is_aged = |closed: u64| self.age.saturating_sub(closed) + idle_ms > REMEMBERED_MS / 2;
+        if self.is_open(id) {
+            return is_aged(self.age);
+        }
+        let mut batches = self.batches().enumerate();
+        let found = batches.find(|(_, (_, ids))| find(ids, fingerprint(id)).is_some());
+        found.is_some_and(|(newer, (closed, _))| {
+            newer * BATCH > REMEMBERED_IDS / 2 || is_aged(closed)
+        })
+    }
+
+    /// Whether this id is among the latest, which no batch has yet.
+    pub(super) fn is_open(&self, id: RequestId) -> bool {
+        self.open()
+            .any(|open| u64::from_le_bytes(*open) & !FAILED == fingerprint(id))
+    }
+
+    /// Adds an id as the latest one.
     pub(super) fn push(&mut self, id: RequestId, has_failed: bool) {
         let failed = if has_failed { FAILED } else { 0 };
         self.open.extend((fingerprint(id) | failed).to_le_bytes());

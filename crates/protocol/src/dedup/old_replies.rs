@@ -60,6 +60,16 @@ impl OldReplies {
         self.drop_while(entries, |_, offset| offset < excess);
     }
 
+    /// Makes the reply to this id the latest, if there is one, since its id was added again.
+    pub(super) fn renew(self, entries: &mut [u8], once: RequestId) {
+        let start = prefix_bytes(&entries[..self.0], |entry, _| entry.once != Some(once));
+        let old = &mut entries[start..self.0];
+        if let Some((_, younger)) = first_of(old) {
+            let len = younger.len();
+            old.rotate_right(len);
+        }
+    }
+
     /// Drops the replies whose ids are no longer among the old ids.
     pub(super) fn expire(&mut self, entries: &mut Vec<u8>, ids: &OldIds) {
         self.drop_while(entries, |entry, _| !has_old_id(entry, ids));

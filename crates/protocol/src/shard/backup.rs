@@ -31,10 +31,9 @@ use super::super::engine::Request;
 use super::super::history::StoredHistory;
 use super::super::jobs::{JobChange, JobTable};
 use super::super::sends::{QueuedSend, SendChange, SendState};
-use super::super::snapshot::{
-    self, BACKUP_BYTES_MAX, Snapshot, SnapshotContent, SnapshotRef, StoredTimer,
-};
+use super::super::snapshot::{self, BACKUP_BYTES_MAX, Snapshot, SnapshotContent, SnapshotRef};
 use super::super::tables::StoredTable;
+use super::super::timer::StoredTimer;
 use super::super::types::RequestId;
 use super::requests;
 use super::schedule::{self, Schedule, TimerChange, TimerOutcome};
@@ -306,6 +305,23 @@ impl Backup {
         // A transient failure is remembered only under the id from the node.
         let of_node = || ids.id.and(ids.once).map(|_| Ids { once: None, ..ids });
         self.known(ids).or_else(|| self.known(of_node()?))
+    }
+
+    /// Renews the client id of a [duplicate](Self::deduplicate): see `dedup/old_ids.rs`. Returns the
+    /// new version of the backup, if that was due and the backup has capacity.
+    pub fn renew_id(&mut self, request: &Request, now_ms: impl Fn() -> u64) -> Option<Blob> {
+        let once = request
+            .ids()
+            .once
+            .filter(|_| self.dedup.has_expiring_ids())?;
+        if !self.dedup.renew(once, now_ms()) {
+            return None;
+        }
+        let data = self.encode(&self.dedup).ok()?;
+        self.has_unversioned_requests = false;
+        self.ver += 1;
+        self.share(&data);
+        Some(data)
     }
 
     /// Whether a [duplicate](Self::deduplicate) has another call than the request with its id.
@@ -987,6 +1003,34 @@ mod tests {
         for id in all {
             let known = backup.deduplicate(&with_id(id.0)).expect("its id is kept");
             assert_eq!(known == Retry::Executed, erased.contains(&id));
+        }
+    }
+
+    #[test]
+    fn an_id_lasts_with_its_reply_for_as_long_as_it_is_retried() {
+        for calls_between in [0, 1, 2_000] {
+            let (mut backup, _) = called_often();
+            let (retried, other) = (with_id(360), with_id(361));
+            let mut ids = 1_000..;
+            let mut renewals = 0;
+            for minute in 1..=30 {
+                let now = || now_ms() + minute * 60_000;
+                let count = if minute == 30 { 640 } else { calls_between };
+                let retry = backup.deduplicate(&retried).expect("its id is kept");
+                assert!(calls_between > 1 || retry == Retry::Replied(Blob::from(&[0, 5])));
+                if let Some(data) = backup.renew_id(&retried, now) {
+                    backup = Backup::read(&data, backup.ver()).expect("it is whole");
+                    renewals += 1;
+                }
+                for id in ids.by_ref().take(count) {
+                    let written =
+                        backup.write(&with_id(id), &[0], StateChange::None, Vec::new(), now);
+                    written.expect("it fits");
+                }
+            }
+            assert!((1..=15).contains(&renewals), "{renewals}");
+            assert!(backup.deduplicate(&retried).is_some());
+            assert!(calls_between < 2_000 || backup.deduplicate(&other).is_none());
         }
     }
 

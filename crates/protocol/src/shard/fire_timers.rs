@@ -42,7 +42,7 @@ impl TimerDispatcher {
 #[cfg(test)]
 mod tests {
     use super::super::super::blob::Blob;
-    use super::super::super::snapshot::StoredTimer;
+    use super::super::super::timer::StoredTimer;
     use super::super::tests::{Pair, install, member};
     use super::super::{Backup, Input, StateChange, TimerChange};
     use super::*;

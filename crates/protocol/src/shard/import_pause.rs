@@ -40,7 +40,8 @@ mod tests {
     use super::super::super::blob::Blob;
     use super::super::super::defect::Planted;
     use super::super::super::sends::SendState;
-    use super::super::super::snapshot::{self, StoredTimer};
+    use super::super::super::snapshot;
+    use super::super::super::timer::StoredTimer;
     use super::super::tests::Pair;
     use super::super::{Cast, Effect, Input, StateChange, TimerChange, requests};
     use super::*;

@@ -24,7 +24,7 @@ use smol_str::SmolStr;
 
 use super::super::dedup::REMEMBERED_MS;
 use super::super::defect::{Defect, Planted};
-use super::super::snapshot::StoredTimer;
+use super::super::timer::StoredTimer;
 use super::ticks::{TimerReplacement, catch_up, correct_skew, postpone, restarted};
 use crate::limit::LimitError;
 

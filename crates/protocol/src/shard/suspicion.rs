@@ -8,7 +8,7 @@ use super::super::conditions::ClusterConditions;
 use super::super::defect::{Defect, Planted};
 use super::super::engine::Request;
 use super::super::sends::Delivery;
-use super::super::snapshot::StoredTimer;
+use super::super::timer::StoredTimer;
 use super::super::types::Epoch;
 
 /// By how much the clock of a lost node may have been ahead. While copies are missing, a timer that

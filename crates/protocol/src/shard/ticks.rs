@@ -20,7 +20,7 @@
 //! This file touches no other state. All times are Unix time in milliseconds.
 
 use super::super::defect::{Defect, Planted};
-use super::super::snapshot::StoredTimer;
+use super::super::timer::StoredTimer;
 
 /// Tolerance for clock skew: a timer that is this much further away than requested was set by a
 /// wrong clock.

@@ -10,8 +10,9 @@ use statekeeper_protocol::engine::{Ran, Request};
 use statekeeper_protocol::shard::{
     Backup, Cast, FailureKind, FinalSnapshot, Input, Retry, StateChange, TimerChange, requests,
 };
-use statekeeper_protocol::snapshot::{StoredTimer, VERSIONED};
+use statekeeper_protocol::snapshot::VERSIONED;
 use statekeeper_protocol::stub::OFFLOAD_BYTES_MIN;
+use statekeeper_protocol::timer::StoredTimer;
 use statekeeper_protocol::types::{ActorKind, DurabilityMode, Epoch, Key};
 
 use crate::data::harness::net::{KEY, Val};

@@ -17,7 +17,8 @@ use statekeeper_protocol::engine::WorkClass;
 use statekeeper_protocol::placement::Placement;
 use statekeeper_protocol::sends::{HighWaterMark, SendOutcome, SendState};
 use statekeeper_protocol::shard::TICK_MS;
-use statekeeper_protocol::snapshot::{Snapshot, SnapshotContent, StoredTimer};
+use statekeeper_protocol::snapshot::{Snapshot, SnapshotContent};
+use statekeeper_protocol::timer::StoredTimer;
 use statekeeper_protocol::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId};
 use statekeeper_protocol::view::View;
 

@@ -167,7 +167,8 @@ impl Actor {
                 Retry::Executed | Retry::Failed => Failure::Forgotten.outcome(),
                 Retry::Unknown => return Turn::Done(Ran::Unknown),
             };
-            return Turn::Done(Ran::Done { reply, data: None });
+            let data = self.backup.renew_id(request, || cx.now_ms);
+            return Turn::Done(Ran::Done { reply, data });
         }
         self.prepare_for_failures(cx);
         match Operation::of(request) {

@@ -9,7 +9,7 @@ use statekeeper_protocol::history::{
 use statekeeper_protocol::jobs::{JobChange, JobId, StoredJob};
 use statekeeper_protocol::sends::{Committed, Delivery, QueuedSend, SendChange, SendOutcome};
 use statekeeper_protocol::shard::{Backup, BackupChange, HistoryChange, StateChange, TimerChange};
-use statekeeper_protocol::snapshot::StoredTimer;
+use statekeeper_protocol::timer::StoredTimer;
 use statekeeper_protocol::types::{Epoch, Key};
 
 use super::actor::{Actor, Context, Handler, number_at};

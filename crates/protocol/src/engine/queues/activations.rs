@@ -425,8 +425,9 @@ mod tests {
     use crate::defect::{Defect, breaks};
     use crate::engine::tests::{Fixture, answers, id, request, sent_to, view};
     use crate::engine::{CallAnswer, Copied, Effect, Headroom, Input, Msg, Offloaded, Request};
-    use crate::snapshot::{Snapshot, SnapshotContent, StoredTimer};
+    use crate::snapshot::{Snapshot, SnapshotContent};
     use crate::stub::Stub;
+    use crate::timer::StoredTimer;
     use crate::types::{ActorKind, Epoch};
 
     /// A home with so many offloaded actors, each with a timer that is due.

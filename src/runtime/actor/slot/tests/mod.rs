@@ -17,7 +17,8 @@ use crate::gen_server::{self, BoxError, Context, GenServer, ReplyTo};
 use crate::net::until;
 use crate::protocol::blob::{Blob, Raw};
 use crate::protocol::shard::requests;
-use crate::protocol::snapshot::{SnapshotContent, StoredTimer, due};
+use crate::protocol::snapshot::{SnapshotContent, due};
+use crate::protocol::timer::StoredTimer;
 use crate::protocol::types::{
     ActorKind, ClusterId, DurabilityMode, Epoch, Key, Member, Millis, NodeId, NodeName, RequestId,
 };
