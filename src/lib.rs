@@ -15,9 +15,9 @@
 //!
 //! #[statekeeper::actor(name = "counter")]
 //! impl Counter {
-//!     fn add(&mut self, amount: i64) -> i64 {
-//!         self.total += amount;
-//!         self.total
+//!     fn add(&mut self, amount: i64) -> Result<i64, statekeeper::BoxError> {
+//!         self.total = self.total.checked_add(amount).ok_or("out of range")?;
+//!         Ok(self.total)
 //!     }
 //! }
 //!

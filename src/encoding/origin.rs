@@ -52,7 +52,7 @@ impl ValueOrigin {
     }
 
     /// A copy of a value with this origin in place of its own.
-    pub(crate) fn of_copy(self, stored: &[u8]) -> Vec<u8> {
+    pub(crate) fn marked_copy(self, stored: &[u8]) -> Vec<u8> {
         let (_, value) = Self::split(stored);
         let mut copy = Vec::with_capacity(value.len() + 2);
         match ValueHeader::split(value) {
@@ -84,7 +84,7 @@ mod tests {
         for len in [1, 15, 16, 255, 256, 65_535, 65_536] {
             let list = vec![7_u8; len];
             let plain = rmp_serde::to_vec(&list).unwrap();
-            let marked = ValueOrigin::Own.of_copy(&plain);
+            let marked = ValueOrigin::Own.marked_copy(&plain);
             let origins = [&plain, &marked].map(|bytes| ValueOrigin::split(bytes).0);
             if len > usize::from(u16::MAX) {
                 assert_eq!(origins, [ValueOrigin::Unmarkable; 2]);
@@ -92,7 +92,7 @@ mod tests {
                 assert_eq!(origins, [ValueOrigin::Unmarked, ValueOrigin::Own]);
             }
             assert_eq!(rmp_serde::from_slice::<Vec<u8>>(&marked).unwrap(), list);
-            assert_eq!(ValueOrigin::Unmarked.of_copy(&marked), plain);
+            assert_eq!(ValueOrigin::Unmarked.marked_copy(&marked), plain);
         }
     }
 
@@ -100,7 +100,7 @@ mod tests {
     fn a_unit_struct_stays_readable() {
         #[derive(serde::Serialize, serde::Deserialize)]
         struct Unit;
-        let marked = ValueOrigin::Own.of_copy(&rmp_serde::to_vec(&Unit).unwrap());
+        let marked = ValueOrigin::Own.marked_copy(&rmp_serde::to_vec(&Unit).unwrap());
         assert!(rmp_serde::from_slice::<Unit>(&marked).is_ok());
     }
 
@@ -110,7 +110,7 @@ mod tests {
             ValueOrigin::split(&[0xc2]),
             (ValueOrigin::Unmarked, &[0xc2][..])
         );
-        let outside = ValueOrigin::Outside.of_copy(&[0xc2]);
+        let outside = ValueOrigin::Outside.marked_copy(&[0xc2]);
         assert_eq!(
             ValueOrigin::split(&outside),
             (ValueOrigin::Outside, &[0xc2][..])

@@ -3,6 +3,7 @@
 use std::iter::from_fn;
 
 use smallvec::SmallVec;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The maximum nesting depth of arrays and maps. An element of a `Vec` of structs is two levels
 /// down.
@@ -69,9 +70,55 @@ pub(crate) fn text(value: &[u8]) -> Option<&str> {
     Some(rmp::decode::read_str_from_slice(value).ok()?.0)
 }
 
+/// A hash of a value that ignores the order of its maps and lists. A `HashMap` and a `HashSet` have
+/// another order after each read.
+pub(crate) fn unordered_hash(mut value: &[u8]) -> u64 {
+    take_hash(&mut value, false)
+}
+
+/// Like [`unordered_hash`], but the order of the lists counts.
+pub(crate) fn ordered_hash(mut value: &[u8]) -> u64 {
+    take_hash(&mut value, true)
+}
+
+/// A copy of `bytes` in which each of these pieces is replaced. The pieces do not overlap.
+pub(crate) fn replace(bytes: &[u8], mut edits: Vec<(&[u8], Vec<u8>)>) -> Vec<u8> {
+    edits.sort_unstable_by_key(|(piece, _)| piece.as_ptr());
+    let mut copy = Vec::with_capacity(bytes.len());
+    let mut end = 0;
+    for (piece, replacement) in edits {
+        let start = piece.as_ptr().addr() - bytes.as_ptr().addr();
+        copy.extend(&bytes[end..start]);
+        copy.extend(replacement);
+        end = start + piece.len();
+    }
+    copy.extend(&bytes[end..]);
+    copy
+}
+
 /// Takes the first value off these bytes.
 pub(crate) fn take_value<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     bytes.split_off(..bytes.len() - after_value(bytes)?.len())
+}
+
+/// The bytes have passed [`after_value`], which limits the recursion.
+fn take_hash(bytes: &mut &[u8], is_ordered: bool) -> u64 {
+    let Some((header, content)) = ValueHeader::split(bytes) else {
+        let scalar = tokens(bytes).next().unwrap_or_default();
+        *bytes = &bytes[scalar.len()..];
+        return xxh3_64(scalar);
+    };
+    *bytes = content;
+    let sum = (0..header.len as u64).fold(0_u64, |sum, index| {
+        let place = if header.is_map {
+            take_hash(bytes, is_ordered)
+        } else {
+            index * u64::from(is_ordered)
+        };
+        let item = take_hash(bytes, is_ordered).to_le_bytes();
+        sum.wrapping_add(xxh3_64_with_seed(&item, place))
+    });
+    xxh3_64_with_seed(&sum.to_le_bytes(), header.is_map.into())
 }
 
 /// The bytes after the first value. None if the value is truncated or nested too deeply.

@@ -396,7 +396,11 @@ impl<G: GenServer> JobType<G> {
                 stop_time: J::STOP_TIME,
                 check: |input| Decoder::<J>::new(G::DROPPED).consume(input).map(drop),
                 fit: |input, is_edited| {
-                    Decoder::<J>::new(G::DROPPED).fit(input, ReadPurpose::Consume, is_edited)
+                    Decoder::<J>::new(G::DROPPED).convert_import(
+                        input,
+                        ReadPurpose::Consume,
+                        is_edited,
+                    )
                 },
                 shapes: shapes::of::<J>,
             },

@@ -29,7 +29,7 @@ pub(crate) struct JobSpec {
     pub(crate) stop_time: Duration,
     /// Checks that an input can be deserialized.
     pub(crate) check: fn(&[u8]) -> Result<(), String>,
-    /// See [`Decoder::fit`](crate::stored::decoder::Decoder::fit).
+    /// See [`Decoder::convert_import`](crate::stored::decoder::Decoder::convert_import).
     pub(crate) fit: fn(&Blob, bool) -> Result<Blob, String>,
     pub(crate) shapes: fn() -> Shapes,
 }

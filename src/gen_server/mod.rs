@@ -119,7 +119,7 @@ pub use reply::{Answer, BoxError, ReplyTo};
 ///     ) -> Result<Answer, BoxError> {
 ///         match call {
 ///             Call::Reward { more, to } => {
-///                 *points += more;
+///                 *points = points.checked_add(more).ok_or("too many points")?;
 ///                 to.reply(points)
 ///             }
 ///             Call::Points { to } => to.reply(points),
@@ -481,11 +481,15 @@ pub(crate) fn read_client_call<G: GenServer>(call: &[u8]) -> Result<G::Call, Str
     }
 }
 
-/// An imported call that [`read_call`] accepts: see [`Decoder::fit`].
+/// An imported call that [`read_call`] accepts: see [`Decoder::convert_import`].
 pub(crate) fn convert_call<G: GenServer>(call: &Blob, is_edited: bool) -> Result<Blob, String> {
     match read_call::<G>(call) {
         Ok(_) => Ok(call.clone()),
-        Err(_) => Decoder::<G::Call>::new(G::DROPPED).fit(call, ReadPurpose::Consume, is_edited),
+        Err(_) => Decoder::<G::Call>::new(G::DROPPED).convert_import(
+            call,
+            ReadPurpose::Consume,
+            is_edited,
+        ),
     }
 }
 
@@ -500,10 +504,10 @@ pub(crate) fn state_for_client<G: GenServer>(state: &[u8]) -> Result<Option<G::S
     let decoded = states::<G>()
         .decode(stored, ReadPurpose::Show)
         .map_err(error)?;
-    let is_unsteady = decoded
+    let is_nondeterministic = decoded
         .rewritten
-        .is_some_and(|rewritten| rewritten.is_unsteady);
-    Ok((!is_unsteady).then_some(decoded.value))
+        .is_some_and(|rewritten| rewritten.is_nondeterministic());
+    Ok((!is_nondeterministic).then_some(decoded.value))
 }
 
 /// The time, as one handler sees it.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::{self, REASON_MAX};
 use crate::encoding;
+use crate::encoding::origin::ValueOrigin;
 use crate::protocol::blob::Blob;
 use crate::protocol::sends::{ByteRange, RESULT_BYTES_MAX};
 
@@ -70,6 +71,10 @@ impl<T> From<T> for SendResult<T> {
 
 /// The place of the placeholder in a serialized call.
 pub(crate) fn placeholder_in(call: &[u8]) -> Result<ByteRange, String> {
+    // A call that is nothing but the result has its mark in the header of the placeholder.
+    if call == ValueOrigin::Own.marked_copy(PLACEHOLDER) {
+        return Ok((0, call.len() as u32));
+    }
     let windows = call.windows(PLACEHOLDER.len()).zip(0..);
     let mut starts = windows.filter(|it| it.0 == PLACEHOLDER).map(|it| it.1);
     match (starts.next(), starts.next()) {
@@ -103,13 +108,22 @@ pub(crate) fn of_failure(reason: &str) -> Blob {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::round_trip::write_checked;
 
     #[test]
     fn the_constants_are_the_serialized_variants() {
-        let written =
-            |it: SendResult<u8>| crate::round_trip::write_checked(&it).expect("it is serialized");
+        let written = |it: SendResult<u8>| encoding::write(&it).expect("it is serialized");
         assert_eq!(&*written(SendResult::PLACEHOLDER), PLACEHOLDER);
         assert_eq!(&*written(7.into()), [OK, &[7]].concat());
         assert!(of_failure(&"\u{10000}".repeat(RESULT_BYTES_MAX)).len() <= RESULT_BYTES_MAX);
+    }
+
+    #[test]
+    fn the_placeholder_is_found_in_a_marked_call() {
+        let result = SendResult::<u8>::PLACEHOLDER;
+        let place = |call: Result<Blob, _>| placeholder_in(&call.expect("it is serialized"));
+        let len = PLACEHOLDER.len() as u32;
+        assert_eq!(place(write_checked(&result)), Ok((0, len + 2)));
+        assert_eq!(place(write_checked(&(7, result))), Ok((4, len + 4)));
     }
 }

@@ -281,11 +281,11 @@ impl Node {
         for _ in 0..2 {
             let found = self.read_listed(kind, |local| Box::new(read_local::<G::Actor>(local)));
             let found = found.await?.downcast::<Result<LocalActors<_>, CallError>>();
-            let (actors, unsteady) = (*found.expect("it is the result of `read_local`"))?;
-            if unsteady.is_empty() {
+            let (actors, unstored) = (*found.expect("it is the result of `read_local`"))?;
+            if unstored.is_empty() {
                 return Ok(actors);
             }
-            self.migrate_states(unsteady, G::Actor::VERSION).await?;
+            self.migrate_states(unstored, G::Actor::VERSION).await?;
         }
         Err(CallError::OtherRelease)
     }
@@ -559,7 +559,7 @@ type LocalActors<S> = (Vec<LocalServer<S>>, Vec<Key>);
 /// Deserializes the actors that the shards have listed.
 fn read_local<G: GenServer>(local: Vec<ListedActor>) -> Result<LocalActors<G::State>, CallError> {
     let mut found = Vec::with_capacity(local.len());
-    let mut unsteady = Vec::new();
+    let mut unstored = Vec::new();
     for (key, data, version, keepers) in local {
         if data.is_empty() {
             continue;
@@ -570,7 +570,7 @@ fn read_local<G: GenServer>(local: Vec<ListedActor>) -> Result<LocalActors<G::St
             continue;
         };
         let Some(state) = state_for_client::<G>(state)? else {
-            unsteady.push(key);
+            unstored.push(key);
             continue;
         };
         let keepers = keepers.into_iter().map(|id| id.name).collect();
@@ -581,5 +581,5 @@ fn read_local<G: GenServer>(local: Vec<ListedActor>) -> Result<LocalActors<G::St
             version,
         });
     }
-    Ok((found, unsteady))
+    Ok((found, unstored))
 }

@@ -42,7 +42,7 @@ impl Node {
                 from = page.to;
                 for record in page.backups.into_iter().flatten() {
                     let key = record.key.clone();
-                    for (kind, name, reason) in self.failed_reads(record).await {
+                    for FailedRead { kind, name, reason } in self.failed_reads(record).await {
                         let item = UnreadableItem::new(kind, &key, &name);
                         let seen = ReadFailure::not_retried(clock::now_ms(), &reason);
                         unreadable.push(describe(item.clone(), seen.clone(), &names));
@@ -70,6 +70,10 @@ impl Node {
             "this release lacks the type, and has '{}' with the same methods, which looks like a rename; keep the stored `name`",
             hosted.name()
         );
-        vec![(UnreadableKind::Type, String::new(), reason)]
+        vec![FailedRead {
+            kind: UnreadableKind::Type,
+            name: String::new(),
+            reason,
+        }]
     }
 }

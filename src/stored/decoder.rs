@@ -8,16 +8,17 @@ use serde::de::DeserializeOwned;
 
 use crate::encoding::hidden_null::NULL;
 use crate::encoding::origin::ValueOrigin;
+use crate::encoding::packed::{ValueHeader, ordered_hash, unordered_hash};
 use crate::encoding::{self, Conversions};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::util::panics::caught;
 
 use super::compare::Comparison;
-use super::merge::cannot_keep;
+use super::departures::cannot_keep;
 
-/// Why a value is unreadable that cannot be stored before it is read.
-const UNSTEADY: &str = "its migration or a default gives another result at each read; leave such a field `None`, and let a handler fill it in";
+/// The error for a row or an event whose reads differ.
+const NONDETERMINISTIC: &str = "its migration or a default gives another result at each read; leave such a field `None`, and let a handler fill it in";
 
 /// A state, an event, a row or a call as an earlier release has stored it: see
 /// [`GenServer::migrate`](crate::GenServer::migrate).
@@ -70,16 +71,24 @@ pub(crate) struct Decoded<T> {
 }
 
 /// The MessagePack of a value that is not serialized as it was stored.
-pub(crate) struct Rewritten {
+pub(crate) struct Rewritten<B = Vec<u8>> {
     /// The value as this release writes it.
-    pub(crate) known: Vec<u8>,
+    pub(crate) known: B,
     /// The same with the fields that it does not know. None if there are none to keep.
-    pub(crate) complete: Option<Vec<u8>>,
+    pub(crate) complete: Option<B>,
     /// Whether it should replace the stored value: that has an earlier version, a dropped field or
     /// no mark, or needs a conversion.
     pub(crate) is_outdated: bool,
-    /// Whether two reads have given different values.
-    pub(crate) is_unsteady: bool,
+    pub(crate) second_read: SecondRead,
+}
+
+/// What a second read of a value has given, if it is migrated or has got defaults.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SecondRead {
+    Same,
+    /// A list has another order: it was shuffled, or it is a `HashSet`.
+    Reordered,
+    Different,
 }
 
 impl<'a> StoredValue<'a> {
@@ -142,10 +151,15 @@ impl fmt::Debug for StoredValue<'_> {
     }
 }
 
-impl Rewritten {
-    /// The MessagePack to store.
-    pub(crate) fn to_store(&self) -> &[u8] {
-        self.complete.as_deref().unwrap_or(&self.known)
+impl<B> Rewritten<B> {
+    /// The bytes to store.
+    pub(crate) fn to_store(&self) -> &B {
+        self.complete.as_ref().unwrap_or(&self.known)
+    }
+
+    /// Whether a state must be stored before anybody sees it. A needless write does no harm.
+    pub(crate) fn is_nondeterministic(&self) -> bool {
+        self.second_read != SecondRead::Same
     }
 }
 
@@ -174,7 +188,7 @@ impl<T: DeserializeOwned> Decoder<T> {
     }
 
     /// Deserializes or migrates a value, and checks nothing.
-    pub(crate) fn read(self, stored: &[u8]) -> Result<T, String> {
+    pub(crate) fn read_unchecked(self, stored: &[u8]) -> Result<T, String> {
         Ok(self.deserialize(StoredValue::parse(stored)?)?.0)
     }
 
@@ -230,7 +244,7 @@ impl<T: DeserializeOwned> Decoder<T> {
     }
 
     /// Like [`decode`](Self::decode), and if that fails, with these conversions.
-    pub(crate) fn convert(
+    pub(super) fn convert(
         self,
         stored: StoredValue<'_>,
         purpose: ReadPurpose,
@@ -256,16 +270,18 @@ impl<T: DeserializeOwned> Decoder<T> {
         purpose: ReadPurpose,
     ) -> Result<Decoded<T>, String> {
         let decoded = self.convert(stored, purpose, stored.fallback())?;
-        let must_be_steady = stored.origin == ValueOrigin::Own || stored.version < self.version;
+        let must_repeat = stored.origin == ValueOrigin::Own || stored.version < self.version;
         match &decoded.rewritten {
-            Some(rewritten) if rewritten.is_unsteady && must_be_steady => Err(UNSTEADY.to_owned()),
+            Some(rewritten) if rewritten.second_read == SecondRead::Different && must_repeat => {
+                Err(NONDETERMINISTIC.to_owned())
+            }
             _ => Ok(decoded),
         }
     }
 
     /// An imported value that this release can read: these bytes, or else their conversion.
     /// `is_edited` is whether a person or a tool may have written them.
-    pub(crate) fn fit(
+    pub(crate) fn convert_import(
         self,
         imported: &Blob,
         purpose: ReadPurpose,
@@ -283,11 +299,13 @@ impl<T: DeserializeOwned> Decoder<T> {
         };
         let Decoded { value, rewritten } = self.convert(stored, purpose, conversions)?;
         (self.discard)(value);
-        let bytes = rewritten.as_ref().map_or(stored.bytes, Rewritten::to_store);
+        let bytes = rewritten
+            .as_ref()
+            .map_or(stored.bytes, |rewritten| rewritten.to_store());
         encoding::join_state(self.version, bytes).map_err(|error| error.reason())
     }
 
-    /// Whether the program has a migration of its own.
+    /// Whether the program has a migration of its own. This runs it on a null.
     pub(crate) fn has_migration(self) -> bool {
         let null = StoredValue::parse(&[NULL]).expect("null has no version");
         let migrated = caught(|| (self.migrate)(0, null).map(self.discard));
@@ -358,8 +376,9 @@ impl LossCheck<'_> {
         comparison.probe(bytes, &|bytes| (self.read_again)(bytes, None));
         let has_dropped = comparison.remove(self.dropped);
         if origin == ValueOrigin::Own {
-            self.refuse_losses(&comparison)?;
+            refuse_renames(&comparison)?;
         }
+        self.refuse_losses(&comparison)?;
         let complete = match origin {
             ValueOrigin::Unmarked => None,
             _ => self.keep_unknown(&comparison, &known)?,
@@ -370,30 +389,38 @@ impl LossCheck<'_> {
             && comparison.structs.is_empty()
             && !comparison.is_rounded
             && !comparison.is_deduplicated;
-        let may_be_unsteady = self.is_migrated || comparison.has_defaults;
+        let second_read = if self.is_migrated || comparison.has_defaults {
+            self.second_read(&known)
+        } else {
+            SecondRead::Same
+        };
         Ok(Some(Rewritten {
             complete,
             is_outdated: needs_rewrite || has_dropped || can_be_marked,
-            is_unsteady: may_be_unsteady && self.is_unsteady(&known),
+            second_read,
             known,
         }))
     }
 
     fn refuse_losses(&self, comparison: &Comparison<'_>) -> Result<(), String> {
-        for short in &comparison.structs {
-            if let ([old, ..], [new, ..]) = (&short.fields[..], &short.missing[..]) {
-                let old = old.name;
-                return Err(format!(
-                    "it has the unknown field `{old}` and lacks `{new}`, which looks like a rename; write `#[serde(rename = \"{old}\")]`, or name `{old}` in `DROPPED`"
-                ));
-            }
-        }
-        // A value that is converted has been through JSON, which has only one kind of float.
-        let is_narrowed = comparison.is_narrowed && self.stored.conversions == Conversions::None;
-        let loss = if comparison.is_rounded || is_narrowed {
+        let StoredValue {
+            origin,
+            bytes,
+            conversions,
+            ..
+        } = self.stored;
+        let is_own = origin == ValueOrigin::Own;
+        let may_be_own = match origin {
+            ValueOrigin::Own | ValueOrigin::Unmarkable => true,
+            ValueOrigin::Unmarked => ValueHeader::split(bytes).is_none(),
+            ValueOrigin::Outside => false,
+        };
+        let is_rounded = comparison.is_rounded && may_be_own || comparison.is_narrowed && is_own;
+        // A value that needs all conversions has been through JSON, which has one kind of float.
+        let loss = if is_rounded && conversions != Conversions::All {
             "a number would be rounded"
-        } else if comparison.is_deduplicated {
-            "a list would lose its duplicates"
+        } else if comparison.is_deduplicated && is_own {
+            "a list or a map would lose its duplicates"
         } else {
             return Ok(());
         };
@@ -412,30 +439,37 @@ impl LossCheck<'_> {
             ReadPurpose::Show => None,
             ReadPurpose::Consume => comparison.fields().find(|field| !field.is_null()),
             ReadPurpose::Edit => {
-                let mut unplaced = comparison.structs.iter().filter(|short| !short.is_placed);
-                unplaced.find_map(|short| short.fields.first())
+                let mut unplaced = comparison.structs.iter().filter(|diff| !diff.is_placed);
+                unplaced.find_map(|diff| diff.fields.first())
             }
         };
         if let Some(field) = lost {
             return Err(cannot_keep(field.name));
         }
         let has_unknown = self.purpose == ReadPurpose::Edit && !comparison.structs.is_empty();
-        Ok(has_unknown.then(|| ValueOrigin::Own.of_copy(&comparison.complete(known))))
+        Ok(has_unknown.then(|| ValueOrigin::Own.marked_copy(&comparison.complete(known))))
     }
 
-    /// Whether a second read gives other bytes. A `HashMap` has its entries in any order, so this
-    /// only counts them.
-    fn is_unsteady(&self, known: &[u8]) -> bool {
-        let count = |bytes: &[u8]| {
-            let mut counts = [0_u32; 256];
-            for byte in bytes {
-                counts[usize::from(*byte)] += 1;
-            }
-            counts
-        };
+    fn second_read(&self, known: &[u8]) -> SecondRead {
         let mut again = Vec::with_capacity(known.len());
-        (self.read_again)(self.stored.bytes, Some(&mut again))
-            && again != known
-            && count(&again) != count(known)
+        let is_read = (self.read_again)(self.stored.bytes, Some(&mut again));
+        if !is_read || again == known || ordered_hash(&again) == ordered_hash(known) {
+            SecondRead::Same
+        } else if unordered_hash(&again) == unordered_hash(known) {
+            SecondRead::Reordered
+        } else {
+            SecondRead::Different
+        }
     }
+}
+
+fn refuse_renames(comparison: &Comparison<'_>) -> Result<(), String> {
+    let mut structs = comparison.structs.iter();
+    let renamed =
+        structs.find_map(|diff| Some((diff.fields.first()?.name, diff.missing.first()?.name)));
+    renamed.map_or(Ok(()), |(old, new)| {
+        Err(format!(
+            "it has the unknown field `{old}` and lacks `{new}`, which looks like a rename; write `#[serde(rename = \"{old}\")]`, or name `{old}` in `DROPPED` if it is gone for good"
+        ))
+    })
 }

@@ -1,14 +1,15 @@
 //! Each case stores JSON as a node would, and reads and writes it with another release's type.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::decoder::{Decoded, Decoder, NoMigration, ReadPurpose, StoredValue};
-use super::merge::merge;
+use super::decoder::{Decoded, Decoder, NoMigration, ReadPurpose, SecondRead, StoredValue};
+use super::departures;
+use super::merge::{ThreeVersions, merge};
 use crate::encoding::origin::ValueOrigin;
 use crate::encoding::{self, Conversions};
 
@@ -32,7 +33,7 @@ struct Cart {
 }
 
 fn stored(origin: ValueOrigin, value: &Value) -> Vec<u8> {
-    origin.of_copy(&encoding::write(value).unwrap())
+    origin.marked_copy(&encoding::write(value).unwrap())
 }
 
 fn decode<T>(origin: ValueOrigin, value: &Value, purpose: ReadPurpose) -> Result<Decoded<T>, String>
@@ -53,7 +54,21 @@ where
     edit(&mut decoded.value);
     let mut new = encoding::write_state(0, &decoded.value).unwrap().to_vec();
     if let Some(rewritten) = decoded.rewritten {
-        new = merge(rewritten.to_store(), &rewritten.known, &new)?;
+        let known = &rewritten.known;
+        let stored = rewritten.to_store();
+        let versions = ThreeVersions {
+            stored,
+            known,
+            new: &new,
+        };
+        let mut departed = Vec::new();
+        let merged = merge(
+            versions,
+            &|new| encoding::read::<T>(new).is_ok(),
+            &mut departed,
+        )?;
+        departures::check(&departed, &[known], &[&new])?;
+        new = merged;
     }
     assert_eq!(ValueOrigin::split(&new).0, ValueOrigin::Own);
     encoding::read(&new)
@@ -104,7 +119,14 @@ fn unchanged_items_keep_their_fields_and_removed_ones_take_them_along() {
 fn a_write_waits_if_a_field_has_no_certain_place() {
     let lines = json!([line(1, "a"), line(1, "b"), line(2, "c")]);
     let before = json!({"lines": lines, "gift": line(3, "d"), "named": {"x": line(4, "e")}});
-    let edits: [fn(&mut Cart); 5] = [
+    let edits: [fn(&mut Cart); 7] = [
+        |cart| cart.bought.extend(cart.gift.replace(Line { count: 9 })),
+        |cart| {
+            std::mem::swap(
+                cart.gift.as_mut().unwrap(),
+                cart.named.get_mut("x").unwrap(),
+            )
+        },
         |cart| cart.lines[2].count += 1,
         |cart| _ = cart.lines.remove(0),
         |cart| cart.bought = std::mem::take(&mut cart.lines),
@@ -127,6 +149,9 @@ enum Order {
     Paid {
         cents: u64,
     },
+    Returned {
+        count: u32,
+    },
 }
 
 #[test]
@@ -139,6 +164,123 @@ fn fields_are_kept_inside_tag_and_flatten_and_stay_out_of_another_variant() {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
+enum Status {
+    Open,
+    Closed,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Titled<T> {
+    title: T,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "kind", content = "of")]
+enum Adjacent {
+    Open(Line),
+    Closed(Line),
+}
+
+#[test]
+fn a_changed_tag_is_told_from_a_changed_field() {
+    let before = json!({"kind": "Open", "count": 1, "note": "a"});
+    assert!(edited(&before, |order| *order = Order::Returned { count: 1 }).is_err());
+    let before = json!({"kind": "Open", "of": line(1, "a")});
+    assert!(
+        edited(&before, |order| *order =
+            Adjacent::Closed(Line { count: 1 }))
+        .is_err()
+    );
+    let before = json!({"title": "Open", "note": "a"});
+    let after = Ok(json!({"title": "Closed", "note": "a"}));
+    assert_eq!(
+        edited(&before, |it: &mut Titled<String>| it.title =
+            "Closed".into()),
+        after
+    );
+    assert_eq!(
+        edited(&before, |it: &mut Titled<Status>| it.title = Status::Closed),
+        after
+    );
+}
+
+#[test]
+fn the_order_of_a_set_is_no_change() {
+    let lists = json!([[1, 1, 2], [3, 4], [5, 5, 6], [7, 8]]);
+    let players = json!([{"title": (0..20).collect::<Vec<_>>(), "level": 3}]);
+    for _ in 0..20 {
+        assert!(edited(&lists, |_: &mut HashSet<Vec<u8>>| {}).is_ok());
+        let after = edited(&players, |players: &mut Vec<Titled<HashSet<u8>>>| {
+            players[0].title = players[0].title.iter().copied().collect();
+        });
+        assert_eq!(after.unwrap()[0]["level"], 3);
+    }
+}
+
+#[test]
+fn a_key_with_an_unknown_field_is_unreadable() {
+    let read = |notes: &[&'static str]| {
+        #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
+        struct Key {
+            count: u32,
+            note: &'static str,
+        }
+        let seats: BTreeMap<_, _> = notes
+            .iter()
+            .map(|note| (Key { count: 1, note }, 0))
+            .collect();
+        let stored = encoding::write_state(0, &seats).unwrap();
+        let decoder = Decoder::<BTreeMap<Line, u8>>::new(&[]);
+        decoder
+            .decode(StoredValue::parse(&stored)?, ReadPurpose::Edit)
+            .map(drop)
+    };
+    assert!(read(&["a"]).is_err_and(|why| why.contains("`note`")));
+    assert!(read(&["a", "b"]).is_err());
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Account {
+    #[serde(alias = "owner")]
+    profile: Profile,
+}
+
+#[test]
+fn a_field_is_checked_under_its_alias() {
+    let reason = refusal::<Account>(&json!({"owner": {"email": "a"}}));
+    assert!(reason.contains("looks like a rename"), "{reason}");
+    let after = edited(
+        &json!({"owner": {"mail": "a", "new": 1}}),
+        |_: &mut Account| {},
+    );
+    assert_eq!(after, Ok(json!({"profile": {"mail": "a", "new": 1}})));
+}
+
+#[test]
+fn a_second_read_finds_a_permutation() {
+    let second_read = |migrate| {
+        let decoder = Decoder::<Vec<(u8, u8)>> {
+            version: 1,
+            migrate,
+            ..Decoder::new(&[])
+        };
+        let stored = stored(ValueOrigin::Own, &json!((0..50).collect::<Vec<_>>()));
+        let decoded = decoder.decode(StoredValue::parse(&stored).unwrap(), ReadPurpose::Edit);
+        decoded.unwrap().rewritten.unwrap().second_read
+    };
+    let shuffled = second_read(|_, old| {
+        Ok(old
+            .read::<HashSet<u8>>()?
+            .into_iter()
+            .map(|it| (it, 0))
+            .collect())
+    });
+    let numbered =
+        second_read(|_, old| Ok(old.read::<HashSet<u8>>()?.into_iter().zip(100..).collect()));
+    assert!(shuffled == SecondRead::Reordered && numbered == SecondRead::Different);
+}
+
+#[derive(Debug, Serialize, Deserialize)]
 struct Profile {
     #[serde(alias = "e_mail")]
     mail: Option<String>,
@@ -148,9 +290,10 @@ struct Profile {
 fn a_rename_is_unreadable_until_the_program_explains_it() {
     let reason = refusal::<Vec<Profile>>(&json!([{"email": "a"}]));
     assert!(reason.contains(r#"#[serde(rename = "email")]"#), "{reason}");
-    let explained = json!([{"e_mail": "a", "new": 1}, {"dropped": "b"}]);
-    let after = edited(&explained, |_: &mut Vec<Profile>| {});
-    assert_eq!(after, Ok(json!([{"mail": "a", "new": 1}, {"mail": null}])));
+    let explained = json!({"ann": {"e_mail": "a", "new": 1}, "bob": {"dropped": "b"}});
+    let after = edited(&explained, |_: &mut BTreeMap<String, Profile>| {});
+    let expected = json!({"ann": {"mail": "a", "new": 1}, "bob": {"mail": null}});
+    assert_eq!(after, Ok(expected));
 }
 
 #[test]
@@ -166,6 +309,7 @@ fn what_serde_would_round_or_merge_is_unreadable() {
     assert!(refusal::<BTreeSet<u8>>(&json!([1, 2, 1])).contains("duplicates"));
     let set = json!([line(2, "a"), line(1, "b")]);
     assert!(refusal::<BTreeSet<Line>>(&set).contains("`note`"));
+    assert!(refusal::<f32>(&json!(0.123_456_789_012)).contains("rounded"));
     let exact = edited(&json!([0.5, 3]), |_: &mut Vec<f32>| {});
     assert_eq!(exact, Ok(json!([0.5, 3.0])));
 }
@@ -218,7 +362,9 @@ fn only_a_migration_of_the_program_explains_a_loss() {
     };
     assert!(!is_read(|_, _| Err(NoMigration.into())) && is_read(|_, stored| stored.read()));
     let later = encoding::join_state(2, &renamed).unwrap();
-    let reason = decoder(|_, stored| stored.read()).read(&later).unwrap_err();
+    let reason = decoder(|_, stored| stored.read())
+        .read_unchecked(&later)
+        .unwrap_err();
     assert!(reason.contains("a later release"), "{reason}");
 }
 
@@ -232,7 +378,7 @@ struct Ticket {
 }
 
 #[test]
-fn a_random_default_is_unsteady_and_the_order_of_a_map_is_not() {
+fn a_random_default_is_nondeterministic_and_the_order_of_a_map_is_not() {
     let tags: BTreeMap<u8, u8> = (0..50).map(|tag| (tag, tag)).collect();
     let read = |ticket: &dyn erased_serde::Serialize| {
         let stored = encoding::write_state(0, &ticket).unwrap();

@@ -73,8 +73,10 @@ enum RootRole {
     Job,
     Calls,
     Reply,
-    /// A key, or the input of a job.
-    Unversioned,
+    /// The input of a job.
+    Input,
+    /// The key of a table. It has the version of the state, and no migration.
+    Key(Versioning),
     Versioned(Versioning),
 }
 
@@ -97,36 +99,34 @@ impl ReleaseTypes {
             roots.push(RootType { path, role, shapes });
         };
         let raise = format!("`const VERSION: u32 = {};`", G::VERSION.saturating_add(1));
-        let versioned = |path: &str, version, has_migration, next, migration| {
-            RootRole::Versioned(Versioning {
-                path: format!("{name} version {path}"),
-                version,
-                has_migration,
-                next,
-                migration,
-            })
+        let versioning = |path: &str, version, has_migration, next, migration| Versioning {
+            path: format!("{name} version {path}"),
+            version,
+            has_migration,
+            next,
+            migration,
         };
         add("", RootRole::Calls, shapes::of::<G::Call>());
         let has_migration = states::<G>().has_migration();
-        let role = versioned(
+        let role = RootRole::Versioned(versioning(
             "state",
             G::VERSION,
             has_migration,
             raise.clone(),
             " with `fn migrate`",
-        );
+        ));
         add(" state", role, shapes::of::<G::State>());
         if let Some(events) = G::EVENTS {
             let next = events.version.saturating_add(1);
             let next = format!("{raise} and `const EVENT_VERSION: u32 = {next};`");
             let has_migration = (events.has_migration)();
-            let role = versioned(
+            let role = RootRole::Versioned(versioning(
                 "event",
                 events.version,
                 has_migration,
                 next,
                 " with `fn migrate_event`",
-            );
+            ));
             add(" event", role, (events.shapes)());
         }
         for table in G::TABLES {
@@ -136,9 +136,19 @@ impl ReleaseTypes {
                 "{raise} and the table's `.version({}, ..)`",
                 table.version.saturating_add(1)
             );
-            let role = versioned(&format!("row {name}"), table.version, true, next, "");
+            let role = RootRole::Versioned(versioning(
+                &format!("row {name}"),
+                table.version,
+                true,
+                next,
+                "",
+            ));
             add(&format!(" table {name}"), RootRole::Table, Shapes::new());
-            add(&format!(" key {name}"), RootRole::Unversioned, key);
+            add(
+                &format!(" key {name}"),
+                RootRole::Key(versioning("state", G::VERSION, false, raise.clone(), "")),
+                key,
+            );
             add(&format!(" row {name}"), role, row);
         }
         for job in G::JOBS {
@@ -146,7 +156,7 @@ impl ReleaseTypes {
             add(&format!(" job {name}"), RootRole::Job, Shapes::new());
             add(
                 &format!(" input {name}"),
-                RootRole::Unversioned,
+                RootRole::Input,
                 (job.spec.shapes)(),
             );
         }
@@ -244,12 +254,12 @@ impl ReleaseTypes {
     /// The incompatible changes of one type. What lies below such a change is not listed.
     fn changes(&self, root: &RootType, before: &Lines, now: &Lines) -> Vec<String> {
         let mut is_raised = false;
-        if let RootRole::Versioned(versioning) = &root.role {
+        if let RootRole::Versioned(versioning) | RootRole::Key(versioning) = &root.role {
             let recorded = before
                 .get(&versioning.path)
                 .and_then(|line| line.kind.parse().ok());
             let recorded: u32 = recorded.unwrap_or(0);
-            if versioning.version < recorded {
+            if versioning.version < recorded && matches!(root.role, RootRole::Versioned(_)) {
                 return vec![format!(
                     "{} was {recorded}, and must not fall",
                     versioning.path
@@ -286,6 +296,11 @@ impl ReleaseTypes {
                 name,
                 is_variant: kind(before, parent).is_some_and(|kind| kind == "enum"),
                 is_raised,
+                dropped_sibling: self.dropped.iter().copied().find(|name| {
+                    let sibling = format!("{parent}.{name}");
+                    let is_gone = before.contains_key(&sibling) && !now.contains_key(&sibling);
+                    is_gone && !is_raised && !matches!(root.role, RootRole::Reply)
+                }),
             };
             let problem = match (before.get(path), now.get(path)) {
                 (Some(old), None) => self.removal(&change, old),
@@ -329,11 +344,15 @@ impl ReleaseTypes {
                 format!("was {}, and is {}; {advice}", old.kind, new.kind)
             }
             (Some(old), _) if old.is_required == Some(true) || old == new => return None,
-            (None, RootRole::Versioned(Versioning { next, .. })) if change.is_variant && !change.is_raised => {
+            (None, RootRole::Versioned(Versioning { next, .. }) | RootRole::Key(Versioning { next, .. }))
+                if change.is_variant && !change.is_raised => {
                 format!("is a new variant, which old nodes cannot read; write {next}")
             }
             (None, _) if !change.is_variant && self.dropped.contains(&change.name) => {
                 "is new, but old nodes would remove it, since `DROPPED` has its name; choose another".to_owned()
+            }
+            (None, _) if new.is_required == Some(false) && let Some(old) = change.dropped_sibling => {
+                format!("is new beside the dropped `{old}`, which old nodes take for a rename; add it in a later release")
             }
             _ => match new.is_required {
                 Some(true) => "is required now; give it `#[serde(default)]`".to_owned(),
@@ -364,6 +383,8 @@ struct PathChange<'a> {
     is_variant: bool,
     /// Whether the schema version of its type has risen.
     is_raised: bool,
+    /// A field of the same struct that this release drops, while old nodes still read it.
+    dropped_sibling: Option<&'a str>,
 }
 
 impl RootType {

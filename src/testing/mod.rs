@@ -1,6 +1,6 @@
 //! Test tools for your own actors. For most tests, a [`solo`] node is enough. [`Cluster`] runs
 //! several nodes. A [`Simulation`] injects faults into your actors in virtual time. [`replay`]
-//! reproduces a crash, and [`assert_compatible`] guards the calls. See
+//! reproduces a crash, and [`assert_compatible`] guards the stored types. See
 //! [testing](crate::guide::testing).
 //!
 //! [`simulate`](fn@simulate) checks one actor for linearizability, without assertions of yours.
@@ -110,7 +110,7 @@ pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<
     cx.caller = file.caller.map(Into::into);
     cx.is_replay = true;
     let mut state = match file.state {
-        Some(state) => crate::gen_server::states::<G>().read(&state)?,
+        Some(state) => crate::gen_server::states::<G>().read_unchecked(&state)?,
         None => server.init(&cx).await?,
     };
     server.handle_call(&cx, call, &mut state).await.map(drop)

@@ -118,14 +118,6 @@ impl Block {
             }
         }
         block.check_names()?;
-        if let Some(event) = &block.event
-            && block.others("RETENTION").next().is_none()
-        {
-            return fail(
-                event,
-                "say in this block which events to keep: `const RETENTION: Retention = Retention::UNLIMITED;` for all, or `Retention::DEFAULT` for the latest 16 MiB of each actor",
-            );
-        }
         block.functions.iter().try_for_each(|it| block.check(it))?;
         Ok(block)
     }

@@ -40,6 +40,7 @@ pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
         Ok(block) => {
             let parts = [
                 forbid_second_block,
+                require_retention,
                 handlers::generate,
                 client::generate,
                 interface::generate,
@@ -59,4 +60,13 @@ fn forbid_second_block(block: &Block) -> proc_macro2::TokenStream {
     let state = types::last_name(&block.state);
     let unique = format_ident!("_only_one_impl_block_of_{state}_can_have_the_attribute_actor");
     quote!(fn #unique() {})
+}
+
+/// This error stands beside the generated code, so that no others follow from it.
+fn require_retention(block: &Block) -> proc_macro2::TokenStream {
+    let advice = "say in this block which events to keep: `const RETENTION: Retention = Retention::UNLIMITED;` for all, or `Retention::DEFAULT` for the latest 16 MiB of each actor";
+    match (&block.event, block.others("RETENTION").next()) {
+        (Some(event), None) => syn::Error::new_spanned(event, advice).into_compile_error(),
+        _ => quote!(),
+    }
 }

@@ -48,8 +48,8 @@ pub struct ClusterConditions {
     pub restored_at: Epoch,
     /// The actor types whose schema differs between members, as during an upgrade.
     pub mixed: Vec<ActorKind>,
-    /// The pairs of actor types that have the same calls and no common host. One of each may be the
-    /// new name of the other.
+    /// The pairs of actor types that have the same named calls and no common host. One of each may
+    /// be the new name of the other.
     pub lookalikes: Vec<(ActorKind, ActorKind)>,
     /// See [`View::backup_id`].
     pub backup_id: ClusterId,
@@ -213,7 +213,9 @@ fn lookalikes(view: &View, schemas: &BTreeSet<&Schema>) -> Vec<(ActorKind, Actor
         .iter()
         .flat_map(|one| schemas.iter().map(move |other| (one, other)));
     pairs
-        .filter(|(one, other)| one.calls == other.calls && !has_both(one.kind, other.kind))
+        .filter(|(one, other)| {
+            one.calls == other.calls && one.calls != 0 && !has_both(one.kind, other.kind)
+        })
         .map(|(one, other)| (one.kind, other.kind))
         .collect()
 }

@@ -94,7 +94,7 @@ impl ValueForms {
         } else {
             // The state is always the first value, and keeps its mark.
             if of_values.starts_with(ORIGINS[1].0) {
-                content.state = ValueOrigin::Own.of_copy(&content.state).into();
+                content.state = ValueOrigin::Own.marked_copy(&content.state).into();
             }
             content.is_edited = true;
         }
@@ -135,7 +135,7 @@ fn shaped(value: &[u8], origin: &str, details: &str) -> Vec<u8> {
         let mut entry = Vec::from(bytes.first_chunk::<1>().copied().unwrap_or_default());
         for (letter, part) in PARTS.into_iter().zip(parts(&bytes)) {
             if details.contains(letter) {
-                entry.extend(ValueOrigin::Own.of_copy(part));
+                entry.extend(ValueOrigin::Own.marked_copy(part));
             } else {
                 entry.extend(part);
             }

@@ -28,7 +28,7 @@ const OVERHEAD_BYTES: usize = 16;
 ///
 /// ```
 /// # use serde::{Deserialize, Serialize};
-/// use statekeeper::{Answer, BoxError, Context, GenServer, History, Retention};
+/// use statekeeper::{Answer, BoxError, Context, EventType, GenServer, History, Retention};
 ///
 /// struct Room;
 ///
@@ -39,6 +39,7 @@ const OVERHEAD_BYTES: usize = 16;
 ///
 /// impl GenServer for Room {
 ///     const NAME: &'static str = "room";
+///     const EVENTS: Option<EventType> = Some(EventType::of::<Self>());
 ///     type State = ();
 ///     type Call = String;
 ///
@@ -150,7 +151,7 @@ impl<G: GenServer> Context<G> {
         }
         // An event that cannot be read would stop every reader, and is never rewritten.
         let unreadable = |reason| about(CallError::Codec(reason));
-        let again = events::<G>().read(&data).map_err(unreadable)?;
+        let again = events::<G>().read_unchecked(&data).map_err(unreadable)?;
         if cfg!(debug_assertions) || has_hidden_null(event, &data) {
             round_trip::check_state(event, &data, again, drop).map_err(unreadable)?;
         }

@@ -1,6 +1,5 @@
 //! The API with which a handler reads and edits a table.
 
-use std::any::TypeId;
 use std::borrow::Borrow;
 use std::fmt;
 use std::marker::PhantomData;
@@ -18,7 +17,7 @@ use super::load::table_error;
 use super::maps::TableMaps;
 use super::reader;
 use super::rows::{RangeCursor, Rows};
-use super::session::TableSession;
+use super::session::{TableSession, UnkeptField};
 use super::table_type::TableType;
 
 /// An open [`Table`] of this actor: see [`Context::table`].
@@ -148,17 +147,16 @@ impl<'a, K: TableKey, V: TableRow> TableHandle<'a, K, V> {
         let state = &mut *self.session.lock();
         let (journal, maps) = state.tables[self.place].typed::<K, V>();
         let replaced = maps.keys.get(&key).copied();
-        let edits = &mut state.unknown_fields;
-        let entry = match replaced.filter(|_| maps.unknown.is_some()) {
-            Some(replaced) => reader::keep_unknown(maps.decoder, journal.entry(replaced), &entry)
-                .unwrap_or_else(|reason| {
-                    edits.unplaced = Some((name, reason));
-                    entry.clone()
-                }),
-            None => entry,
-        };
-        if replaced.is_none() && !edits.inserted.contains(&TypeId::of::<V>()) {
-            edits.inserted.push(TypeId::of::<V>());
+        let mut entry = entry;
+        if let Some(replaced) = replaced.filter(|_| maps.loss_reason.is_some()) {
+            let edits = &mut state.unknown_fields;
+            let table = Some(name);
+            edits.table = table;
+            let entries = (journal.entry(replaced), &entry);
+            match reader::keep_unknown(maps.decoder, entries, &mut edits.departures) {
+                Ok(merged) => entry = merged,
+                Err(reason) => edits.unplaced = Some(UnkeptField { table, reason }),
+            }
         }
         if replaced.is_some_and(|replaced| *journal.entry(replaced) == *entry) {
             return Ok(());
@@ -190,15 +188,15 @@ impl<'a, K: TableKey, V: TableRow> TableHandle<'a, K, V> {
         };
         let (key, row) = entry::read_again(journal.entry(removed));
         let tombstone = entry::tombstone_of(journal.entry(removed));
-        let unknown = maps.unknown.as_ref().and_then(|_| {
-            reader::check_row::<K, V>(maps.decoder, journal.entry(removed))
-                .ok()?
-                .unknown
-        });
+        let may_have_unknown = maps.loss_reason.as_ref();
+        let departure =
+            may_have_unknown.and_then(|_| reader::removal(maps.decoder, journal.entry(removed)));
         let change = KeyChange::Remove(Some(removed));
         self.session.edit(state, self.place, &tombstone, change)?;
-        let removed = unknown.map(|reason| (TypeId::of::<V>(), (name, reason)));
-        state.unknown_fields.removed.extend(removed);
+        if let Some(departure) = departure {
+            state.unknown_fields.departures.push(departure);
+            state.unknown_fields.table = Some(name);
+        }
         let (_, maps) = state.tables[self.place].typed::<K, V>();
         maps.remove(&key, &row);
         Ok(Some(row))
@@ -209,9 +207,11 @@ impl<'a, K: TableKey, V: TableRow> TableHandle<'a, K, V> {
     pub fn clear(&mut self) {
         let state = &mut *self.session.lock();
         let table = &mut state.tables[self.place];
-        let unknown = table.typed::<K, V>().1.unknown.clone();
-        let removed = unknown.map(|reason| (TypeId::of::<V>(), (table.name, reason)));
-        state.unknown_fields.removed.extend(removed);
+        if let Some(reason) = table.typed::<K, V>().1.loss_reason.clone() {
+            let table = Some(table.name);
+            state.unknown_fields.cleared = Some(UnkeptField { table, reason });
+            state.unknown_fields.table = table;
+        }
         state.clear(self.place);
     }
 

@@ -133,6 +133,7 @@ impl<'a, K: TableKey, V: TableRow, I: Ord + Clone + Send + 'static> IndexHandle<
             edit_count: None,
             passed: BTreeSet::new(),
             missed: BTreeSet::new(),
+            removed: BTreeSet::new(),
         };
         Rows::new(self.session, self.place, move |journal, maps, side| {
             cursor.step(journal, maps, side)
@@ -151,6 +152,8 @@ struct IndexCursor<K, I> {
     passed: BTreeSet<K>,
     /// The keys of the rows that were moved behind it before it has reached them.
     missed: BTreeSet<K>,
+    /// The keys of the rows that were removed before it has reached them.
+    removed: BTreeSet<K>,
 }
 
 impl<K: TableKey, I: IndexValue> IndexCursor<K, I> {
@@ -194,18 +197,27 @@ impl<K: TableKey, I: IndexValue> IndexCursor<K, I> {
             let (key, row) = entry::read_again(journal.entry(id));
             (index.position(&key, &row), key)
         };
-        let Some((before, key)) = change.replaced().map(locate) else {
+        let before = change.replaced().map(locate);
+        let after = matches!(change, KeyChange::Put(_)).then(|| locate(entry));
+        let Some((_, key)) = before.as_ref().or(after.as_ref()) else {
             return;
         };
-        let is_behind = |position| self.range.contains(position) && !self.rest.contains(position);
-        if self.missed.contains(&key) || self.passed.contains(&key) {
+        if self.missed.contains(key) || self.passed.contains(key) {
             return;
         }
-        let after = matches!(change, KeyChange::Put(_)).then(|| locate(entry).0);
-        if is_behind(&before) {
-            self.passed.insert(key);
-        } else if self.rest.contains(&before) && after.as_ref().is_some_and(is_behind) {
-            self.missed.insert(key);
+        let is_behind = |(position, _): &((I, KeyBound<K>), K)| {
+            self.range.contains(position) && !self.rest.contains(position)
+        };
+        let was_ahead = match &before {
+            Some((position, _)) => self.rest.contains(position),
+            None => self.removed.remove(key),
+        };
+        if before.as_ref().is_some_and(is_behind) {
+            self.passed.insert(key.clone());
+        } else if was_ahead && after.is_none() {
+            self.removed.insert(key.clone());
+        } else if was_ahead && after.as_ref().is_some_and(is_behind) {
+            self.missed.insert(key.clone());
         }
     }
 }

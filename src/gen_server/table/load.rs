@@ -73,7 +73,7 @@ impl TableLoad<'_> {
         for rows in rows.chunks(ROWS_AT_ONCE) {
             for row in rows {
                 let entry = table.journal.entry(*row);
-                match table.maps.migrate(entry) {
+                match table.maps.check_row(entry) {
                     Ok(None) => {}
                     Ok(Some(migrated)) => table.journal.migrate(*row, &migrated),
                     Err(reason) => {

@@ -45,7 +45,9 @@ pub(super) trait AnyMaps: Any + Send {
     /// Ends a replay, and deserializes the live keys that it has linked by their bytes.
     fn end_replay(&mut self, journal: &LoadedJournal) -> Result<(), String>;
     /// Checks that a live row is readable. Returns its new entry if it is outdated.
-    fn migrate(&mut self, entry: &[u8]) -> Result<Option<Blob>, String>;
+    fn check_row(&mut self, entry: &[u8]) -> Result<Option<Blob>, String>;
+    /// The MessagePack of a loaded row, without its unknown fields.
+    fn known_row(&self, entry: &[u8]) -> Vec<u8>;
     /// Takes back an edit with this entry.
     fn undo(&mut self, journal: &LoadedJournal, entry: RowId, change: KeyChange);
     /// The same maps without rows.
@@ -61,7 +63,7 @@ pub(super) struct TableMaps<K, V> {
     key_bytes: BTreeMap<Vec<u8>, RowId>,
     links_by_bytes: bool,
     /// Why a write waits that would lose an unknown field. None if no loaded row had one.
-    pub(super) unknown: Option<String>,
+    pub(super) loss_reason: Option<String>,
     indexes: Vec<(IndexId, Box<dyn AnyIndex<K, V>>)>,
 }
 
@@ -122,7 +124,7 @@ impl<K: TableKey, V: TableRow> TableMaps<K, V> {
             keys: BTreeMap::new(),
             key_bytes: BTreeMap::new(),
             links_by_bytes: false,
-            unknown: None,
+            loss_reason: None,
             indexes: Vec::new(),
         }
     }
@@ -218,7 +220,7 @@ impl<K: TableKey, V: TableRow> AnyMaps for TableMaps<K, V> {
                 Some(Ok(key)) => link(&mut self.keys, key, row),
                 _ => link(
                     &mut self.key_bytes,
-                    ValueOrigin::Unmarked.of_copy(key.bytes()),
+                    ValueOrigin::Unmarked.marked_copy(key.bytes()),
                     row,
                 ),
             },
@@ -239,10 +241,14 @@ impl<K: TableKey, V: TableRow> AnyMaps for TableMaps<K, V> {
         Ok(())
     }
 
-    fn migrate(&mut self, entry: &[u8]) -> Result<Option<Blob>, String> {
+    fn check_row(&mut self, entry: &[u8]) -> Result<Option<Blob>, String> {
         let checked = reader::check_row::<K, V>(self.decoder, entry)?;
-        self.unknown = self.unknown.take().or(checked.unknown);
+        self.loss_reason = self.loss_reason.take().or(checked.loss_reason);
         Ok(checked.replacement)
+    }
+
+    fn known_row(&self, entry: &[u8]) -> Vec<u8> {
+        reader::known_row(self.decoder, entry)
     }
 
     fn undo(&mut self, journal: &LoadedJournal, entry: RowId, change: KeyChange) {

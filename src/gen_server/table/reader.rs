@@ -1,9 +1,11 @@
 //! Reads the keys and rows that another release may have stored. `stored/mod.rs` has the rules.
 
+use crate::encoding::packed::{ordered_hash, unordered_hash};
 use crate::encoding::{self, Conversions};
 use crate::protocol::blob::Blob;
-use crate::stored::decoder::{Decoder, ReadPurpose, Rewritten, StoredValue};
-use crate::stored::merge;
+use crate::stored::decoder::{Decoder, ReadPurpose, StoredValue};
+use crate::stored::departures::{DepartedValue, cannot_keep};
+use crate::stored::merge::{ThreeVersions, merge, unknown_name};
 
 use super::definition::{TableKey, TableRow};
 use super::entry::{self, JournalEntry};
@@ -16,7 +18,7 @@ pub(super) struct CheckedRow {
     /// The entry that replaces it, if it is outdated.
     pub(super) replacement: Option<Blob>,
     /// Why a write waits that would lose its unknown fields. None if it has none.
-    pub(super) unknown: Option<String>,
+    pub(super) loss_reason: Option<String>,
 }
 
 /// Deserializes a key for a replay. Only [`check_row`] finds out whether all of it is read.
@@ -36,23 +38,28 @@ pub(super) fn check_row<K: TableKey, V: TableRow>(
     let new_key = new_key.map_err(|why| format!("a key: {why}"))?.rewritten;
     let new_row = rows.decode_entry(row, ReadPurpose::Edit);
     let new_row = new_row.map_err(|why| format!("a row: {why}"))?.rewritten;
-    let unknown = new_row.as_ref().and_then(why_it_is_kept);
+    let loss_reason = new_row.as_ref().and_then(|row| {
+        Some(cannot_keep(unknown_name(
+            row.complete.as_ref()?,
+            &row.known,
+        )))
+    });
     let [new_key, new_row] = [new_key, new_row].map(|part| part.filter(|part| part.is_outdated));
     if new_key.is_none() && new_row.is_none() {
         let replacement = None;
         return Ok(CheckedRow {
             replacement,
-            unknown,
+            loss_reason,
         });
     }
-    let key = new_key.as_ref().map_or(key.bytes(), Rewritten::to_store);
-    let row = new_row.as_ref().map_or(row.bytes(), Rewritten::to_store);
+    let key = new_key.as_ref().map_or(key.bytes(), |key| key.to_store());
+    let row = new_row.as_ref().map_or(row.bytes(), |row| row.to_store());
     let migrated = entry::join(rows.version, key, row, MIGRATED_BYTES_MAX);
     let migrated = migrated.map_err(|error| error.reason())?;
     entry::read::<K, V>(&migrated).map_err(|reason| format!("a migrated row: {reason}"))?;
     Ok(CheckedRow {
         replacement: Some(migrated),
-        unknown,
+        loss_reason,
     })
 }
 
@@ -62,27 +69,57 @@ pub(super) fn check_row<K: TableKey, V: TableRow>(
 /// The reason why the write must wait.
 pub(super) fn keep_unknown<V: TableRow>(
     rows: Decoder<V>,
-    replaced: &[u8],
-    new: &Blob,
+    (replaced, new): (&[u8], &Blob),
+    departures: &mut Vec<DepartedValue>,
 ) -> Result<Blob, String> {
-    let decoded = rows.decode(JournalEntry::parse_row(replaced).1, ReadPurpose::Edit)?;
-    let Some(Rewritten {
-        known,
-        complete: Some(complete),
-        ..
-    }) = decoded.rewritten
-    else {
+    let Some((stored, known)) = with_and_without_unknown(rows, replaced) else {
         return Ok(new.clone());
     };
     let (key, row) = JournalEntry::parse_row(new);
-    if known == row.bytes() {
+    let versions = ThreeVersions {
+        stored: &stored,
+        known: &known,
+        new: row.bytes(),
+    };
+    if ordered_hash(versions.known) == ordered_hash(versions.new) {
         return Ok(replaced.into());
     }
-    let merged = merge::merge(&complete, &known, row.bytes())?;
+    let merged = merge(
+        versions,
+        &|row| encoding::read::<V>(row).is_ok(),
+        departures,
+    )?;
+    if unordered_hash(versions.known) != unordered_hash(versions.new) {
+        departures.push(DepartedValue::changed(
+            &known,
+            unknown_name(&stored, &known),
+        ));
+    }
     entry::join(rows.version, key.bytes(), &merged, MIGRATED_BYTES_MAX)
         .map_err(|error| error.reason())
 }
 
-fn why_it_is_kept(row: &Rewritten) -> Option<String> {
-    Some(merge::would_lose(row.complete.as_ref()?, &row.known))
+/// The departure of a loaded row that is removed. None if it has no unknown field.
+pub(super) fn removal<V: TableRow>(rows: Decoder<V>, entry: &[u8]) -> Option<DepartedValue> {
+    let (stored, known) = with_and_without_unknown(rows, entry)?;
+    Some(DepartedValue::removed(
+        &known,
+        unknown_name(&stored, &known),
+    ))
+}
+
+/// The MessagePack of a loaded row, without its unknown fields.
+pub(super) fn known_row<V: TableRow>(rows: Decoder<V>, entry: &[u8]) -> Vec<u8> {
+    let as_it_is = || JournalEntry::parse_row(entry).1.bytes().to_vec();
+    with_and_without_unknown(rows, entry).map_or_else(as_it_is, |(_, known)| known)
+}
+
+/// None if the loaded row has no unknown field.
+fn with_and_without_unknown<V: TableRow>(
+    rows: Decoder<V>,
+    entry: &[u8],
+) -> Option<(Vec<u8>, Vec<u8>)> {
+    let decoded = rows.decode(JournalEntry::parse_row(entry).1, ReadPurpose::Edit);
+    let rewritten = decoded.ok()?.rewritten?;
+    Some((rewritten.complete?, rewritten.known))
 }

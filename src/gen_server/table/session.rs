@@ -4,14 +4,13 @@
 //! Its drop puts the tables back, with their pending edits. The next session finds out from its
 //! backup whether those were committed. So a failed request needs no further step.
 
-use std::any::{Any, TypeId};
+use std::any::Any;
 use std::mem::{replace, take};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use smallvec::SmallVec;
 
 use crate::call::CallTransport;
 use crate::call::tables::TableLease;
@@ -25,6 +24,7 @@ use crate::protocol::tables::{
     StoredTable, TableCommit,
 };
 use crate::protocol::types::{Key, is_page};
+use crate::stored::departures::{self, DepartedValue};
 use crate::util::discard::discard;
 use crate::util::sync::lock;
 
@@ -85,14 +85,21 @@ pub(super) struct SessionState {
 pub(super) struct UnknownFieldEdits {
     /// A replaced row whose fields had no place in the new one.
     pub(super) unplaced: Option<UnkeptField>,
-    /// The removed rows that had such fields, by their type.
-    pub(super) removed: Vec<(TypeId, UnkeptField)>,
-    /// The types of the rows that were inserted. A removed row may have become one of them.
-    pub(super) inserted: SmallVec<TypeId, 2>,
+    /// A cleared table that had such fields. Any inserted row may be one of its own.
+    pub(super) cleared: Option<UnkeptField>,
+    /// The changed and removed rows that had such fields.
+    pub(super) departures: Vec<DepartedValue>,
+    /// The table of the latest such edit.
+    pub(super) table: Option<&'static str>,
 }
 
-/// The table of a field that an edit would lose, and the reason for the registry.
-pub(crate) type UnkeptField = (&'static str, String);
+/// An unknown field that a write would lose.
+#[derive(Clone)]
+pub(crate) struct UnkeptField {
+    /// None for one of the state.
+    pub(crate) table: Option<&'static str>,
+    pub(crate) reason: String,
+}
 
 /// What the cache keeps of an actor.
 #[derive(Default)]
@@ -172,12 +179,44 @@ impl TableSession {
         }
     }
 
-    /// Why the edits must wait for another release, if they may lose an unknown field.
-    pub(crate) fn unkept_field(&self) -> Option<UnkeptField> {
-        let edits = &self.lock().unknown_fields;
-        let mut removed = edits.removed.iter();
-        let moved = removed.find_map(|(row, field)| edits.inserted.contains(row).then_some(field));
-        edits.unplaced.as_ref().or(moved).cloned()
+    /// Whether the edits have touched a row with unknown fields.
+    pub(crate) fn has_met_unknown_fields(&self) -> bool {
+        self.lock().unknown_fields.table.is_some()
+    }
+
+    /// Checks that the request loses no unknown field of a row, and has moved none of these structs
+    /// of its state. `state` is that before and after the request, without unknown fields.
+    pub(crate) fn check_unknown_fields(
+        &self,
+        of_state: &[DepartedValue],
+        state: [&[u8]; 2],
+    ) -> Result<(), UnkeptField> {
+        let session = self.lock();
+        let mut before = Vec::new();
+        let mut after = Vec::new();
+        for LoadedTable { journal, maps, .. } in &session.tables {
+            let known = |row| maps.known_row(journal.entry(row));
+            for (entry, change) in journal.pending_edits() {
+                before.extend(change.replaced().map(known));
+                after.extend(matches!(change, KeyChange::Put(_)).then(|| known(entry)));
+            }
+        }
+        let edits = &session.unknown_fields;
+        let cleared = edits.cleared.as_ref().filter(|_| !after.is_empty());
+        if let Some(field) = edits.unplaced.as_ref().or(cleared) {
+            return Err(field.clone());
+        }
+        let [before, after] = [(&before, state[0]), (&after, state[1])].map(|(rows, state)| {
+            rows.iter()
+                .map(Vec::as_slice)
+                .chain([state])
+                .collect::<Vec<_>>()
+        });
+        let departures = [&edits.departures, of_state].concat();
+        departures::check(&departures, &before, &after).map_err(|reason| UnkeptField {
+            table: edits.table,
+            reason,
+        })
     }
 
     /// Why the last table could not be opened, or else why an edit was rejected.

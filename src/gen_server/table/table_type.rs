@@ -156,7 +156,7 @@ impl TableList {
             let JournalEntry { key, row } = JournalEntry::parse(&entry.data)?;
             let is_live = later_keys.insert(key.bytes()) && row.is_some();
             if is_live && !encoding::is_later(&entry.data, table.version) {
-                maps.migrate(&entry.data)?;
+                maps.check_row(&entry.data)?;
             }
         }
         Ok(())

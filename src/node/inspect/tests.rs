@@ -38,8 +38,10 @@ fn queries_are_written_as_recorded() {
                 actor_type: "till".into(),
                 state_version: 2,
                 state: b"state".into(),
+                is_edited: false,
             }]),
         ),
+        ("read sample", NodeQuery::ReadSample(vec![7, u64::MAX])),
     ];
     let read = |bytes: &[u8]| {
         let line = String::from_utf8(bytes.to_vec()).ok()?;

@@ -23,7 +23,7 @@ use super::done::Done;
 use super::history::HistoryEditor;
 use super::hosting::{HandlerFuture, HandlerInput, Hosting, OF_ITS_TYPE};
 use super::live::{DecodedState, Live, state_error, unreadable_state};
-use super::{tables, unreadable};
+use super::{tables, unknown_fields, unreadable};
 use crate::runtime::sends::outbox;
 use crate::runtime::this_node::ThisNode;
 
@@ -220,11 +220,13 @@ impl Live {
         let known = rewritten.as_ref().map(|rewritten| &rewritten.known);
         let before = known.or(backup.state());
         // The reply may show a value that the next read of the backup would not give again.
-        let unsteady = rewritten.as_ref().filter(|rewritten| rewritten.is_unsteady);
+        let unstored = rewritten
+            .as_ref()
+            .filter(|rewritten| rewritten.is_nondeterministic());
         let is_read_only = mode.contains(CallMode::READ_ONLY);
         if call::is_refusal(&reply) {
             instance.usage.record_refusal();
-            if let Some(migrated) = unsteady.map(|rewritten| rewritten.to_store().clone()) {
+            if let Some(migrated) = unstored.map(|rewritten| rewritten.to_store().clone()) {
                 discard(state.take());
                 return Ok(Done::plain(reply, StateChange::State(migrated)));
             }
@@ -276,18 +278,17 @@ impl Live {
         if let Some(edit) = history {
             editor.edit(&mut done, edit)?;
         }
-        let mut is_outdated = unsteady.is_some();
+        let mut is_outdated = unstored.is_some();
+        let mut has_met_unknown = false;
         if let Some(session) = tables {
-            if let Some((table, reason)) = session.unkept_field() {
-                return Err(self.await_release((instance, this_node), Some(table), reason));
-            }
+            has_met_unknown = session.has_met_unknown_fields();
             editor.edit_tables(&mut done, session)?;
             // The version of the state keeps the actor on the nodes that can read its new rows.
             let is_earlier = |state: &Blob| encoding::is_earlier(state, hosting.version);
             is_outdated |= done.change.tables.is_some() && backup.state().is_some_and(is_earlier);
         }
         let is_read = is_unchanged && backup.state().is_some() && !is_outdated;
-        if is_read && !cfg!(debug_assertions) && !hosting.checks_read() {
+        if is_read && !has_met_unknown && !cfg!(debug_assertions) && !hosting.checks_read() {
             return Ok(done);
         }
         let now = value.rewrite(hosting.version, before);
@@ -309,17 +310,19 @@ impl Live {
         }
         let checked = hosting.check(&*value, &now, is_changed);
         checked.map_err(|reason| unreadable_state(instance, reason))?;
-        if is_changed || is_outdated {
-            if let Some(before) = rewritten {
-                *rewritten = match before.after_write(&now) {
-                    Ok(after) => after,
-                    Err(reason) => {
-                        return Err(self.await_release((instance, this_node), None, reason));
-                    }
-                };
+        let is_written = is_changed || is_outdated;
+        let complete = rewritten.as_ref().and_then(|state| state.complete.as_ref());
+        let mut kept = None;
+        if has_met_unknown || is_written && complete.is_some() {
+            match unknown_fields::keep(hosting, (before, complete), &now, done.tables.as_deref()) {
+                Ok(state) => kept = state,
+                Err(field) => return Err(self.await_release((instance, this_node), field)),
             }
-            let complete = rewritten.as_ref().map(|after| after.to_store().clone());
+        }
+        if is_written {
+            let complete = kept.as_ref().map(|state| state.to_store().clone());
             done.change.state = StateChange::State(complete.unwrap_or(now));
+            *rewritten = kept;
         }
         Ok(done)
     }

@@ -22,7 +22,7 @@ use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::Delivery;
 use crate::protocol::types::DurabilityMode;
 use crate::round_trip;
-use crate::stored::decoder::{Decoded, ReadPurpose, StoredValue};
+use crate::stored::decoder::{Decoded, ReadPurpose, Rewritten, StoredValue};
 use crate::trace::variants::{self, VariantOf};
 use crate::util::discard::discard;
 
@@ -30,7 +30,7 @@ use super::activation::Instance;
 use super::costs::MethodCosts;
 use super::done::Done;
 use super::failures::report_error;
-use super::live::{AnyState, DecodedState, Live, RewrittenState};
+use super::live::{AnyState, DecodedState, Live};
 use crate::runtime::this_node::ThisNode;
 
 /// Why the downcast of a state or of the handlers succeeds.
@@ -58,7 +58,7 @@ pub(crate) trait AnyHandlers: Any + Send + Sync {
     fn variants(&self) -> &'static [&'static str];
     /// Checks that a call can be deserialized.
     fn check_call(&self, call: &[u8]) -> Result<(), String>;
-    /// See [`Decoder::fit`](crate::stored::decoder::Decoder::fit).
+    /// See [`Decoder::convert_import`](crate::stored::decoder::Decoder::convert_import).
     fn convert_call(&self, call: &Blob, is_edited: bool) -> Result<Blob, String>;
     /// Like [`convert_call`](Self::convert_call), for a state.
     fn convert_state(&self, state: &Blob, is_edited: bool) -> Result<Blob, String>;
@@ -181,13 +181,13 @@ impl<G: GenServer> AnyHandlers for G {
     }
 
     fn convert_state(&self, state: &Blob, is_edited: bool) -> Result<Blob, String> {
-        states::<G>().fit(state, ReadPurpose::Edit, is_edited)
+        states::<G>().convert_import(state, ReadPurpose::Edit, is_edited)
     }
 
     fn read_state(&self, backup: &[u8]) -> Result<Box<DecodedState>, String> {
         let stored = StoredValue::parse(backup)?;
         let Decoded { value, rewritten } = states::<G>().decode(stored, ReadPurpose::Edit)?;
-        let rewritten = rewritten.map(|rewritten| RewrittenState::new(G::VERSION, rewritten));
+        let rewritten = rewritten.map(|rewritten| with_version(G::VERSION, rewritten));
         // The advice at the end keeps a node of 0.2.19 from taking this for a call that is too
         // large.
         let rewritten = (rewritten.transpose())
@@ -197,12 +197,17 @@ impl<G: GenServer> AnyHandlers for G {
 
     fn check_round_trip(&self, state: &dyn Any, written: &[u8]) -> Result<(), String> {
         let state: &G::State = state.downcast_ref().expect(OF_ITS_TYPE);
-        round_trip::check_state(state, written, states::<G>().read(written)?, discard)
+        round_trip::check_state(
+            state,
+            written,
+            states::<G>().read_unchecked(written)?,
+            discard,
+        )
     }
 
     fn redacted(&self, state: Option<&Blob>, call: &[u8]) -> Result<(Option<Blob>, Blob), String> {
         let mut call = read_call::<G>(call)?;
-        let state = state.map(|state| states::<G>().read(state));
+        let state = state.map(|state| states::<G>().read_unchecked(state));
         let mut state = state.transpose()?;
         self.redact(state.as_mut(), &mut call);
         let redacted = state
@@ -229,6 +234,16 @@ impl<G: GenServer> AnyHandlers for G {
         let job = job_type::<G>(&start.job.kind).expect("the caller has found its type");
         (job.run)(self, start)
     }
+}
+
+fn with_version(version: u32, state: Rewritten) -> Result<Box<Rewritten<Blob>>, CallError> {
+    let join = |bytes: Vec<u8>| encoding::join_state(version, &bytes);
+    Ok(Box::new(Rewritten {
+        known: join(state.known)?,
+        complete: state.complete.map(join).transpose()?,
+        is_outdated: state.is_outdated,
+        second_read: state.second_read,
+    }))
 }
 
 fn job_type<G: GenServer>(kind: &str) -> Option<&'static JobType<G>> {

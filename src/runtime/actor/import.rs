@@ -97,7 +97,7 @@ impl Live {
         };
         if content.is_edited && this_node.transport.conditions().guards_stored_values() {
             for entry in content.entries_mut() {
-                *entry = ValueOrigin::Outside.of_copy(entry).into();
+                *entry = ValueOrigin::Outside.marked_copy(entry).into();
             }
         }
         let epoch = this_node.transport.conditions().epoch_of(instance.gen_);

@@ -15,7 +15,6 @@ use crate::protocol::engine::Request;
 use crate::protocol::history::EXPIRY_TIMER;
 use crate::protocol::shard::Backup;
 use crate::stored::decoder::Rewritten;
-use crate::stored::merge::merge;
 
 use super::activation::Instance;
 use super::done::Done;
@@ -35,63 +34,16 @@ pub(super) struct Live {
 /// A deserialized state.
 pub(crate) struct DecodedState<S: ?Sized = dyn AnyState> {
     /// None if the state is serialized as the backup. Otherwise another release wrote the backup,
-    /// or a `HashMap` has another order.
-    pub(super) rewritten: Option<Box<RewrittenState>>,
+    /// or a `HashMap` has another order. Its bytes begin with the schema version.
+    pub(super) rewritten: Option<Box<Rewritten<Blob>>>,
     pub(super) value: S,
-}
-
-/// A [`Rewritten`] state, with its schema version.
-pub(super) struct RewrittenState {
-    pub(super) known: Blob,
-    pub(super) complete: Option<Blob>,
-    pub(super) is_outdated: bool,
-    pub(super) is_unsteady: bool,
 }
 
 impl DecodedState {
     /// The state that a migration stores. None if the backup is up to date.
     pub(super) fn migrated(&self) -> Option<&Blob> {
         let rewritten = self.rewritten.as_ref()?;
-        (rewritten.is_outdated || rewritten.is_unsteady).then(|| rewritten.to_store())
-    }
-}
-
-impl RewrittenState {
-    pub(super) fn new(version: u32, rewritten: Rewritten) -> Result<Box<Self>, CallError> {
-        let join = |bytes: Vec<u8>| encoding::join_state(version, &bytes);
-        Ok(Box::new(Self {
-            known: join(rewritten.known)?,
-            complete: rewritten.complete.map(join).transpose()?,
-            is_outdated: rewritten.is_outdated,
-            is_unsteady: rewritten.is_unsteady,
-        }))
-    }
-
-    pub(super) fn to_store(&self) -> &Blob {
-        self.complete.as_ref().unwrap_or(&self.known)
-    }
-
-    /// What is left once the state has become `new`. None if it has no unknown field.
-    ///
-    /// # Errors
-    /// The reason why the write must wait.
-    pub(super) fn after_write(&self, new: &Blob) -> Result<Option<Box<Self>>, String> {
-        let Some(complete) = &self.complete else {
-            return Ok(None);
-        };
-        let (version, value) = encoding::split_state(new)?;
-        let (_, stored) = encoding::split_state(complete)?;
-        let (_, known) = encoding::split_state(&self.known)?;
-        let merged = encoding::join_state(version, &merge(stored, known, value)?);
-        let merged = merged.map_err(|error| error.reason())?;
-        Ok((merged != *new).then(|| {
-            Box::new(Self {
-                known: new.clone(),
-                complete: Some(merged),
-                is_outdated: false,
-                is_unsteady: false,
-            })
-        }))
+        (rewritten.is_outdated || rewritten.is_nondeterministic()).then(|| rewritten.to_store())
     }
 }
 

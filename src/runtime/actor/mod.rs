@@ -24,6 +24,7 @@
 //! | `admission.rs` | checks that there is memory for a write |
 //! | `import.rs` | applies an imported state |
 //! | `unreadable.rs` | finds and records what this release cannot read |
+//! | `unknown_fields.rs` | keeps the fields that it does not know through a handler's changes |
 //! | `records.rs` | reads the values of a record without an actor |
 //! | `unhosted.rs` | stands in for an actor type that no member hosts |
 //! | `maintenance.rs` | deletes an actor, discards what is unreadable, and stores a migrated state |
@@ -64,6 +65,7 @@ pub(crate) mod suspensions;
 mod tables;
 mod timers;
 pub(crate) mod unhosted;
+mod unknown_fields;
 mod unreadable;
 pub(crate) mod usage;
 

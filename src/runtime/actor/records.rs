@@ -13,8 +13,12 @@ use crate::util::panics::caught;
 use super::hosting::Hosting;
 use crate::runtime::jobs::list::runnable;
 
-/// The kind and the name of an unreadable item, and the reason.
-pub(crate) type FailedRead = (UnreadableKind, String, String);
+/// An item of a record that this release cannot read.
+pub(crate) struct FailedRead {
+    pub(crate) kind: UnreadableKind,
+    pub(crate) name: String,
+    pub(crate) reason: String,
+}
 
 impl Hosting {
     /// Converts an imported call if it does not deserialize as it is.
@@ -54,11 +58,10 @@ impl Hosting {
         };
         let mut failed = Vec::new();
         let mut read = |kind, name: &str, check: &dyn Fn() -> Result<(), String>| {
-            failed.extend(
-                contained(check)
-                    .err()
-                    .map(|why| (kind, name.to_owned(), why)),
-            );
+            if let Err(reason) = contained(check) {
+                let name = name.to_owned();
+                failed.push(FailedRead { kind, name, reason });
+            }
         };
         read(UnreadableKind::State, "", &|| self.check_state(state));
         let unnamed = match &record.content {
@@ -94,7 +97,9 @@ impl Hosting {
         }
         let mut listed = tables.listed.iter();
         let renamed = listed.find_map(|table| tables.renamed(&record.tables, table.name()));
-        failed.extend(renamed.map(|(old, why)| (UnreadableKind::Table, old.name.to_string(), why)));
+        if let Some((old, reason)) = renamed {
+            read(UnreadableKind::Table, &old.name, &|| Err(reason.clone()));
+        }
         failed
     }
 }

@@ -5,6 +5,7 @@
 use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
 use crate::encoding;
 use crate::error::CallError;
+use crate::gen_server::table::session::UnkeptField;
 use crate::protocol::jobs::StoredJob;
 use crate::protocol::sends::{Delivery, SendState};
 use crate::util::discard::discard;
@@ -81,14 +82,13 @@ pub(super) fn record_if_waiting(
 }
 
 impl Live {
-    /// Records that a write to the state or to this table would lose an unknown field, and returns
-    /// its failure. The timer, the send or the job that has made the write is kept.
+    /// Records that a write would lose an unknown field, and returns its failure. The timer, the
+    /// send or the job that has made the write is kept.
     #[cold]
     pub(super) fn await_release(
         &mut self,
         (instance, this_node): (&Instance, &ThisNode),
-        table: Option<&str>,
-        reason: String,
+        UnkeptField { table, reason }: UnkeptField,
     ) -> CallError {
         let kind = table.map_or(UnreadableKind::State, |_| UnreadableKind::Table);
         let item = UnreadableItem::new(kind, &instance.key, table.unwrap_or(""));

@@ -311,10 +311,16 @@ fn the_requests_of_a_guarded_import_are_read_and_written_as_recorded() {
         ..export::SavedContent::default()
     };
     check_codec("import_flags", &[("Content", content)]);
+    let edited = export::SavedContent {
+        is_edited: true,
+        ..export::SavedContent::default()
+    };
+    check_codec("import_edited", &[("Content", edited)]);
     let request = TransferRequest::CheckStates(vec![export::SavedState {
         actor_type: "account".to_owned(),
         state_version: 2,
         state: Blob::from(b"state"),
+        is_edited: false,
     }]);
     check_codec("import_check", &[("CheckStates", request)]);
     let reply = TransferReply::CheckedStates(vec![None, Some("why".to_owned())]);

@@ -37,7 +37,10 @@ fn what_stores_tables_is_read_and_written_as_recorded() {
         &export::serialize(&backup),
         &types,
     );
+    let mut marked = backup.clone();
+    marked.tables[0].is_marked = true;
     check_codec("table_backups", &[("a table", backup)]);
+    check_codec("marked_tables", &[("a marked table", marked)]);
 
     let import = TransferRequest::Import {
         actors: vec![saved.expect("it is whole").0],

@@ -218,6 +218,17 @@ stored!(
     },
     const DROPPED: &[&str] = &["email"];
 );
+stored!(
+    swapping,
+    String,
+    {
+        struct Item {
+            zip: String,
+            mail: Option<String>,
+        }
+    },
+    const DROPPED: &[&str] = &["email"];
+);
 stored!(one_variant, String, {
     enum Item {
         Book,
@@ -251,6 +262,11 @@ fn a_change_of_a_stored_type_is_named_with_the_line_to_write() {
     ] {
         assert!(text.contains(wanted), "{wanted} in {text}");
     }
+    let swapped = failure::<swapping::Shelf>(&file).expect("old nodes would see a rename");
+    assert!(
+        swapped.contains("state.item.mail is new beside the dropped `email`"),
+        "{swapped}"
+    );
     let dropped = failure::<dropping::Shelf>(&file).expect("the file is outdated");
     assert!(dropped.contains("check it in"), "{dropped}");
 }

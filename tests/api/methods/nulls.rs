@@ -34,7 +34,7 @@ impl Places {
                 .after(Duration::ZERO, cx.me().take(value))?,
             "send" => _ = cx.me().take(value).send(cx)?,
             "job" => _ = cx.job("work").start(WorkJob { value })?,
-            "call" => _ = cx.actor::<Self>("other").take(value).await?,
+            "call" => cx.actor::<Self>("other").take(value).await?,
             _ => return Ok(value),
         }
         Ok(None)

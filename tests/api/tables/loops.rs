@@ -14,8 +14,9 @@ enum Edit {
     Shift(i32),
     /// Removes the row, and inserts it again.
     Reinsert(i32),
-    /// Shifts all rows, including those that the loop has not reached.
+    /// The same for all rows, including those that the loop has not reached.
     ShiftAll(i32),
+    ReinsertAll(i32),
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -46,8 +47,11 @@ impl Calendar {
                     days.remove(&key)?;
                     days.insert(key, &(day + by))?;
                 }
-                Edit::ShiftAll(by) => {
+                Edit::ShiftAll(by) | Edit::ReinsertAll(by) => {
                     for (key, day) in &days {
+                        if matches!(edit, Edit::ReinsertAll(_)) {
+                            days.remove(&key)?;
+                        }
                         days.insert(key, &(day + by))?;
                     }
                 }
@@ -60,7 +64,12 @@ impl Calendar {
 #[tokio::test]
 async fn each_row_comes_once_wherever_an_edit_moves_it() -> Res {
     let node = testing::solo().register(Calendar::actor()).start().await?;
-    let kinds = [Edit::Shift, Edit::Reinsert, Edit::ShiftAll];
+    let kinds = [
+        Edit::Shift,
+        Edit::Reinsert,
+        Edit::ShiftAll,
+        Edit::ReinsertAll,
+    ];
     for edit in kinds.into_iter().flat_map(|kind| [-7, -1, 1, 7].map(kind)) {
         for is_reversed in [false, true] {
             let mut keys = node.actor::<Calendar>("a").run(edit, is_reversed).await?;

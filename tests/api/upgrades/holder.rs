@@ -66,6 +66,8 @@ pub(super) enum Place {
     Event,
     Timer,
     Job,
+    /// A send to the actor `send`, which emits the value.
+    Send,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -79,6 +81,8 @@ pub(super) enum Call<V> {
     /// Refuses with the state's value.
     Refuse(ReplyTo<Result<(), Value>>),
     Tick(Option<V>),
+    /// Emits the value.
+    Take(Option<V>),
 }
 
 impl<R: Release> Holder<R> {
@@ -122,6 +126,7 @@ impl<R: Release> GenServer for Holder<R> {
                     Place::Timer => cx
                         .timer("tick")
                         .every(Duration::from_millis(200), Call::Tick(value))?,
+                    Place::Send => _ = cx.send::<Self>("send", Call::Take(value))?,
                     Place::Job => _ = cx.job("endless").start(Endless(Held { value }))?,
                 }
                 to.reply(&())
@@ -142,6 +147,7 @@ impl<R: Release> GenServer for Holder<R> {
             Call::Get(_, to) => Ok(to.reply(&serde_json::to_value(&state.value)?)?.unchanged()),
             Call::Refuse(to) => to.refuse(serde_json::to_value(&state.value)?),
             Call::Tick(_) => Ok(Answer::NONE),
+            Call::Take(value) => Ok(cx.emit(&Held { value }).map(|_| Answer::NONE)?),
         }
     }
 }

@@ -153,6 +153,15 @@ async fn a_release_without_a_field_keeps_it_until_it_names_it_as_dropped() -> Re
     put(&node, "event", Place::Event, &json!({"zip": "2"})).await?;
     command(&node, "migrate holder").await?;
     // Neither a moved row, nor a timer or a job could keep it.
+    let other = json!({"zip": "9"});
+    call(&node, "table", |to| {
+        Call::Put(Place::Row, "9".into(), other, to)
+    })
+    .await?;
+    let replacing = call(&node, "table", |to| {
+        Call::Move("7".into(), Some("9".into()), to)
+    });
+    assert_eq!(replacing.await, Err(CallError::OtherRelease));
     let moved = call(&node, "table", |to| {
         Call::Move("7".into(), Some("8".into()), to)
     });
@@ -180,6 +189,35 @@ async fn a_release_without_a_field_keeps_it_until_it_names_it_as_dropped() -> Re
         assert!(!actor["state"].to_string().contains("email") && actor["tables"].is_null());
     }
     assert!((0..3).all(|node| cluster.node(node).unreadable().is_empty()));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_send_waits_for_a_release_that_knows_its_fields() -> Res {
+    let cluster = Cluster::start(3, Holder::<Original>::builder).await?;
+    cluster.upgrade(0, Holder::<Earlier>::builder).await?;
+    put(&cluster.node(0), "send", Place::State, &json!({"zip": "0"})).await?;
+    put(&cluster.node(1), "sender", Place::Send, &address("1")).await?;
+    let (_, item) = reported(&cluster, "send", UnreadableKind::Send).await;
+    assert!(
+        item.name == "Take" && item.error.contains("`email`"),
+        "{item}"
+    );
+    cluster.upgrade(0, Holder::<Original>::builder).await?;
+    let receiver = actor::<Holder<Original>>(&cluster.node(1), "send");
+    let has_event = async || {
+        receiver
+            .events()
+            .last(1)
+            .await
+            .is_ok_and(|page| !page.events.is_empty())
+    };
+    until("the send arrives", has_event).await;
+    assert_eq!(
+        event::<Original>(&cluster.node(1), "send").await?,
+        address("1")
+    );
     Ok(())
 }
 

@@ -59,6 +59,9 @@ kubectl() (
     'exec '*' --container node -- statekeeper node ok-to-stop --wait 60s')
         grep -q ready "$2" && on_ok_to_stop && echo "safe to stop $2" >>events
         ;;
+    'exec '*' --container node -- statekeeper node ok-to-stop --wait 60s --allow-unreadable')
+        grep -q ready "$2" && echo "safe to stop $2" >>events
+        ;;
     'delete pod '*)
         echo "delete $3" >>events
         for file in app-*; do

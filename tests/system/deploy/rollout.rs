@@ -79,6 +79,14 @@ fn a_pod_that_is_not_ok_to_stop_stays() {
 
 #[test]
 #[ignore = "slow"]
+fn a_release_that_cannot_read_a_value_stops_at_one_pod_unless_that_is_allowed() {
+    let setup = "on_ok_to_stop() { grep -q old app-2 || { echo 'cannot read' >&2; false; }; }";
+    Rollout::run(setup).aborts(&["app-2"], "app-1 may not stop: cannot read");
+    Rollout::run(&format!("{setup}; ALLOW_UNREADABLE=1")).completes(&["app-2", "app-1", "app-0"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_interrupted_update_continues_when_the_pod_that_is_down_is_back() {
     for state in ["terminating", "missing", "starting"] {
         Rollout::run(&format!("pod app-0 new {state}")).completes(&["app-2", "app-1"]);

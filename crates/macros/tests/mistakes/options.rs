@@ -82,4 +82,11 @@ impl Misspelt {
     fn get(&self) {}
 }
 
+struct NoRetention;
+
+#[statekeeper::actor(name = "a", event = u8)]
+impl NoRetention {
+    fn get(&self) {}
+}
+
 fn main() {}

@@ -307,8 +307,8 @@ impl Backup {
         self.known(ids).or_else(|| self.known(of_node()?))
     }
 
-    /// Renews the client id of a [duplicate](Self::deduplicate): see `dedup/old_ids.rs`. Returns the
-    /// new version of the backup, if that was due and the backup has capacity.
+    /// Renews the client id of a [duplicate](Self::deduplicate): see `dedup/old_ids.rs`. Returns
+    /// the new version of the backup, if that was due and the backup has capacity.
     pub fn renew_id(&mut self, request: &Request, now_ms: impl Fn() -> u64) -> Option<Blob> {
         let once = request
             .ids()

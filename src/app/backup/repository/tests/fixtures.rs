@@ -131,6 +131,7 @@ impl Source {
         let mut actor = line::read(text.to_string().as_bytes(), 1).expect("a line");
         self.writes += 1;
         actor.version.number = self.writes;
+        actor.content.is_edited = false;
         self.actors.insert(hash_of(key), actor);
         self.changes.insert(hash_of(key));
     }
