@@ -208,7 +208,9 @@ fn refuse(error: clap::Error) -> ExitCode {
 /// Reports the error with which the process ends, and returns its exit code.
 fn report(error: &anyhow::Error, log: &Log) -> ExitCode {
     if !log.fatal_error(&format!("{error:#}")) {
-        print_error(&format!("error: {error:#}"));
+        for line in format!("error: {error:#}").lines() {
+            print_error(&crate::log::one_line(line));
+        }
     }
     match error.downcast_ref::<StartError>() {
         Some(

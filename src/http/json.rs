@@ -9,6 +9,7 @@
 //!                                 JSON parsers
 //! ```
 
+use crate::log::is_harmful;
 use crate::{VALUE_BYTES_MAX, untyped};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -42,20 +43,33 @@ pub(crate) fn of_packed(bytes: &[u8]) -> Result<Value, String> {
     })
 }
 
-/// Serializes a value as one line of JSON. JSON allows three of Unicode's line breaks in a string,
-/// but Python and other readers end a line there. So these are escaped.
+/// Serializes a value as one line of JSON that a terminal shows as text.
 pub(crate) fn line(value: &impl Serialize) -> serde_json::Result<String> {
-    serde_json::to_string(value).map(escape_line_breaks)
+    serde_json::to_string(value).map(escape_controls)
 }
 
-/// Escapes the line breaks in the strings of this JSON, as [`line()`] does.
-pub(crate) fn escape_line_breaks(mut line: String) -> String {
-    if !line.is_ascii() {
-        for line_break in ['\u{85}', '\u{2028}', '\u{2029}'] {
-            line = line.replace(line_break, &format!("\\u{:04x}", u32::from(line_break)));
+/// Escapes the controls beyond ASCII, which JSON allows in a string. Terminals obey them.
+pub(crate) fn escape_controls(json: String) -> String {
+    escape(json, |c| !c.is_ascii() && is_harmful(c))
+}
+
+/// Escapes only those of these controls at which Python and other readers end a line.
+pub(crate) fn escape_line_breaks(json: String) -> String {
+    escape(json, |c| matches!(c, '\u{85}' | '\u{2028}' | '\u{2029}'))
+}
+
+fn escape(json: String, is_escaped: impl Fn(char) -> bool) -> String {
+    if json.is_ascii() || !json.contains(&is_escaped) {
+        return json;
+    }
+    let mut escaped = String::with_capacity(json.len());
+    for c in json.chars() {
+        match is_escaped(c) {
+            true => escaped.push_str(&format!("\\u{:04x}", u32::from(c))),
+            false => escaped.push(c),
         }
     }
-    line
+    escaped
 }
 
 /// Parses JSON. An integer of more than 64 bits keeps its digits, for a type that can hold it.
@@ -301,10 +315,10 @@ mod tests {
     }
 
     #[test]
-    fn no_line_break_of_unicode_is_written_raw() {
-        let text = "ä\n\r\u{b}\u{c}\u{1c}\u{85}\u{2028}\u{2029}";
+    fn no_line_break_and_no_control_is_written_raw() {
+        let text = "ä\n\r\u{b}\u{c}\u{1c}\u{85}\u{2028}\u{2029}\u{9b}\u{202e}";
         let value = Value::Map(vec![("\u{2028}".into(), text.into())]);
-        let expected = r#"{"\u2028":"ä\n\r\u000b\f\u001c\u0085\u2028\u2029"}"#;
+        let expected = r#"{"\u2028":"ä\n\r\u000b\f\u001c\u0085\u2028\u2029\u009b\u202e"}"#;
         assert_eq!(text_of(&value), expected);
         assert_eq!(bytes_of(expected), Ok(pack(&value)));
     }

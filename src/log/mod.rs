@@ -50,10 +50,6 @@ pub(crate) fn pass(event: impl FnOnce()) {
 /// Escapes line breaks, terminal controls and bidirectional overrides, but not quotes. Use it for
 /// text from clients, to prevent log injection.
 pub(crate) fn one_line(text: &str) -> String {
-    let is_harmful = |c: char| {
-        let turns = matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') || turns
-    };
     let mut line = String::with_capacity(text.len());
     for c in text.chars() {
         match is_harmful(c) {
@@ -62,6 +58,16 @@ pub(crate) fn one_line(text: &str) -> String {
         }
     }
     line
+}
+
+/// Whether a character would end a line, control a terminal, or change the direction of the text.
+pub(crate) fn is_harmful(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') || is_bidi_control(c)
+}
+
+/// A bidirectional control character, which changes the direction of the text after it.
+pub(crate) fn is_bidi_control(c: char) -> bool {
+    matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 macro_rules! debug_ {

@@ -106,8 +106,9 @@ struct ImportedVersion {
     checksum: Option<u32>,
 }
 
-/// Serializes an actor, and appends it as a line with its newline.
-pub(crate) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> Result<(), String> {
+/// Serializes an actor as a line with its newline. A restore compares the digests of such lines
+/// with those of earlier releases, so the characters that are escaped here must stay the same.
+pub(crate) fn write(saved: Saved, delimiters: Delimiters) -> Result<String, String> {
     let Saved {
         actor_type,
         key,
@@ -151,10 +152,8 @@ pub(crate) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> R
             delimiters,
         },
     };
-    let line = json::line(&line).map_err(|error| error.to_string())?;
-    to.extend(line.as_bytes());
-    to.push(b'\n');
-    Ok(())
+    let line = serde_json::to_string(&line).map_err(|error| error.to_string())?;
+    Ok(json::escape_line_breaks(line) + "\n")
 }
 
 /// Parses the text of an actor, which begins in line `first`.
@@ -328,12 +327,12 @@ mod tests {
             .collect();
         assert!(!texts.is_empty());
         for text in texts {
-            let mut again = Vec::new();
+            let mut again = String::new();
             for line in text.lines() {
                 let saved = read(line.as_bytes(), 1).expect("it is read");
-                write(saved, Delimiters::default(), &mut again).expect("it is written");
+                again += &write(saved, Delimiters::default()).expect("it is written");
             }
-            assert_eq!(String::from_utf8_lossy(&again), text);
+            assert_eq!(again, text);
         }
     }
 

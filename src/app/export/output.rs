@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::io::{BufWriter, Write};
 
 use crate::export::Saved;
+use crate::http::json;
 
 use super::line;
 use super::progress::Progress;
@@ -60,8 +61,9 @@ impl<W: Write> Output<W> {
             export_start: self.count == 1,
             export_end,
         };
-        let mut text = Vec::new();
-        line::write(actor, delimiters, &mut text)?;
-        self.to.write_all(&text).map_err(|error| error.to_string())
+        let text = json::escape_controls(line::write(actor, delimiters)?);
+        self.to
+            .write_all(text.as_bytes())
+            .map_err(|error| error.to_string())
     }
 }

@@ -10,6 +10,8 @@
 
 use std::ffi::OsString;
 
+use crate::log::is_bidi_control;
+
 /// A quote of any language, except the two straight ones.
 pub(crate) fn is_typographic_quote(c: char) -> bool {
     is_double(c) || is_single(c)
@@ -28,11 +30,6 @@ pub(crate) fn is_typographic_dash(c: char) -> bool {
                 | '\u{fe63}'
                 | '\u{ff0d}'
     )
-}
-
-/// A bidirectional control character, which changes the direction of the text after it.
-pub(crate) fn is_bidi_control(c: char) -> bool {
-    matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// A character that is invisible at the edge of a word. Characters that modify the preceding letter

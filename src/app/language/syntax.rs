@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::str::Chars;
 
 use crate::app::language::pasted::{
-    self, is_bidi_control, is_blank, is_break, is_invisible, is_typographic_dash,
-    is_typographic_quote,
+    self, is_blank, is_break, is_invisible, is_typographic_dash, is_typographic_quote,
 };
+use crate::log::is_bidi_control;
 
 /// One word of a line.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -18,6 +18,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry};
 
 use crate::app::options::{Level, LogFormat};
+use crate::http::json::escape_controls;
 
 /// The bound on lines queued for the line editor. Further lines are dropped, so that logging never
 /// blocks.
@@ -137,6 +138,7 @@ impl Log {
     }
 
     fn write(&self, text: String) {
+        let text = escape_controls(text);
         let editor = self.editor.lock().unwrap_or_else(PoisonError::into_inner);
         match editor.as_ref() {
             // A full queue drops the line: see `WAITING_MAX`.
@@ -262,10 +264,11 @@ mod tests {
         let subscriber = tracing_subscriber::registry().with(json_layer(log));
         tracing::subscriber::with_default(subscriber, || {
             let _span = tracing::info_span!("request", id = 7).entered();
-            tracing::warn!(target: "game", level = 3, won = true, "two\nlines");
+            tracing::warn!(target: "game", level = 3, won = true, "two\nlines\u{202e}");
         });
         let parse = |line: String| {
             assert_eq!(line.find('\n'), Some(line.len() - 1), "{line}");
+            assert!(line.is_ascii(), "{line}");
             let mut object: Value = serde_json::from_str(&line).unwrap();
             let time = object.as_object_mut().unwrap().remove("time").unwrap();
             time.as_str().unwrap().parse::<jiff::Timestamp>().unwrap();
@@ -275,7 +278,7 @@ mod tests {
         let event = json!({
             "level": "WARN",
             "target": "game",
-            "message": "two\nlines",
+            "message": "two\nlines\u{202e}",
             "fields.level": 3,
             "won": true,
             "spans": [{"name": "request", "id": 7}],

@@ -74,7 +74,7 @@ impl ReplyFormat {
         &self,
         reply: &EncodedReply,
     ) -> Result<Result<String, Problem>, CallError> {
-        let json = json::escape_line_breaks(match reply.json() {
+        let json = json::escape_controls(match reply.json() {
             // A response adds a line break.
             Some(json) => String::with_capacity(json.len() + 1) + json,
             None => self.json_of(&reply.read()?)?,

@@ -89,8 +89,7 @@ pub(super) fn read_lines(
 
 /// The export line of an actor, and its digest.
 pub(super) fn line_of(actor: Saved) -> Result<(Vec<u8>, u64), String> {
-    let mut text = Vec::new();
-    line::write(actor, Delimiters::default(), &mut text)?;
+    let text = line::write(actor, Delimiters::default())?.into_bytes();
     let digest = digest_of(&text).expect("an export line has a version");
     Ok((text, digest))
 }

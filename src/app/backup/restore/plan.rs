@@ -10,6 +10,7 @@ use super::options::{RestoreOptions, RestoreScope, is_page};
 use super::survey::ClusterSurvey;
 use crate::app::backup::repository::PointIndex;
 use crate::app::shell::print;
+use crate::http::json;
 
 /// One step for each key of the point or of the cluster that a restore concerns.
 pub(super) struct RestorePlan<'a> {
@@ -110,7 +111,7 @@ impl<'a> RestorePlan<'a> {
         for step in self.steps.values() {
             let is_change = matches!(step.action, Create | Overwrite | Remove);
             if step.reason.is_some() || options.is_dry_run && is_change {
-                let line = serde_json::to_string(step).expect("a step is serializable");
+                let line = json::line(step).expect("a step is serializable");
                 print(&[line]).map_err(|error| format!("the list cannot be written: {error}"))?;
             }
         }

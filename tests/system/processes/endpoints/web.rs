@@ -126,8 +126,8 @@ fn a_service_logs_only_the_file_of_its_token() {
 
 #[test]
 #[ignore = "slow"]
-fn no_json_has_a_raw_line_separator() {
-    const KEY: &str = "a%E2%80%A8b";
+fn no_json_has_a_raw_line_separator_or_override() {
+    const KEY: &str = "a%E2%80%A8%E2%80%AEb";
     let cluster = pair(|_, spec| spec);
     let text = |request: Request| {
         let response = request.send(http_addr(&cluster.sandbox, "a"));
@@ -137,7 +137,10 @@ fn no_json_has_a_raw_line_separator() {
     text(Request::new(&format!("POST /servers/player/{KEY}")).json(r#"{"Reward": 1}"#));
     let export = cluster.sandbox.eval("a", "export -").stdout;
     for json in [missing, text(Request::new("GET /servers/player")), export] {
-        assert!(json.contains(r"a\u2028b") && json.is_ascii(), "{json}");
+        assert!(
+            json.contains(r"a\u2028\u202eb") && json.is_ascii(),
+            "{json}"
+        );
     }
 }
 

@@ -1,9 +1,19 @@
 //! What a point stores, which parent it gets, and which point a user means.
 
+use super::super::lines::{digest_of, line_of};
 use super::super::manifest::{DAY_MS, HOUR_MS, MINUTE_MS, PointLevel};
 use super::super::parent::LEVEL_POINTS_MAX;
 use super::super::{PointChoice, PointReader, verify_all};
 use super::fixtures::{START_MS, Source};
+use crate::app::export::line;
+
+#[test]
+fn an_unchanged_actor_has_the_digest_that_earlier_releases_gave_it() {
+    let stored = "{\"type\":\"a\",\"key\":\"k\",\"version\":{\"generation\":1,\"number\":1},\"timers\":[],\"state\":\"\u{200f}\\u2028\"}\n";
+    let actor = line::read(stored.as_bytes(), 1).expect("a line");
+    let digest = line_of(actor).map(|(_, digest)| digest);
+    assert_eq!(digest.ok(), digest_of(stored.as_bytes()));
+}
 
 #[test]
 fn a_point_stores_only_what_differs_from_its_parent() {
