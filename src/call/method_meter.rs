@@ -228,7 +228,7 @@ impl TypeMeter {
                 last_error: lock(&self.logs[index].last_error).clone(),
             });
         }
-        rows.pop_if(|other| other.total == MethodFigures::default());
+        rows.pop_if(|other| !self.names.is_empty() && other.total == MethodFigures::default());
         rows
     }
 

@@ -452,9 +452,9 @@ fn calls(types: &[CallCounts], to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     Ok(())
 }
 
-/// A method has no series until it is used on this node.
+/// The counters of a hosted type exist from the start, or `increase` would miss a first failure. A
+/// histogram has many series, and waits until its method has run on this node.
 fn methods(mut methods: Vec<MethodStats>, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
-    methods.retain(|method| method.total != MethodFigures::default());
     let mut counter = |name, help, count: fn(&MethodFigures) -> u64| {
         let mut family = to.encode_descriptor(name, help, None, MetricType::Counter)?;
         methods.iter().try_for_each(|method| {
@@ -474,6 +474,7 @@ fn methods(mut methods: Vec<MethodStats>, to: &mut DescriptorEncoder<'_>) -> fmt
     let help = "Calls from this node that have timed out.";
     counter("method_timeouts", help, |total| total.timeouts)?;
 
+    methods.retain(|method| method.total.calls > 0);
     let mut times = |name, help, times: fn(&MethodFigures) -> (&[u64], u64)| {
         let mut family = to.encode_descriptor(name, help, None, MetricType::Histogram)?;
         methods.iter().try_for_each(|method| {

@@ -116,7 +116,13 @@ impl Node {
     /// Enables counts and latency histograms for the calls of this node's clients, for
     /// [`Vitals::calls`].
     pub fn count_calls(&self) {
-        self.shared.stats.meters.get_or_init(Meters::new);
+        let meters = self.shared.stats.meters.get_or_init(Meters::new);
+        // A counter that appears with its first failure shows no increase.
+        for (kind, hosted) in &self.shared.types {
+            if !hosted.meter().spec.is_built_in() {
+                meters.of(*kind, hosted.name());
+            }
+        }
     }
 
     /// The figures of each method on this node.

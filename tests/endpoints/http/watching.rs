@@ -21,6 +21,19 @@ fn alarms(node: &Node) -> Vec<AlarmKind> {
 }
 
 #[test]
+fn the_counters_of_a_type_and_its_methods_exist_before_its_first_call() {
+    let (_runtime, _node, api) = solo(|it| it);
+    let counters = [
+        r#"statekeeper_method_failures_total{type="account",method="Crash"}"#,
+        r#"statekeeper_call_failures_total{type="account",outcome="not_done"}"#,
+    ];
+    assert_eq!(counters.map(|name| metric(&api, name)), [Some(0.0); 2]);
+    assert!(!api.text("GET /metrics").contains("handler_seconds_bucket"));
+    api.call("a", r#""Crash""#);
+    assert_eq!(counters.map(|name| metric(&api, name)), [Some(1.0); 2]);
+}
+
+#[test]
 fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_application() {
     let (mut registry, own) = (Registry::with_prefix("shop"), Counter::<u64>::default());
     registry.register("orders", "Orders", own.clone());
