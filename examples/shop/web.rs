@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::extract::{Form, Path, State};
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use futures_util::StreamExt;
@@ -78,12 +78,7 @@ impl IntoResponse for Problem {
         let page = Html(page(&format!(
             "<p>{reason}</p><p><a href=/item/all>All items</a></p>"
         )));
-        match status {
-            StatusCode::SERVICE_UNAVAILABLE => {
-                (status, [(header::RETRY_AFTER, "1")], page).into_response()
-            }
-            _ => (status, page).into_response(),
-        }
+        (status, page).into_response()
     }
 }
 
@@ -185,7 +180,7 @@ mod tests {
 
     async fn ask(shop: &Router, method: &str, uri: &str, form: &str) -> (StatusCode, String) {
         let request = Request::builder().method(method).uri(uri);
-        let request = request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let request = request.header("content-type", "application/x-www-form-urlencoded");
         let request = request
             .body(Body::from(form.to_owned()))
             .expect("a request");

@@ -14,6 +14,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::problem::{self, Problem};
+use super::retry_after;
 
 /// The liveness timeout: a node whose internal tasks take longer to respond counts as hung.
 const RESPOND_MAX: Duration = Duration::from_secs(5);
@@ -24,6 +25,9 @@ const CACHE_TTL: Duration = Duration::from_millis(500);
 
 /// The paths of the liveness probe and the readiness probe.
 pub(super) const PATHS: [&str; 2] = ["/healthz", "/readyz"];
+
+/// The code of a failed probe, and of a call to a node that does not serve.
+const NOT_SERVING: &str = "not_serving";
 
 struct HealthProbes {
     node: Node,
@@ -62,7 +66,10 @@ async fn alive(State(health): State<Arc<HealthProbes>>) -> Result<&'static str, 
 
 async fn ready(State(health): State<Arc<HealthProbes>>) -> Result<&'static str, Problem> {
     match health.node.is_ready() {
-        true => Ok("ready\n"),
+        true => {
+            retry_after::end_outage(NOT_SERVING);
+            Ok("ready\n")
+        }
         false => Err(not_serving(
             "this node is leaving, or does not serve; ask another node; its command 'view' says why",
         )),
@@ -70,5 +77,5 @@ async fn ready(State(health): State<Arc<HealthProbes>>) -> Result<&'static str, 
 }
 
 fn not_serving(detail: &str) -> Problem {
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not_serving", detail)
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, NOT_SERVING, detail)
 }

@@ -36,7 +36,7 @@
 // | `keep_alive.rs` | whether a connection stays open after a response |
 // | `exposed.rs`, `json.rs` | the exposed actor types, and their values as JSON |
 // | `idempotency.rs` | the header `Idempotency-Key` |
-// | `problem.rs` | error responses |
+// | `problem.rs`, `retry_after.rs` | error responses, and when to retry |
 // | `log.rs` | the log lines about failed requests and reloaded secrets |
 // | `typed/` | the typed API, with its authorization and its OpenAPI document |
 // | `health.rs` | the liveness and readiness probes |
@@ -59,6 +59,7 @@ pub(crate) mod log;
 mod metrics;
 mod own_metrics;
 mod problem;
+pub(crate) mod retry_after;
 mod service;
 mod shares;
 mod token;

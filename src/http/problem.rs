@@ -15,8 +15,8 @@ use axum::response::{IntoResponse, Response, sse};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::json;
 use super::log::{log_failure, log_limit};
+use super::{json, retry_after};
 
 /// The length limit of a detail, in characters. A detail may echo the client's input.
 const DETAIL_MAX: usize = 2_000;
@@ -100,7 +100,7 @@ impl Problem {
                 log_failure(path, &self.detail);
                 "the request, or what it would store or return, is too large; this try has changed nothing"
             }
-            (429, _) => "there are too many requests; try again in a second",
+            (429, _) => "there are too many requests; try again later",
             (500, Outcome::Done) => {
                 "the request was executed, but its reply is lost; do not repeat it"
             }
@@ -289,13 +289,14 @@ impl IntoResponse for Problem {
         if let Some(methods) = self.allowed {
             response.headers_mut().insert(ALLOW, *methods);
         }
-        let header = match self.status {
-            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => (RETRY_AFTER, "1"),
-            StatusCode::UNAUTHORIZED => (WWW_AUTHENTICATE, "Bearer"),
+        let (name, value) = match self.status {
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
+                (RETRY_AFTER, retry_after::of_refusal(self.code))
+            }
+            StatusCode::UNAUTHORIZED => (WWW_AUTHENTICATE, HeaderValue::from_static("Bearer")),
             _ => return response,
         };
-        let value = HeaderValue::from_static(header.1);
-        response.headers_mut().insert(header.0, value);
+        response.headers_mut().insert(name, value);
         response
     }
 }
@@ -422,7 +423,7 @@ mod tests {
         for problem in [overloaded(), overloaded().concealed()] {
             let response = problem.into_response();
             assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
-            assert_eq!(response.headers()[RETRY_AFTER], "1");
+            assert!(response.headers().contains_key(RETRY_AFTER));
         }
     }
 

@@ -29,7 +29,7 @@ use super::handler::RequestHandler;
 use super::node::HttpServerNode;
 use super::slots::{EvictionEntry, SlotGrant};
 use super::stream::{BlockedWrites, ConnectionShare, CountedStream};
-use crate::http::{Body, Counted, keep_alive};
+use crate::http::{Body, Counted, keep_alive, retry_after};
 
 /// The timeout for a TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
@@ -137,7 +137,8 @@ impl HttpConnection {
                         "this node has too many connections; try again, or ask another node\n";
                     let busy = (
                         StatusCode::SERVICE_UNAVAILABLE,
-                        [(RETRY_AFTER, "1"), (CONNECTION, "close")],
+                        [(RETRY_AFTER, retry_after::of_refusal("overloaded"))],
+                        [(CONNECTION, "close")],
                         why,
                     );
                     response = busy.into_response().map(Body::new);

@@ -207,8 +207,12 @@ fn users_see_neither_errors_nor_panics_nor_the_names_of_nodes() {
         );
     }
     site.runtime.block_on(site.node.leave()).expect("it leaves");
-    let mut response = site.send(&request(Some("ann"), "GET /wallet/a/balance"));
-    assert_eq!(response.header("retry-after"), Some("1"));
+    let refused = || site.send(&request(Some("ann"), "GET /wallet/a/balance"));
+    statekeeper_harness::wait_until("the wait has grown with the outage", || {
+        let wait = refused().header("retry-after").map(str::parse::<u8>);
+        wait.is_some_and(|wait| wait.is_ok_and(|seconds| (2..=15).contains(&seconds)))
+    });
+    let mut response = refused();
     let answer = (response.status, response.json().expect("a body"));
     let detail = problem(answer, (503, "not_serving", "not_done"));
     assert_eq!(
