@@ -9,10 +9,11 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::Node;
+use axum::body::Body;
 use axum::extract::{Query, Request};
 use axum::http::header::{
     AUTHORIZATION, CACHE_CONTROL, HOST, ORIGIN, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
@@ -21,12 +22,14 @@ use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
+use futures_util::{StreamExt, stream};
+use tokio::time::timeout;
 
 use super::actors::KEY_IN_QUERY;
 use super::metrics;
-use super::problem::Problem;
+use super::problem::{Problem, is_event_stream};
 use super::shares::{ApiLimits, RATE_MAX, ShareHolder, SharePermit, SharedLimit};
-use super::token::{ReloadingToken, Token};
+use super::token::{RELOAD_INTERVAL, ReloadingToken, Token};
 
 /// The concurrency limit of `/metrics`. It is outside the limits for clients, so that monitoring
 /// works under overload.
@@ -54,12 +57,14 @@ pub(super) enum TokenScope {
 
 /// Checks all requests except the health checks.
 pub(super) struct Guard {
-    /// The narrowest scope comes first, and applies if two tokens are equal.
-    tokens: BTreeMap<TokenScope, ReloadingToken>,
+    tokens: Arc<ScopedTokens>,
     takes_any_host: bool,
     limits: RequestLimits,
     scrapes: SharedLimit,
 }
+
+/// The narrowest scope comes first, and applies if two tokens are equal.
+struct ScopedTokens(BTreeMap<TokenScope, ReloadingToken>);
 
 /// The rate limit and the concurrency limit of one API.
 pub(super) struct RequestLimits {
@@ -76,7 +81,7 @@ impl Guard {
     ) -> Self {
         let reloading = |(scope, token)| (scope, ReloadingToken::new(token));
         Self {
-            tokens: tokens.into_iter().map(reloading).collect(),
+            tokens: Arc::new(ScopedTokens(tokens.into_iter().map(reloading).collect())),
             takes_any_host,
             limits,
             scrapes: SharedLimit::new(SCRAPES_MAX),
@@ -84,7 +89,7 @@ impl Guard {
     }
 
     /// Checks the host, the origin and the token.
-    async fn authorize(&self, request: &Parts) -> Result<TokenScope, Problem> {
+    async fn authorize(&self, request: &Parts, presented: &str) -> Result<TokenScope, Problem> {
         // HTTP/2 has the host in the URI.
         let in_uri = request.uri.authority().map(Authority::as_str);
         let host = in_uri.or(header(request, &HOST)).unwrap_or_default();
@@ -97,11 +102,8 @@ impl Guard {
             let detail = "pages of other sites may not use this HTTP API; a proxy must pass on the header Host as it is";
             return Err(Problem::new(StatusCode::FORBIDDEN, "other_origin", detail));
         }
-        let presented = presented_token(request).unwrap_or_default();
-        for (scope, token) in &self.tokens {
-            if token.is(&presented).await {
-                return scope.check(request).map(|()| *scope);
-            }
+        if let Some(scope) = self.tokens.scope_of(presented).await {
+            return scope.check(request).map(|()| scope);
         }
         let detail = "the token is missing or wrong; send 'Authorization: Bearer TOKEN', with the contents of the node's token file";
         Err(Problem::new(StatusCode::UNAUTHORIZED, "no_token", detail))
@@ -114,6 +116,39 @@ impl Guard {
             return permit.ok_or_else(|| Problem::busy("scrapes at a time"));
         }
         self.limits.permit(actor_of(request), None)
+    }
+}
+
+impl ScopedTokens {
+    async fn scope_of(&self, presented: &str) -> Option<TokenScope> {
+        for (scope, token) in &self.0 {
+            if token.is(presented).await {
+                return Some(*scope);
+            }
+        }
+        None
+    }
+
+    /// Ends a stream once its token has lost this scope. The token is also checked before each
+    /// frame, since a client decides when it reads. A frame is a whole event, so none is cut.
+    fn end_at_revocation(
+        self: Arc<Self>,
+        stream: Body,
+        presented: String,
+        scope: TokenScope,
+    ) -> Body {
+        let open = (self, presented, stream.into_data_stream());
+        Body::from_stream(stream::unfold(open, move |mut open| async move {
+            let (tokens, presented, frames) = &mut open;
+            loop {
+                let frame = timeout(RELOAD_INTERVAL, frames.next()).await;
+                if tokens.scope_of(presented).await != Some(scope) {
+                    return None;
+                } else if let Ok(frame) = frame {
+                    return Some((frame?, open));
+                }
+            }
+        }))
     }
 }
 
@@ -170,10 +205,17 @@ pub(super) async fn check<F: Future<Output = Response>>(
     next: impl FnOnce(Request, TokenScope) -> F,
 ) -> Response {
     let (head, body) = request.into_parts();
-    let authorized = guard.authorize(&head).await;
+    let presented = presented_token(&head).unwrap_or_default().into_owned();
+    let authorized = guard.authorize(&head, &presented).await;
     let admitted = authorized.is_ok().then_some(Admitted { caller: None });
     let response = match authorized.and_then(|scope| Ok((scope, guard.permit(&head)?))) {
-        Ok((scope, _permit)) => next(Request::from_parts(head, body), scope).await,
+        Ok((scope, _permit)) => match next(Request::from_parts(head, body), scope).await {
+            response if is_event_stream(response.headers()) => {
+                let tokens = Arc::clone(&guard.tokens);
+                response.map(|stream| tokens.end_at_revocation(stream, presented, scope))
+            }
+            response => response,
+        },
         Err(problem) => problem.into_response(),
     };
     protected(response, admitted)

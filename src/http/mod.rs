@@ -58,7 +58,7 @@ mod live;
 pub(crate) mod log;
 mod metrics;
 mod own_metrics;
-mod problem;
+pub(crate) mod problem;
 pub(crate) mod retry_after;
 mod service;
 mod shares;

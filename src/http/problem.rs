@@ -338,6 +338,12 @@ pub(super) fn wants_events<B>(request: &Request<B>) -> bool {
     request.method() == Method::GET && accepts_events(request.headers())
 }
 
+/// Whether a response with these headers is a stream of server-sent events.
+pub(crate) fn is_event_stream(headers: &HeaderMap) -> bool {
+    let kind = headers.get(CONTENT_TYPE);
+    kind.is_some_and(|kind| kind.as_bytes().starts_with(EVENT_STREAM.as_bytes()))
+}
+
 /// Whether `Accept` names server-sent events, and does not prefer JSON.
 pub(super) fn accepts_events(headers: &HeaderMap) -> bool {
     let events = weight_of(headers, EVENT_STREAM);

@@ -22,7 +22,7 @@ const CHARS_MAX: usize = 512;
 const TOKENS_MAX: usize = 2;
 
 /// After this time, a request makes the node read the file again.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// How long requests wait for that. If the file system hangs, they use the previous tokens.
 const RELOAD_WAIT_MAX: Duration = Duration::from_millis(100);
 
@@ -31,7 +31,7 @@ const RELOAD_WAIT_MAX: Duration = Duration::from_millis(100);
 /// The API follows changes of the token's file within a second, and keeps the previous token while
 /// the file is missing or invalid. For a rotation, the file may have a second token on another
 /// line. Give clients a file of their own then, since they would send both lines. An open event
-/// stream continues after its token is removed.
+/// stream ends within two seconds after its token is removed.
 ///
 /// `openssl rand -base64 32` makes a token. Beyond 48 bytes, it would begin a second line.
 #[derive(Clone)]

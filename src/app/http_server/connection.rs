@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::http_stats::{CloseReason, HttpStats};
 use axum::extract::ConnectInfo;
-use axum::http::header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER};
+use axum::http::header::{CONNECTION, RETRY_AFTER};
 use axum::http::{Request, StatusCode};
 use axum::response::IntoResponse;
 use hyper::body::Incoming;
@@ -29,7 +29,7 @@ use super::handler::RequestHandler;
 use super::node::HttpServerNode;
 use super::slots::{EvictionEntry, SlotGrant};
 use super::stream::{BlockedWrites, ConnectionShare, CountedStream};
-use crate::http::{Body, Counted, keep_alive, retry_after};
+use crate::http::{Body, Counted, keep_alive, problem, retry_after};
 
 /// The timeout for a TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
@@ -127,9 +127,7 @@ impl HttpConnection {
                 let handle = |request: Request<_>| handler(request.map(Body::new));
                 let request = request.map(axum::body::Body::new);
                 let mut response = keep_alive::respond(node.get(), request, handle).await;
-                let kind = response.headers().get(CONTENT_TYPE);
-                let is_stream =
-                    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
+                let is_stream = problem::is_event_stream(response.headers());
                 entry.begin_response(response.extensions().get().copied(), is_stream);
                 // The application takes the socket over, so it cannot be evicted any more.
                 if response.status() == StatusCode::SWITCHING_PROTOCOLS && !entry.exempt() {

@@ -22,7 +22,7 @@ fn with_retries(api: &Api, request: &Request) -> (u16, Value) {
     })
 }
 
-fn next_event(stream: &mut Response) -> String {
+pub(super) fn next_event(stream: &mut Response) -> String {
     wait_for("an event", || {
         let piece = stream.piece().expect("the stream goes on");
         (!piece.starts_with(':')).then(|| piece.trim_end().replace('\n', " "))

@@ -8,6 +8,7 @@ use statekeeper::http::Token;
 use statekeeper_harness::http::{Request, TOKEN, write_token};
 use statekeeper_harness::wait_until;
 
+use super::actors::next_event;
 use super::{Api, problem, solo, start_solo};
 
 fn add() -> Request {
@@ -201,6 +202,34 @@ fn a_token_is_rotated_through_its_file_and_stays_while_that_is_invalid() {
         assert!(works(NEW) && !works(""));
         begun.elapsed().as_millis() > 1_500
     });
+}
+
+#[test]
+fn a_stream_ends_once_its_token_is_removed() {
+    const NEW: &str = "the-next-token-of-the-tests";
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("token");
+    let (runtime, node) = start_solo(Node::builder("solo").no_disk());
+    write_token(&file);
+    fs::write(&file, format!("{TOKEN}\n{NEW}")).expect("a file");
+    let api = Api::with_token(
+        &runtime,
+        &node,
+        Token::read(&file).expect("a token"),
+        |it| it,
+    );
+    let send = |request: Request, token: &str| {
+        api.send(&request.header("authorization", &format!("Bearer {token}")))
+    };
+    let [mut revoked, mut valid] = [TOKEN, NEW].map(|token| {
+        let mut stream = send(Request::new("GET /servers/account/a/changes"), token);
+        assert_eq!(next_event(&mut stream), "event: absent data: null");
+        stream
+    });
+    fs::write(&file, NEW).expect("a file");
+    assert_eq!(next_event(&mut revoked), "");
+    assert_eq!(send(add(), NEW).status, 200);
+    assert!(next_event(&mut valid).contains(r#""total":1"#));
 }
 
 #[test]
