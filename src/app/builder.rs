@@ -250,6 +250,13 @@ impl App {
         self
     }
 
+    /// Writes [crash files](crate::config::Config::crash_files) in a release build too, unless the
+    /// node has `--no-crash-files`. Remove secrets from them in [`GenServer::redact`].
+    pub fn crash_files(mut self) -> Self {
+        self.options.node.crash_files = true;
+        self
+    }
+
     /// Makes this application the players demo. Erlang then gets only what is configured later.
     #[doc(hidden)]
     pub fn demo(mut self, demo: Demo) -> Self {

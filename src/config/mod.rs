@@ -45,8 +45,13 @@ pub struct Config {
     #[doc(alias = "shared secret")]
     pub cookie_file: Option<PathBuf>,
     /// Whether a crash writes a file with the call and the state before it: see
-    /// [`testing::replay`](crate::testing::replay).
+    /// [`testing::replay`](crate::testing::replay). Only a debug build does so by default, since
+    /// arguments such as passwords are stored nowhere else.
+    ///
+    /// During an upgrade, a poison message may have no dead letter. It then gets a file regardless.
     pub crash_files: bool,
+    /// Whether the operator has forbidden even that file.
+    pub(crate) forbids_crash_files: bool,
     /// The release of your application, for crash files, the first line of the log, and metrics.
     pub release: String,
     /// The command that runs this node's guardian: a program that calls
@@ -150,7 +155,8 @@ impl Config {
             connect: Vec::new(),
             data: None,
             cookie_file: None,
-            crash_files: true,
+            crash_files: cfg!(debug_assertions),
+            forbids_crash_files: false,
             release: String::new(),
             guardian: None,
             backups: 1,

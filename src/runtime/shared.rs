@@ -10,7 +10,6 @@ use crate::call::CallTransport;
 use crate::call::method_meter::TypeMeters;
 use crate::call::secret_keys::SecretKeys;
 use crate::config::Config;
-use crate::crash_file;
 use crate::export::name_of;
 use crate::gen_server::send::receiver_types;
 use crate::log::one_line;
@@ -78,7 +77,6 @@ impl Shared {
         let bytes_max = config.waiting_bytes_max / SHARDS;
         let waiting_max = (config.waiting_max / SHARDS).max(1);
         let (lifecycle, lease) = (Lifecycle::default(), Arc::new(SharedLease::new()));
-        let data = config.data.as_ref().filter(|_| config.crash_files);
         let meters = types
             .iter()
             .map(|(kind, hosted)| (*kind, Arc::clone(hosted.meter())));
@@ -86,7 +84,8 @@ impl Shared {
         let this_node = Arc::new(ThisNode {
             secret_keys: SecretKeys::new(specs),
             meters: TypeMeters::new(meters.collect()),
-            crashes: data.map(|data| data.join(crash_file::CRASHES)),
+            data: config.data.clone().filter(|_| !config.forbids_crash_files),
+            saves_crashes: config.crash_files,
             release: config.release.clone(),
             leave: lifecycle.leave.clone(),
             ..ThisNode::new(me.name.clone(), transport)

@@ -26,8 +26,10 @@ pub(crate) struct ThisNode {
     pub(crate) name: NodeName,
     /// The transport for calls to other actors.
     pub(crate) transport: Arc<dyn CallTransport>,
-    /// The directory for crash files. None if they are disabled.
-    pub(crate) crashes: Option<PathBuf>,
+    /// The data directory, which holds the crash files. None if they are forbidden.
+    pub(crate) data: Option<PathBuf>,
+    /// See [`Config::crash_files`](crate::config::Config::crash_files).
+    pub(crate) saves_crashes: bool,
     /// The release of the application.
     pub(crate) release: String,
     /// The calls that its handlers wait for.
@@ -50,7 +52,8 @@ impl ThisNode {
         Self {
             name,
             transport,
-            crashes: None,
+            data: None,
+            saves_crashes: false,
             release: String::new(),
             open_calls: OpenCalls::default(),
             suspensions: Suspensions::default(),

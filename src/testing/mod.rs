@@ -65,10 +65,10 @@ pub fn solo() -> NodeBuilder {
 /// Reproduces a crash: runs the handler with the state, the call and the time of a crash file. If
 /// the handler does not panic again, returns its error, if any.
 ///
-/// A node writes crash files to `crashes` in its [data directory](crate::config::Config::data), at
-/// most one a second, and its log names them. A solo node needs a disk for that. A panic in the
-/// call of a timer, a send or a job leaves no file. A timer or a send that is quarantined as a
-/// poison message gets one in `quarantine`, and its replay can crash or hang the process.
+/// A node with [crash files](crate::config::Config::crash_files) writes them to `crashes` in its
+/// data directory, at most one a second, and its log names them. A solo node needs a disk for that.
+/// A panic in the call of a timer, a send or a job leaves no file. A timer or a send that is
+/// quarantined gets one in `quarantine`, and its replay can crash or hang the process.
 ///
 /// The file has the call as its type serializes it. So a client's value that does not survive that
 /// differs in the replay.

@@ -150,8 +150,12 @@ pub(crate) struct NodeOptions {
         value_parser = |text: &str| bytes::<u64>(text, 1))]
     pub(crate) disk_max: Option<u64>,
 
-    /// Do not save the state and the request of a crash to a file; 'replay' needs that file to
-    /// reproduce the crash
+    /// Save the state and the request of a crash to a file, with which 'replay' reproduces it; the
+    /// file has user data [default: only in a debug build, or if the program asks for it]
+    #[arg(help_heading = DISKS, id = "statekeeper-crash-files", long = "crash-files", env = "STATEKEEPER_CRASH_FILES", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) crash_files: bool,
+
+    /// Save no such files, even with --crash-files
     #[arg(help_heading = DISKS, long, env = "STATEKEEPER_NO_CRASH_FILES", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_crash_files: bool,
 
@@ -298,7 +302,8 @@ impl NodeOptions {
         let list = list.filter(|peer| !peer.is_empty());
         config.connect = list.map(str::to_owned).collect();
         config.data.clone_from(&self.data);
-        config.crash_files = !self.no_crash_files;
+        config.crash_files = (config.crash_files || self.crash_files) && !self.no_crash_files;
+        config.forbids_crash_files = self.no_crash_files;
         config.release = release.to_owned();
         config.cookie_file.clone_from(&self.cookie_file);
         config.backups = self.backups;

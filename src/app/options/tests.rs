@@ -71,6 +71,14 @@ fn the_defaults_are_the_librarys() {
 }
 
 #[test]
+fn only_a_debug_build_writes_crash_files_unasked() {
+    let writes = |line| parse(line).unwrap().node.config("a", "").crash_files;
+    assert_eq!(writes("a"), cfg!(debug_assertions));
+    assert!(writes("a --crash-files"));
+    assert!(!writes("a --crash-files --no-crash-files"));
+}
+
+#[test]
 fn a_promise_follows_its_lease() {
     assert_eq!(
         parse("a --lease 2000")

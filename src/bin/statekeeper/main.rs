@@ -51,6 +51,7 @@ fn main() -> ExitCode {
         let app = App::new(options)
             .register(Player)
             .expose::<Player>()
+            .crash_files()
             .demo(DEMO)
             .configure_erlang(erlang::expose)
             .commands(shell::VERBS, shell::execute);

@@ -9,7 +9,7 @@ use std::time::Instant;
 use futures_util::FutureExt;
 
 use crate::call::{self, Operation, REASON_MAX};
-use crate::crash_file::{CrashFile, QUARANTINE};
+use crate::crash_file::{CRASHES, CrashFile, QUARANTINE};
 use crate::error::{CallError, Crash};
 use crate::log::{one_line, warn};
 use crate::protocol::blob::Blob;
@@ -84,8 +84,9 @@ impl ActiveActor {
         reason: &str,
     ) {
         // The panic of a timer, a send or a job's call leaves no file.
-        let (Some(dir), Some(Operation::Call { call, caller, .. })) =
-            (&this_node.crashes, Operation::read(request.call()))
+        let data = this_node.data.as_ref().filter(|_| this_node.saves_crashes);
+        let (Some(data), Some(Operation::Call { call, caller, .. })) =
+            (data, Operation::read(request.call()))
         else {
             return;
         };
@@ -94,13 +95,13 @@ impl ActiveActor {
         let file = file.and_then(|_| self.crash_file(instance, this_node, call, reason));
         if let Some(Ok(mut file)) = file.map(|it| redacted(&self.hosting, it)) {
             file.caller = caller.map(str::to_owned);
-            let dir = dir.clone();
+            let dir = data.join(CRASHES);
             spawn_blocking(move || write(&file, dir));
         }
     }
 
     /// Writes the crash file of a quarantined call. If no dead letter keeps the call, this also
-    /// raises an alarm.
+    /// raises an alarm. The file then has its only copy, so it is written unasked.
     #[cold]
     pub(super) fn save_quarantined(
         &self,
@@ -122,14 +123,13 @@ impl ActiveActor {
             DurabilityMode::WriteBehind,
             None,
         );
+        let is_kept = transport.conditions().keeps_failed_work();
+        let data = this_node.data.as_ref();
+        let data = data.filter(|_| this_node.saves_crashes || !is_kept);
         // In a directory of their own, the files of panics do not displace these.
-        let dir = this_node
-            .crashes
-            .as_ref()
-            .map(|it| it.with_file_name(QUARANTINE));
+        let dir = data.map(|data| data.join(QUARANTINE));
         let hosting = Arc::clone(&self.hosting);
         let attempts = Arc::clone(&this_node.attempts);
-        let is_kept = transport.conditions().keeps_failed_work();
         let save = async move {
             let raise = |saved: String| {
                 if is_kept {

@@ -70,6 +70,7 @@ async fn calls_casts_and_subscriptions_have_it_but_it_does_not_pass_on() -> Res 
 async fn a_replay_has_the_caller_of_the_crash() -> Res {
     let (dir, mut config) = (tempfile::tempdir()?, Config::from("solo"));
     config.data = Some(dir.path().join("data"));
+    config.crash_files = true;
     let builder = Node::builder(config).solo().disk();
     let node = builder.register(Guests::actor()).start().await?;
     assert!(

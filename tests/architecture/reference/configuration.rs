@@ -112,7 +112,9 @@ fn each_field_of_config_has_a_row() {
             Item::Struct(it) if it.ident == name => Some(&it.fields),
             _ => None,
         });
-        let fields = fields.expect(name).iter().flat_map(|it| &it.ident);
+        let fields = fields.expect(name).iter();
+        let fields = fields.filter(|it| matches!(it.vis, syn::Visibility::Public(_)));
+        let fields = fields.flat_map(|it| &it.ident);
         let table = items(name).into_iter().map(|(field, _)| field);
         let code = fields.filter(|field| *field != "timings");
         assert_same(PAGE, &names(table), &names(code));

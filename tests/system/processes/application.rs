@@ -140,6 +140,7 @@ fn the_binary_is_its_own_guardian_and_has_all_tools() {
     let cluster = start(3, |_, spec| {
         spec.option("--lease", "300000")
             .option("--suspicion", "300000")
+            .flag("--crash-files")
     });
     let sandbox = &cluster.sandbox;
     let eval = |line: &str| run_bank(sandbox, &["--remsh", "b", "--eval", line], "");

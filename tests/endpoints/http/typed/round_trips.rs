@@ -147,6 +147,7 @@ fn redact_removes_the_secret_of_an_http_call_from_its_crash_file() -> Res {
     let data = dir.path().join("data");
     let mut config = Config::new("solo");
     config.data = Some(data.clone());
+    config.crash_files = true;
     let site = profiles(Node::builder(config).disk());
     // `redact` cannot see the unknown argument, so the file must not have it either.
     let line = r#"POST /profile/a/sign_in {"password":"swordfish","again":"swordfish"}"#;
