@@ -72,7 +72,23 @@ pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 /// As [`read`], for bytes that it has accepted before.
 pub(crate) fn read_valid<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let mut deserializer = Deserializer::from_read_ref(bytes).with_human_readable();
-    T::deserialize(&mut deserializer).map_err(|error| format!("it cannot be deserialized: {error}"))
+    T::deserialize(&mut deserializer).map_err(read_failure)
+}
+
+/// For a value of another type, `rmp_serde` would only name its first byte.
+#[cold]
+fn read_failure(error: rmp_serde::decode::Error) -> String {
+    let rmp_serde::decode::Error::TypeMismatch(marker) = error else {
+        return format!("it cannot be deserialized: {error}");
+    };
+    let found = match marker.to_u8() {
+        0x80..=0x8f | 0xde | 0xdf => "a struct or a map",
+        0x90..=0x9f | 0xdc | 0xdd => "a list",
+        0xa0..=0xbf | 0xd9..=0xdb => "a string",
+        0x00..=0x7f | 0xca..=0xd3 | 0xe0..=0xff => "a number",
+        _ => "a value",
+    };
+    format!("it cannot be deserialized: it has {found} where this release expects another type")
 }
 
 /// Which of the conversions for values from outside a read may make: see `lenient/exact.rs`.
@@ -277,6 +293,12 @@ mod tests {
         assert_eq!(show(&written[..5]), r#"{"a": [1,  …"#);
         let long = write(&vec!["long"; 1_000]).expect("it is written");
         assert!(show(&long).len() < 2 * SHOWN_MAX);
+    }
+
+    #[test]
+    fn a_value_of_another_type_is_named() {
+        let reason = read::<(u32,)>(&write(&["01234"]).unwrap()).unwrap_err();
+        assert!(reason.contains("it has a string where"), "{reason}");
     }
 
     #[test]
