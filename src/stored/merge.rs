@@ -9,6 +9,8 @@
 //! - A struct that is removed takes them along: see `departures.rs`.
 //! - If an item has changed, or a struct has become another variant of a tagged enum, the fields
 //!   have no certain place. The write then waits for a release that knows them.
+//! - So it does if most fields of an inner struct have changed, and at least two. Bytes do not tell
+//!   an edit from a replacement, and a new struct must not inherit the fields of the old one.
 
 use std::collections::HashMap;
 
@@ -122,6 +124,12 @@ impl<'a> FieldMerge<'a, '_> {
             } else if !std::ptr::eq(versions.known, self.root)
                 && unordered_hash(versions.known) != unordered_hash(versions.new)
             {
+                let is_changed = |(key, new): &&(&[u8], &[u8])| {
+                    known.get(key).copied().map(unordered_hash) != Some(unordered_hash(new))
+                };
+                if new.iter().filter(is_changed).count() > (new.len() / 2).max(1) {
+                    return Err(versions);
+                }
                 let name = packed::text(name).unwrap_or_default();
                 self.departures
                     .push(DepartedValue::changed(versions.known, name));

@@ -139,6 +139,32 @@ fn a_write_waits_if_a_field_has_no_certain_place() {
     }
 }
 
+#[test]
+fn a_struct_that_looks_replaced_inherits_no_field() {
+    type Loans = BTreeMap<String, Loan>;
+    #[derive(Serialize, Deserialize)]
+    struct Loan {
+        book: u8,
+        reader: u8,
+        weeks: u8,
+    }
+    let loans = |weeks| json!({"current": {"book": 1, "reader": 1, "weeks": weeks, "paid": true}});
+    let store = |book, reader, weeks| {
+        edited(&loans(2), |loans: &mut Loans| {
+            loans.insert(
+                "current".to_owned(),
+                Loan {
+                    book,
+                    reader,
+                    weeks,
+                },
+            );
+        })
+    };
+    assert_eq!(store(1, 1, 4), Ok(loans(4)));
+    assert!(store(2, 2, 2).unwrap_err().contains("the field `paid`"));
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "kind")]
 enum Order {
