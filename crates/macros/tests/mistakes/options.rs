@@ -82,6 +82,7 @@ impl Misspelt {
     fn get(&self) {}
 }
 
+#[derive(Default, serde::Serialize, serde::Deserialize)]
 struct NoRetention;
 
 #[statekeeper::actor(name = "a", event = u8)]
