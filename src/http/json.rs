@@ -50,16 +50,24 @@ pub(crate) fn line(value: &impl Serialize) -> serde_json::Result<String> {
 
 /// Escapes the controls beyond ASCII, which JSON allows in a string. Terminals obey them.
 pub(crate) fn escape_controls(json: String) -> String {
-    escape(json, |c| !c.is_ascii() && is_harmful(c))
+    escape_beyond_ascii(json, is_harmful)
 }
 
 /// Escapes only those of these controls at which Python and other readers end a line.
 pub(crate) fn escape_line_breaks(json: String) -> String {
-    escape(json, |c| matches!(c, '\u{85}' | '\u{2028}' | '\u{2029}'))
+    escape_beyond_ascii(json, |c| matches!(c, '\u{85}' | '\u{2028}' | '\u{2029}'))
 }
 
-fn escape(json: String, is_escaped: impl Fn(char) -> bool) -> String {
-    if json.is_ascii() || !json.contains(&is_escaped) {
+fn escape_beyond_ascii(json: String, is_escaped: impl Fn(char) -> bool) -> String {
+    if json.is_ascii() {
+        return json;
+    }
+    escape(json, |c| !c.is_ascii() && is_escaped(c))
+}
+
+/// Writes each of these characters as JSON's escape with four hexadecimal digits.
+pub(crate) fn escape(json: String, is_escaped: impl Fn(char) -> bool) -> String {
+    if !json.contains(&is_escaped) {
         return json;
     }
     let mut escaped = String::with_capacity(json.len());

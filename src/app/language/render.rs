@@ -5,6 +5,7 @@
 //! control characters, whatever the actors' keys.
 
 use crate::admin::Answer;
+use crate::http::json::escape;
 use crate::{CallError, Counters, Failure, NodeName, Status, ViewInfo};
 use serde::Serialize;
 
@@ -47,14 +48,7 @@ pub fn call_error(failure: &CallError) -> String {
 /// A state, a reply or a view, as one line of JSON.
 pub(crate) fn json(value: &impl Serialize) -> String {
     let text = serde_json::to_string(value).expect("the value has only what JSON has");
-    let mut line = String::with_capacity(text.len());
-    for c in text.chars() {
-        match is_escaped(c) {
-            true => line.push_str(&format!("\\u{:04x}", u32::from(c))),
-            false => line.push(c),
-        }
-    }
-    line
+    escape(text, is_escaped)
 }
 
 /// One name per line, as it must be typed.
