@@ -71,14 +71,12 @@ impl<T> From<T> for SendResult<T> {
 
 /// The place of the placeholder in a serialized call.
 pub(crate) fn placeholder_in(call: &[u8]) -> Result<ByteRange, String> {
-    // A call that is nothing but the result has its mark in the header of the placeholder.
-    if call == ValueOrigin::Own.marked_copy(PLACEHOLDER) {
-        return Ok((0, call.len() as u32));
-    }
     let windows = call.windows(PLACEHOLDER.len()).zip(0..);
     let mut starts = windows.filter(|it| it.0 == PLACEHOLDER).map(|it| it.1);
     match (starts.next(), starts.next()) {
         (Some(start), None) => Ok((start, start + PLACEHOLDER.len() as u32)),
+        // A call that is nothing but the result has its mark in the header of the placeholder.
+        _ if call == ValueOrigin::Own.marked_copy(PLACEHOLDER) => Ok((0, call.len() as u32)),
         _ => Err("the call that takes the result of a send must contain its `SendResult` once, unchanged".to_owned()),
     }
 }
