@@ -20,7 +20,7 @@ const PROBES_MAX: usize = 64;
 
 type MapEntry<'a> = (&'a [u8], &'a [u8]);
 
-/// What a type has made of a stored value.
+/// The differences between a stored value and the bytes that its type writes for it.
 #[derive(Default)]
 pub(super) struct Comparison<'a> {
     /// The structs that lack stored fields. After [`probe`](Self::probe), the type has ignored all

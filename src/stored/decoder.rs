@@ -38,14 +38,14 @@ pub(crate) struct NoMigration;
 type Migration<T> = fn(u32, StoredValue<'_>) -> Result<T, Box<dyn Error + Send + Sync>>;
 type Serializer<T> = fn(&T, &mut Vec<u8>) -> Result<(), CallError>;
 
-/// What becomes of a value after its read. That decides about its unknown fields.
+/// The reason for a read, which decides whether unknown fields are ignored, kept or refused.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReadPurpose {
-    /// It stays stored as it is.
+    /// The value is only shown, and stays stored as it is.
     Show,
-    /// It may be changed, and stored again with those fields.
+    /// A handler may change the value, which is then stored with its unknown fields.
     Edit,
-    /// It is used up, like a call, or is a key. So it must have no such field, except for nulls.
+    /// The value is a call, a job's input or a key. An unknown field is refused, unless it is null.
     Consume,
 }
 
@@ -82,7 +82,7 @@ pub(crate) struct Rewritten<B = Vec<u8>> {
     pub(crate) second_read: SecondRead,
 }
 
-/// What a second read of a value has given, if it is migrated or has got defaults.
+/// How a second read differs from the first, if the value is migrated or has got defaults.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SecondRead {
     Same,

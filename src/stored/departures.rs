@@ -19,7 +19,7 @@ pub(crate) struct DepartedValue {
     features: Vec<StructFeature>,
 }
 
-/// What is counted of a struct, as a hash.
+/// A hash by which structs are counted: that of their fields' names, or of their whole content.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum StructFeature {
     Names(u64),

@@ -45,7 +45,7 @@ where
     Decoder::new(&["dropped"]).convert(stored, purpose, stored.fallback())
 }
 
-/// What is stored after a handler has edited the value.
+/// Edits a stored value as a handler would, and returns the value that is then stored.
 fn edited<T>(value: &Value, edit: impl FnOnce(&mut T)) -> Result<Value, String>
 where
     T: Serialize + DeserializeOwned,

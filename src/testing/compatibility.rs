@@ -85,7 +85,7 @@ struct Versioning {
     path: String,
     version: u32,
     has_migration: bool,
-    /// What to write for the next version, and for its migration.
+    /// The code that an error advises for the next version, and for its migration.
     next: String,
     migration: &'static str,
 }

@@ -13,7 +13,7 @@ use super::entry::{self, JournalEntry};
 /// A migration may take a row beyond the limit of an insertion, or one row would fail the load.
 const MIGRATED_BYTES_MAX: usize = 128 * 1024;
 
-/// What a load makes of a live row.
+/// The result of checking a live row while its table is loaded.
 pub(super) struct CheckedRow {
     /// The entry that replaces it, if it is outdated.
     pub(super) replacement: Option<Blob>,

@@ -8,7 +8,7 @@ use super::*;
 const DAYS: Table<u8, i32> = Table::new("days");
 const BY_DAY: TableIndex<i32, i32> = TableIndex::new("by_day", |day| *day);
 
-/// What the loop does with each row.
+/// The change that the loop makes to each row.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum Edit {
     Shift(i32),

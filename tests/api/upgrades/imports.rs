@@ -1,4 +1,4 @@
-//! Which imported values are converted, and that an export loses nothing of a value.
+//! Tests which imported values are converted, and that an export loses nothing of a value.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
