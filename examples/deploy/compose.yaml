@@ -72,8 +72,6 @@ services:
       STATEKEEPER_HTTP: "0.0.0.0:21580"
       STATEKEEPER_HTTP_PROXY: "true"
       STATEKEEPER_HTTP_TOKEN_FILE: /run/secrets/token
-      # An Idempotency-Key that comes again with another call gets 422.
-      STATEKEEPER_HTTP_REFUSE_REUSED_KEYS: "true"
       # The same as stop_grace_period. Running jobs may finish until 9 s before its end.
       STATEKEEPER_STOP_TIME: "60s"
       # The limit of each store. The nodes share the volume, and each counts the same free space as

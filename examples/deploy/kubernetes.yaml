@@ -113,8 +113,6 @@ spec:
             - {name: STATEKEEPER_HTTP_PROXY, value: "true"}
             - {name: STATEKEEPER_HTTP_TOKEN_FILE, value: /etc/statekeeper-http/accepted}
             - {name: STATEKEEPER_HTTP_METRICS_TOKEN_FILE, value: /etc/statekeeper-metrics/accepted}
-            # An Idempotency-Key that comes again with another call gets 422.
-            - {name: STATEKEEPER_HTTP_REFUSE_REUSED_KEYS, value: "true"}
           ports: [{name: http, containerPort: 21580}]
           # A pod has started when its node has read its store, however long that takes. The other
           # probes begin after this one. No probe may judge the whole cluster, as 'wait_safe' does:

@@ -26,7 +26,6 @@ use crate::notebook::Notebook;
 
 fn api() -> TypedApi {
     TypedApi::new("/actors")
-        .strict()
         .expose::<Notebook>()
         .expose_state::<Notebook>()
         .expose_events::<Notebook>()

@@ -4,6 +4,7 @@
 As a script, `client.py URL...` runs a short demo.
 """
 
+import hashlib
 import http.client
 import json
 import os
@@ -17,7 +18,10 @@ import uuid
 
 
 class Sessions:
-    """The session store at these URLs. All of its nodes give the same answers."""
+    """The session store at these URLs. All of its nodes give the same answers.
+
+    A session is named `USER/TOKEN`. Its key has a hash in place of the token, since keys are in backups.
+    """
 
     def __init__(self, urls, token, patience=10):
         self.urls, self.token, self.patience = list(urls), token, patience
@@ -48,7 +52,9 @@ class Sessions:
             after = page["next"]
 
     def _path(self, name):
-        return "/servers/session/" + urllib.parse.quote(name, safe="")
+        user, slash, token = name.rpartition("/")
+        key = user + slash + hashlib.sha256(token.encode()).hexdigest()[:32]
+        return "/servers/session/" + urllib.parse.quote(key, safe="")
 
     def _ask(self, method, path, call=None):
         """Tries the nodes in turn. Retries share an idempotency key, so the request runs once."""
@@ -82,7 +88,7 @@ if __name__ == "__main__":
     sessions.set("bob/phone", {}, ttl_seconds=0.1)
     print("get:", sessions.get("ann/phone"))
     print("touch:", sessions.touch("ann/desk"))
-    print("of ann:", sessions.count("ann/"), list(sessions.list("ann/")))
+    print("of ann:", sessions.count("ann/"))
     sessions.expire("ann/desk")
     print("expired:", sessions.touch("ann/desk"))
     while sessions.get("bob/phone") is not None:

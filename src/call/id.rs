@@ -1,9 +1,14 @@
 //! Call ids (idempotency keys). A value gives the same id on every node, whichever compiler built
 //! it.
 
+use std::sync::LazyLock;
+use std::time::Instant;
+
 use ring::digest::{Context, SHA256};
 
+use crate::protocol::dedup::IdStamp;
 use crate::protocol::types::RequestId;
+use crate::util::clock;
 
 /// The first byte of the hash input, for domain separation.
 const TEXT: u8 = 0;
@@ -26,9 +31,29 @@ const PAIR: u8 = 4;
 /// ```
 #[doc(alias = "idempotency key", alias = "dedup")]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct CallId(RequestId);
+pub struct CallId(RequestId, Option<IdStamp>);
+
+/// The stamp of an id that this process generates now. Its time never decreases, whatever the wall
+/// clock does.
+pub(crate) fn id_stamp() -> IdStamp {
+    static START: LazyLock<(u16, u64, Instant)> =
+        LazyLock::new(|| (rand::random(), clock::now_ms(), Instant::now()));
+    let (issuer, start_ms, start) = *START;
+    IdStamp::new(issuer, start_ms + clock::ms_of(start.elapsed()))
+}
 
 impl CallId {
+    /// Says whether this process has generated the id, and when.
+    #[cfg(feature = "http")]
+    pub(crate) fn with_stamp(self, stamp: Option<IdStamp>) -> Self {
+        Self(self.0, stamp)
+    }
+
+    /// None unless this process has generated the id.
+    pub(crate) fn stamp(self) -> Option<IdStamp> {
+        self.1
+    }
+
     /// Clients may choose pieces of an id, so the hash must be collision-resistant.
     fn of(kind: u8, pieces: &[&[u8]]) -> Self {
         let mut hasher = Context::new(&SHA256);
@@ -36,7 +61,7 @@ impl CallId {
         pieces.iter().for_each(|piece| hasher.update(piece));
         let hash = hasher.finish();
         let (id, _) = hash.as_ref().split_first_chunk().expect("it has 32 bytes");
-        Self(RequestId::from(*id))
+        Self(RequestId::from(*id), None)
     }
 
     fn pair(first: Self, second: Self) -> Self {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use super::key_privacy::{KeyPolicy, KeyPrivacy};
 use super::meter::{STRIPES, bucket_of, own_stripe};
 use super::payload::{Operation, job_request};
 use crate::encoding;
@@ -35,7 +36,7 @@ const OTHER: &str = "other";
 #[derive(Debug)]
 pub(crate) struct TypeSpec {
     pub(crate) name: &'static str,
-    pub(crate) has_secret_keys: bool,
+    pub(crate) key_privacy: KeyPrivacy,
     pub(crate) methods: fn() -> &'static [&'static str],
 }
 
@@ -96,7 +97,12 @@ impl TypeMeters {
     }
 
     /// Counts the call of a method, and logs a timeout. Other requests are ignored.
-    pub(crate) fn record_unanswered(&self, node: &NodeName, call: UnansweredCall<'_>) {
+    pub(crate) fn record_unanswered(
+        &self,
+        node: &NodeName,
+        policy: &KeyPolicy,
+        call: UnansweredCall<'_>,
+    ) {
         let spec = call.spec;
         let meter = Arc::clone(
             lock(&self.0)
@@ -112,7 +118,7 @@ impl TypeMeters {
         meter.update(index, |figures| figures.timeouts += 1);
         if let Some(suppressed) = meter.logs[index].timeouts.pass() {
             let actor_type = spec.name;
-            let key = one_line(spec.shown_key(call.key));
+            let key = one_line(&policy.apply(spec.key_privacy).logged_key(call.key));
             let method = meter.name_of(index);
             warn!(target: TARGET, %node, %actor_type, %key, %method, suppressed, "a call of {method} to {actor_type} '{key}' has timed out after {timeout_ms} ms, and may still run; 'actor top' shows the busiest actors");
         }
@@ -261,7 +267,7 @@ mod tests {
     fn meters() -> TypeMeters {
         let meter = TypeMeter::new(&TypeSpec {
             name: "account",
-            has_secret_keys: false,
+            key_privacy: KeyPrivacy::Hashed,
             methods: || &["pay"],
         });
         TypeMeters::new([(ActorKind(1), Arc::new(meter))].into())

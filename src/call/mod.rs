@@ -20,19 +20,19 @@
 //! | `unreadable.rs` | the registry of what this release cannot read |
 //! | `meter.rs` | call counts and latency histograms |
 //! | `method_meter.rs` | the counts, times and errors of each method |
-//! | `secret_keys.rs` | which keys stay out of logs, alarms and errors |
+//! | `key_privacy.rs` | how logs, alarms and errors show keys |
 
 pub(crate) mod failure;
 pub(crate) mod feeds;
 mod handler;
 mod id;
+pub(crate) mod key_privacy;
 pub(crate) mod meter;
 pub(crate) mod method_meter;
 pub(crate) mod mode;
 mod outcome;
 mod payload;
 pub(crate) mod reads;
-pub(crate) mod secret_keys;
 pub(crate) mod shared_reads;
 mod stub;
 pub(crate) mod tables;
@@ -44,11 +44,12 @@ mod version;
 pub(crate) use failure::{REASON_MAX, of_handler_error};
 pub(crate) use handler::Handler;
 pub use id::CallId;
+pub(crate) use id::id_stamp;
 #[cfg(any(feature = "erlang", feature = "http"))]
 pub(crate) use outcome::json_in;
 pub(crate) use outcome::{
-    answered, failed, failure, is_refusal, is_unit, name_of_refusal, of_first_use,
-    read_history_slice, read_outcome, read_send_reply, refused, reused, with_json,
+    answered, failed, failure, is_refusal, is_unit, name_of_refusal, read_history_slice,
+    read_outcome, read_send_reply, refused, reused, with_json,
 };
 #[cfg(test)]
 pub(crate) use payload::sample_request;

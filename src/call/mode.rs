@@ -26,6 +26,8 @@ bitflags::bitflags! {
         const OF_CLIENT = 4;
         /// The client wants the reply as JSON.
         const JSON_REPLY = 8;
+        /// The client's API ignores unknown arguments. Release 0.2.19 does not know this bit.
+        const LENIENT = 16;
     }
 }
 

@@ -13,8 +13,8 @@ use crate::protocol::sends::SendReply;
 const ANSWERED: u8 = 0;
 /// The reason for the failure follows.
 const FAILED: u8 = 1;
-/// The outcome of another call with the same id follows. Only a request with a fingerprint gets
-/// this, so its node knows the byte.
+/// The outcome of another call with the same id follows. Release 0.2.19 reads this byte only in
+/// the reply to a request with a call hash.
 const REUSED: u8 = 2;
 
 /// The prefix of a refusal: the answer follows. These bytes encode the failure `Failed("refused")`.
@@ -101,11 +101,6 @@ pub(crate) fn reused(first: &[u8]) -> Blob {
     [&[REUSED], first].concat().into()
 }
 
-/// The outcome that [`reused`] has marked. None if there is no such marker.
-pub(crate) fn of_first_use(outcome: &Blob) -> Option<Blob> {
-    Some(outcome.slice(outcome.strip_prefix(&[REUSED])?))
-}
-
 /// The failure in an outcome, if it is one.
 pub(crate) fn failure(outcome: &[u8]) -> Option<CallError> {
     let stored = if is_refusal(outcome) {
@@ -121,6 +116,9 @@ pub(crate) fn read_outcome(outcome: &[u8]) -> Result<&[u8], CallError> {
     match outcome.split_first() {
         Some((&ANSWERED, answer)) => Ok(answer),
         Some(_) if is_refusal(outcome) => Ok(&outcome[REFUSED.len()..]),
+        Some((&REUSED, first)) => Err(CallError::IdReused {
+            was_applied: !first.starts_with(&[FAILED]),
+        }),
         Some((&FAILED, _)) => Err(failure(outcome)
             .unwrap_or_else(|| CallError::unreadable_answer("another release wrote it"))),
         Some(_) | None => Err(CallError::Answer(AnswerError::NotGiven)),

@@ -16,6 +16,7 @@ use super::unreadable::UnreadableItems;
 use super::version::Version;
 use crate::error::CallError;
 use crate::protocol::conditions::ClusterConditions;
+use crate::protocol::dedup::IdStamp;
 use crate::protocol::engine::Request;
 use crate::protocol::types::{ActorKind, DurabilityMode, DurableSince, Key, KeyRef};
 use crate::util::sync::lock;
@@ -135,6 +136,10 @@ impl Executor for StubTransport {
             true => Box::pin(ready(())),
             false => Box::pin(pending()),
         }
+    }
+
+    fn id_stamp(&self) -> IdStamp {
+        IdStamp::new(1, self.now_ms)
     }
 
     fn random(&self) -> u128 {

@@ -18,6 +18,7 @@ use super::version::Version;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
+use crate::protocol::dedup::IdStamp;
 use crate::protocol::engine::Request;
 use crate::protocol::types::{ActorKind, DurabilityMode, DurableSince, Epoch, Key, KeyRef};
 
@@ -129,6 +130,9 @@ pub(crate) trait Executor: Send + Sync {
 
     /// A number that no other call of this function returns.
     fn random(&self) -> u128;
+
+    /// The stamp of an id that is generated now.
+    fn id_stamp(&self) -> IdStamp;
 }
 
 impl dyn CallTransport + '_ {

@@ -52,6 +52,9 @@ pub struct Config {
     pub crash_files: bool,
     /// Whether the operator has forbidden even that file.
     pub(crate) forbids_crash_files: bool,
+    /// Whether the log has keys in place of their [hashes](crate::GenServer::LOG_KEYS), except
+    /// secret ones.
+    pub log_keys: bool,
     /// The release of your application, for crash files, the first line of the log, and metrics.
     pub release: String,
     /// The command that runs this node's guardian: a program that calls
@@ -157,6 +160,7 @@ impl Config {
             cookie_file: None,
             crash_files: cfg!(debug_assertions),
             forbids_crash_files: false,
+            log_keys: false,
             release: String::new(),
             guardian: None,
             backups: 1,

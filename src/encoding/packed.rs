@@ -73,12 +73,23 @@ pub(crate) fn text(value: &[u8]) -> Option<&str> {
 /// A hash of a value that ignores the order of its maps and lists. A `HashMap` and a `HashSet` have
 /// another order after each read.
 pub(crate) fn unordered_hash(mut value: &[u8]) -> u64 {
-    take_hash(&mut value, false)
+    take_hash(&mut value, HashRule::Unordered)
 }
 
 /// Like [`unordered_hash`], but the order of the lists counts.
 pub(crate) fn ordered_hash(mut value: &[u8]) -> u64 {
-    take_hash(&mut value, true)
+    take_hash(&mut value, HashRule::Ordered)
+}
+
+/// Like [`unordered_hash`], without the fields that are [empty](is_empty). So it stays when a struct
+/// gains a field with a default. Fingerprints store it, so it must never change.
+pub(crate) fn hash_without_empty_fields(mut value: &[u8]) -> u64 {
+    take_hash(&mut value, HashRule::WithoutEmptyFields)
+}
+
+/// Whether these bytes begin with null, false, zero, or an empty string, list or map.
+pub(crate) fn is_empty(value: &[u8]) -> bool {
+    matches!(value, [0xc0 | 0xc2 | 0x00 | 0xa0 | 0x90 | 0x80, ..])
 }
 
 /// A copy of `bytes` in which each of these pieces is replaced. The pieces do not overlap.
@@ -101,8 +112,15 @@ pub(crate) fn take_value<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     bytes.split_off(..bytes.len() - after_value(bytes)?.len())
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HashRule {
+    Ordered,
+    Unordered,
+    WithoutEmptyFields,
+}
+
 /// The bytes have passed [`after_value`], which limits the recursion.
-fn take_hash(bytes: &mut &[u8], is_ordered: bool) -> u64 {
+fn take_hash(bytes: &mut &[u8], rule: HashRule) -> u64 {
     let Some((header, content)) = ValueHeader::split(bytes) else {
         let scalar = tokens(bytes).next().unwrap_or_default();
         *bytes = &bytes[scalar.len()..];
@@ -111,11 +129,15 @@ fn take_hash(bytes: &mut &[u8], is_ordered: bool) -> u64 {
     *bytes = content;
     let sum = (0..header.len as u64).fold(0_u64, |sum, index| {
         let place = if header.is_map {
-            take_hash(bytes, is_ordered)
+            take_hash(bytes, rule)
         } else {
-            index * u64::from(is_ordered)
+            index * u64::from(rule == HashRule::Ordered)
         };
-        let item = take_hash(bytes, is_ordered).to_le_bytes();
+        let is_skipped = rule == HashRule::WithoutEmptyFields && header.is_map && is_empty(bytes);
+        let item = take_hash(bytes, rule).to_le_bytes();
+        if is_skipped {
+            return sum;
+        }
         sum.wrapping_add(xxh3_64_with_seed(&item, place))
     });
     xxh3_64_with_seed(&sum.to_le_bytes(), header.is_map.into())

@@ -143,8 +143,8 @@ impl Erlang {
 
     /// Lets Erlang call the actors of that type, on whichever node they run. The type's
     /// [name](GenServer::NAME) is registered as a process that accepts `{Key, Call}` and
-    /// `{Key, Call, Id}`. Erlang can call its `#[public]` methods. A `GenServer` allows every call,
-    /// unless it sets [`PUBLIC_CALLS`](GenServer::PUBLIC_CALLS).
+    /// `{Key, Call, Id}`. Erlang can call its `#[public]` methods. A `GenServer` lists them in
+    /// [`PUBLIC_CALLS`](GenServer::PUBLIC_CALLS).
     ///
     /// An id is any term without funs or improper lists. `nil`, `null` and `undefined` mean no id.
     /// Values convert as they do over HTTP. `Bytes` is a binary, but a `Vec<u8>` is a list. Pids,
@@ -161,7 +161,7 @@ impl Erlang {
     /// receives the handle of the key's actor, and the call. It can delegate to [`call`].
     ///
     /// The handle carries the caller's idempotency id, if there is one. So make only one call with
-    /// it: a second call would be deduplicated, and get the reply of the first.
+    /// it: a second call would be refused, or get the reply of the first.
     ///
     /// ```no_run
     /// # use serde::{Deserialize, Serialize};
@@ -174,6 +174,7 @@ impl Erlang {
     /// #     const NAME: &'static str = "player";
     /// #     type State = i64;
     /// #     type Call = Call;
+    /// #     const PUBLIC_CALLS: statekeeper::CallFilter<Call> = statekeeper::CallFilter::ALL;
     /// #     async fn init(&self, _: &Context<Self>) -> Result<i64, BoxError> { Ok(0) }
     /// #     async fn handle_call(&self, _: &Context<Self>, _: Call, _: &mut i64)
     /// #         -> Result<Answer, BoxError> { Ok(Answer::NONE) }
@@ -377,6 +378,7 @@ impl fmt::Debug for Door {
 /// # Errors
 /// The term is not a [public call](GenServer::PUBLIC_CALLS) of that actor type, or the call fails.
 pub async fn call<G: GenServer>(server: Server<G>, call: Term) -> Result<Term, Exception> {
+    untyped::assert_exposable::<G>();
     let answer = untyped::call(&server, values::value_of(call)?, Privilege::Client).await;
     answer.map(values::answer_of).map_err(Exception::of)
 }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::log::{key_hash, replace_key};
+use crate::protocol::codec::is_default;
 use crate::protocol::limit::LimitError;
 use crate::protocol::types::NodeName;
 
@@ -65,8 +67,16 @@ pub enum CallError {
     /// carried out. A new attempt needs a new id.
     #[error("the call failed: the reason is forgotten, many calls came since")]
     FailureForgotten,
+    /// An earlier call with this [id](crate::Server::with_id) had another method, or another value
+    /// for an argument. Not carried out.
+    #[doc(alias = "key_reused")]
+    #[error("not carried out: an earlier call with this id had another method or other arguments, and {}; give this call a new id", fate(*.was_applied))]
+    IdReused {
+        /// False if the earlier call has failed or was refused.
+        was_applied: bool,
+    },
     /// The program has asked for something that cannot work: a change in a read, a durable call
-    /// without disks, a bad name for a timer or a job, or more of those than an actor may have. Not
+    /// without disks, an option that a [request](crate::ActorRequest) cannot honour, a bad name for a timer or a job, or more of those than an actor may have. Not
     /// carried out.
     #[error("not carried out: {0}")]
     Invalid(String),
@@ -100,7 +110,8 @@ pub enum CallError {
     /// Too many requests are already waiting ([backpressure](crate::guide::overload)), or the
     /// actor's outbox has no capacity for the handler's [sends](crate::Context::send), perhaps
     /// because of its [dead letters](crate::guide::errors#dead-letters). Or its node has none now
-    /// for its [tables](crate::guide::tables) or events. This try was not carried out.
+    /// for its [tables](crate::guide::tables) or events, or the actor has none for another
+    /// [id](crate::GenServer::ID_WINDOW). This try was not carried out.
     ///
     /// An actor refuses a call that would time out in its mailbox, and estimates that wait from its
     /// recent handlers. So a burst that fits is admitted, and a single handler that hangs causes
@@ -111,7 +122,7 @@ pub enum CallError {
     /// half, so they can overtake calls.
     #[doc(alias = "backpressure")]
     #[error(
-        "overloaded, try again: too many requests wait for the actor or on this node, or too many sends in the actor's outbox"
+        "overloaded, try again: too many requests wait for the actor or on this node, or the actor has too many ids, or too many sends in its outbox"
     )]
     Overloaded,
     /// The call would create an actor or grow a state, and there is no capacity: a node is out of
@@ -137,13 +148,13 @@ pub enum CallError {
     /// During a deploy, HTTP reports this error in place of 404 for what only another release may
     /// have:
     ///
-    /// - an unknown or private method in a typed API, while the members differ in the methods or
-    ///   the `VERSION` of that type;
+    /// - an unknown or private method in a typed API, while the members differ in the methods, the
+    ///   arguments or the `VERSION` of that type;
     /// - a type that this node neither exposes nor hosts, while another member hosts both that type
     ///   and one of this node's types.
     ///
     /// While the members differ in that way, the HTTP API and the shell also report it for a call
-    /// that their node does not know. For a type with methods or with `PUBLIC_CALLS`, it replaces
+    /// or an argument that their node does not know. For a type with methods or with `PUBLIC_CALLS`, it replaces
     /// every `bad_call`.
     ///
     /// If such a request has an `Idempotency-Key`, its outcome is `unknown`, since an upgraded node
@@ -213,6 +224,7 @@ impl CallError {
             Self::Crashed(_)
             | Self::Failed(_)
             | Self::FailureForgotten
+            | Self::IdReused { .. }
             | Self::Invalid(_)
             | Self::Superseded
             | Self::Key(_)
@@ -262,6 +274,7 @@ impl CallError {
     /// | --- | --- | --- |
     /// | 400 | the key is invalid | changes the request |
     /// | 413 | the call, or what its handler stores, sends or replies, is too large | sends less |
+    /// | 422 | another call had this id | uses a new id |
     /// | 500 | the handler failed or crashed, or a value cannot be deserialized | does not retry |
     /// | 503 | not done, and [temporary](Self::is_temporary) | retries on any node, with the same id |
     /// | 504 | the outcome is unknown | retries with the same id |
@@ -272,6 +285,7 @@ impl CallError {
         match self {
             Self::Key(_) => 400,
             Self::TooLarge(_) => 413,
+            Self::IdReused { .. } => 422,
             _ if self.outcome() == Outcome::Unknown => 504,
             _ if self.is_temporary() => 503,
             _ => 500,
@@ -313,6 +327,15 @@ impl From<LimitError> for CallError {
     }
 }
 
+/// What became of the first call with a reused id.
+fn fate(was_applied: bool) -> &'static str {
+    if was_applied {
+        "was applied"
+    } else {
+        "has failed"
+    }
+}
+
 /// Names the nodes whose data may be lost, if this node knows them.
 fn with_nodes(nodes: &[NodeName]) -> String {
     match nodes {
@@ -321,11 +344,11 @@ fn with_nodes(nodes: &[NodeName]) -> String {
     }
 }
 
-/// The report of a crash, as a supervisor prints it.
+/// The report of a crash, as a supervisor prints it. Its text has the key
+/// [as the log has it](crate::GenServer::LOG_KEYS).
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, thiserror::Error,
 )]
-#[error("{kind} '{key}' on {node} crashed: {reason}")]
 #[non_exhaustive]
 pub struct Crash {
     /// The actor type.
@@ -337,4 +360,27 @@ pub struct Crash {
     pub node: String,
     /// The panic message and its source location; or a statement that the processes ended.
     pub reason: String,
+    /// Whether the text has a hash in place of the key.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) hashes_key: bool,
+}
+
+impl Crash {
+    /// The key as the log may show it.
+    pub(crate) fn logged_key(&self) -> String {
+        if self.hashes_key {
+            key_hash(&self.key)
+        } else {
+            self.key.clone()
+        }
+    }
+}
+
+impl fmt::Display for Crash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { kind, node, .. } = self;
+        let key = self.logged_key();
+        let reason = replace_key(&self.reason, &self.key, &key);
+        write!(f, "{kind} '{key}' on {node} crashed: {reason}")
+    }
 }

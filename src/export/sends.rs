@@ -12,7 +12,7 @@ use super::type_names::{kind_of, name_of};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::sends::{
-    ByteRange, HighWaterMark, QueuedSend, RESULT_BYTES_MAX, SendOutcome, SendState,
+    ByteRange, HighWaterMark, QueuedSend, RESULT_BYTES_MAX, SendOptions, SendOutcome, SendState,
 };
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
 
@@ -52,6 +52,9 @@ pub struct SavedSend {
     /// Whether a failure leaves no dead letter.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub ignores_failure: bool,
+    /// Its id and its caller.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub options: Option<Box<SendOptions>>,
 }
 
 /// A high-water mark of a [`SavedSendState`]: the latest send received from one stream.
@@ -175,6 +178,7 @@ impl SavedSend {
             or_else: send.or_else,
             wants_result: send.result_at.is_some(),
             ignores_failure: send.ignores_failure,
+            options: send.options,
         }
     }
 
@@ -194,6 +198,7 @@ impl SavedSend {
             call: self.call,
             or_else: self.or_else,
             ignores_failure: self.ignores_failure,
+            options: self.options,
         })
     }
 

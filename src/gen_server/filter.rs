@@ -9,6 +9,8 @@ pub struct CallFilter<C> {
     pub(crate) is_public: Option<fn(&C) -> bool>,
     /// The variants whose existence and arguments are no secret.
     pub(crate) variants: &'static [&'static str],
+    /// False if the type has no `PUBLIC_CALLS`, and so cannot be exposed.
+    is_stated: bool,
 }
 
 impl<C> CallFilter<C> {
@@ -16,13 +18,28 @@ impl<C> CallFilter<C> {
     pub const ALL: Self = Self {
         is_public: None,
         variants: &[],
+        is_stated: true,
     };
+
+    pub(super) const UNSTATED: Self = Self {
+        is_stated: false,
+        ..Self::ALL
+    };
+
+    /// Fails the build of a program that exposes this type, unless the type has chosen a filter.
+    #[cfg(any(feature = "erlang", feature = "http"))]
+    pub(crate) const fn assert_stated(self) {
+        assert!(
+            self.is_stated,
+            "an exposed GenServer must say which calls clients may make; add `const PUBLIC_CALLS: CallFilter<Self::Call> = CallFilter::only(|call| ..);`, or `CallFilter::ALL` to allow every call and deletion"
+        );
+    }
 
     /// A call is public if `is_public` returns true for it. Deletion is not public.
     pub const fn only(is_public: fn(&C) -> bool) -> Self {
         Self {
             is_public: Some(is_public),
-            variants: &[],
+            ..Self::ALL
         }
     }
 

@@ -199,9 +199,8 @@ impl<G: GenServer> Server<G> {
     /// [outcome](CallError::outcome) then covers all tries together. In a handler,
     /// [`CallError::Loop`] also ends the retries.
     ///
-    /// An actor's dedup window holds its latest 15,000 ids, and a try whose id has been evicted is
-    /// carried out again. So choose a `time` shorter than the busiest actor needs for that many
-    /// calls with ids: 15 seconds at 1,000 a second.
+    /// An actor keeps at least 8,192 such ids for its [window](GenServer::ID_WINDOW). A try that
+    /// comes after its id may have left is not carried out, and its outcome is unknown.
     #[must_use]
     pub fn retry_for(mut self, time: Duration) -> Self {
         self.raw.retries = Some(time.min(RETRIES_MAX)).filter(|time| !time.is_zero());
@@ -223,19 +222,23 @@ impl<G: GenServer> Server<G> {
     /// # }
     /// ```
     ///
-    /// An id is remembered for five minutes, even if the actor is deleted meanwhile. An actor's
-    /// dedup window holds its latest 15,000 ids: fifty calls a second. A try that arrives later is
-    /// carried out again. The actor keeps its latest 32 answers, and of those above 64 KiB only the
-    /// latest. It also keeps 6 KiB of older small answers: about a hundred numbers or more. A retry
-    /// whose answer has been evicted fails with [`CallError::Answer`], which means that the call
-    /// was carried out.
+    /// A call with another method, or another value for an argument, fails with
+    /// [`CallError::IdReused`]. So does one with another [caller](Self::with_caller). The order in
+    /// maps and lists does not count, nor does an argument that only one try has, nor an empty field
+    /// inside an argument. The calls of handlers and jobs, which may run again with other values,
+    /// are compared by their method only. A call is compared while the first answer is stored.
     ///
-    /// If that call had failed or was refused, such a retry fails without the reason. Even a first
-    /// try can arrive after the window, if it was stuck on a hung node.
+    /// An id is remembered for the actor's [window](GenServer::ID_WINDOW) of five minutes, even if
+    /// the actor is deleted meanwhile. The latest 256 ids whose calls were applied stay for at least
+    /// a day, while the actor exists. A try that arrives later is carried out again.
     ///
-    /// Each id adds 8 bytes to the actor's replicas, up to 140 KB, and a read with an id is
-    /// replicated like a write. Passivation drops expired ids. An erasure of deleted data evicts
-    /// the answers that are five minutes old.
+    /// The actor keeps its latest 32 answers, and of those above 64 KiB only the latest. It also
+    /// keeps 6 KiB of older small answers: about a hundred numbers. A retry whose answer has been
+    /// evicted fails with [`CallError::Answer`], which means that the call was carried out. If that
+    /// call had failed or was refused, such a retry fails without the reason.
+    ///
+    /// Each id adds 8 bytes to the actor's replicas, and a read with an id is replicated like a
+    /// write. An erasure of deleted data evicts the answers that are five minutes old.
     ///
     /// After a try with an unknown outcome, a retry through the same handle, or a clone of it,
     /// fails with [`CallError::Lost`] if it does not reach the actor, since the first try may have
@@ -243,11 +246,11 @@ impl<G: GenServer> Server<G> {
     #[doc(alias = "idempotency key", alias = "dedup")]
     #[must_use]
     pub fn with_id(mut self, id: impl Into<CallId>) -> Self {
-        self.raw.once = Some(Arc::new(Tries::new(id.into().into())));
+        self.raw.once = Some(Arc::new(Tries::with_id(id.into())));
         self
     }
 
-    /// Names the user for whom the calls and casts through the returned handle are made. Their
+    /// Names the user for whom the calls, casts and sends through the returned handle are made. Their
     /// handlers read the name with [`Context::caller`](crate::Context::caller). The calls of a job
     /// to its own actor have no caller.
     ///

@@ -340,7 +340,9 @@ impl<G: GenServer> JobContext<G> {
     /// A handle to another actor. Its calls are those of any client: they are not refused after a
     /// cancellation, and each attempt repeats them unless they have an [id](Server::with_id).
     pub fn actor<A: ActorType>(&self, key: &str) -> A::Client {
-        Server::new(&self.actor.raw.transport, key).into()
+        let mut actor = Server::new(&self.actor.raw.transport, key);
+        actor.raw.is_of_job = true;
+        actor.into()
     }
 
     /// Sleeps, in virtual time in a [simulation](crate::testing::Simulation).

@@ -45,18 +45,20 @@ use std::future::Future;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use smol_str::SmolStr;
 
+use crate::call::key_privacy::KeyPrivacy;
 use crate::call::method_meter::TypeSpec;
 use crate::call::mode::CallMode;
 use crate::call::{CallChain, CallTransport, Handler, Version};
 use crate::encoding::{self, Conversions};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
+use crate::protocol::dedup::REMEMBERED_MS;
 use crate::protocol::history::HistoryEdit;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::QueuedSend;
@@ -87,8 +89,9 @@ pub use reply::{Answer, BoxError, ReplyTo};
 ///
 /// A block with the attribute `actor` may have these items of this trait and of
 /// [`History`](crate::History), without `self`: the constants `DURABLE`, `WRITE_BEHIND`, `ON_DISK`,
-/// `SECRET_KEYS`, `VERSION`, `DROPPED`, `EVENT_VERSION` and `RETENTION`, and the functions
-/// `migrate`, `migrate_event`, `migrate_call`, `redact` and `restart`.
+/// `ID_WINDOW`, `LENIENT_CALLS`, `CREATED_BY_READS`, `LOG_KEYS`, `SECRET_KEYS`, `VERSION`,
+/// `DROPPED`, `EVENT_VERSION` and `RETENTION`, and the functions `migrate`, `migrate_event`,
+/// `migrate_call`, `redact` and `restart`.
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
@@ -169,10 +172,10 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// [`CallError::OtherRelease`], and its other work waits.
     ///
     /// Nodes announce their versions, so calls through an old node reach a migrated actor. Only a
-    /// read of the state itself gets `OtherRelease` there. Nodes also announce their calls, but not
-    /// the variants of a nested or an internally tagged enum. So raise the version when you add
-    /// such a variant. If an old node gets the retry of a new call that has run, it reports an
-    /// unknown outcome.
+    /// read of the state itself gets `OtherRelease` there. Nodes also announce their calls and
+    /// arguments, but not the fields inside an argument, nor the variants of a nested or an
+    /// internally tagged enum. So raise the version when you add such a field or variant. If an old
+    /// node gets the retry of a new call that has run, it reports an unknown outcome.
     const VERSION: u32 = 0;
 
     /// The stored names of the fields, arguments and tables that the program has removed. A node
@@ -181,7 +184,8 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// A name counts at any depth of the type's states, rows, events, stored calls and inputs of
     /// jobs, wherever this release has no such field. The next write of a value removes it, and the
     /// command `type migrate` does so for all states and rows. Keep the name while you may still
-    /// restore an older backup, or retention keeps events with it. Give it to no new field.
+    /// restore an older backup, retention keeps events with it, or clients still send it. Give it to
+    /// no new field.
     const DROPPED: &'static [&'static str] = &[];
 
     /// Whether nodes with a [disk](crate::NodeBuilder::disk) persist the actors of this type. Set
@@ -201,6 +205,44 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// writes](crate::guide::disks#write-behind).
     const WRITE_BEHIND: bool = false;
 
+    /// For how long an actor remembers the [id](crate::Server::with_id) of a call: from a second to
+    /// five minutes. A gap between two calls counts as at most a fifth of it, so that an outage or a
+    /// step of the clock does not use it up. The id of a failure lasts this long by the wall clock.
+    ///
+    /// An actor takes 300,000 ids that callers have chosen within this time, and refuses further ones
+    /// with [`CallError::Overloaded`]. Each write copies all its ids, so a shorter window makes a
+    /// busy actor [faster](crate::guide::speed).
+    #[doc(alias = "dedup window")]
+    const ID_WINDOW: Duration = Duration::from_millis(REMEMBERED_MS);
+
+    /// Whether a call may have arguments and fields that the type does not know, which are then
+    /// ignored, and integers in place of strings. A misspelt optional argument then goes unnoticed.
+    ///
+    /// By default, a call over HTTP, from Erlang or from the shell is refused for either. While the
+    /// members have different [releases](crate::guide::migrations) of the type, an unknown argument
+    /// gets [`CallError::OtherRelease`]. So does a call from Rust whose actor runs on a node that
+    /// does not know an argument, unless its value is `None`, false, zero or empty.
+    ///
+    /// To check a name such as an alias, a node deserializes the call again: at most 128 times, and
+    /// 8 MiB in all. Further names pass, unless their struct has `#[serde(deny_unknown_fields)]`.
+    #[doc(alias = "strict")]
+    const LENIENT_CALLS: bool = false;
+
+    /// Whether a [read](Self::is_read) of an absent actor stores the result of
+    /// [`init`](Self::init). Otherwise `init` runs at each such read, and its state, timers, sends,
+    /// jobs and events are dropped. The attribute `actor` sets this only for a block with `init`.
+    const CREATED_BY_READS: bool = true;
+
+    /// Whether the log, the spans and the library's errors have the keys of this type. Keys are often
+    /// personal data, and a log outlives every erasure. So by default they have `#` and the first ten
+    /// hexadecimal digits of the key's SHA-256, also where the actor's own errors and panics quote
+    /// it. `actor list TYPE --hash HASH` finds the key. A node can
+    /// [log all keys](crate::config::Config::log_keys).
+    ///
+    /// Whoever guesses a key can check it against its hash. The names of timers and jobs, and the
+    /// other values in your errors, are logged as they are.
+    const LOG_KEYS: bool = false;
+
     /// Whether the keys are secrets, such as session tokens. If so, logs, spans, alarms, errors,
     /// `cluster status`, `actor top` and `method list` show `<secret>` in their place. The actor's
     /// own key is also replaced in the errors and panics of its handlers; a key under 12 bytes only
@@ -218,8 +260,9 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     const SECRET_KEYS: bool = false;
 
     /// The calls that clients may make over [HTTP](crate::guide::http) and from
-    /// [Erlang](crate::guide::erlang), if the type is exposed there. By default they may make all,
-    /// including those that are meant for timers and other actors.
+    /// [Erlang](crate::guide::erlang), if the type is exposed there. A program that exposes a type
+    /// without this constant does not build. [`CallFilter::ALL`] allows every call, including those
+    /// that are meant for timers and other actors, and deletion.
     ///
     /// With a filter, a call that is not public, does not exist or has wrong values gets one and
     /// the same refusal. Clients cannot delete the actors, but can still read their states. Your
@@ -249,7 +292,7 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// #       -> Result<Answer, BoxError> { Ok(Answer::NONE) }
     /// }
     /// ```
-    const PUBLIC_CALLS: CallFilter<Self::Call> = CallFilter::ALL;
+    const PUBLIC_CALLS: CallFilter<Self::Call> = CallFilter::UNSTATED;
 
     /// The types of the [jobs](crate::Job) that the handlers start. A node needs this list to
     /// continue a job from a backup. So keep a type in it while such jobs exist.
@@ -427,7 +470,7 @@ pub(crate) fn type_spec<G: GenServer>() -> &'static TypeSpec {
     &const {
         TypeSpec {
             name: G::NAME,
-            has_secret_keys: G::SECRET_KEYS,
+            key_privacy: KeyPrivacy::of_type(G::SECRET_KEYS, G::LOG_KEYS),
             methods: variants::all::<G::Call>,
         }
     }
@@ -588,7 +631,7 @@ impl<G: GenServer> Context<G> {
     /// [authorization function](crate::guide::typed_api#authorization) of the typed API, or
     /// [`with_caller`](crate::Server::with_caller).
     ///
-    /// Other calls have none, and neither have timers, sends and the calls of a job to its actor.
+    /// Other calls have none, and neither have timers and the calls of a job to its actor.
     /// It does not pass on to the calls that this handler makes.
     #[doc(alias = "user", alias = "principal")]
     pub fn caller(&self) -> Option<&str> {

@@ -19,6 +19,7 @@ use crate::call::{self, CallTransport, Handler};
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
+use crate::protocol::dedup::IdOrigin;
 use crate::protocol::engine::{Request, RequestKind};
 use crate::protocol::jobs::{AttemptId, JobRequest};
 use crate::protocol::shard::Cast;
@@ -54,6 +55,8 @@ pub(crate) struct RawHandle {
     pub(super) handler: Option<Arc<Handler>>,
     /// The attempt of the actor's job that created this handle. It fences the calls.
     pub(super) attempt: Option<Arc<AttemptId>>,
+    /// Whether a job has created this handle, for any actor.
+    pub(super) is_of_job: bool,
 }
 
 impl RawHandle {
@@ -77,6 +80,7 @@ impl RawHandle {
             kind: RequestKind::Call,
             handler: None,
             attempt: None,
+            is_of_job: false,
         }
     }
 
@@ -342,8 +346,15 @@ impl RawHandle {
         let mut end_ms = self.transport.now_ms() + clock::ms_of(time);
         // A job waits without a limit, unless it has chosen its own time.
         let mut waits_for_back_pressure = self.attempt.is_some() && time == retry::RETRIES_MAX;
+        let mut stamp = None;
         loop {
             let mut request = self.stamped(request.clone(), Some(tries));
+            if request.once && self.once.is_none() {
+                // A new stamp is safe while no try can have run, and keeps the id from getting old.
+                stamp = stamp.filter(|_| tries.is_outcome_unknown());
+                let stamp = stamp.get_or_insert_with(|| self.transport.id_stamp());
+                request.id_origin = IdOrigin::Node(*stamp);
+            }
             let time_left = Duration::from_millis(end_ms.saturating_sub(self.transport.now_ms()));
             request.timeout_ms = clock::timeout_ms(time_left);
             let made_ms = request.made_ms;
@@ -383,10 +394,15 @@ impl RawHandle {
     fn stamped(&self, request: Request, tries: Option<&Tries>) -> Request {
         let now_ms = self.transport.now_ms();
         let made_ms = tries.map_or(now_ms, |tries| tries.time(now_ms));
-        let fingerprint = self.once.as_ref().map(|once| once.fingerprint);
+        let call_hash = self.once.as_ref().map(|once| once.call_hash);
         Request {
             made_ms,
-            fingerprint: fingerprint.unwrap_or_default(),
+            call_hash: call_hash.unwrap_or_default(),
+            id_origin: self
+                .once
+                .as_deref()
+                .map(|once| self.origin_of(once))
+                .unwrap_or_default(),
             kind: match self.kind {
                 RequestKind::Call => request.kind,
                 of_handle => of_handle,
@@ -394,6 +410,16 @@ impl RawHandle {
             is_write_behind: self.durability == DurabilityMode::WriteBehind,
             trace: request.trace.or_else(Trace::of_caller),
             ..request
+        }
+    }
+
+    /// Who has made the id of this handle.
+    fn origin_of(&self, id: &Tries) -> IdOrigin {
+        let may_run_again = self.is_of_job || self.handler.is_some() || call::running().is_some();
+        match id.stamp {
+            Some(stamp) => IdOrigin::Node(stamp),
+            None if may_run_again => IdOrigin::Handler,
+            None => IdOrigin::Caller,
         }
     }
 
@@ -406,10 +432,7 @@ impl RawHandle {
     ) -> Result<Blob, CallError> {
         let made_ms = request.made_ms;
         let under_way = tries.map(|tries| tries.begin(made_ms));
-        let mut outcome = self.send(key, request).await;
-        if let Some(tries) = tries {
-            outcome = outcome.map(|outcome| tries.unmarked(outcome));
-        }
+        let outcome = self.send(key, request).await;
         under_way.into_iter().for_each(InFlightTry::end);
         let by_actor = outcome.is_ok();
         let answered = self.answer_in(outcome, request.call());
@@ -494,7 +517,7 @@ pub(crate) fn decode_reply<T: DeserializeOwned>(outcome: &[u8]) -> Result<T, Cal
     })
 }
 
-/// The functions that `untyped` uses to retry a call, and to notice a reused id.
+/// The functions that `untyped` uses.
 #[cfg(any(feature = "erlang", feature = "http"))]
 impl RawHandle {
     /// Like [`call`](crate::Server::call), with the call and the reply serialized. A call whose
@@ -528,18 +551,17 @@ impl RawHandle {
         self.once.is_some()
     }
 
-    /// Lets the actor compare the next call with an earlier one of the same id.
-    pub(crate) fn set_fingerprint(&mut self, fingerprint: crate::protocol::dedup::Fingerprint) {
-        if let Some(once) = &mut self.once {
-            let mut tries = Tries::new(once.id);
-            tries.fingerprint = fingerprint;
-            *once = Arc::new(tries);
-        }
+    /// Whether all members know the rules for arguments and ids that release 0.2.19 lacks.
+    pub(crate) fn checks_requests(&self) -> bool {
+        self.transport.conditions().checks_requests()
     }
 
-    /// Whether the latest outcome was that of another call with the same id.
-    pub(crate) fn is_id_reused(&self) -> bool {
-        let is_reused = |once: &Tries| once.is_reused.load(std::sync::atomic::Ordering::Relaxed);
-        self.once.as_deref().is_some_and(is_reused)
+    /// Lets the actor compare the next call exactly with an earlier one of the same id.
+    pub(crate) fn set_call_hash(&mut self, call_hash: crate::protocol::dedup::CallHash) {
+        if let Some(once) = &mut self.once {
+            let mut tries = Tries::new(once.id);
+            tries.call_hash = call_hash;
+            *once = Arc::new(tries);
+        }
     }
 }

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 
 use crate::call::CallId;
 use crate::error::CallError;
+use crate::protocol::sends::SendOptions;
 use crate::round_trip;
 
 use super::handle::Server;
@@ -29,16 +30,56 @@ use super::{Accepts, Context, GenServer};
 /// | [`other.send_with_result(cx, \|result\| request)`](Self::send_with_result) | call this actor with the outcome of a send |
 /// | [`request.into_call()`](Self::into_call) | end a [`Job`](crate::Job) with it |
 ///
-/// The options, such as [`with_id`](Self::with_id), apply to a request that is awaited. A cast
-/// takes only the id and the caller, `follow` only the timeout and the caller, and the other
-/// deliveries none. `IS_READ` is whether the method takes `&self`. Where a `Future` is needed, as
-/// for `tokio::spawn`, call [`into_future`](IntoFuture::into_future).
+/// An option that the delivery cannot honour fails with [`CallError::Invalid`], which names it:
+///
+/// | delivery | [`with_id`](Self::with_id) | [`with_caller`](Self::with_caller) | [`timeout`](Self::timeout) | [`retry_for`](Self::retry_for), [`durable`](Self::durable) |
+/// | --- | --- | --- | --- | --- |
+/// | `await` | yes | yes | yes | yes |
+/// | `cast`, `send`, `send_with_result` | yes | yes | | |
+/// | `follow` | | yes | yes | |
+/// | the others | | | | |
+///
+/// [`write_behind`](Self::write_behind) only permits something, so it is never an error. Nor are
+/// the timeout, the retries and the durability of a client, which are for the calls that it awaits.
+///
+/// `IS_READ` is whether the method takes `&self`. Where a `Future` is needed, as for
+/// `tokio::spawn`, call [`into_future`](IntoFuture::into_future).
 #[must_use = "a request does nothing until it is awaited, cast or sent"]
 pub struct ActorRequest<G: GenServer, F, const IS_READ: bool> {
     actor: Server<G>,
     call: G::Call,
+    /// The options that the request has itself, and not from its client.
+    options: RequestOptions,
     /// Starts the call. It is a function pointer, so that `F` can be a future without a `Box`.
     start: fn(Server<G>, G::Call) -> F,
+}
+
+bitflags::bitflags! {
+    /// The options that a delivery may lack. Each is named after its method.
+    #[derive(Clone, Copy)]
+    struct RequestOptions: u8 {
+        const WITH_ID = 1;
+        const WITH_CALLER = 2;
+        const TIMEOUT = 4;
+        const RETRY_FOR = 8;
+        const DURABLE = 16;
+    }
+}
+
+impl RequestOptions {
+    /// The options of a request that nobody awaits.
+    const UNAWAITED: Self = Self::WITH_ID.union(Self::WITH_CALLER);
+
+    /// Fails if one of these options is not `allowed` for that delivery.
+    fn check(self, allowed: Self, delivery: &str) -> Result<(), CallError> {
+        let Some((name, _)) = self.difference(allowed).iter_names().next() else {
+            return Ok(());
+        };
+        let name = name.to_lowercase();
+        Err(CallError::Invalid(format!(
+            "{delivery} cannot honour the option `{name}`; remove it from the request"
+        )))
+    }
 }
 
 impl<G: GenServer> Server<G> {
@@ -55,6 +96,7 @@ impl<G: GenServer> Server<G> {
         ActorRequest {
             actor: self.clone(),
             call,
+            options: RequestOptions::empty(),
             start: |actor, call| async move {
                 if !IS_READ {
                     actor.raw.check_may_write()?;
@@ -77,32 +119,32 @@ impl<G: GenServer, F: Future, const IS_READ: bool> IntoFuture for ActorRequest<G
 impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
     /// Makes the call idempotent: see [`Server::with_id`].
     pub fn with_id(self, id: impl Into<CallId>) -> Self {
-        self.through(|actor| actor.with_id(id))
+        self.through(RequestOptions::WITH_ID, |actor| actor.with_id(id))
     }
 
     /// Names the user for whom the call is made: see [`Server::with_caller`].
     pub fn with_caller(self, name: &str) -> Self {
-        self.through(|actor| actor.with_caller(name))
+        self.through(RequestOptions::WITH_CALLER, |actor| actor.with_caller(name))
     }
 
     /// Demands that the reply waits for the disks: see [`Server::durable`].
     pub fn durable(self) -> Self {
-        self.through(Server::durable)
+        self.through(RequestOptions::DURABLE, Server::durable)
     }
 
     /// Lets the reply wait for no disk: see [`Server::write_behind`].
     pub fn write_behind(self) -> Self {
-        self.through(Server::write_behind)
+        self.through(RequestOptions::empty(), Server::write_behind)
     }
 
     /// Retries the call for at most this time: see [`Server::retry_for`].
     pub fn retry_for(self, time: Duration) -> Self {
-        self.through(|actor| actor.retry_for(time))
+        self.through(RequestOptions::RETRY_FOR, |actor| actor.retry_for(time))
     }
 
     /// Sets the timeout of the call: see [`Server::timeout`].
     pub fn timeout(self, timeout: Duration) -> Self {
-        self.through(|actor| actor.timeout(timeout))
+        self.through(RequestOptions::TIMEOUT, |actor| actor.timeout(timeout))
     }
 
     /// Sends the call without waiting for it, at most once: see [`Server::cast`].
@@ -110,15 +152,22 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
     /// # Errors
     /// See [`CallError`]. The call was not sent.
     pub fn cast(self) -> Result<(), CallError> {
+        self.options.check(RequestOptions::UNAWAITED, "a cast")?;
         self.actor.cast(self.call)
     }
 
     /// Sends the call exactly once, if the running handler succeeds: see [`Context::send`].
     ///
+    /// With an [id](Self::with_id), the receiver runs only the first send or call that has it. A
+    /// further one gets its outcome. A send that has failed does not use up its id.
+    ///
     /// # Errors
     /// As for [`Context::send`].
     pub fn send<S: GenServer>(self, cx: &Context<S>) -> Result<Sent<'_, S>, CallError> {
-        cx.send::<G>(&self.actor.raw.name, self.call)
+        let options = self.send_options()?;
+        Ok(cx
+            .send::<G>(&self.actor.raw.name, self.call)?
+            .with_options(options))
     }
 
     /// Like [`send`](Self::send), and gives the sender the outcome. `on_result` builds the request
@@ -136,7 +185,10 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
         F: Future<Output = Result<T, CallError>>,
     {
         let on_result = S::own_call(on_result(SendResult::PLACEHOLDER), cx.key())?;
-        cx.send_with_result::<G, T>(&self.actor.raw.name, |_| self.call, |_| on_result)
+        let options = self.send_options()?;
+        let sent = cx.send_for_result::<G>(&self.actor.raw.name, &self.call, &on_result)?;
+        sent.with_options(options);
+        Ok(())
     }
 
     /// A stream of replies: one now, and a new one after each change of the actor. See
@@ -149,33 +201,62 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
         F: Future<Output = Result<T, CallError>>,
         Self: ReadRequest,
     {
-        match round_trip::copier(&self.call) {
+        let allowed = RequestOptions::WITH_CALLER | RequestOptions::TIMEOUT;
+        let checked = self.options.check(allowed, "`follow`");
+        match checked.and_then(|()| round_trip::copier(&self.call)) {
             Ok(copy) => self.actor.follow(move |_| copy()),
             Err(error) => stream::iter([Err(error)]).boxed(),
         }
     }
 
-    /// The call alone, without the key and the options.
+    /// The call alone, without the key.
+    ///
+    /// # Panics
+    /// If the request has an option, or its client an id or a caller. The call would lose it.
+    #[track_caller]
     pub fn into_call(self) -> G::Call {
+        if let Err(error) = self.check_bare("`into_call`") {
+            panic!("{}", error.reason());
+        }
         self.call
     }
 
     /// Like [`into_call`](Self::into_call), for [`Accepts`].
     ///
     /// # Errors
-    /// The request is not for the actor with this key.
+    /// The request is not for the actor with this key, or has an option.
     pub fn into_call_for(self, key: &str) -> Result<G::Call, CallError> {
-        match self.actor.raw.name == key {
-            true => Ok(self.call),
-            false => Err(CallError::Key(
+        if self.actor.raw.name != key {
+            return Err(CallError::Key(
                 "a timer, `or_else` or a result can only call its own actor; use `cx.me()`",
-            )),
+            ));
         }
+        self.check_bare("a timer, `or_else` or a result")?;
+        Ok(self.call)
     }
 
-    fn through(self, change: impl FnOnce(Server<G>) -> Server<G>) -> Self {
-        let actor = change(self.actor);
-        Self { actor, ..self }
+    /// Checks a request whose delivery takes nothing but the call.
+    fn check_bare(&self, delivery: &str) -> Result<(), CallError> {
+        let mut options = self.options;
+        options.set(RequestOptions::WITH_ID, self.actor.raw.once.is_some());
+        options.set(RequestOptions::WITH_CALLER, self.actor.raw.caller.is_some());
+        options.check(RequestOptions::empty(), delivery)
+    }
+
+    fn send_options(&self) -> Result<SendOptions, CallError> {
+        self.options.check(RequestOptions::UNAWAITED, "a send")?;
+        Ok(SendOptions {
+            id: self.actor.raw.id(),
+            caller: self.actor.raw.caller.as_deref().map(Into::into),
+        })
+    }
+
+    fn through(self, option: RequestOptions, change: impl FnOnce(Server<G>) -> Server<G>) -> Self {
+        Self {
+            actor: change(self.actor),
+            options: self.options | option,
+            ..self
+        }
     }
 }
 

@@ -3,10 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use crate::call;
+use crate::call::CallId;
 use crate::error::{CallError, Outcome};
-use crate::protocol::blob::Blob;
-use crate::protocol::dedup::{Fingerprint, REMEMBERED_MS};
+use crate::protocol::dedup::{CallHash, IdStamp, REMEMBERED_MS};
 use crate::protocol::types::RequestId;
 
 /// The longest retry period. It leaves the last try a minute to reach an actor that still remembers
@@ -20,9 +19,9 @@ const OVERLOAD_BACKOFF_MAX_MS: u64 = 5_000;
 /// The tries that share one client id.
 pub(super) struct Tries {
     pub(super) id: RequestId,
-    pub(super) fingerprint: Fingerprint,
-    /// Whether the actor has replied that another call had this id.
-    pub(super) is_reused: AtomicBool,
+    /// None if the caller has chosen the id.
+    pub(super) stamp: Option<IdStamp>,
+    pub(super) call_hash: CallHash,
     /// Whether some try may have been carried out.
     is_outcome_unknown: AtomicBool,
     /// The time that a handler may have seen. 0 if no try has reached one.
@@ -33,10 +32,17 @@ impl Tries {
     pub(super) fn new(id: RequestId) -> Self {
         Self {
             id,
-            fingerprint: Fingerprint::default(),
-            is_reused: AtomicBool::new(false),
+            call_hash: CallHash::default(),
+            stamp: None,
             is_outcome_unknown: AtomicBool::new(false),
             made_ms: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn with_id(id: CallId) -> Self {
+        Self {
+            stamp: id.stamp(),
+            ..Self::new(id.into())
         }
     }
 
@@ -55,11 +61,9 @@ impl Tries {
         InFlightTry(Some((self, made_ms)))
     }
 
-    /// Records whether an outcome is that of another call with this id, and removes that marker.
-    pub(super) fn unmarked(&self, outcome: Blob) -> Blob {
-        let first = call::of_first_use(&outcome);
-        self.is_reused.store(first.is_some(), Relaxed);
-        first.unwrap_or(outcome)
+    /// Whether some try may have been carried out.
+    pub(super) fn is_outcome_unknown(&self) -> bool {
+        self.is_outcome_unknown.load(Relaxed)
     }
 
     pub(super) fn answered(&self) {
@@ -76,7 +80,7 @@ impl Tries {
         }
         if is_unknown || by_actor && !error.is_temporary() {
             self.is_outcome_unknown.store(is_unknown, Relaxed);
-        } else if self.is_outcome_unknown.load(Relaxed) {
+        } else if self.is_outcome_unknown() {
             return CallError::Lost;
         }
         error

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
-use crate::protocol::sends::{QueuedSend, RECEIVER_BYTES_MAX, RESULT_BYTES_MAX};
+use crate::protocol::sends::{QueuedSend, RECEIVER_BYTES_MAX, RESULT_BYTES_MAX, SendOptions};
 use crate::protocol::types::{ActorKind, Epoch, Key};
 use crate::round_trip;
 use crate::util::sync::lock;
@@ -75,11 +75,7 @@ impl<G: GenServer> Context<G> {
     /// The key is invalid, or the call cannot be serialized and read back, or exceeds 512 KiB.
     #[doc(alias = "outbox", alias = "exactly once")]
     pub fn send<H: GenServer>(&self, key: &str, call: H::Call) -> Result<Sent<'_, G>, CallError> {
-        let send = self.queued::<H>(key, &call)?;
-        let mut sends = lock(&self.sends);
-        let index = sends.len();
-        sends.push(send);
-        Ok(Sent { cx: self, index })
+        Ok(self.push_send(self.queued::<H>(key, &call)?))
     }
 
     /// Like [`send`](Self::send), and gives this actor the outcome, exactly once: the receiver's
@@ -131,13 +127,30 @@ impl<G: GenServer> Context<G> {
         ask: impl FnOnce(ReplyTo<T>) -> H::Call,
         on_result: impl FnOnce(SendResult<T>) -> G::Call,
     ) -> Result<(), CallError> {
-        let mut send = self.queued::<H>(key, &ask(ReplyTo::NOBODY))?;
-        let taken = send.call.len() + RESULT_BYTES_MAX;
-        let call = self.serialized(&on_result(SendResult::PLACEHOLDER), taken)?;
-        send.result_at = Some(placeholder_in(&call).map_err(CallError::Codec)?);
-        send.or_else = Some(call);
-        lock(&self.sends).push(send);
-        Ok(())
+        let call = ask(ReplyTo::NOBODY);
+        let sent = self.send_for_result::<H>(key, &call, &on_result(SendResult::PLACEHOLDER));
+        sent.map(drop)
+    }
+
+    /// Makes a send whose result replaces the placeholder in `on_result`.
+    pub(super) fn send_for_result<H: GenServer>(
+        &self,
+        key: &str,
+        call: &H::Call,
+        on_result: &G::Call,
+    ) -> Result<Sent<'_, G>, CallError> {
+        let mut send = self.queued::<H>(key, call)?;
+        let on_result = self.serialized(on_result, send.call.len() + RESULT_BYTES_MAX)?;
+        send.result_at = Some(placeholder_in(&on_result).map_err(CallError::Codec)?);
+        send.or_else = Some(on_result);
+        Ok(self.push_send(send))
+    }
+
+    fn push_send(&self, send: QueuedSend) -> Sent<'_, G> {
+        let mut sends = lock(&self.sends);
+        let index = sends.len();
+        sends.push(send);
+        Sent { cx: self, index }
     }
 
     fn queued<H: GenServer>(&self, key: &str, call: &H::Call) -> Result<QueuedSend, CallError> {
@@ -152,6 +165,7 @@ impl<G: GenServer> Context<G> {
             or_else: None,
             result_at: None,
             ignores_failure: false,
+            options: None,
         })
     }
 
@@ -202,6 +216,15 @@ impl<G: GenServer> Sent<'_, G> {
     #[doc(alias = "fire and forget")]
     pub fn ignore_failure(self) {
         lock(&self.cx.sends)[self.index].ignores_failure = true;
+    }
+
+    /// Gives the send the options of its request, once all members would keep them.
+    pub(super) fn with_options(self, options: SendOptions) -> Self {
+        let options = options
+            .boxed()
+            .filter(|_| self.cx.transport().conditions().checks_requests());
+        lock(&self.cx.sends)[self.index].options = options;
+        self
     }
 }
 

@@ -39,8 +39,8 @@ enum StoredResult<T> {
 pub struct SendFailure {
     /// The error or the panic of the receiver's handler, or another cause. The text is for people.
     pub reason: String,
-    /// Whether the send may have taken effect. This happens only if the result was removed from the
-    /// lines of an import.
+    /// Whether the send may have taken effect. This happens if an earlier request with its id was
+    /// applied and its reply is gone, or if the result was removed from the lines of an import.
     pub is_unknown: bool,
 }
 
@@ -94,6 +94,11 @@ pub(crate) fn of_outcome(outcome: &[u8]) -> Result<Blob, String> {
             "its result has {len} bytes, and the limit is {RESULT_BYTES_MAX}; reply with a key in place of the data"
         )),
     }
+}
+
+/// The serialized result for a send whose id an earlier request with this outcome had.
+pub(crate) fn of_duplicate(outcome: &[u8]) -> Blob {
+    of_outcome(outcome).unwrap_or_else(|_| PLACEHOLDER.into())
 }
 
 /// The serialized result for a send that has failed.

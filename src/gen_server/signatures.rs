@@ -6,7 +6,9 @@
 use rmp::Marker;
 use rmp::encode::{write_array_len, write_map_len, write_nil, write_str};
 use serde::de::value::{EnumAccessDeserializer, Error, StrDeserializer};
-use serde::de::{Deserialize, DeserializeSeed, EnumAccess, Error as _, VariantAccess, Visitor};
+use serde::de::{
+    DeserializeOwned, DeserializeSeed, EnumAccess, Error as _, VariantAccess, Visitor,
+};
 
 use crate::encoding;
 use crate::inspect::MethodInfo;
@@ -45,8 +47,7 @@ pub(crate) fn of<G: GenServer>() -> Vec<MethodSignature> {
     };
     let mut methods = Vec::new();
     for method in variants::all::<G::Call>() {
-        let mut form = VariantForm::Unit;
-        let _ = G::Call::deserialize(EnumAccessDeserializer::new(FormProbe(method, &mut form)));
+        let form = form_of::<G::Call>(method);
         let MethodSignature { mut info, sample } = form.describe(method, read);
         if filter.is_public.is_none() || filter.variants.contains(method) {
             info.is_public = Some(true);
@@ -56,6 +57,13 @@ pub(crate) fn of<G: GenServer>() -> Vec<MethodSignature> {
         methods.push(MethodSignature { info, sample });
     }
     methods
+}
+
+/// The form of a variant that the enum `C` has.
+pub(crate) fn form_of<C: DeserializeOwned>(variant: &str) -> VariantForm {
+    let mut form = VariantForm::Unit;
+    let _ = C::deserialize(EnumAccessDeserializer::new(FormProbe(variant, &mut form)));
+    form
 }
 
 /// The calls that can be built from empty values. This runs the application's code too.
@@ -74,8 +82,9 @@ fn lacks_values(error: &str) -> bool {
     error.contains("missing field") || error.contains("expected tuple variant")
 }
 
+/// How a variant has its values.
 #[derive(Clone, Copy)]
-enum VariantForm {
+pub(crate) enum VariantForm {
     Unit,
     Newtype,
     Tuple(usize),
@@ -83,6 +92,14 @@ enum VariantForm {
 }
 
 impl VariantForm {
+    /// The names of its fields, with their aliases.
+    pub(crate) fn names(self) -> &'static [&'static str] {
+        match self {
+            Self::Struct(names) => names,
+            Self::Unit | Self::Newtype | Self::Tuple(_) => &[],
+        }
+    }
+
     fn describe(self, method: &str, read: CallReader) -> MethodSignature {
         let (count, names) = match self {
             Self::Unit => (0, &[][..]),

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::untyped::{self, CallMode, Privilege, UntypedCall};
+use crate::untyped::{self, CallMode, IdComparison, Privilege, UntypedCall};
 use crate::{CallError, CallId, Node, NodeName, Version};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{FromRequestParts, Path, Query, Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use futures_util::future::try_join_all;
@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 use super::body::BodyReader;
 use super::events::{self, EventView};
 use super::exposed::{Address, Exposed, ExposedTypes, StateRead};
-use super::idempotency::{REUSED, id_of, key_reused};
+use super::idempotency::id_of;
 use super::json;
 use super::live::{self, LiveValue};
 use super::problem::{Problem, answer, json_response};
@@ -46,12 +46,19 @@ const PLACES_MAX: usize = 256;
 /// The pause before a stream repeats a read that has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
+/// How an API checks the calls of its clients.
+#[derive(Clone, Copy, Default)]
+pub(super) struct CallRules {
+    pub(super) is_lenient: bool,
+    pub(super) id_comparison: IdComparison,
+}
+
 /// Clones share the limits.
 #[derive(Clone)]
 pub(super) struct ActorsApi {
     pub(super) node: Node,
     pub(super) types: ExposedTypes,
-    refuses_reused_keys: bool,
+    rules: CallRules,
     redacts: bool,
     pub(super) bodies: Arc<BodyReader>,
     lists: Arc<Semaphore>,
@@ -103,6 +110,8 @@ pub(super) struct ReadQuery {
 #[serde(default, deny_unknown_fields)]
 pub(super) struct ListQuery {
     pub(super) prefix: String,
+    /// The hash of a key, as the log has it.
+    hash: Option<String>,
     after: String,
     limit: Option<usize>,
     pub(super) here: bool,
@@ -150,12 +159,12 @@ impl ActorsApi {
         node: &Node,
         types: ExposedTypes,
         limits: &ApiLimits,
-        refuses_reused_keys: bool,
+        rules: CallRules,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: node.clone(),
             types,
-            refuses_reused_keys,
+            rules,
             redacts: false,
             bodies: Arc::new(BodyReader::new(node)),
             lists: Arc::new(Semaphore::new(LISTS_MAX)),
@@ -218,29 +227,8 @@ impl ActorsApi {
             Privilege::Client,
         )?;
         memory.release_values();
-        let (reply, is_reused) = reply.await;
-        let response = reply.and_then(|reply| {
-            let reply = json::of_value(&reply.read::<Value>()?);
-            Ok(answer(&reply.map_err(CallError::unreadable_answer)?))
-        });
-        Ok(self.noting_reuse(response, is_reused))
-    }
-
-    /// The response to a call. With `is_reused`, it is that of another call with the same id.
-    pub(super) fn noting_reuse(
-        &self,
-        response: Result<Response, Problem>,
-        is_reused: bool,
-    ) -> Response {
-        let mut response = match is_reused && self.refuses_reused_keys {
-            true => key_reused().into_response(),
-            false => response.into_response(),
-        };
-        if is_reused {
-            let headers = response.headers_mut();
-            headers.insert(REUSED, HeaderValue::from_static("true"));
-        }
-        response
+        let reply = json::of_value(&reply.await?.read::<Value>()?);
+        Ok(answer(&reply.map_err(CallError::unreadable_answer)?))
     }
 
     pub(super) async fn delete(
@@ -266,8 +254,11 @@ impl ActorsApi {
         }
         // Fetch one extra name to detect whether there is a next page.
         let listed = self.with_list_permit(async {
+            let names = exposed.names(&self.node, &wanted.prefix);
+            if let Some(hash) = &wanted.hash {
+                return Ok(names.with_hash(hash).await?);
+            }
             if !wanted.here {
-                let names = exposed.names(&self.node, &wanted.prefix);
                 return Ok(names.page(&wanted.after, limit + 1).await?);
             }
             let local = exposed.local(&self.node).await?.into_iter();
@@ -315,12 +306,15 @@ impl ActorsApi {
     }
 
     pub(super) fn at<'a>(&'a self, key: &'a str, id: Option<CallId>) -> Address<'a> {
+        let mut mode = CallMode::empty();
+        mode.set(CallMode::LENIENT, self.rules.is_lenient);
         Address {
             node: &self.node,
             key,
             id,
             caller: None,
-            mode: CallMode::empty(),
+            mode,
+            id_comparison: self.rules.id_comparison,
             redacts: self.redacts,
         }
     }

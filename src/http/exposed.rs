@@ -5,20 +5,18 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use crate::untyped::{self, CallMode, EncodedReply, Privilege, UntypedCall};
+use crate::untyped::{self, CallMode, EncodedReply, IdComparison, Privilege, UntypedCall};
 use crate::{CallError, CallId, Events, GenServer, Names, Node, Server, Version, Whereis};
 use axum::http::StatusCode;
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, TryFutureExt};
 use rmpv::Value;
 
 use super::json;
 use super::problem::Problem;
 
 type ApiFuture<'a, T> = BoxFuture<'a, Result<T, Problem>>;
-/// A reply, and whether it is that of another call with the same id.
-type ReplyFuture = BoxFuture<'static, (Result<EncodedReply, Problem>, bool)>;
 type ReplyStream = BoxStream<'static, Result<EncodedReply, CallError>>;
 
 /// The actor that a request addresses, the request id, and the name of the caller.
@@ -29,6 +27,7 @@ pub(super) struct Address<'a> {
     pub(super) id: Option<CallId>,
     pub(super) caller: Option<&'a str>,
     pub(super) mode: CallMode,
+    pub(super) id_comparison: IdComparison,
     /// Whether a state passes through [`GenServer::redact`].
     pub(super) redacts: bool,
 }
@@ -70,7 +69,7 @@ pub(super) trait Exposed: Send + Sync {
         at: Address<'_>,
         call: UntypedCall,
         by: Privilege,
-    ) -> Result<ReplyFuture, Problem>;
+    ) -> Result<ApiFuture<'static, EncodedReply>, Problem>;
     fn cast(&self, at: Address<'_>, call: Value) -> Result<(), Problem>;
     fn follow(&self, at: Address<'_>, call: UntypedCall) -> Result<ReplyStream, Problem>;
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool>;
@@ -204,15 +203,17 @@ impl<G: GenServer> Exposed for ExposedType<G> {
         at: Address<'_>,
         call: UntypedCall,
         by: Privilege,
-    ) -> Result<ReplyFuture, Problem> {
-        let reply = untyped::call_detecting_reuse(self.writable_actor(at)?, call, by);
-        Ok(reply
-            .map(|(reply, is_reused)| (reply.map_err(Problem::from), is_reused))
-            .boxed())
+    ) -> Result<ApiFuture<'static, EncodedReply>, Problem> {
+        let reply = untyped::call_encoded(self.writable_actor(at)?, call, by, at.id_comparison);
+        Ok(reply.map_err(Problem::from).boxed())
     }
 
     fn cast(&self, at: Address<'_>, call: Value) -> Result<(), Problem> {
-        Ok(untyped::cast(self.writable_actor(at)?, call)?)
+        Ok(untyped::cast(
+            self.writable_actor(at)?,
+            call,
+            at.id_comparison,
+        )?)
     }
 
     fn follow(&self, at: Address<'_>, call: UntypedCall) -> Result<ReplyStream, Problem> {

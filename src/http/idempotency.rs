@@ -1,6 +1,7 @@
 //! The header `Idempotency-Key`, which gives a call its id.
 
 use crate::CallId;
+use crate::call::id_stamp;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Response, StatusCode};
@@ -10,9 +11,6 @@ use super::problem::Problem;
 
 /// The size limit of an `Idempotency-Key`, in bytes.
 pub(super) const ID_MAX: usize = 255;
-
-/// The response header that marks the reply to another call with the same `Idempotency-Key`.
-pub(super) const REUSED: &str = "idempotency-key-reused";
 
 /// An extractor of axum 0.8 for the header `Idempotency-Key`, in your own routes. A malformed
 /// header gets the status 400.
@@ -31,10 +29,10 @@ pub struct IdempotencyKey(CallId);
 impl IdempotencyKey {
     /// The id of a call. A request without the header gets a new one.
     ///
-    /// Put the user and the operation into `scope`, as in `key.id((user, "vote"))`. An actor
-    /// recognizes a retry by its id alone, so one user could otherwise get the reply to another.
+    /// Put the user and the operation into `scope`, as in `key.id((user, "vote"))`. One user
+    /// could otherwise get the reply to the equal call of another.
     pub fn id(self, scope: impl Into<CallId>) -> CallId {
-        CallId::from(("statekeeper: route", scope, self.0))
+        CallId::from(("statekeeper: route", scope, self.0)).with_stamp(self.0.stamp())
     }
 }
 
@@ -43,7 +41,8 @@ impl<S: Sync> FromRequestParts<S> for IdempotencyKey {
 
     async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
         let id = id_of(&request.headers).map_err(IntoResponse::into_response)?;
-        Ok(Self(id.unwrap_or_else(|| rand::random::<u128>().into())))
+        let generate = || CallId::from(rand::random::<u128>()).with_stamp(Some(id_stamp()));
+        Ok(Self(id.unwrap_or_else(generate)))
     }
 }
 
@@ -59,12 +58,6 @@ pub(super) fn id_of(headers: &HeaderMap) -> Result<Option<CallId>, Problem> {
         return Err(Problem::bad(detail));
     }
     Ok(Some(key.into()))
-}
-
-pub(super) fn key_reused() -> Problem {
-    let detail = "this call was not executed, because another call to this actor had the same Idempotency-Key; \
-                  that first call may have counted; check its effect, and send this one with a new key";
-    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "key_reused", detail)
 }
 
 /// Anonymous clients share their keys, so this may be a retry or the call of another client. The

@@ -69,12 +69,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use crate::untyped::{self, IdComparison};
 use crate::{ActorType, BoxError, Node};
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
 
-use self::actors::ActorsApi;
+use self::actors::{ActorsApi, CallRules};
 use self::dashboard::{Dashboard, activity, cluster};
 use self::exposed::{ExposedTypes, Exposure};
 use self::guard::{Guard, RequestLimits, TokenScope};
@@ -113,7 +114,7 @@ pub struct Http {
     metrics: Vec<Source>,
     takes_any_host: bool,
     limits: ApiLimits,
-    refuses_reused_keys: bool,
+    rules: CallRules,
     switches: Option<Arc<dyn Switches>>,
     has_demo: bool,
 }
@@ -130,16 +131,15 @@ impl Http {
             metrics: Vec::new(),
             takes_any_host: false,
             limits: ApiLimits::default(),
-            refuses_reused_keys: false,
+            rules: CallRules::default(),
             switches: None,
             has_demo: false,
         }
     }
 
     /// Lets clients read and list the actors of that type, read their events, and call their
-    /// `#[public]` methods. A [`GenServer`](crate::GenServer) allows every call, even one that is
-    /// meant for timers, and deletion, unless it sets
-    /// [`GenServer::PUBLIC_CALLS`](crate::GenServer::PUBLIC_CALLS).
+    /// `#[public]` methods. A [`GenServer`](crate::GenServer) lists its public calls in
+    /// [`PUBLIC_CALLS`](crate::GenServer::PUBLIC_CALLS).
     ///
     /// The parameter `?key=` counts only after the path segment `-`. Without it, `-` is an ordinary
     /// key.
@@ -155,7 +155,7 @@ impl Http {
     /// | --- | --- | --- |
     /// | integer | `5.0`, `1e+17`, `"5"`, `"5.0"` | `2.5`; `"1.000"`; a float beyond 53 bits with more than 15 significant digits |
     /// | float | `"1.5"` | `"1,5"` |
-    /// | string, key | `1001` | `1001.0` |
+    /// | key; string, in an import or if [lenient](Self::lenient) | `1001` | `1001.0` |
     /// | boolean | `"true"`, `"False"` | `1` |
     ///
     /// - A number with a fraction or an exponent is first read as a 64-bit float, which drops
@@ -171,6 +171,7 @@ impl Http {
     /// [export](crate::guide::formats#export).
     #[must_use]
     pub fn expose<G: ActorType>(mut self) -> Self {
+        untyped::assert_exposable::<G::Actor>();
         self.types.add::<G::Actor>(Exposure::Calls);
         self
     }
@@ -180,6 +181,7 @@ impl Http {
     #[doc(alias = "fsync")]
     #[must_use]
     pub fn expose_durable<G: ActorType>(mut self) -> Self {
+        untyped::assert_exposable::<G::Actor>();
         self.types.add::<G::Actor>(Exposure::DurableCalls);
         self
     }
@@ -275,17 +277,23 @@ impl Http {
         self
     }
 
-    /// Responds with the status 422 if an `Idempotency-Key` comes again with another call. By
-    /// default such a request gets the reply of the first call, with the header
-    /// `Idempotency-Key-Reused: true`. The second call is never executed.
+    /// Ignores unknown arguments, and accepts integers in place of strings, for all types: see
+    /// [`GenServer::LENIENT_CALLS`](crate::GenServer::LENIENT_CALLS).
+    #[must_use]
+    pub fn lenient(mut self) -> Self {
+        self.rules.is_lenient = true;
+        self
+    }
+
+    /// Responds with the status 422 if an `Idempotency-Key` comes again with a call that differs in
+    /// any way after decoding. By default, the order in a list does not count, nor does an argument
+    /// that only one try has: see [`Server::with_id`](crate::Server::with_id).
     ///
-    /// Calls are compared after decoding, and only while the first reply is stored. Calls from
-    /// Rust, Erlang and the shell are not compared, and a deletion never shares an id with a call.
-    /// The actor's node logs each reuse, and counts it in `idempotency_keys_reused_total`. For a
-    /// cast, nothing else shows it.
+    /// A deletion never shares an id with a call. The actor's node logs each reuse, and counts it in
+    /// `idempotency_keys_reused_total`. For a cast, nothing else shows it.
     #[must_use]
     pub fn refuse_reused_keys(mut self) -> Self {
-        self.refuses_reused_keys = true;
+        self.rules.id_comparison = IdComparison::Decoded;
         self
     }
 
@@ -315,12 +323,7 @@ impl Http {
         let dashboard = Dashboard {
             has_demo: self.has_demo,
         };
-        let actors = ActorsApi::new(
-            &self.node,
-            self.types,
-            &self.limits,
-            self.refuses_reused_keys,
-        );
+        let actors = ActorsApi::new(&self.node, self.types, &self.limits, self.rules);
         let description = async || ([(CONTENT_TYPE, "application/json")], OPENAPI);
         let common = Router::new()
             .route("/", get(move || std::future::ready(dashboard)))

@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response, sse};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::log::{log_failure, log_limit};
+use super::log::{LoggedRoute, log_failure, log_limit, without_handlers_text};
 use super::{json, retry_after};
 
 /// The length limit of a detail, in characters. A detail may echo the client's input.
@@ -82,14 +82,17 @@ impl Problem {
     /// panic, and without the names of nodes. The log gets the reason for the status 500, and the
     /// limit that has refused.
     pub(super) fn concealed(self) -> Self {
-        self.concealed_at("a route")
+        self.concealed_at(&LoggedRoute::without_key("a route"))
     }
 
     /// Like [`concealed`](Self::concealed), and the log names the path of the request.
-    pub(super) fn concealed_at(mut self, path: &str) -> Self {
+    pub(super) fn concealed_at(mut self, route: &LoggedRoute) -> Self {
         // A type that no node has registered would otherwise fail without a trace.
         if self.status == StatusCode::INTERNAL_SERVER_ERROR || self.code == "not_hosted" {
-            log_failure(path, &self.detail);
+            match self.cause.as_deref().filter(|_| !route.has_key()) {
+                Some(cause) => log_failure(route, &without_handlers_text(cause)),
+                None => log_failure(route, &self.detail),
+            }
         }
         if let Some(limit) = self.limit {
             log_limit(limit);
@@ -97,7 +100,7 @@ impl Problem {
         let detail = match (self.status.as_u16(), self.outcome) {
             _ if self.refusal.is_some() => return self,
             (413, _) if self.cause.is_some() => {
-                log_failure(path, &self.detail);
+                log_failure(route, &self.detail);
                 "the request, or what it would store or return, is too large; this try has changed nothing"
             }
             (429, _) => "there are too many requests; try again later",
@@ -126,11 +129,15 @@ impl Problem {
         self
     }
 
-    /// Whether the actor knows the id of the call, but has evicted the first reply.
-    pub(super) fn is_reply_evicted(&self) -> bool {
+    /// Whether an earlier request had the id of the call.
+    pub(super) fn is_id_used(&self) -> bool {
         matches!(
             self.cause.as_deref(),
-            Some(CallError::Answer(AnswerError::Forgotten) | CallError::FailureForgotten)
+            Some(
+                CallError::Answer(AnswerError::Forgotten)
+                    | CallError::FailureForgotten
+                    | CallError::IdReused { .. }
+            )
         )
     }
 
@@ -200,7 +207,9 @@ impl Problem {
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
         let advice = match error {
-            CallError::Unknown { .. } | CallError::Lost => " (the header Idempotency-Key)",
+            CallError::Unknown { .. } | CallError::Lost | CallError::IdReused { .. } => {
+                " (the header Idempotency-Key)"
+            }
             CallError::Crashed(_) | CallError::Failed(_) => {
                 "; the actor continues with its state from before the call; change the call, or its handler"
             }

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
 
-use crate::log::{SECRET, one_line, without_key};
+use crate::log::{SECRET, one_line, replace_key};
 
 use super::actors::TypeInfo;
 use super::listing::{Listing, OnNode, UnansweredNode};
@@ -114,7 +114,7 @@ impl ClusterActivity {
             let is_unknown = releases.clone().next().is_none();
             if is_unknown || releases.any(|info| info.has_secret_keys) {
                 for text in texts.iter_mut().flatten() {
-                    **text = without_key(text, key);
+                    **text = replace_key(text, key, SECRET);
                 }
                 SECRET.clone_into(key);
             }

@@ -4,7 +4,7 @@
 //!   wanted       also accepted
 //!   integer      5.0, 1e+17, "5", "5.0"
 //!   float        "1.5"
-//!   string       an integer, such as the key 1001
+//!   string       an integer, such as the key 1001; in a call, only if that is lenient
 //!   boolean      "true", "False"
 //! ```
 

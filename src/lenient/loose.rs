@@ -272,8 +272,19 @@ impl<'de> Deserializer<'de> for Loose<'de> {
         deserialize_u128 visit_u128 |it| wide(it, u128::from_be_bytes),
         deserialize_i128 visit_i128 |it| wide(it, i128::from_be_bytes),
         deserialize_f64 visit_f64 exact::float,
-        deserialize_char visit_string exact::string,
-        deserialize_str visit_string exact::string, deserialize_string visit_string exact::string,
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        let text = exact::string(self.0).filter(|_| self.1.may_be_string(self.0));
+        self.visit_scalar(text, visitor, V::visit_string)
+    }
+
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        self.deserialize_string(visitor)
+    }
+
+    fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        self.deserialize_string(visitor)
     }
 
     forward_to_deserialize_any! { unit unit_struct map }

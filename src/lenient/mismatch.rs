@@ -34,6 +34,8 @@ pub(crate) struct Mismatch {
 enum MismatchCause {
     MissingField(&'static str),
     UnknownField(String),
+    /// The type would ignore the name at the end of the path.
+    IgnoredName,
     UnknownVariant,
     ListForString,
     NotInteger,
@@ -61,6 +63,12 @@ impl Mismatch {
         mismatch
     }
 
+    /// The mismatch of a name that its type would ignore.
+    pub(crate) fn ignored_name() -> Self {
+        let text = "this name is unknown; correct it, or leave it out";
+        Self::new(MismatchCause::IgnoredName, text.to_owned())
+    }
+
     /// The name of the missing field, if that is the cause.
     pub(super) fn missing(&self) -> Option<&'static str> {
         match self.cause {
@@ -77,8 +85,14 @@ impl Mismatch {
         matches!(self.cause, MismatchCause::ListForString)
     }
 
-    pub(crate) fn is_unknown_variant(&self) -> bool {
-        matches!(self.cause, MismatchCause::UnknownVariant)
+    /// Whether the cause is a field or a variant that the type does not know.
+    pub(crate) fn is_unknown_name(&self) -> bool {
+        matches!(
+            self.cause,
+            MismatchCause::UnknownField(_)
+                | MismatchCause::IgnoredName
+                | MismatchCause::UnknownVariant
+        )
     }
 
     /// Whether the cause is a value, and not a missing or an unknown field.

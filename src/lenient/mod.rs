@@ -202,7 +202,7 @@ mod tests {
     fn call(text: &str) -> String {
         let mut value: Value = serde_json::from_str(text).expect("it is JSON");
         let before = value.clone();
-        let call = read::<Call>(&mut value, CallOrigin::Value);
+        let call = read::<Call>(&mut value, CallOrigin::LenientValue);
         assert_eq!(value, before);
         let (call, given) = match call {
             Ok(read) => read,

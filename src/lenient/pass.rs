@@ -16,6 +16,8 @@ use super::exact;
 pub(crate) enum CallOrigin {
     /// A format whose values have types, such as JSON.
     Value,
+    /// Like `Value`, and an integer may stand for a string.
+    LenientValue,
     /// A query, which has only strings. One may also stand for a checkbox, or for a list of one
     /// item.
     Query,
@@ -60,7 +62,7 @@ impl Pass {
     /// A pass that records nothing.
     pub(super) fn new(buffered: Buffered, is_reversible: bool) -> Self {
         Self {
-            origin: CallOrigin::Value,
+            origin: CallOrigin::LenientValue,
             buffered,
             is_reversible,
             key: Cell::new(ptr::null()),
@@ -88,6 +90,11 @@ impl Pass {
 
     pub(super) fn is_of_query(&self) -> bool {
         self.origin == CallOrigin::Query
+    }
+
+    /// Whether this value may be converted to a string. The key of a map always may.
+    pub(super) fn may_be_string(&self, value: &Value) -> bool {
+        self.origin != CallOrigin::Value || self.is_key(value)
     }
 
     /// Whether this value may be converted to a number or a boolean.

@@ -18,6 +18,8 @@ pub(crate) mod repeats;
 pub(crate) mod throttle;
 pub(crate) mod unlinked;
 
+use ring::digest::{SHA256, digest};
+
 use crate::util::panics::caught;
 
 /// The text in place of a key that may be a secret.
@@ -26,16 +28,27 @@ pub(crate) const SECRET: &str = "<secret>";
 /// A key of this length is not part of another word by chance.
 const DISTINCT_KEY_BYTES: usize = 12;
 
-/// Replaces a secret key in a text. A short key is replaced only where it is a whole word.
-pub(crate) fn without_key(text: &str, key: &str) -> String {
+/// How many hexadecimal digits the hash of a key has.
+pub(crate) const HASH_DIGITS: usize = 10;
+
+/// The hash that the log has in place of a key.
+pub(crate) fn key_hash(key: &str) -> String {
+    let hash = digest(&SHA256, key.as_bytes());
+    let bytes = hash.as_ref()[..HASH_DIGITS / 2].iter();
+    let number = bytes.fold(0, |number, byte| number << 8 | u64::from(*byte));
+    format!("#{number:0HASH_DIGITS$x}")
+}
+
+/// Replaces a key in a text. A short key is replaced only where it is a whole word.
+pub(crate) fn replace_key(text: &str, key: &str, replacement: &str) -> String {
     let mut hidden = String::new();
     let mut copied = 0;
-    for (start, _) in text.match_indices(key) {
+    for (start, _) in text.match_indices(key).filter(|_| !key.is_empty()) {
         let end = start + key.len();
         let is_in_word = text[..start].ends_with(char::is_alphanumeric)
             || text[end..].starts_with(char::is_alphanumeric);
         if !is_in_word || key.len() >= DISTINCT_KEY_BYTES {
-            hidden.extend([&text[copied..start], SECRET]);
+            hidden.extend([&text[copied..start], replacement]);
             copied = end;
         }
     }
@@ -94,7 +107,12 @@ pub(crate) use {debug_ as debug, error_ as error, event_ as event, info_ as info
 
 #[cfg(test)]
 mod tests {
-    use super::one_line;
+    use super::{key_hash, one_line};
+
+    #[test]
+    fn the_hash_of_a_key_begins_its_sha_256() {
+        assert_eq!(key_hash("abc"), "#ba7816bf8f");
+    }
 
     #[test]
     fn only_what_would_harm_the_log_is_escaped() {

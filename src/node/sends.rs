@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::call::key_privacy::Audience;
 use crate::error::names;
 use crate::inspect::Listing;
 use crate::inspect::work::WaitingSends;
@@ -43,10 +44,10 @@ pub(super) fn oldest_ms(report: &CourierReport, now_ms: u64) -> u64 {
 }
 
 /// The description and the advice for the alarm, if a send has waited too long.
-pub(super) fn stuck(shared: &Shared) -> Option<String> {
+pub(super) fn stuck(shared: &Shared, audience: Audience) -> Option<String> {
     stuck_in(&report(shared, 1), clock::now_ms(), |pair| WaitingSends {
-        sender: shared.shown_key(&pair.from).to_owned(),
-        receiver: shared.shown_key(&pair.to).to_owned(),
+        sender: shared.key_for(audience, &pair.from).into_owned(),
+        receiver: shared.key_for(audience, &pair.to).into_owned(),
         ..describer(shared)(pair)
     })
 }

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use crate::call::key_privacy::Audience;
 use crate::inspect::work::SlowHandler;
 use crate::inspect::{LISTED_MAX, Listing};
 use crate::log::warn;
@@ -38,7 +39,7 @@ impl SlowHandlerLog {
         new.retain(|it| Some(it.since) > self.latest);
         if let Some((oldest, others)) = new.split_first() {
             self.latest = Some(others.last().unwrap_or(oldest).since);
-            let (oldest, suppressed) = (for_log(shared, oldest), others.len());
+            let (oldest, suppressed) = (shown_to(Audience::Log, shared, oldest), others.len());
             warn!(node = %shared.name, suppressed, "a handler is slow, and calls to its actor time out: {oldest}");
         }
     }
@@ -51,18 +52,18 @@ pub(super) fn list(shared: &Shared) -> Listing<SlowHandler> {
 }
 
 /// The description and the advice for the alarm, if a handler has outlasted the call timeout.
-pub(super) fn overdue(shared: &Shared) -> Option<String> {
+pub(super) fn overdue(shared: &Shared, audience: Audience) -> Option<String> {
     let threshold = threshold(shared);
-    let oldest = for_log(shared, older_than(shared, threshold).first()?);
+    let oldest = shown_to(audience, shared, older_than(shared, threshold).first()?);
     Some(format!(
         "handlers have run for {threshold:?} or more, the oldest: {oldest}; put a timeout on what it awaits; 'handler list' lists all"
     ))
 }
 
-/// A handler as the log and the alarm may show it.
-fn for_log(shared: &Shared, handler: &Suspension) -> SlowHandler {
+/// A handler as this audience may see it.
+fn shown_to(audience: Audience, shared: &Shared, handler: &Suspension) -> SlowHandler {
     SlowHandler {
-        key: shared.shown_key(&handler.key).to_owned(),
+        key: shared.key_for(audience, &handler.key).into_owned(),
         ..SlowHandler::of(handler)
     }
 }

@@ -1,5 +1,6 @@
 //! Ranks the actors of this node, from the candidates of its shards.
 
+use crate::call::key_privacy::Audience;
 use crate::inspect::{TopActor, TopOrder};
 use crate::runtime::shared::Shared;
 use crate::util::sync::lock;
@@ -13,7 +14,7 @@ pub(super) fn top_actors(shared: &Shared, order: TopOrder, limit: usize) -> Vec<
     order.rank(&mut rows, limit, |(_, figures)| figures);
     let named = rows.into_iter().map(|(key, figures)| TopActor {
         actor_type: shared.type_name(&key).to_owned(),
-        key: shared.shown_key(&key).to_owned(),
+        key: shared.key_for(Audience::Operator, &key).into_owned(),
         node: shared.name.to_string(),
         ..figures
     });

@@ -6,9 +6,10 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
+use crate::call::key_privacy::Audience;
 use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
 use crate::export::{kind_of, name_of};
-use crate::log::{one_line, warn};
+use crate::log::{one_line, replace_key, warn};
 use crate::protocol::types::{ActorKind, Key};
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shared::Shared;
@@ -95,19 +96,21 @@ pub(super) fn describe(
     }
 }
 
-/// The items as the log and the alarm may show them.
-fn list_for_log(shared: &Shared) -> Vec<Unreadable> {
+/// The items as this audience may see them.
+fn list_for(audience: Audience, shared: &Shared) -> Vec<Unreadable> {
     let mut items = list(shared);
     for item in &mut items {
         let key = Key::new(kind_of(&item.actor_type), item.key.as_str());
-        item.key = shared.shown_key(&key).to_owned();
+        item.key = shared.key_for(audience, &key).into_owned();
+        item.name = replace_key(&item.name, key.name(), &item.key);
+        item.error = replace_key(&item.error, key.name(), &item.key);
     }
     items
 }
 
 /// The description and the advice for the alarm, if something is unreadable.
-pub(super) fn cause(shared: &Shared) -> Option<String> {
-    let list = list_for_log(shared);
+pub(super) fn cause(shared: &Shared, audience: Audience) -> Option<String> {
+    let list = list_for(audience, shared);
     let (oldest, count) = (list.first()?, list.len());
     if oldest.is_damaged {
         return Some(format!(
@@ -129,7 +132,7 @@ impl UnreadableLog {
         if !is_raised {
             return self.0.clear();
         }
-        for item in list_for_log(shared) {
+        for item in list_for(Audience::Log, shared) {
             if self.0.insert((item.actor_type.clone(), item.kind)) && self.0.len() > 1 {
                 let reader = if item.is_damaged { "node" } else { "release" };
                 warn!(target: TARGET, node = %shared.name, "this {reader} cannot read {item}; 'unreadable list' shows all such items");

@@ -171,6 +171,12 @@ impl Node {
         self.shared.this_node.throttles.reused_ids.total()
     }
 
+    /// How the log of this node shows keys.
+    #[cfg(feature = "http")]
+    pub(crate) fn key_policy(&self) -> &crate::call::key_privacy::KeyPolicy {
+        &self.shared.this_node.key_policy
+    }
+
     /// Lists this node's active alarms, the most severe first. The log records when each alarm is
     /// raised and cleared. The guide has [the list](crate::guide::monitoring#alarms).
     ///

@@ -1,5 +1,6 @@
 //! The state that all tasks of a node share, grouped by subject.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -7,8 +8,8 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
 use crate::call::CallTransport;
+use crate::call::key_privacy::{Audience, KeyPolicy};
 use crate::call::method_meter::TypeMeters;
-use crate::call::secret_keys::SecretKeys;
 use crate::config::Config;
 use crate::export::name_of;
 use crate::gen_server::send::receiver_types;
@@ -80,9 +81,11 @@ impl Shared {
         let meters = types
             .iter()
             .map(|(kind, hosted)| (*kind, Arc::clone(hosted.meter())));
-        let specs = types.values().map(|hosted| hosted.meter().spec);
+        let privacies = types
+            .iter()
+            .map(|(kind, hosted)| (*kind, hosted.meter().spec.key_privacy));
         let this_node = Arc::new(ThisNode {
-            secret_keys: SecretKeys::new(specs),
+            key_policy: KeyPolicy::new(privacies.collect(), config.log_keys),
             meters: TypeMeters::new(meters.collect()),
             data: config.data.clone().filter(|_| !config.forbids_crash_files),
             saves_crashes: config.crash_files,
@@ -161,15 +164,21 @@ impl Shared {
         hosted.or_else(of_receiver).unwrap_or("actor")
     }
 
-    /// A key as logs, alarms and errors may show it.
-    pub(crate) fn shown_key<'a>(&self, key: &'a Key) -> &'a str {
-        self.this_node.secret_keys.shown_key(key)
+    /// A key as this audience may see it.
+    pub(crate) fn key_for<'a>(&self, audience: Audience, key: &'a Key) -> Cow<'a, str> {
+        let privacy = self.this_node.key_policy.privacy(key.kind());
+        privacy.key_for(audience, key.name())
     }
 
-    /// The type and the key of an actor, as logs, alarms and errors may show them.
+    /// The type and the key of an actor, as the log and errors may show them.
     pub(crate) fn label(&self, key: &Key) -> String {
+        self.label_for(Audience::Log, key)
+    }
+
+    /// The type and the key of an actor, as this audience may see them.
+    pub(crate) fn label_for(&self, audience: Audience, key: &Key) -> String {
         let actor_type = name_of(key.kind(), &self.type_names());
-        format!("{actor_type} '{}'", one_line(self.shown_key(key)))
+        format!("{actor_type} '{}'", one_line(&self.key_for(audience, key)))
     }
 
     /// The names of the types that a member hosts, the store remembers, or a handler has sent to.

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::call::CallTransport;
+use crate::call::key_privacy::KeyPolicy;
 use crate::call::method_meter::TypeMeters;
-use crate::call::secret_keys::SecretKeys;
 use crate::call::unreadable::UnreadableItems;
 use crate::error::CallError;
 use crate::log::throttle::Throttle;
@@ -39,7 +39,7 @@ pub(crate) struct ThisNode {
     pub(crate) attempts: Arc<NodeAttempts>,
     pub(crate) throttles: Throttles,
     pub(crate) meters: TypeMeters,
-    pub(crate) secret_keys: SecretKeys,
+    pub(crate) key_policy: KeyPolicy,
     pub(crate) memory: NodeMemory,
     pub(crate) jobs: Arc<NodeJobs>,
     pub(crate) unreadable: Arc<UnreadableItems>,
@@ -61,7 +61,7 @@ impl ThisNode {
             attempts: Arc::default(),
             throttles: Throttles::default(),
             meters: TypeMeters::default(),
-            secret_keys: SecretKeys::default(),
+            key_policy: KeyPolicy::default(),
             memory: NodeMemory::default(),
             jobs: Arc::default(),
             unreadable: Arc::default(),
@@ -88,6 +88,8 @@ pub(crate) struct Throttles {
     pub(super) files: Throttle,
     /// Calls that had the id of another call.
     pub(crate) reused_ids: Throttle,
+    /// Calls whose actor had no capacity for their id.
+    pub(super) full_id_windows: Throttle,
     /// Casts that failed.
     pub(super) casts: Throttle,
     /// Sends that did not fit into their outbox.

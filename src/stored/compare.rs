@@ -61,6 +61,20 @@ impl<'a> StructDiff<'a> {
     }
 }
 
+/// The values of the fields in `stored` that a type ignores, without the `dropped` ones. `written`
+/// is what the type writes for it, and `is_readable` deserializes a value as that type.
+pub(crate) fn ignored_values<'a>(
+    stored: &'a [u8],
+    written: &'a [u8],
+    dropped: &[&str],
+    is_readable: &dyn Fn(&[u8]) -> bool,
+) -> Vec<&'a [u8]> {
+    let mut comparison = Comparison::new(stored, written);
+    comparison.probe(stored, is_readable);
+    comparison.remove(dropped);
+    comparison.fields().map(|field| field.value).collect()
+}
+
 impl StoredField<'_> {
     pub(super) fn is_null(&self) -> bool {
         self.value == [NULL]

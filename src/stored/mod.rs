@@ -26,7 +26,7 @@
 //! | `departures.rs` | finds the structs that a call has moved away from theirs |
 //! | `shapes.rs` | the shape of a type, for `testing::assert_compatible` |
 
-mod compare;
+pub(crate) mod compare;
 pub(crate) mod decoder;
 pub(crate) mod departures;
 pub(crate) mod merge;

@@ -477,6 +477,7 @@ impl NodeFiles {
             data: Some(self.dir.path().join("data")),
             cookie_file: Some(self.cookie()),
             crash_files: false,
+            log_keys: true,
             timings: Timings {
                 heartbeat: Millis(150),
                 lease: Millis(600),

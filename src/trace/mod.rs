@@ -19,6 +19,7 @@
 mod fields;
 pub(crate) mod variants;
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
 use std::future::poll_fn;
@@ -74,8 +75,8 @@ type Extract = Box<dyn Fn(&Span, &Headers) + Send + Sync>;
 /// Add it on all nodes. Each handler then runs in a span `call`, with the fields `server`, `key`,
 /// `name` and `caller`. See [tracing](crate::guide::tracing).
 ///
-/// - `server` and `key` are the actor's type and key. `name` is that of the call, `timer` or
-///   `delete`.
+/// - `server` and `key` are the actor's type and its key, or the [hash](crate::GenServer::LOG_KEYS)
+///   of that. `name` is that of the call, `timer` or `delete`.
 /// - `caller` has the spans around the call, outermost first, through any chain of actors. It is
 ///   one string, so filters on span fields cannot see into it. Each value is truncated at 256
 ///   bytes, and the whole at 1 KiB. A read that followers share has the spans of the first.
@@ -221,13 +222,13 @@ pub(crate) struct CallSpan(Option<Box<Span>>);
 impl CallSpan {
     /// Opens the span for a call, a deletion or a timer's call, if the subscriber has the layer.
     #[inline]
-    pub(crate) fn open(
+    pub(crate) fn open<'k>(
         variant: variants::VariantOf,
         actor_type: &str,
-        key: &str,
+        key: impl FnOnce() -> Cow<'k, str>,
         request: &Request,
     ) -> Self {
-        let span = || caught(|| Self::span(actor_type, key, request, variant))?;
+        let span = || caught(|| Self::span(actor_type, &key(), request, variant))?;
         Self(IS_IN_USE.load(Relaxed).then(span).flatten())
     }
 

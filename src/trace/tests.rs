@@ -45,7 +45,7 @@ fn without_the_layer_nothing_goes_with_a_call_and_no_span_is_made() {
         let _span = info_span!("request", id = 7).entered();
         assert_eq!(request().trace, None);
         assert!(
-            CallSpan::open(|_| None, "hall", "opera", &request())
+            CallSpan::open(|_| None, "hall", || "opera".into(), &request())
                 .0
                 .is_none()
         );
@@ -71,8 +71,9 @@ fn a_filter_on_the_layer_keeps_spans_at_home() {
 fn a_chain_of_calls_keeps_its_beginning_and_does_not_grow_without_end() {
     with_layer(CallLayer::new(), || {
         let first = info_span!("request", id = 7).in_scope(request);
-        let next =
-            |call: &Request| Some(CallSpan::open(|_| None, "hall", "ü", call).in_scope(request));
+        let next = |call: &Request| {
+            Some(CallSpan::open(|_| None, "hall", || "ü".into(), call).in_scope(request))
+        };
         let chain = std::iter::successors(Some(first), next).take(100);
         let texts: Vec<String> = chain.map(|call| Trace::of(&call).caller).collect();
         assert_eq!(texts[1], "request{id=7}:call{server=hall key=ü}");
@@ -121,7 +122,7 @@ fn the_trace_of_a_peer_is_only_data() {
         ..call::without_id(b"")
     };
     with_layer(CallLayer::new(), || {
-        let seen = |call| CallSpan::open(|_| None, "hall", "a", &call).in_scope(caller);
+        let seen = |call| CallSpan::open(|_| None, "hall", || "a".into(), &call).in_scope(caller);
         let own = "call{server=hall key=a}";
         assert_eq!(seen(of_peer("a\nb".into())), format!("a\\nb:{own}"));
         assert_eq!(seen(of_peer("a".repeat(TRACE_BYTES_MAX))), own);
@@ -154,7 +155,7 @@ impl<S: Subscriber> Layer<S> for Broken {
 fn a_subscriber_that_panics_costs_no_call_and_leaves_no_span_behind() {
     for step in ["new", "enter", "exit", "close"] {
         with_default(registry().with(CallLayer::new()).with(Broken(step)), || {
-            let span = CallSpan::open(|_| None, "hall", "opera", &request());
+            let span = CallSpan::open(|_| None, "hall", || "opera".into(), &request());
             assert_eq!(span.in_scope(|| 5), 5);
             drop(span);
             assert!(Span::current().is_none(), "{step}");

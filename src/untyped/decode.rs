@@ -17,6 +17,10 @@ const DEFAULTS_BYTES_MAX: usize = 64 * 1024;
 #[derive(Clone, Copy)]
 pub(super) struct CallDecoder {
     pub(super) decode: fn(&mut Value, CallOrigin) -> Result<DecodedCall, Mismatch>,
+    /// Whether the type or the API ignores unknown names: see [`GenServer::LENIENT_CALLS`].
+    pub(super) is_lenient: bool,
+    /// See [`GenServer::DROPPED`].
+    pub(super) dropped: &'static [&'static str],
     is_readable: fn(&[u8]) -> bool,
     reads_as: fn(&[u8], &dyn ErasedValue) -> Option<bool>,
 }
@@ -36,12 +40,24 @@ pub(super) struct DecodedCall {
 }
 
 impl CallDecoder {
-    pub(super) fn of<G: GenServer>() -> Self {
+    pub(super) fn of<G: GenServer>(is_lenient: bool) -> Self {
         Self {
             decode: decode::<G>,
+            is_lenient: is_lenient || G::LENIENT_CALLS,
+            dropped: G::DROPPED,
             is_readable: |bytes| encoding::read::<G::Call>(bytes).is_ok(),
             reads_as: round_trip::reads_as::<G::Call>,
         }
+    }
+
+    /// Deserializes a call whose values have types.
+    pub(super) fn read(self, call: &mut Value) -> Result<DecodedCall, Mismatch> {
+        let origin = if self.is_lenient {
+            CallOrigin::LenientValue
+        } else {
+            CallOrigin::Value
+        };
+        (self.decode)(call, origin)
     }
 
     /// Bytes that the actor reads as this call. A few forms exist only outside of MessagePack, such

@@ -1,5 +1,5 @@
-//! Hashes an untyped value for a call's fingerprint. Fingerprints are stored and cross the network,
-//! so the result must never change.
+//! Hashes an untyped value for a call hash. Those are stored and cross the network, so the
+//! result must never change.
 
 use rmpv::Value;
 use xxhash_rust::xxh3::xxh3_64_with_seed as hash;
@@ -34,7 +34,7 @@ mod tests {
     fn only_the_order_of_a_map_does_not_matter() {
         let hash = |text| of(&serde_json::from_str(text).expect("it is JSON"));
         assert_eq!(hash(r#"{"a":1,"b":[2]}"#), hash(r#"{"b":[2],"a":1}"#));
-        // Stored fingerprints depend on this value.
+        // Stored call hashes depend on this value.
         assert_eq!(
             hash(r#"{"a":[null,true,1,-1,0.5,"b"]}"#),
             1_504_994_971_939_894_422

@@ -7,7 +7,7 @@
 //! | `method.rs` | the arguments of a request to the typed API |
 //! | `query.rs` | the arguments in a query |
 //! | `names.rs` | finds the names that a type ignores |
-//! | `hash.rs` | hashes a call for its fingerprint |
+//! | `hash.rs` | hashes a call, for an exact comparison with the first use of its id |
 
 mod decode;
 mod hash;
@@ -28,10 +28,9 @@ use crate::error::{CallError, Outcome};
 use crate::gen_server::GenServer;
 use crate::gen_server::handle::Server;
 use crate::gen_server::raw_handle::{RawHandle, decode_reply};
-use crate::lenient::CallOrigin;
 use crate::lenient::mismatch::Mismatch;
 use crate::protocol::blob::Blob;
-use crate::protocol::dedup::Fingerprint;
+use crate::protocol::dedup::CallHash;
 use crate::protocol::engine::RequestKind;
 
 pub use self::method::MethodRequest;
@@ -113,6 +112,23 @@ pub const fn is_restricted<G: GenServer>() -> bool {
     G::PUBLIC_CALLS.is_public.is_some()
 }
 
+/// Fails the build of a program that lets clients call a type without `PUBLIC_CALLS`.
+pub const fn assert_exposable<G: GenServer>() {
+    const { G::PUBLIC_CALLS.assert_stated() }
+}
+
+/// How a request is compared with the first one that had its id.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum IdComparison {
+    /// By its fingerprint: see [`Server::with_id`].
+    #[default]
+    Tolerant,
+    /// Any difference between the deserialized calls counts too.
+    Decoded,
+    /// Any difference between the names and the values that the client has sent counts too.
+    AsSent,
+}
+
 /// A handle whose calls have this mode.
 pub fn with_mode<G: GenServer>(mut actor: Server<G>, mode: CallMode) -> Server<G> {
     actor.raw.mode = mode;
@@ -122,52 +138,69 @@ pub fn with_mode<G: GenServer>(mut actor: Server<G>, mode: CallMode) -> Server<G
     actor
 }
 
-/// Checks and serializes a call for this handle. If `detects_reuse` and the handle has an id, the
-/// actor will notice whether another call had it.
+/// Checks and serializes a call for this handle.
 fn encode<G: GenServer>(
     actor: &mut Server<G>,
     call: UntypedCall,
     by: Privilege,
-    detects_reuse: bool,
+    comparison: IdComparison,
 ) -> Result<Vec<u8>, Unanswered> {
     let is_client = by != Privilege::Operator;
-    actor.raw.mode.set(CallMode::OF_CLIENT, is_client);
     let check = CallCheck {
         actor_type: G::NAME,
-        decoder: CallDecoder::of::<G>(),
+        decoder: CallDecoder::of::<G>(actor.raw.mode.contains(CallMode::LENIENT)),
         explained: (is_client && is_restricted::<G>()).then_some(G::PUBLIC_CALLS.variants),
-        is_mixed: &|| actor.raw.is_mixed(),
     };
-    let decoder = check.decoder;
-    let (call, mut fingerprint) = check.decode(call, detects_reuse && actor.raw.has_id())?;
-    if call.is_read {
-        actor.raw.kind = RequestKind::Read;
-    }
-    if by == Privilege::Anonymous {
-        fingerprint = Some(Fingerprint::new(rand::random(), rand::random()));
-    }
-    if let Some(fingerprint) = fingerprint {
-        actor.raw.set_fingerprint(fingerprint);
-    }
-    let bytes = decoder.exact_bytes(call);
-    bytes.map_err(|reason| Unanswered::Call(CallError::Codec(reason)))
+    check.encode(&mut actor.raw, call, by, comparison)
 }
 
 /// Decides whether a caller may make a call, and what it learns otherwise.
-struct CallCheck<'a> {
+struct CallCheck {
     actor_type: &'static str,
     decoder: CallDecoder,
     /// If the caller may make only public calls: the variants whose arguments are no secret.
     explained: Option<&'static [&'static str]>,
-    is_mixed: &'a dyn Fn() -> bool,
 }
 
-impl CallCheck<'_> {
+impl CallCheck {
+    fn encode(
+        &self,
+        actor: &mut RawHandle,
+        call: UntypedCall,
+        by: Privilege,
+        comparison: IdComparison,
+    ) -> Result<Vec<u8>, Unanswered> {
+        let comparison = if actor.has_id() {
+            comparison
+        } else {
+            IdComparison::Tolerant
+        };
+        let (call, mut call_hash) = self.decode(actor, call, comparison)?;
+        actor
+            .mode
+            .set(CallMode::OF_CLIENT, by != Privilege::Operator);
+        if actor.mode.contains(CallMode::LENIENT) && !actor.checks_requests() {
+            actor.mode.remove(CallMode::LENIENT);
+        }
+        if call.is_read {
+            actor.kind = RequestKind::Read;
+        }
+        if by == Privilege::Anonymous {
+            call_hash = Some(CallHash::new(rand::random(), rand::random()));
+        }
+        if let Some(call_hash) = call_hash {
+            actor.set_call_hash(call_hash);
+        }
+        let bytes = self.decoder.exact_bytes(call);
+        bytes.map_err(|reason| Unanswered::Call(CallError::Codec(reason)))
+    }
+
     fn decode(
         &self,
+        actor: &RawHandle,
         call: UntypedCall,
-        needs_fingerprint: bool,
-    ) -> Result<(DecodedCall, Option<Fingerprint>), Unanswered> {
+        comparison: IdComparison,
+    ) -> Result<(DecodedCall, Option<CallHash>), Unanswered> {
         let (value, request) = match call {
             UntypedCall::Value(value) => (Some(value), None),
             UntypedCall::Method(mut request) => (request.take_call(), Some(request)),
@@ -179,43 +212,50 @@ impl CallCheck<'_> {
         let is_explained = self
             .explained
             .is_none_or(|variants| variants.contains(&name));
-        let hash_as_sent = value.as_ref().filter(|_| needs_fingerprint).map(hash::of);
+        let is_exact = comparison != IdComparison::Tolerant;
+        let hash_as_sent = value.as_ref().filter(|_| is_exact).map(hash::of);
         let decoded = match &request {
             Some(request) => request.decode(self.decoder, value),
-            None => (self.decoder.decode)(&mut value.unwrap_or(Value::Nil), CallOrigin::Value),
+            None => self.decoder.read(&mut value.unwrap_or(Value::Nil)),
         };
+        let decoded = decoded.and_then(|call| names::refuse_unknown(self.decoder, call));
         let call = match decoded {
             Ok(call) if call.is_public || self.explained.is_none() => call,
             Err(mismatch) if is_explained => {
-                return Err(self.refusal(Some(mismatch), method.is_some()));
+                return Err(self.refusal(actor, Some(mismatch), method.is_some()));
             }
-            _ => return Err(self.refusal(None, false)),
+            _ => return Err(self.refusal(actor, None, false)),
         };
-        let fingerprint = hash_as_sent.map(|as_sent| {
+        let call_hash = hash_as_sent.map(|as_sent| {
             // A type can serialize different calls alike, such as an absent field and null.
-            let decoded = match request.is_some_and(|request| request.is_strict) {
-                true => encoding::read(&call.as_sent).ok(),
-                false => call.serialized_value(),
+            let decoded = match comparison {
+                IdComparison::AsSent => encoding::read(&call.as_sent).ok(),
+                IdComparison::Decoded | IdComparison::Tolerant => call.serialized_value(),
             };
-            Fingerprint::new(
+            CallHash::new(
                 as_sent as u32,
                 decoded.as_ref().map_or(as_sent, hash::of) as u32,
             )
         });
-        Ok((call, fingerprint))
+        Ok((call, call_hash))
     }
 
     /// If the calls are restricted, a reason could reveal the names and the arguments of those that
     /// are not public, so such refusals have one text. While the members run different releases,
-    /// another of them may know the call.
-    fn refusal(&self, mismatch: Option<Mismatch>, is_of_method: bool) -> Unanswered {
+    /// another of them may know the call or its argument.
+    fn refusal(
+        &self,
+        actor: &RawHandle,
+        mismatch: Option<Mismatch>,
+        is_of_method: bool,
+    ) -> Unanswered {
         let reason = match &mismatch {
             Some(mismatch) => mismatch.to_string(),
             None => "the call is unknown, or its values do not fit".to_owned(),
         };
         let may_be_new =
-            self.explained.is_some() || mismatch.as_ref().is_some_and(Mismatch::is_unknown_variant);
-        if may_be_new && (self.is_mixed)() {
+            self.explained.is_some() || mismatch.as_ref().is_some_and(Mismatch::is_unknown_name);
+        if may_be_new && actor.is_mixed() {
             return Unanswered::Call(CallError::OtherRelease);
         }
         Unanswered::BadCall {
@@ -246,17 +286,26 @@ pub async fn call<G: GenServer>(
     call: Value,
     by: Privilege,
 ) -> Result<Value, Unanswered> {
-    let (reply, _) = encode_and_send(actor.clone(), UntypedCall::Value(call), by, false).await;
-    reply?.read().map_err(Unanswered::Call)
+    let reply = call_encoded(
+        actor.clone(),
+        UntypedCall::Value(call),
+        by,
+        IdComparison::Tolerant,
+    );
+    reply.await?.read().map_err(Unanswered::Call)
 }
 
 /// [Casts](Server::cast) a public call.
-pub fn cast<G: GenServer>(mut actor: Server<G>, call: Value) -> Result<(), Unanswered> {
+pub fn cast<G: GenServer>(
+    mut actor: Server<G>,
+    call: Value,
+    comparison: IdComparison,
+) -> Result<(), Unanswered> {
     let call = encode(
         &mut actor,
         UntypedCall::Value(call),
         Privilege::Client,
-        true,
+        comparison,
     )?;
     actor.raw.cast_encoded(&call).map_err(Unanswered::Call)
 }
@@ -267,7 +316,7 @@ pub fn follow<G: GenServer>(
     call: UntypedCall,
 ) -> Result<BoxStream<'static, Result<EncodedReply, CallError>>, Unanswered> {
     actor.raw.key().map_err(Unanswered::Call)?;
-    let call = encode(&mut actor, call, Privilege::Client, false)?;
+    let call = encode(&mut actor, call, Privilege::Client, IdComparison::Tolerant)?;
     Ok(actor.raw.follow_encoded(call).map_ok(EncodedReply).boxed())
 }
 
@@ -292,24 +341,16 @@ async fn unless_executed(actor: &RawHandle, refusal: Unanswered) -> Unanswered {
     Unanswered::Call(error.unwrap_or(CallError::Lost))
 }
 
-/// Calls an actor. Also returns whether the outcome is that of another call with the same id.
-pub fn call_detecting_reuse<G: GenServer>(
-    actor: Server<G>,
-    call: UntypedCall,
-    by: Privilege,
-) -> impl Future<Output = (Result<EncodedReply, Unanswered>, bool)> {
-    encode_and_send(actor, call, by, true)
-}
-
-/// Drops `call` at once, since it may be many times as large as the typed call.
-fn encode_and_send<G: GenServer>(
+/// Calls an actor, and returns its serialized reply. Drops `call` at once, since it may be many
+/// times as large as the typed call.
+pub fn call_encoded<G: GenServer>(
     mut actor: Server<G>,
     call: UntypedCall,
     by: Privilege,
-    detects_reuse: bool,
-) -> impl Future<Output = (Result<EncodedReply, Unanswered>, bool)> {
-    let call = encode(&mut actor, call, by, detects_reuse);
-    async move { (send(&actor.raw, call).await, actor.raw.is_id_reused()) }
+    comparison: IdComparison,
+) -> impl Future<Output = Result<EncodedReply, Unanswered>> {
+    let call = encode(&mut actor, call, by, comparison);
+    async move { send(&actor.raw, call).await }
 }
 
 async fn send(
@@ -354,6 +395,7 @@ pub fn code(error: &CallError) -> &'static str {
         | CallError::FailureForgotten
         | CallError::Invalid(_)
         | CallError::Superseded => "failed",
+        CallError::IdReused { .. } => "key_reused",
         CallError::Loop => "loop",
         CallError::Unknown { .. } | CallError::Lost => "unknown_outcome",
         CallError::Overloaded => "overloaded",

@@ -1,4 +1,4 @@
-//! Finds the names in a call that its type ignores.
+//! Finds the names in a call that its type ignores, and refuses them.
 //!
 //! serde does not reveal them inside `flatten` and tagged enums. But a name is known if the typed
 //! call serializes its value. For each other name, such as an alias, a [`NameProbe`] decides.
@@ -6,18 +6,39 @@
 use std::collections::{HashMap, HashSet};
 
 use rmpv::Value;
-use serde::de::Error as _;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::decode::CallDecoder;
+use super::decode::{CallDecoder, DecodedCall};
+use crate::encoding;
+use crate::lenient::invalid_value;
 use crate::lenient::mismatch::{self, Mismatch};
-use crate::lenient::{CallOrigin, invalid_value};
 
 /// Each probe deserializes the whole call, so those of one call may read this many bytes.
 const PROBED_BYTES_MAX: usize = 8 << 20;
 /// The most probes of one call, and the most names that are collected for them. Names beyond either
 /// limit are not checked.
 const PROBES_MAX: usize = 128;
+
+/// Returns the call, unless it has a name that its type would ignore.
+pub(super) fn refuse_unknown(
+    decoder: CallDecoder,
+    call: DecodedCall,
+) -> Result<DecodedCall, Mismatch> {
+    if decoder.is_lenient || !call.may_have_unknown_names() {
+        return Ok(call);
+    }
+    let sent = encoding::read(&call.as_sent).unwrap_or(Value::Nil);
+    let mut search = NameSearch::default();
+    search.visit(0, &sent, &call.serialized_value().unwrap_or(Value::Nil));
+    let mut probe = NameProbe::new(decoder, sent, call.as_sent.len());
+    for UnmatchedName { place, name } in search.found {
+        if !decoder.dropped.contains(&&*name) && probe.knows(&place, &name) == Some(false) {
+            let mismatch = Mismatch::ignored_name().under(&name.into());
+            return Err(seen_from(&probe.call, &place, mismatch));
+        }
+    }
+    Ok(call)
+}
 
 /// Tests whether a type knows a name, by giving it invalid values under that name.
 pub(super) struct NameProbe {
@@ -29,12 +50,10 @@ pub(super) struct NameProbe {
 }
 
 /// A name that a client has sent, and whose value the typed call does not serialize.
-pub(super) struct UnmatchedName {
+struct UnmatchedName {
     /// The place of its map: an index into each enclosing array or map.
-    pub(super) place: Vec<usize>,
-    pub(super) name: String,
-    /// The serialized name of which it is another spelling.
-    pub(super) meant: Option<String>,
+    place: Vec<usize>,
+    name: String,
 }
 
 impl NameProbe {
@@ -60,29 +79,13 @@ impl NameProbe {
         Some(Some(digest) != self.baseline)
     }
 
-    /// The mismatch with this reason, at the place of a name.
-    pub(super) fn mismatch(&self, at: &UnmatchedName, reason: &str) -> Mismatch {
-        let mismatch = Mismatch::custom(reason).under(&at.name.as_str().into());
-        seen_from(&self.call, &at.place, mismatch)
-    }
-
     fn digest(&mut self) -> u64 {
-        mismatch::digest(|| (self.decoder.decode)(&mut self.call, CallOrigin::Value)).1
+        mismatch::digest(|| self.decoder.read(&mut self.call)).1
     }
 }
 
-/// The names of `sent` whose values `serialized` lacks. The items of an array count as one.
-pub(super) fn unmatched(sent: &Value, serialized: &Value) -> Vec<UnmatchedName> {
-    let mut search = NameSearch::default();
-    search.visit(0, sent, serialized);
-    search.found
-}
-
-/// The name of an argument before any `[` or `.`, with which clients address its contents.
-pub(super) fn stem(name: &str) -> &str {
-    name.split(['[', '.']).next().unwrap_or(name)
-}
-
+/// Finds the names of a call whose values its serialization lacks. The items of an array count as
+/// one.
 #[derive(Default)]
 struct NameSearch {
     place: Vec<usize>,
@@ -115,18 +118,9 @@ impl NameSearch {
                 && self.found.len() < PROBES_MAX
                 && self.seen.insert(path_of(name))
             {
-                let wanted = String::from_iter(letters(stem(name)));
-                let mut others = known
-                    .keys()
-                    .take(PROBES_MAX)
-                    .filter(|other| **other != name);
-                let meant = others.find(|other| {
-                    other.len() <= 2 * name.len() && letters(other).eq(wanted.chars())
-                });
                 self.found.push(UnmatchedName {
                     place: self.place.clone(),
                     name: name.to_owned(),
-                    meant: meant.map(ToString::to_string),
                 });
             }
         }
@@ -163,13 +157,6 @@ fn is_changed(sent: &Value, serialized: &Value) -> bool {
         Value::Integer(_) => sent.as_f64() != serialized.as_f64(),
         _ => sent != serialized,
     }
-}
-
-/// A name without its case and its separators.
-fn letters(name: &str) -> impl Iterator<Item = char> {
-    name.chars()
-        .filter(|c| c.is_alphanumeric())
-        .flat_map(char::to_lowercase)
 }
 
 fn map_at<'a>(value: &'a mut Value, place: &[usize]) -> Option<&'a mut Vec<(Value, Value)>> {

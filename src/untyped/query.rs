@@ -18,7 +18,7 @@ use crate::lenient::{CallOrigin, exact, invalid_value};
 const EXAMINED_MAX: usize = 64;
 
 /// The place of the arguments in a call: see [`NameProbe::knows`].
-pub(super) const ARGUMENTS: &[usize] = &[0];
+const ARGUMENTS: &[usize] = &[0];
 
 /// The call of a method with these arguments.
 pub(super) fn call_of(method: &str, arguments: Value) -> Value {

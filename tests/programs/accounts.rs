@@ -95,6 +95,7 @@ impl<const IS_HOSTED: bool> History for Account<IS_HOSTED> {
 
 impl<const IS_HOSTED: bool> GenServer for Account<IS_HOSTED> {
     const NAME: &'static str = if IS_HOSTED { "account" } else { "nobody" };
+    const PUBLIC_CALLS: statekeeper::CallFilter<Self::Call> = statekeeper::CallFilter::ALL;
     const JOBS: &'static [JobType<Self>] = &[JobType::of::<Audit<IS_HOSTED>>()];
     const TABLES: &'static [TableType] = &[TableType::of(&RECEIPTS)];
     type State = Funds;

@@ -40,6 +40,7 @@ impl<const KEPT: u64> History for Item<KEPT> {
 
 impl<const KEPT: u64> GenServer for Item<KEPT> {
     const NAME: &'static str = "item";
+    const PUBLIC_CALLS: statekeeper::CallFilter<Self::Call> = statekeeper::CallFilter::ALL;
     type State = State;
     type Call = Call;
 

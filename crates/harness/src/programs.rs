@@ -68,6 +68,12 @@ pub fn market() -> &'static Path {
     BUILT.get_or_init(|| build(cargo(root()).args(["--test", "market"]), "market"))
 }
 
+/// The application of the table of rules against interfaces.
+pub fn rules() -> &'static Path {
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    BUILT.get_or_init(|| build(cargo(root()).args(["--test", "rules"]), "rules"))
+}
+
 /// The application whose actors are slow or fail, for the tests of an operator's tools.
 pub fn troubles() -> &'static Path {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
@@ -101,13 +107,14 @@ pub fn previous_release() -> &'static Path {
 }
 
 /// Builds all of these programs, and returns their paths.
-pub fn build_all() -> [&'static Path; 11] {
+pub fn build_all() -> [&'static Path; 12] {
     [
         bank(),
         notes(),
         ballast(),
         dossiers(),
         market(),
+        rules(),
         troubles(),
         wallets(),
         previous_ballast(),

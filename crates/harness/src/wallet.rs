@@ -89,6 +89,7 @@ pub mod first {
 
     impl GenServer for Wallet {
         const NAME: &'static str = "wallet";
+        const PUBLIC_CALLS: statekeeper::CallFilter<Self::Call> = statekeeper::CallFilter::ALL;
         const JOBS: &'static [JobType<Self>] = &[JobType::of::<Mail>()];
         type State = Euros;
         type Call = Call;
@@ -199,6 +200,7 @@ pub mod later {
 
     impl<const RELEASE: u8> GenServer for Wallet<RELEASE> {
         const NAME: &'static str = "wallet";
+        const PUBLIC_CALLS: statekeeper::CallFilter<Self::Call> = statekeeper::CallFilter::ALL;
         const JOBS: &'static [JobType<Self>] = match RELEASE {
             2 => &[JobType::of::<Receipt<RELEASE, false>>()],
             _ => &[

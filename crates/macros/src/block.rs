@@ -26,7 +26,7 @@ const JOB_OPTIONS: [&str; 8] = [
 ];
 
 /// The constants whose misspellings are refused. A further one would break existing blocks, so
-/// `DROPPED`, `SECRET_KEYS` and `WRITE_BEHIND` are absent.
+/// the later constants of `GenServer` are absent.
 const CONSTANTS: [&str; 5] = [
     "DURABLE",
     "EVENT_VERSION",
@@ -99,7 +99,10 @@ impl Block {
                 }
                 // With another type, this is the application's own constant.
                 ImplItem::Const(own)
-                    if own.ident == "SECRET_KEYS" && last_name(&own.ty) != "bool" => {}
+                    if (own.ident == "SECRET_KEYS" || own.ident == "LOG_KEYS")
+                        && last_name(&own.ty) != "bool" => {}
+                ImplItem::Const(own)
+                    if own.ident == "ID_WINDOW" && last_name(&own.ty) != "Duration" => {}
                 ImplItem::Const(own)
                     if own.ident == "DROPPED" && !matches!(own.ty, Type::Reference(_)) => {}
                 ImplItem::Const(it) => block.others.push((it.ident.clone(), it.attrs.clone())),

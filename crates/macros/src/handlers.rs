@@ -279,6 +279,12 @@ fn trait_items(block: &Block) -> TokenStream {
         }
     });
     let has_redact = block.others("redact").next().is_some();
+    let mut created_by_reads = constant(block, "CREATED_BY_READS", quote!(bool));
+    if created_by_reads.is_empty() {
+        let mut roles = block.functions.iter().map(|function| &function.role);
+        let has_init = roles.any(|role| matches!(role, FnRole::Init));
+        created_by_reads = quote!(const CREATED_BY_READS: bool = #has_init;);
+    }
     TokenStream::from_iter([
         null_state.unwrap_or_default(),
         events.unwrap_or_default(),
@@ -288,6 +294,10 @@ fn trait_items(block: &Block) -> TokenStream {
         constant(block, "ON_DISK", quote!(bool)),
         constant(block, "DURABLE", quote!(bool)),
         constant(block, "WRITE_BEHIND", quote!(bool)),
+        constant(block, "ID_WINDOW", quote!(::core::time::Duration)),
+        constant(block, "LENIENT_CALLS", quote!(bool)),
+        created_by_reads,
+        constant(block, "LOG_KEYS", quote!(bool)),
         constant(block, "SECRET_KEYS", quote!(bool)),
         item(block, "migrate", |name| {
             quote_spanned! {name.span()=>

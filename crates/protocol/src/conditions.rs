@@ -150,6 +150,12 @@ impl ClusterConditions {
         self.has_level(3)
     }
 
+    /// Whether all members know the origins and the fingerprints of ids, the options of sends, and
+    /// which calls may have unknown arguments.
+    pub fn checks_requests(&self) -> bool {
+        self.has_level(3)
+    }
+
     /// The current epoch for an actor whose owner has the generation `gen_`. Its shard may have
     /// installed a view before these conditions.
     pub fn epoch_of(&self, gen_: Epoch) -> Epoch {

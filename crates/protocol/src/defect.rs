@@ -164,6 +164,12 @@ defects! {
     LateRequest,
     /// An actor forgets client ids after a few later calls, however little time has passed.
     IdForgottenEarly,
+    /// The whole time of an outage counts against the window of a chosen id.
+    GapCountsInFull,
+    /// An actor forgets an applied id as soon as its window has passed.
+    AppliedIdForgotten,
+    /// An actor executes a generated id that it may have dropped.
+    DroppedIdRunsAgain,
     /// Placement ignores which nodes share a machine.
     MachinesIgnored,
     /// A possible poison message goes to the next node before all copies are back in place.

@@ -255,9 +255,15 @@
 //!   waits for these acknowledgements, and so do the actors of a shard whose cache is full.
 //! - **Anti-replay window** (`dedup/anti_replay.rs`). An active actor knows exactly which of a
 //!   node's latest ids it has evicted. So it executes a request that later ones have overtaken.
-//! - **Ids of clients** (`dedup/old_ids.rs`). A client's id (an idempotency key) is remembered for
-//!   some minutes, even after its reply is evicted. A duplicate renews it.
-//! - **Commit** (`shard/backup.rs`). A change and its reply are committed atomically in one
+//! - **Ids of clients** (`dedup/old_ids.rs`). An id that a caller has chosen is remembered for some
+//!   minutes of calls, even after its reply is evicted. A full actor refuses new ones.
+//! - **Applied ids** (`dedup/applied_ids.rs`). The latest chosen ids that were applied stay for a
+//!   day.
+//! - **Generated ids** (`dedup/generated_ids.rs`). An id that a node has made for its own retries
+//!   has a stamp. An actor that may have dropped such an id does not execute it.
+//! - **Reused ids** (`dedup/fingerprint.rs`). A request is refused if its method or an argument
+//!   differs from those of the first request with its id.
+//! - **Commit** (`shard/backup/mod.rs`). A change and its reply are committed atomically in one
 //!   version. A failure is a reply like any other. A request that changed nothing, and whose client
 //!   gave no id, makes no version.
 //! - **Poison messages** (`attempts.rs`). A request, a send, a timer or a job that may have been on

@@ -2,6 +2,8 @@
 //! read what this one writes.
 
 use crate::export::{SavedHighWaterMark, SavedSend};
+use crate::protocol::sends::SendOptions;
+use crate::protocol::types::RequestId;
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +33,11 @@ pub(super) struct ExportSend {
     /// Whether a failure leaves no dead letter.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     ignores_failure: bool,
+    /// The hash of its id, in hexadecimal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    caller: Option<String>,
 }
 
 /// It wraps the call, since null is a valid call.
@@ -70,6 +77,7 @@ pub(super) struct ExportStream(pub(super) u64);
 
 impl ExportSend {
     pub(super) fn of(send: SavedSend) -> Result<Self, String> {
+        let SendOptions { id, caller } = *send.options.unwrap_or_default();
         let or_else = send.or_else.map(|call| json::of_packed(&call));
         Ok(Self {
             actor_type: send.actor_type,
@@ -82,12 +90,21 @@ impl ExportSend {
                 takes_result: send.wants_result,
             }),
             ignores_failure: send.ignores_failure,
+            id: id.map(|RequestId(id)| format!("{id:032x}")),
+            caller: caller.map(Into::into),
         })
     }
 
     pub(super) fn into_saved(self) -> Result<SavedSend, String> {
         let wants_result = self.or_else.as_ref().is_some_and(|it| it.takes_result);
         let or_else = self.or_else.map(|it| json::packed(it.call));
+        let id = self.id.map(|id| u128::from_str_radix(&id, 16)).transpose();
+        let options = SendOptions {
+            id: id
+                .map_err(|_| "the id of a send must have 32 hexadecimal digits")?
+                .map(RequestId),
+            caller: self.caller.map(Into::into),
+        };
         Ok(SavedSend {
             actor_type: self.actor_type,
             key: self.key,
@@ -97,6 +114,7 @@ impl ExportSend {
             or_else: or_else.transpose()?.map(Into::into),
             wants_result,
             ignores_failure: self.ignores_failure,
+            options: options.boxed(),
         })
     }
 }

@@ -230,6 +230,7 @@ mod tests {
             key: "player1".into(),
             node: "a@h".into(),
             reason: "bad argument: 5 + a\n (players.rs:42)".into(),
+            hashes_key: false,
         });
         assert_eq!(
             call_error(&crash),

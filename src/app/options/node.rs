@@ -10,7 +10,7 @@ use crate::config::{Config, Millis, OnPossibleLoss, Timings, WAITING_BYTES_MIN};
 use crate::{Node, NodeBuilder};
 use clap::ValueEnum;
 
-use super::usage::{DISKS, FAILURES, LOAD};
+use super::usage::{DISKS, FAILURES, LOAD, PROCESS};
 use super::values::{Delay, address, bytes, milliseconds, number};
 use crate::app::language::pasted::is_blank;
 use crate::app::process::executable;
@@ -159,6 +159,11 @@ pub(crate) struct NodeOptions {
     #[arg(help_heading = DISKS, long, env = "STATEKEEPER_NO_CRASH_FILES", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_crash_files: bool,
 
+    /// Write the keys of actors to the log; they may be personal data [default: their hashes, unless
+    /// the program asks for keys]
+    #[arg(help_heading = PROCESS, id = "statekeeper-log-keys", long = "log-keys", env = "STATEKEEPER_LOG_KEYS", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) log_keys: bool,
+
     /// How often every member is pinged
     #[arg(help_heading = FAILURES, long, value_name = "DURATION", env = "STATEKEEPER_HEARTBEAT", hide_env_values = true, default_value = "200ms",
           value_parser = |text: &str| milliseconds(text, 1..=u64::MAX))]
@@ -304,6 +309,7 @@ impl NodeOptions {
         config.data.clone_from(&self.data);
         config.crash_files = (config.crash_files || self.crash_files) && !self.no_crash_files;
         config.forbids_crash_files = self.no_crash_files;
+        config.log_keys = self.log_keys;
         config.release = release.to_owned();
         config.cookie_file.clone_from(&self.cookie_file);
         config.backups = self.backups;

@@ -208,9 +208,14 @@ impl Interpreter {
         };
         let names = node.names_of(name, prefix);
         // Fetch one extra key to detect whether there is a next page.
-        let page = names
-            .page(after.unwrap_or_default(), most.saturating_add(1))
-            .await;
+        let page = match command.option("--hash") {
+            Some(hash) => names.with_hash(hash).await,
+            None => {
+                names
+                    .page(after.unwrap_or_default(), most.saturating_add(1))
+                    .await
+            }
+        };
         let keys = page.map_err(|failure| render::call_error(&failure))?;
         if keys.is_empty() && after.is_none() {
             self.actors(name)?;

@@ -10,8 +10,8 @@ use futures_util::TryStreamExt;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize};
 use statekeeper::{
-    Answer, BoxError, CallError, CallId, Context, GenServer, LocalServer, Node, NodeName, ReplyTo,
-    Server, Whereis,
+    Answer, BoxError, CallError, CallFilter, CallId, Context, GenServer, LocalServer, Node,
+    NodeName, ReplyTo, Server, Whereis,
 };
 use tokio::sync::Mutex;
 
@@ -104,6 +104,8 @@ impl fmt::Display for Refused {
 
 impl GenServer for Player {
     const NAME: &'static str = "player";
+    const PUBLIC_CALLS: CallFilter<Call> = CallFilter::ALL;
+    const LOG_KEYS: bool = true;
     type State = State;
     type Call = Call;
 

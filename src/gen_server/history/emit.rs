@@ -15,7 +15,7 @@ use crate::stored::shapes;
 use crate::util::sync::lock;
 
 use super::super::value_types::EventType;
-use super::super::{BoxError, Context, GenServer, type_spec};
+use super::super::{BoxError, Context, GenServer};
 
 /// The most bytes of the events that one call emits, and what each counts beside its data. Their
 /// pages must fit into an empty outbox.
@@ -140,8 +140,7 @@ impl<G: GenServer> Context<G> {
     where
         G: History,
     {
-        let key = type_spec::<G>().shown_key(self.key());
-        let about = |error: CallError| self.given(error.about(format_args!("an event of '{key}'")));
+        let about = |error: CallError| self.given(error.about("an event"));
         let data = encoding::write_state(G::EVENT_VERSION, event).map_err(about)?;
         let len = data.len();
         if len > EVENT_BYTES_MAX {

@@ -33,7 +33,7 @@ pub(crate) struct TableFailure {
     /// The error for the handler.
     pub(crate) error: CallError,
     /// Why the table is unreadable. None if the error has another cause.
-    pub(crate) unreadable: Option<String>,
+    pub(crate) unreadable: Option<Box<str>>,
 }
 
 impl From<CallError> for TableFailure {
@@ -181,7 +181,7 @@ impl TableLoad<'_> {
         } else {
             table_error(&self.stored.name, CallError::Codec(reason.clone()))
         };
-        let unreadable = Some(reason);
+        let unreadable = Some(reason.into());
         TableFailure { error, unreadable }
     }
 }

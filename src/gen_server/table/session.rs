@@ -386,7 +386,7 @@ impl TableSession {
         } else {
             CallError::Codec(reason.clone())
         };
-        let unreadable = Some(reason);
+        let unreadable = Some(reason.into());
         Err(TableFailure { error, unreadable })
     }
 

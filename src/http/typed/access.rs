@@ -11,7 +11,7 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
 
-use super::super::log::log_failure;
+use super::super::log::{LoggedRoute, log_failure, without_handlers_text};
 use super::super::problem::Problem;
 use super::super::shares::ShareHolder;
 
@@ -90,7 +90,7 @@ impl fmt::Debug for Access {
 ///
 /// A handle from `cx.actor` stays restricted for as long as you keep it. Calls through a [`Node`]
 /// are not restricted, whether a layer, the authorization function or a spawned task makes them.
-/// Neither is `init`. It runs again after a read that fails, refuses or is strict, so let it use
+/// Neither is `init`. It runs again after a read that fails, refuses or stores nothing, so let it use
 /// sends, or calls with an id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -257,8 +257,11 @@ impl From<CallError> for Denial {
             return Self::Forbidden;
         }
         if !error.is_temporary() {
-            let reason = format!("a call of its authorization function: {error}");
-            log_failure("a typed API", &reason);
+            let reason = format!(
+                "a call of its authorization function: {}",
+                without_handlers_text(&error)
+            );
+            log_failure(&LoggedRoute::without_key("a typed API"), &reason);
         }
         Self::Unavailable
     }

@@ -25,6 +25,7 @@ mod types;
 
 use std::fmt;
 
+use crate::untyped::IdComparison;
 use crate::{ActorType, GenServer, History, Node};
 use axum::http::HeaderValue;
 
@@ -33,7 +34,7 @@ use self::interface::HasInterface;
 use self::path::TypeTable;
 use self::respond::{AccessPolicy, TypedResponder};
 use self::types::{TypeRoutes, read_events};
-use super::actors::ActorsApi;
+use super::actors::{ActorsApi, CallRules};
 use super::exposed::{ExposedTypes, Exposure};
 use super::guard::RequestLimits;
 use super::service::Service;
@@ -64,7 +65,7 @@ use super::shares::ApiLimits;
 /// }
 ///
 /// fn routes(node: &statekeeper::Node) -> axum::Router {
-///     let api = TypedApi::new("/actors").strict().expose::<Wallet>().authorize(authorize);
+///     let api = TypedApi::new("/actors").expose::<Wallet>().authorize(authorize);
 ///     axum::Router::new().nest_service("/actors", api.service(node))
 /// }
 /// # fn main() {}
@@ -90,7 +91,7 @@ pub struct TypedApi {
     policy: AccessPolicy,
     challenge: Option<HeaderValue>,
     limits: ApiLimits,
-    refuses_reused_keys: bool,
+    rules: CallRules,
     is_strict: bool,
     #[cfg(feature = "openapi")]
     amendments: Vec<openapi::Amendment>,
@@ -106,7 +107,7 @@ impl TypedApi {
             policy: AccessPolicy::Nothing,
             challenge: None,
             limits: ApiLimits::default(),
-            refuses_reused_keys: false,
+            rules: CallRules::default(),
             is_strict: false,
             #[cfg(feature = "openapi")]
             amendments: Vec::new(),
@@ -148,10 +149,9 @@ impl TypedApi {
     /// query. An `untagged` enum gets the status 422 there, unless its first variant takes the
     /// string.
     ///
-    /// Even without [`strict`](Self::strict), another spelling in a query gets the status 422, such
-    /// as `maxPrice` for `max_price`. So does an argument that a `POST` has only in its query.
-    /// Another spelling in a body is ignored, and logged. Inside `flatten`, `tag` and `untagged`,
-    /// the `field` of a problem may be shorter or absent.
+    /// Each query parameter counts as an argument, and a `POST` has none. So a layer must remove a
+    /// token that clients send there. Inside `flatten`, `tag` and `untagged`, the `field` of a
+    /// problem may be shorter or absent.
     pub fn expose<A: ActorType<Actor: HasInterface>>(self) -> Self {
         self.with::<A>(|it| it.has_methods = true)
     }
@@ -231,32 +231,32 @@ impl TypedApi {
         self
     }
 
-    /// Responds with the status 422 if an `Idempotency-Key` comes again with another call: see
-    /// [`Http::refuse_reused_keys`](super::Http::refuse_reused_keys).
-    pub fn refuse_reused_keys(mut self) -> Self {
-        self.refuses_reused_keys = true;
+    /// Ignores unknown arguments and query parameters, and accepts integers in place of strings, for
+    /// all types: see [`GenServer::LENIENT_CALLS`].
+    pub fn lenient(mut self) -> Self {
+        self.rules.is_lenient = true;
         self
     }
 
-    /// Enables [strict mode](crate::guide::typed_api#strict-mode), which new APIs should use.
-    /// An unknown argument gets the status 422, and so does an `Idempotency-Key` that comes again
-    /// with another request. A read of an absent actor does not store it.
+    /// Compares a request exactly with the first one that had its `Idempotency-Key`: see
+    /// [`Http::refuse_reused_keys`](super::Http::refuse_reused_keys).
+    pub fn refuse_reused_keys(mut self) -> Self {
+        if !self.is_strict {
+            self.rules.id_comparison = IdComparison::Decoded;
+        }
+        self
+    }
+
+    /// Adds two rules to the defaults:
     ///
-    /// - `init` runs at each such read. Its state, timers, sends, jobs and events are dropped, and
-    ///   only its direct calls have an effect. The reads that the method makes store no actor
-    ///   either.
-    /// - Only the node that gets the request checks the names, so an owner with an older release
-    ///   still ignores a new argument. To check a name such as an alias, the node deserializes the
-    ///   call again: at most 128 times, and 8 MiB in all. Further names pass, so give a struct
-    ///   `#[serde(deny_unknown_fields)]` if it must never accept an unknown one.
-    /// - A retry must have the same names and values, in any order. A reused key is noticed only
-    ///   while the first reply is stored. Later, any request with it gets `answer_lost`.
-    ///
-    /// Each query parameter counts as an argument, so a layer must remove a token that clients send
-    /// there.
+    /// - A read stores no absent actor, even if its type is
+    ///   [created by reads](GenServer::CREATED_BY_READS). Nor do the reads that its method makes.
+    /// - A retry must have the same names and values as the first request with its
+    ///   `Idempotency-Key`. Only the order of the names may differ.
     pub fn strict(mut self) -> Self {
         self.is_strict = true;
-        self.refuse_reused_keys()
+        self.rules.id_comparison = IdComparison::AsSent;
+        self
     }
 
     /// Applies the flags of `app::main`. A limit that the application has set stays.
@@ -270,8 +270,11 @@ impl TypedApi {
             routes.is_durable |= is_durable;
         }
         self.limits = self.limits.or(limits);
-        self.refuses_reused_keys |= refuses_reuse;
-        self
+        if refuses_reuse {
+            self.refuse_reused_keys()
+        } else {
+            self
+        }
     }
 
     /// Changes the OpenAPI document after it is generated, for example to set its title, or to add
@@ -317,7 +320,7 @@ impl TypedApi {
             (routes.add_to)(&mut exposed, Exposure::Typed { is_durable });
         }
         Service::of(TypedResponder {
-            actors: ActorsApi::new(node, exposed, &self.limits, self.refuses_reused_keys),
+            actors: ActorsApi::new(node, exposed, &self.limits, self.rules),
             types: self.types,
             policy: self.policy,
             challenge: self.challenge,

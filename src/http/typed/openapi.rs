@@ -111,10 +111,6 @@ impl PathWriter<'_> {
             responses["200"]["description"] = "The reply. With `Accept: text/event-stream`, the server-sent event `reply`: now, and after changes.".into();
             self.add(("get", &path), (&id, method.about), parameters, responses);
         }
-        responses["200"]["headers"]["Idempotency-Key-Reused"] = json!({
-            "description": "Another call had this Idempotency-Key. This call was not executed, and the response is that of the other one.",
-            "schema": { "type": "boolean" },
-        });
         let body = json!({ "application/json": { "schema": self.body(method) } });
         let post = self.add(
             ("post", &path),

@@ -19,7 +19,6 @@ use super::super::problem::Problem;
 #[derive(Clone)]
 pub(super) struct ReplyFormat {
     reserialize: fn(&[u8]) -> Option<Reserialized>,
-    accepts_json: fn(&str) -> bool,
     /// None if the method cannot refuse.
     status: Option<Arc<RefusalStatus>>,
 }
@@ -37,7 +36,6 @@ impl ReplyFormat {
     pub(super) fn plain<T: Serialize + DeserializeOwned>() -> Self {
         Self {
             reserialize: reserialize::<T>,
-            accepts_json: |json| serde_json::from_str::<T>(json).is_ok(),
             status: None,
         }
     }
@@ -57,16 +55,6 @@ impl ReplyFormat {
 
     pub(super) fn can_refuse(&self) -> bool {
         self.status.is_some()
-    }
-
-    /// Whether this method could have given the reply.
-    pub(super) fn fits(&self, reply: &EncodedReply) -> bool {
-        match reply.json() {
-            Some(json) => (self.accepts_json)(json),
-            None => reply
-                .read()
-                .is_ok_and(|value| self.through_type(&value).is_some()),
-        }
     }
 
     /// The JSON of a reply, or the problem of a refusal.

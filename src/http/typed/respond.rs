@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::call::key_privacy::KeyPrivacy;
 use crate::untyped::{CallMode, MethodRequest, Privilege, UntypedCall};
 use crate::{CallError, CallId, Node};
 use axum::body::Body;
@@ -19,13 +20,13 @@ use percent_encoding::percent_decode_str;
 use rmpv::Value;
 use tokio::time::timeout;
 
-use super::super::actors::{ActorsApi, ReadQuery};
+use super::super::actors::{ActorsApi, KEY_IN_QUERY, ReadQuery, key_in_query};
 use super::super::events::RECONNECT_DELAY;
 use super::super::exposed::Address;
 use super::super::guard::{self, Admitted, RequestLimits};
-use super::super::idempotency::{anonymous_key_reused, id_of, key_reused};
+use super::super::idempotency::{anonymous_key_reused, id_of};
 use super::super::live;
-use super::super::log::{log_failure, log_limit};
+use super::super::log::{LoggedRoute, log_failure, log_limit};
 use super::super::problem::{Problem, json_response};
 use super::super::service::ApiResponder;
 use super::super::shares::SharedLimit;
@@ -78,7 +79,7 @@ impl ApiResponder for TypedResponder {
         };
         let response = response
             .await
-            .map_err(|problem| problem.concealed_at(&self.logged_path(&request)));
+            .map_err(|problem| problem.concealed_at(&self.logged_route(&request)));
         let mut response = response.into_response();
         if let Some(challenge) = &self.challenge
             && response.status() == StatusCode::UNAUTHORIZED
@@ -92,18 +93,23 @@ impl ApiResponder for TypedResponder {
 }
 
 impl TypedResponder {
-    /// The path as the log may show it: without a key that may be a secret.
-    fn logged_path(&self, request: &Parts) -> String {
+    /// The route of a request as the log may show it.
+    fn logged_route(&self, request: &Parts) -> LoggedRoute {
         let mut segments = Vec::from_iter(request.uri.path().splitn(4, '/'));
-        if let [_, kind, key, ..] = &mut segments[..]
-            && self
-                .types
-                .get(*kind)
-                .is_none_or(|routes| routes.has_secret_keys)
-        {
-            *key = crate::log::SECRET;
-        }
-        segments.join("/")
+        let [_, kind, in_path, ..] = &mut segments[..] else {
+            return LoggedRoute::without_key(request.uri.path());
+        };
+        let in_query = (*in_path == KEY_IN_QUERY).then(|| key_in_query(&request.uri).ok()?);
+        let decoded = || percent_decode_str(in_path).decode_utf8_lossy().into_owned();
+        let key = in_query.flatten().unwrap_or_else(decoded);
+        let of_type = self.types.get(*kind).map(|routes| routes.key_privacy);
+        let privacy = self
+            .node()
+            .key_policy()
+            .apply(of_type.unwrap_or(KeyPrivacy::Secret));
+        let logged = privacy.logged_key(&key).into_owned();
+        *in_path = &logged;
+        LoggedRoute::new(segments.join("/"), key, privacy)
     }
 
     async fn authorize(
@@ -165,7 +171,7 @@ impl TypedResponder {
         let decision = timeout(AUTHORIZATION_MAX, decision).await;
         decision.unwrap_or_else(|_| {
             let reason = format!("the authorization function took {AUTHORIZATION_MAX:?}");
-            log_failure(&self.logged_path(request), &reason);
+            log_failure(&self.logged_route(request), &reason);
             Err(Denial::Unavailable)
         })
     }
@@ -250,25 +256,21 @@ impl TypedResponder {
         let by = self.privilege(grant);
         let reply = self.actors.types.get(endpoint.kind)?.call(at, call, by)?;
         memory.release_values();
-        let (reply, is_reused) = reply.await;
-        let is_evicted = || id.is_some() && reply.as_ref().is_err_and(Problem::is_reply_evicted);
-        if by == Privilege::Anonymous && (is_reused || is_evicted()) {
+        let reply = reply.await;
+        if by == Privilege::Anonymous
+            && id.is_some()
+            && reply.as_ref().is_err_and(Problem::is_id_used)
+        {
             return Err(anonymous_key_reused());
         }
-        let response = reply.and_then(|reply| {
-            if is_reused && !method.format.fits(&reply) {
-                // The first call with this id was one of another method.
-                return Err(key_reused());
-            }
-            method.format.respond(&reply)?.map(json_response)
-        });
+        let response = reply.and_then(|reply| method.format.respond(&reply)?.map(json_response));
         // The problem becomes a response here, so it is concealed first.
         let response = response.map_err(|problem| {
             problem
-                .concealed_at(&self.logged_path(request))
+                .concealed_at(&self.logged_route(request))
                 .with_advice_for(id)
         });
-        Ok(self.actors.noting_reuse(response, is_reused))
+        Ok(response.into_response())
     }
 
     /// Responds with a stream of the replies to a read.
@@ -288,7 +290,7 @@ impl TypedResponder {
         let exposed = self.actors.types.get(endpoint.kind)?;
         let replies = exposed.follow(self.address(endpoint, method, grant, None), call)?;
         let format = method.format.clone();
-        let path = self.logged_path(request);
+        let route = self.logged_route(request);
         let values =
             replies.map(
                 move |reply| match reply.and_then(|reply| format.respond(&reply)) {
@@ -296,7 +298,7 @@ impl TypedResponder {
                     Ok(Err(refusal)) => ("refused", refusal.to_json()),
                     Err(error) => (
                         "problem",
-                        Problem::from(error).concealed_at(&path).to_json(),
+                        Problem::from(error).concealed_at(&route).to_json(),
                     ),
                 },
             );
@@ -329,7 +331,6 @@ impl TypedResponder {
             method: method.name,
             body,
             query,
-            is_strict: self.is_strict,
         }))
     }
 
@@ -340,13 +341,14 @@ impl TypedResponder {
         grant: &'a Grant,
         id: Option<CallId>,
     ) -> Address<'a> {
-        let mut mode = CallMode::JSON_REPLY;
+        let at = self.actors.at(&endpoint.key, id);
+        let mut mode = at.mode | CallMode::JSON_REPLY;
         mode.set(CallMode::READ_ONLY, grant.is_read_only);
         mode.set(CallMode::NO_CREATE, self.is_strict && method.is_read);
         Address {
             caller: grant.caller.as_deref(),
             mode,
-            ..self.actors.at(&endpoint.key, id)
+            ..at
         }
     }
 

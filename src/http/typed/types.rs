@@ -13,6 +13,7 @@ use super::super::exposed::{ExposedTypes, Exposure};
 use super::super::problem::Problem;
 use super::access::Grant;
 use super::interface::{ErasedMethod, HasInterface, Interface};
+use crate::call::key_privacy::KeyPrivacy;
 
 /// The path segment before the routes that are no methods. No method can have this name.
 pub(super) const BUILT_IN: &str = "-";
@@ -22,7 +23,7 @@ pub(super) struct TypeRoutes {
     pub(super) interface: Interface,
     pub(super) add_to: fn(&mut ExposedTypes, Exposure),
     pub(super) is_durable: bool,
-    pub(super) has_secret_keys: bool,
+    pub(super) key_privacy: KeyPrivacy,
     pub(super) has_methods: bool,
     pub(super) has_state: bool,
     pub(super) has_listing: bool,
@@ -37,7 +38,7 @@ impl TypeRoutes {
             interface: G::interface(),
             add_to: ExposedTypes::add::<G>,
             is_durable: false,
-            has_secret_keys: G::SECRET_KEYS,
+            key_privacy: KeyPrivacy::of_type(G::SECRET_KEYS, G::LOG_KEYS),
             has_methods: false,
             has_state: false,
             has_listing: false,

@@ -1,6 +1,7 @@
 //! The causes of the alarms about memory and the other limits of a node. Each function returns a
 //! description and advice if its cause is present.
 
+use crate::call::key_privacy::Audience;
 use crate::config::memory::Mib;
 use crate::encoding::VALUE_BYTES_MAX;
 use crate::error::names;
@@ -141,12 +142,12 @@ pub(super) fn state_near_limit(shared: &Shared) -> Option<String> {
     ))
 }
 
-pub(super) fn tables_near_limit(shared: &Shared) -> Option<String> {
+pub(super) fn tables_near_limit(shared: &Shared, audience: Audience) -> Option<String> {
     let (actor, bytes, bytes_max) = shared.memory().tables.largest()?;
     (bytes > bytes_max / 4 * 3).then(|| {
         format!(
             "the tables of {} have {bytes} bytes, and an insertion that takes them beyond {bytes_max} fails; remove rows, or spread them over several actors",
-            shared.label(&actor)
+            shared.label_for(audience, &actor)
         )
     })
 }

@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout};
 
 use super::slow_handlers::{self, SlowHandlerLog};
 use super::unreadable::{self, UnreadableLog};
+use crate::call::key_privacy::Audience;
 use crate::error::CallError;
 use crate::info::{self, ViewInfo};
 use crate::log::{info, warn};
@@ -57,7 +58,7 @@ pub(super) async fn watch(shared: &Shared) -> Infallible {
         let view = views.borrow_and_update().clone();
         should_serve |= view.status == Status::Serving || start.elapsed() > ALONE_MAX;
         let seen = AlarmKind::ALL.iter().filter_map(|kind| {
-            let text = cause(*kind, shared, &view, should_serve)?;
+            let text = cause(*kind, shared, &view, should_serve, Audience::Operator)?;
             Some(Alarm::new(*kind, text))
         });
         let now = causes.take(seen.collect(), Instant::now());
@@ -65,7 +66,9 @@ pub(super) async fn watch(shared: &Shared) -> Infallible {
         for alarm in only_in(&before, &now) {
             info!(target: TARGET, node = %shared.name, "alarm {} has ended", alarm.kind.name());
         }
-        for Alarm { kind, text, .. } in only_in(&now, &before) {
+        for Alarm { kind, .. } in only_in(&now, &before) {
+            let text = cause(*kind, shared, &view, should_serve, Audience::Log);
+            let text = text.as_deref().unwrap_or("its cause has just ended");
             warn!(target: TARGET, node = %shared.name, "alarm {}: {text}", kind.name());
         }
         slow_handler_log.poll(shared);
@@ -129,7 +132,13 @@ fn delay(kind: AlarmKind) -> Duration {
 }
 
 /// The description and the advice for that alarm, if its cause is present now.
-fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) -> Option<String> {
+fn cause(
+    kind: AlarmKind,
+    shared: &Shared,
+    view: &ViewInfo,
+    should_serve: bool,
+    audience: Audience,
+) -> Option<String> {
     match kind {
         AlarmKind::NoMajority if view.has_stepped_out => None,
         AlarmKind::NoMajority => match view.status {
@@ -154,17 +163,17 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
             .or_else(|| limits::no_failover_log_space(shared, view.members.len())),
         AlarmKind::ActorsNearLimit => limits::actors_near_limit(shared),
         AlarmKind::DiskNearLimit => limits::disk_near_limit(shared),
-        AlarmKind::StateNearLimit => limits::state_near_limit(shared).or_else(|| limits::tables_near_limit(shared)),
+        AlarmKind::StateNearLimit => limits::state_near_limit(shared).or_else(|| limits::tables_near_limit(shared, audience)),
         AlarmKind::DiskFull => disk::refuses_writes(shared, view),
         AlarmKind::DiskBehind => disk::lags(shared, view),
-        AlarmKind::TooMuchWaits => overload::too_much_waits(shared),
+        AlarmKind::TooMuchWaits => overload::too_much_waits(shared, audience),
         AlarmKind::OptionsDiffer => lock(&shared.stats.config_mismatch).clone(),
         AlarmKind::CertificateExpiry => {
             let certificate = shared.stats.http.get()?.certificate()?;
             certificate.warning(clock::now_ms() / 1_000)
         }
-        AlarmKind::SendsStuck => super::sends::stuck(shared),
-        AlarmKind::SlowHandler => slow_handlers::overdue(shared),
+        AlarmKind::SendsStuck => super::sends::stuck(shared, audience),
+        AlarmKind::SlowHandler => slow_handlers::overdue(shared, audience),
         AlarmKind::PoisonMessage => {
             let (at, text) = lock(&shared.this_node.attempts.last_dropped).clone()?;
             (at.elapsed() < POISON_ALARM).then_some(text)
@@ -174,10 +183,10 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         }),
         AlarmKind::ImportPaused if shared.members.conditions().is_restoring() => None,
         AlarmKind::ImportPaused => import_paused(shared),
-        AlarmKind::Unreadable => unreadable::cause(shared),
+        AlarmKind::Unreadable => unreadable::cause(shared, audience),
         AlarmKind::DeadLetters => dead_letters(shared),
         AlarmKind::WorkBehind => lag::work_behind(shared),
-        AlarmKind::Overloaded => overload::overloaded(shared),
+        AlarmKind::Overloaded => overload::overloaded(shared, audience),
         AlarmKind::LoadsSlow => disk::slow_loads(shared),
         AlarmKind::LoadsFailing => disk::failing_loads(shared),
         AlarmKind::MemberMissing => members::missing(shared, view)

@@ -1,12 +1,15 @@
 //! One activation of an actor on this node, from its start until it crashes, is passivated or
 //! moves. This is the data that the actor, its shard and its clients share.
 
+use std::borrow::Cow;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64};
 
 use crate::call::Version;
-use crate::log::{SECRET, without_key};
+use crate::call::key_privacy::{Audience, KeyPrivacy};
+use crate::error::Crash;
+use crate::log::replace_key;
 use crate::protocol::balance::{CallHistory, Caller, Callers};
 use crate::protocol::types::{ClusterId, DurabilityMode, Epoch, Key};
 use crate::protocol::view::View;
@@ -31,8 +34,8 @@ pub(crate) struct Instance {
     pub(crate) gen_: Epoch,
     /// When the actor was started or last handled a call.
     used: AtomicU64,
-    /// False in a simulation, which has no real keys.
-    pub(crate) has_secret_key: bool,
+    /// A simulation has no real keys, and logs all.
+    pub(crate) key_privacy: KeyPrivacy,
     has_ended: AtomicBool,
     failed_to_start: AtomicBool,
     /// Whether local clients may call the actor directly.
@@ -93,7 +96,7 @@ impl Instance {
     pub(crate) fn new(key: Key, gen_: Epoch, now: WheelTime) -> Self {
         Self {
             key,
-            has_secret_key: false,
+            key_privacy: KeyPrivacy::Logged,
             gen_,
             used: AtomicU64::new(now),
             backed_up: Mutex::new(NOT_BACKED_UP),
@@ -117,20 +120,35 @@ impl Instance {
         (self.key.clone(), self.gen_)
     }
 
-    /// The key as logs, alarms and errors may show it.
-    #[inline]
-    pub(crate) fn shown_key(&self) -> &str {
-        match self.has_secret_key {
-            true => SECRET,
-            false => self.key.name(),
-        }
+    /// The key as commands and callers may see it.
+    pub(crate) fn shown_key(&self) -> Cow<'_, str> {
+        self.key_privacy
+            .key_for(Audience::Operator, self.key.name())
+    }
+
+    /// The key as the log and errors may show it.
+    pub(crate) fn logged_key(&self) -> Cow<'_, str> {
+        self.key_privacy.logged_key(self.key.name())
     }
 
     /// A text of the application, without the key if that is a secret.
     pub(crate) fn shown_text(&self, text: &str) -> String {
-        match self.has_secret_key {
-            true => without_key(text, self.key.name()),
-            false => text.to_owned(),
+        replace_key(text, self.key.name(), &self.shown_key())
+    }
+
+    /// A text of the application, with the key as the log may show it.
+    pub(crate) fn logged_text(&self, text: &str) -> String {
+        self.key_privacy.logged_text(text, self.key.name())
+    }
+
+    /// The report of a crash of this actor, on these nodes.
+    pub(crate) fn crash(&self, actor_type: &str, nodes: &str, reason: String) -> Crash {
+        Crash {
+            kind: actor_type.to_owned(),
+            key: self.shown_key().into_owned(),
+            node: nodes.to_owned(),
+            reason,
+            hashes_key: self.key_privacy == KeyPrivacy::Hashed,
         }
     }
 

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use crate::call::{self, Operation};
-use crate::error::{AnswerError, CallError};
+use crate::error::CallError;
 use crate::gen_server::GenServer;
-use crate::log::{blocked, one_line, warn};
+use crate::log::blocked;
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::cpu_cache;
 use crate::protocol::engine::{Ran, Request, RequestKind};
-use crate::protocol::shard::{Backup, Cast, FailureKind, FinalSnapshot, MailboxShares, Retry};
+use crate::protocol::shard::{Backup, Cast, FailureKind, FinalSnapshot, MailboxShares};
 use crate::trace::CallSpan;
 use crate::util::discard::discard;
 
@@ -119,8 +119,13 @@ impl ActiveActor {
         request: &Request,
         announce: Announce<'_>,
     ) -> Served {
-        let (name, mut attempt) = (instance.shown_key(), AttemptContext::new(announce));
-        let span = CallSpan::open(self.hosting.variant_of, G::NAME, name, request);
+        let mut attempt = AttemptContext::new(announce);
+        let span = CallSpan::open(
+            self.hosting.variant_of,
+            G::NAME,
+            || instance.logged_key(),
+            request,
+        );
         let ran = {
             let run = pin!(self.run::<G>(instance, this_node, request, &mut attempt));
             let timed = pin!(blocked::timed(this_node.name.as_str(), G::NAME, run));
@@ -201,12 +206,11 @@ impl ActiveActor {
         request: &'a Request,
         attempt: &'a mut AttemptContext<'_>,
     ) -> Dispatched<'a> {
-        let name = instance.shown_key();
         let hosting = &*self.hosting;
         if let ActorContent::Encoded(data, ver) = &self.content {
             let backup = Backup::read(data, *ver);
-            let mut backup = backup
-                .unwrap_or_else(|reason| panic!("the backup of '{name}' cannot be read: {reason}"));
+            let mut backup =
+                backup.unwrap_or_else(|reason| panic!("the backup cannot be read: {reason}"));
             backup.share(data);
             // A courier that is collecting needs no wake-up. Under memory pressure, its next
             // collection would activate the actor again, without end.
@@ -214,28 +218,19 @@ impl ActiveActor {
             if has_sends && !sends::is_collection(request) {
                 this_node.transport.wake_courier(&instance.key, false);
             }
-            self.content = ActorContent::Live(Live {
+            let mut live = Live {
                 backup,
                 transport: None,
                 state: None,
                 release_needed: None,
-            });
+            };
+            live.start_id_window(hosting, this_node);
+            self.content = ActorContent::Live(live);
         }
         let ActorContent::Live(live) = &mut self.content else {
             unreachable!("it was just decoded");
         };
-        if let Some(retry) = live.backup.deduplicate(request) {
-            let mut ran = match retry {
-                Retry::Replied(first) if live.backup.is_reused(request) => {
-                    of_reused_id(this_node, hosting.name, name, &first)
-                }
-                retry => of_retry(retry),
-            };
-            if let Ran::Done { data, .. } = &mut ran {
-                *data = live
-                    .backup
-                    .renew_id(request, || this_node.transport.now_ms());
-            }
+        if let Some(ran) = live.screen(hosting, at, request) {
             return Dispatched::Ready((ran, Vec::new()));
         }
         live.release_needed = None;
@@ -261,6 +256,7 @@ impl ActiveActor {
                     caller,
                     mode,
                     is_awaited: request.kind != RequestKind::Cast,
+                    is_forwarded: request.is_forwarded(),
                     ..HandlerInput::new(call, made_ms(request).unwrap_or_else(now_ms))
                 };
                 if request.is_on_probation || !live.backup.attempts().0.is_empty() {
@@ -334,26 +330,4 @@ impl ActiveActor {
             ActorContent::Encoded(..) => None,
         }
     }
-}
-
-/// The outcome of a duplicate request. Even if the reply has been evicted from the dedup window,
-/// the client need not retry.
-pub(super) fn of_retry(retry: Retry) -> Ran {
-    let reply = match retry {
-        Retry::Replied(reply) => reply,
-        Retry::Executed => call::failed(CallError::Answer(AnswerError::Forgotten)),
-        Retry::Failed => call::failed(CallError::FailureForgotten),
-        Retry::Unknown => return Ran::Unknown,
-    };
-    Ran::Done { reply, data: None }
-}
-
-/// Logs that a client has reused an id for another call, and marks the `first` reply as such.
-fn of_reused_id(this_node: &ThisNode, kind: &str, name: &str, first: &[u8]) -> Ran {
-    if let Some(suppressed) = this_node.throttles.reused_ids.pass() {
-        let (node, key) = (&this_node.name, one_line(name));
-        warn!(%node, %key, suppressed, "a call to {kind} '{key}' was not executed: another call had its Idempotency-Key; give each call its own");
-    }
-    let reply = call::reused(first);
-    Ran::Done { reply, data: None }
 }

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 
 use crate::call::{self, Operation, REASON_MAX};
 use crate::crash_file::{CRASHES, CrashFile, QUARANTINE};
-use crate::error::{CallError, Crash};
+use crate::error::CallError;
 use crate::log::{one_line, warn};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
@@ -41,16 +41,12 @@ impl ActiveActor {
         request: &Request,
         reason: String,
     ) -> (Ran, ActorHealth) {
-        let crash = Crash {
-            kind: self.hosting.name.to_owned(),
-            key: instance.shown_key().to_owned(),
-            node: this_node.name.to_string(),
-            reason: instance
-                .shown_text(&reason)
-                .chars()
-                .take(REASON_MAX)
-                .collect(),
-        };
+        let reason = instance
+            .shown_text(&reason)
+            .chars()
+            .take(REASON_MAX)
+            .collect();
+        let crash = instance.crash(self.hosting.name, this_node.name.as_str(), reason);
         report_crash(instance, this_node, &crash);
         let reason = crash.to_string();
         let reply = call::failed(CallError::Crashed(crash));

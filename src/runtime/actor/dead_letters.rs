@@ -158,18 +158,24 @@ fn report(
         return;
     };
     let work = match &letter.work {
-        FailedWork::Timer(timer) => format!("the timer '{}'", timer.name),
+        FailedWork::Timer(timer) => format!("the timer '{}'", instance.logged_text(&timer.name)),
         FailedWork::Send(send) => {
-            format!("a send to '{}'", this_node.secret_keys.shown_key(&send.to))
+            format!("a send to '{}'", this_node.key_policy.logged_key(&send.to))
         }
-        FailedWork::Job(job, _) => format!("the last call of the job '{}'", job.name),
+        FailedWork::Job(job, _) => format!(
+            "the last call of the job '{}'",
+            instance.logged_text(&job.name)
+        ),
     };
     let (key, id) = (
-        one_line(instance.shown_key()),
+        one_line(&instance.logged_key()),
         id_text(&instance.key, letter),
     );
-    let text = format!("{work} has failed, and {fate}: {}", letter.error);
-    let text = one_line(&instance.shown_text(&text));
+    let mut error = instance.logged_text(&letter.error);
+    if let FailedWork::Send(send) = &letter.work {
+        error = this_node.key_policy.logged_text(&error, &send.to);
+    }
+    let text = one_line(&format!("{work} has failed, and {fate}: {error}"));
     warn!(node = %this_node.name, %actor_type, %key, %id, suppressed, "{actor_type} '{key}': {text}");
 }
 

@@ -26,8 +26,8 @@ pub(super) fn report_error(instance: &Instance, this_node: &ThisNode, failure: &
     let log = record(instance, this_node, error.clone());
     if let Some(suppressed) = log.and_then(|log| log.errors.pass()) {
         let actor_type = meter.spec.name;
-        let key = one_line(instance.shown_key());
-        let error = one_line(&error);
+        let key = one_line(&instance.logged_key());
+        let error = one_line(&instance.logged_text(&error));
         warn!(target: TARGET, node = %this_node.name, %actor_type, %key, %method, suppressed, "the method {method} of {actor_type} '{key}' has failed, and has changed nothing: {error}");
     }
 }
@@ -39,7 +39,7 @@ pub(super) fn report_crash(instance: &Instance, this_node: &ThisNode, crash: &Cr
     let log = record(instance, this_node, format!("panic: {}", crash.reason));
     if let Some(suppressed) = log.map_or(passed, |log| log.panics.pass()) {
         let method = instance.usage.running();
-        let key = one_line(&crash.key);
+        let key = one_line(&instance.logged_key());
         let text = one_line(&crash.to_string());
         warn!(target: "statekeeper::crash", method, node = %this_node.name, %key, suppressed, "{text}");
     }
@@ -51,7 +51,7 @@ fn record<'a>(
     error: String,
 ) -> Option<&'a MethodLog> {
     instance.usage.record_failure(MethodFailure {
-        key: instance.shown_key().to_owned(),
+        key: instance.shown_key().into_owned(),
         error,
         node: this_node.name.to_string(),
         at_ms: clock::now_ms(),

@@ -5,9 +5,11 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use crate::call;
+use crate::call::key_privacy::KeyPrivacy;
 use crate::call::mode::{CallMode, READ_ONLY_REFUSAL};
 use crate::encoding;
 use crate::encoding::hidden_null::HIDDEN_NULL;
+use crate::encoding::packed;
 use crate::error::CallError;
 use crate::gen_server::table::session::TableSession;
 use crate::gen_server::{BoxError, Context, GenServer, HandlerTime, read_call, read_client_call};
@@ -16,6 +18,7 @@ use crate::protocol::history::HistoryEdit;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::{Delivery, QueuedSend, SendChange};
 use crate::protocol::shard::{Backup, BackupChange, Cast, StateChange, TimerChange};
+use crate::stored::compare::ignored_values;
 use crate::util::discard::discard;
 
 use super::activation::Instance;
@@ -56,6 +59,7 @@ impl Live {
             mut mode,
             now_ms,
             is_awaited,
+            is_forwarded,
             delivery,
             job_end,
         }: HandlerInput<'_>,
@@ -75,6 +79,23 @@ impl Live {
             false => read_call::<G>(encoded),
         };
         let call = call.map_err(unread)?;
+        if is_forwarded
+            && !G::LENIENT_CALLS
+            && !mode.contains(CallMode::LENIENT)
+            && may_be_of_other_release(instance, this_node)
+        {
+            let is_readable = |call: &[u8]| encoding::read::<G::Call>(call).is_ok();
+            let known = encoding::write(&call);
+            if known.is_ok_and(|known| {
+                loses_argument(
+                    mode,
+                    ignored_values(encoded, &known, G::DROPPED, &is_readable),
+                )
+            }) {
+                return Err(CallError::OtherRelease);
+            }
+        }
+        let skips_creation = !G::CREATED_BY_READS && backup.state().is_none() && G::is_read(&call);
         let next = instance.version(backup.ver() + 1);
         let call_transport = transport.take();
         let call_transport = call_transport.unwrap_or_else(|| Arc::clone(&this_node.transport));
@@ -122,7 +143,7 @@ impl Live {
         // The changes of `init` are allowed, so a read-only handler is compared with their result.
         cx.mode = mode.inherited();
         let is_read_only = mode.contains(CallMode::READ_ONLY);
-        let counts_before = (!cx.mode.is_empty()).then(|| cx.change_counts());
+        let counts_before = (skips_creation || !cx.mode.is_empty()).then(|| cx.change_counts());
         let initial = match is_read_only && backup.state().is_none() {
             true => Some(
                 value
@@ -149,6 +170,10 @@ impl Live {
         }
         let is_unchanged = answer.is_unchanged;
         let reply = answer.into_outcome(mode);
+        // Only now, since the handler's own calls would have inherited it.
+        if skips_creation {
+            mode.insert(CallMode::NO_CREATE);
+        }
         if counts_before.is_some_and(|before| before != cx.change_counts())
             && !call::is_refusal(&reply)
         {
@@ -306,7 +331,7 @@ impl Live {
         if is_absent_read && mode.contains(CallMode::NO_CREATE) {
             // The timers, sends and events of `init` are dropped with its state.
             discard(state.take());
-            return Ok(Done::plain(done.reply, StateChange::None));
+            return without_change(backup, (instance, this_node), delivery, done.reply);
         }
         let checked = hosting.check(&*value, &now, is_changed);
         checked.map_err(|reason| unreadable_state(instance, reason))?;
@@ -352,6 +377,36 @@ impl Live {
     }
 }
 
+/// The outcome of a call that has changed nothing. If a send has brought it, that is accepted.
+pub(super) fn without_change(
+    backup: &Backup,
+    (instance, this_node): (&Instance, &ThisNode),
+    delivery: Option<&Delivery>,
+    reply: Blob,
+) -> Result<Done, CallError> {
+    let mut done = Done::plain(reply, StateChange::None);
+    if delivery.is_some() {
+        done.change.send_change =
+            outbox::of_handler(backup, instance, this_node, Vec::new(), delivery)?;
+    }
+    Ok(done)
+}
+
+/// Whether another node may have accepted an argument that this release does not know.
+fn may_be_of_other_release(instance: &Instance, this_node: &ThisNode) -> bool {
+    let conditions = this_node.transport.conditions();
+    conditions.mixed.contains(&instance.key.kind()) && conditions.checks_requests()
+}
+
+/// Whether one of the `ignored` values may change what a call does. A call from Rust has all
+/// arguments of its release, so there an empty one stands for none.
+fn loses_argument(mode: CallMode, ignored: Vec<&[u8]>) -> bool {
+    if mode.contains(CallMode::OF_CLIENT) {
+        return !ignored.is_empty();
+    }
+    !ignored.into_iter().all(packed::is_empty)
+}
+
 /// The failure of a handler that has returned the error of an unreadable table. Like an unreadable
 /// state, that keeps the timer, the send or the job that the handler ran for.
 #[cold]
@@ -381,7 +436,7 @@ pub(super) fn failure_of_refusal(instance: &Instance, outcome: &[u8]) -> CallErr
 fn failed<G: GenServer>(cx: &Context<G>, instance: &Instance, error: &BoxError) -> CallError {
     let mut failure = call::of_handler_error(&**error, cx.given_errors());
     if let CallError::Failed(reason) | CallError::TooLarge(reason) = &mut failure
-        && instance.has_secret_key
+        && instance.key_privacy == KeyPrivacy::Secret
     {
         *reason = instance.shown_text(reason);
     }

@@ -191,7 +191,7 @@ impl<'a> HistoryEditor<'a> {
             return Ok(());
         }
         if let Some(suppressed) = self.this_node.throttles.sends.pass() {
-            let (node, key) = (&self.this_node.name, one_line(self.instance.shown_key()));
+            let (node, key) = (&self.this_node.name, one_line(&self.instance.logged_key()));
             warn!(%node, %key, suppressed, "a call that emits events or edits a table is not carried out: too many pages wait to be archived; 'alarm list' and 'send list' show what they wait for");
         }
         Err(CallError::Overloaded)

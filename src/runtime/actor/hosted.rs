@@ -81,11 +81,21 @@ pub(crate) struct Hosted<G: GenServer> {
 impl<G: GenServer> Hosted<G> {
     pub(crate) fn new(hosted: G, is_shared: bool) -> Self {
         let meter = Arc::new(TypeMeter::new(type_spec::<G>()));
-        let names = meter.names.iter();
+        let hash_of = |method: &&str| {
+            let arguments = signatures::form_of::<G::Call>(method).names().iter();
+            let names = arguments.map(|argument| format!("{method}.{argument}"));
+            names.fold(ActorKind::of(method).0, |hash, name| {
+                hash ^ ActorKind::of(&name).0
+            })
+        };
         let schema = Schema {
             kind: ActorKind::of(G::NAME),
             version: G::VERSION,
-            calls: names.fold(0, |hash, name| hash ^ ActorKind::of(name).0),
+            calls: meter
+                .names
+                .iter()
+                .map(hash_of)
+                .fold(0, |hash, of_method| hash ^ of_method),
         };
         Self {
             schema,

@@ -5,6 +5,7 @@
 
 use std::any::Any;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
@@ -14,10 +15,12 @@ use crate::call::mode::CallMode;
 use crate::encoding;
 use crate::error::CallError;
 use crate::gen_server::job_type::{AttemptFuture, AttemptStart, JobSpec, JobType};
+use crate::gen_server::signatures::{self, VariantForm};
 use crate::gen_server::table::table_type::TableList;
 use crate::gen_server::value_types::EventType;
 use crate::gen_server::{GenServer, convert_call, durability, read_call, states, tables};
 use crate::protocol::blob::Blob;
+use crate::protocol::dedup::REMEMBERED_MS;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::Delivery;
 use crate::protocol::types::DurabilityMode;
@@ -42,7 +45,9 @@ pub(crate) struct Hosting<G: ?Sized = dyn AnyHandlers> {
     pub(super) version: u32,
     pub(super) is_on_disk: bool,
     pub(super) durability: DurabilityMode,
+    pub(super) id_window_ms: u64,
     pub(super) variant_of: VariantOf,
+    pub(super) form_of: fn(&str) -> VariantForm,
     pub(super) handle: BoxedHandler,
     pub(super) costs: MethodCosts,
     /// Counts the changed states, to sample the round-trip check.
@@ -94,6 +99,8 @@ pub(super) struct HandlerInput<'a> {
     pub(super) now_ms: u64,
     /// Whether anybody gets the reply.
     pub(super) is_awaited: bool,
+    /// Whether the call comes from another node, which may run another release.
+    pub(super) is_forwarded: bool,
     /// The send that brings the call, if one does.
     pub(super) delivery: Option<&'a Delivery>,
     /// The removal of the job whose last call this is. It precedes the changes of the handler.
@@ -111,6 +118,7 @@ impl<'a> HandlerInput<'a> {
             mode: CallMode::empty(),
             now_ms,
             is_awaited: false,
+            is_forwarded: false,
             delivery: None,
             job_end: None,
         }
@@ -124,7 +132,9 @@ impl<G: GenServer> Hosting<G> {
             version: G::VERSION,
             is_on_disk: G::ON_DISK,
             durability: durability::<G>(),
+            id_window_ms: const { id_window_ms(G::ID_WINDOW) },
             variant_of: variants::of::<G::Call>,
+            form_of: signatures::form_of::<G::Call>,
             handle: |live, hosting, instance, this_node, input| {
                 let handler = live.handle::<G>(hosting, instance, this_node, input);
                 Box::pin(handler.inspect_err(|failure| report_error(instance, this_node, failure)))
@@ -234,6 +244,13 @@ impl<G: GenServer> AnyHandlers for G {
         let job = job_type::<G>(&start.job.kind).expect("the caller has found its type");
         (job.run)(self, start)
     }
+}
+
+/// Fails the build of a program whose type has an impossible window.
+const fn id_window_ms(window: Duration) -> u64 {
+    let is_valid = window.as_secs() >= 1 && window.as_millis() <= REMEMBERED_MS as u128;
+    assert!(is_valid, "ID_WINDOW must be from a second to five minutes");
+    window.as_millis() as u64
 }
 
 fn with_version(version: u32, state: Rewritten) -> Result<Box<Rewritten<Blob>>, CallError> {

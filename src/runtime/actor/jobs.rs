@@ -169,20 +169,21 @@ fn report<'a>(
     reply: &JobReply,
 ) -> Option<&'a AtomicU64> {
     let (node, jobs) = (&this_node.name, &this_node.jobs);
-    let (key, name) = (one_line(instance.shown_key()), one_line(&job.name));
+    let key = one_line(&instance.logged_key());
+    let name = one_line(&instance.logged_text(&job.name));
     match (reply, asked) {
         // Its dead letter has a log line.
         (JobReply::Dropped(_), _) => Some(&jobs.counts.dropped),
         (_, JobRequest::Fail(_, reason)) if job.result.is_some() => {
             if let Some(suppressed) = jobs.throttle.pass() {
-                let reason = one_line(&instance.shown_text(reason));
+                let reason = one_line(&instance.logged_text(reason));
                 warn!(%node, suppressed, "{actor} '{key}' has not taken the result of the job '{name}': {reason}");
             }
             None
         }
         (_, JobRequest::Fail(attempt, reason)) => {
             if let Some(suppressed) = jobs.throttle.pass() {
-                let (number, reason) = (attempt.number, one_line(&instance.shown_text(reason)));
+                let (number, reason) = (attempt.number, one_line(&instance.logged_text(reason)));
                 warn!(%node, suppressed, "attempt {number} of the job '{name}' of {actor} '{key}' has failed: {reason}");
             }
             Some(&jobs.counts.errors)

@@ -105,7 +105,7 @@ pub(super) fn made_ms(request: &Request) -> Option<u64> {
 
 /// Says that an error is about the state of this actor.
 pub(super) fn state_error(instance: &Instance, error: CallError) -> CallError {
-    error.about(format_args!("the state of '{}'", instance.shown_key()))
+    error.about(format_args!("the state of '{}'", instance.logged_key()))
 }
 
 /// The error for a state that cannot be deserialized, or does not survive a round trip.

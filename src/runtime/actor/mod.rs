@@ -22,6 +22,7 @@
 //! | `suspensions.rs` | the handlers that are suspended, and since when |
 //! | `done.rs` | the result of a request before its commit |
 //! | `admission.rs` | checks that there is memory for a write |
+//! | `ids.rs`, `fingerprints.rs` | screen a request by its id, and by its method and arguments |
 //! | `import.rs` | applies an imported state |
 //! | `unreadable.rs` | finds and records what this release cannot read |
 //! | `unknown_fields.rs` | keeps the fields that it does not know through a handler's changes |
@@ -49,10 +50,12 @@ mod crashes;
 pub(crate) mod dead_letters;
 mod done;
 mod failures;
+mod fingerprints;
 mod handler;
 mod history;
 pub(crate) mod hosted;
 pub(crate) mod hosting;
+mod ids;
 mod import;
 mod jobs;
 mod live;

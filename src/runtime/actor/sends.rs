@@ -12,8 +12,8 @@ use crate::protocol::dead_letters::{ERROR_BYTES_MAX, truncated};
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::sends::{
-    Collect, Collected, Committed, Delivery, ReceiptOutcome, Screening, SendChange, SendOutcome,
-    SendReply, SendRequest, Settlement,
+    Collect, Collected, Committed, Delivery, RESULT_BYTES_MAX, ReceiptOutcome, Screening,
+    SendChange, SendOutcome, SendReply, SendRequest, Settlement,
 };
 use crate::protocol::shard::{BackupChange, Cast, StateChange, import_pause, requests};
 use crate::protocol::types::is_page;
@@ -21,6 +21,7 @@ use crate::util::discard::discard;
 
 use super::activation::Instance;
 use super::done::Done;
+use super::handler::without_change;
 use super::hosting::{HandlerInput, Hosting};
 use super::live::Live;
 use super::maintenance::DISCARDED;
@@ -153,7 +154,7 @@ impl Live {
     async fn receive(
         &mut self,
         hosting: &Hosting,
-        at @ (instance, this_node): (&Instance, &ThisNode),
+        at @ (_, this_node): (&Instance, &ThisNode),
         (request, attempt): (&Request, &mut AttemptContext<'_>),
         delivery: &Delivery,
     ) -> (Ran, Vec<Cast>) {
@@ -173,30 +174,26 @@ impl Live {
             }
             Screening::Later => Err(CallError::Overloaded),
             Screening::Handle => {
-                instance.record_call(Some(Caller::of(request.id)));
-                let input = HandlerInput {
-                    delivery: Some(delivery),
-                    is_awaited: delivery.wants_result,
-                    ..HandlerInput::new(&delivery.call, delivery.made_ms)
-                };
-                let conditions = this_node.transport.conditions();
-                let log = self.backup.attempts();
-                let id = log.id_of_send(delivery, Planted::NONE);
-                let message = Candidate::send(id, delivery, request, (instance.gen_, &conditions));
-                let handled = match is_page(instance.key.kind()) {
-                    true => Ok(self.handle_boxed(hosting, instance, this_node, input).await),
-                    false => {
-                        self.try_handle(hosting, at, (request, attempt), &message, input)
-                            .await
+                let earlier = self.screen_send(hosting, at, delivery);
+                let (handled, result) = match earlier {
+                    Ok(None) => match self
+                        .handle_send(hosting, at, (request, attempt), delivery)
+                        .await
+                    {
+                        Ok(handled) => with_result(delivery, handled),
+                        Err(quarantined) => return (quarantined, Vec::new()),
+                    },
+                    Ok(Some(reply)) => {
+                        let result = delivery
+                            .wants_result
+                            .then(|| send_result::of_duplicate(&reply));
+                        (
+                            without_change(&self.backup, at, Some(delivery), reply),
+                            result,
+                        )
                     }
+                    Err(failure) => (Err(failure), None),
                 };
-                if let Err(NotRun::Quarantined(crash)) = &handled
-                    && let Some(ran) = self.quarantine_send(at, (request, attempt), delivery, crash)
-                {
-                    return (ran, Vec::new());
-                }
-                let handled = handled.unwrap_or_else(|why| Err(why.into()));
-                let (handled, result) = with_result(delivery, handled);
                 let is_refusal = handled.as_ref().is_ok_and(|it| call::is_refusal(&it.reply));
                 refusal = result.clone().filter(|_| is_refusal);
                 let handled = match self.classify_unawaited(hosting, at, &delivery.call, handled) {
@@ -239,6 +236,50 @@ impl Live {
                 None => self.fail(at, request, error),
             }
         })
+    }
+
+    /// Runs the handler of a send.
+    ///
+    /// # Errors
+    /// The send is a poison message, and this outcome has quarantined it.
+    async fn handle_send(
+        &mut self,
+        hosting: &Hosting,
+        at @ (instance, this_node): (&Instance, &ThisNode),
+        (request, attempt): (&Request, &mut AttemptContext<'_>),
+        delivery: &Delivery,
+    ) -> Result<Result<Done, CallError>, Ran> {
+        instance.record_call(Some(Caller::of(request.id)));
+        let options = delivery.options.as_deref();
+        let input = HandlerInput {
+            delivery: Some(delivery),
+            caller: options.and_then(|options| options.caller.as_deref()),
+            is_awaited: delivery.wants_result,
+            ..HandlerInput::new(&delivery.call, delivery.made_ms)
+        };
+        let conditions = this_node.transport.conditions();
+        let log = self.backup.attempts();
+        let id = log.id_of_send(delivery, Planted::NONE);
+        let message = Candidate::send(id, delivery, request, (instance.gen_, &conditions));
+        let handled = match is_page(instance.key.kind()) {
+            true => Ok(self.handle_boxed(hosting, instance, this_node, input).await),
+            false => {
+                self.try_handle(hosting, at, (request, attempt), &message, input)
+                    .await
+            }
+        };
+        if let Err(NotRun::Quarantined(crash)) = &handled
+            && let Some(ran) = self.quarantine_send(at, (request, attempt), delivery, crash)
+        {
+            return Err(ran);
+        }
+        let mut handled = handled.unwrap_or_else(|why| Err(why.into()));
+        if let (Ok(done), Some(id)) = (&mut handled, options.and_then(|options| options.id)) {
+            // No send could take a longer reply as its result.
+            let reply = Some(done.reply.clone()).filter(|reply| reply.len() <= RESULT_BYTES_MAX);
+            done.change.id_of_send = Some(Box::new((id, reply.unwrap_or(Blob::EMPTY))));
+        }
+        Ok(handled)
     }
 
     /// Settles, and answers with what is left to do. A courier of another node gets no work, since

@@ -131,7 +131,7 @@ impl HistoryEditor<'_> {
                 Ok(place) => return Ok(Ok(place)),
                 Err(error) => {
                     let reason = session.failure().and_then(|failure| failure.unreadable);
-                    reason.ok_or(error)?
+                    reason.ok_or(error)?.into()
                 }
             },
             Err(reason) => {

@@ -19,8 +19,9 @@ use crate::util::clock;
 use crate::util::sync::lock;
 
 use super::activation::Instance;
-use super::active::{ActiveActor, of_retry};
+use super::active::ActiveActor;
 use super::hosting::Hosting;
+use super::ids::reply_to_retry;
 use crate::runtime::this_node::ThisNode;
 
 /// Calls another actor the first time, and counts how often it is called.
@@ -183,10 +184,7 @@ async fn an_overdue_timer_of_a_durable_actor_stays_while_a_disk_has_failed() {
 
 #[test]
 fn a_client_whose_reply_is_forgotten_hears_how_the_call_ended() {
-    let error = |retry| match of_retry(retry) {
-        Ran::Done { reply, .. } => call::read_outcome(&reply).err(),
-        Ran::Unchanged { .. } | Ran::Unknown => None,
-    };
+    let error = |retry| call::read_outcome(&reply_to_retry(retry)?).err();
     assert!(matches!(
         error(Retry::Executed),
         Some(crate::CallError::Answer(_))

@@ -73,7 +73,7 @@ pub(super) fn record_if_waiting(
     let item = UnreadableItem::new(UnreadableKind::Send, &instance.key, name.unwrap_or(""));
     let waits = !send_state.is_discarded(&item.name, delivery.made_ms);
     if waits {
-        let sender = this_node.secret_keys.shown_key(&delivery.from);
+        let sender = this_node.key_policy.logged_key(&delivery.from);
         let error = format!("sent by '{sender}': {reason}");
         let seen = ReadFailure::retried(this_node.transport.now_ms(), &error);
         (this_node.unreadable).record(item, seen.since(delivery.made_ms));
@@ -172,5 +172,5 @@ impl Live {
 }
 
 fn call_error(instance: &Instance, reason: &str) -> String {
-    format!("the call of '{}': {reason}", instance.shown_key())
+    format!("the call of '{}': {reason}", instance.logged_key())
 }

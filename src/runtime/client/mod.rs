@@ -40,6 +40,7 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
+use crate::protocol::dedup::IdStamp;
 use crate::protocol::engine::{CallAnswer, Located, Page, Request, Selection};
 use crate::protocol::membership::Status;
 use crate::protocol::shard::requests;
@@ -319,7 +320,9 @@ impl Calls for NodeTransport {
 
     fn record_unanswered(&self, call: UnansweredCall<'_>) {
         if let Ok(node) = self.node() {
-            node.this_node.meters.record_unanswered(&node.name, call);
+            node.this_node
+                .meters
+                .record_unanswered(&node.name, &node.this_node.key_policy, call);
         }
     }
 
@@ -439,6 +442,10 @@ impl Executor for NodeTransport {
 
     fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
         Box::pin(tokio::time::sleep(time))
+    }
+
+    fn id_stamp(&self) -> IdStamp {
+        crate::call::id_stamp()
     }
 
     fn random(&self) -> u128 {

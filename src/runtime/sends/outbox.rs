@@ -40,7 +40,7 @@ pub(crate) fn of_handler(
         // The courier may have receipts that free capacity.
         transport.wake_courier(&instance.key, false);
         if let Some(suppressed) = this_node.throttles.sends.pass() {
-            let (node, key) = (&this_node.name, one_line(instance.shown_key()));
+            let (node, key) = (&this_node.name, one_line(&instance.logged_key()));
             warn!(%node, %key, suppressed, "a call that sends is not carried out: its outbox is full; 'send list' shows the sends that wait, and 'dead-letter list' those that have failed");
         }
         return Err(CallError::Overloaded);

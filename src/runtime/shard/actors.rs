@@ -113,7 +113,11 @@ impl ActiveActors {
         self.bytes += hosted.active_bytes() + data.len();
         let mut instance = Instance::new(key, gen_, self.idle.now());
         instance.set_open(false);
-        instance.has_secret_key = hosted.meter().spec.has_secret_keys;
+        instance.key_privacy = self
+            .shared
+            .this_node
+            .key_policy
+            .apply(hosted.meter().spec.key_privacy);
         instance.usage.meter = Some(Arc::clone(hosted.meter()));
         instance.set_bytes(data.len());
         instance.set_may_be_offloaded(

@@ -57,7 +57,7 @@ pub(crate) fn report_dropped(shard: &ShardHandle, key: &Key) {
     if let Some(suppressed) = shard.this_node.throttles.casts.pass() {
         let (node, key) = (
             &shard.this_node.name,
-            one_line(shard.this_node.secret_keys.shown_key(key)),
+            one_line(&shard.this_node.key_policy.logged_key(key)),
         );
         warn!(%node, %key, suppressed, "casts of this actor are dropped: too many wait for its keepers or their disks, or its type is durable and a disk has failed");
     }
@@ -95,8 +95,8 @@ fn send(this_node: &ThisNode, casts: Vec<Cast>) -> impl Future<Output = ()> {
             if let Err(error) = failed
                 && let Some(suppressed) = limit.pass()
             {
-                let error = one_line(&error.to_string());
-                let key = one_line(this_node.secret_keys.shown_key(&key));
+                let error = one_line(&this_node.key_policy.logged_text(&error.to_string(), &key));
+                let key = one_line(&this_node.key_policy.logged_key(&key));
                 warn!(%key, suppressed, "a call that nobody waits for: {error}");
             }
         }

@@ -22,6 +22,7 @@ use crate::error::CallError;
 use crate::inspect::work::DeadLetter;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
+use crate::protocol::dedup::IdStamp;
 use crate::protocol::engine::Request;
 use crate::protocol::types::{ActorKind, DurabilityMode, DurableSince, Epoch, Key, KeyRef, NodeId};
 use crate::protocol::view::View;
@@ -345,6 +346,10 @@ impl Executor for SimCalls {
         // A loop of zero-length sleeps must not stop the clock.
         let until_ms = self.now_ms().saturating_add(clock::ms_of(time).max(1));
         self.wait((), |reply| WorldCommand::SleepUntil(until_ms, reply))
+    }
+
+    fn id_stamp(&self) -> IdStamp {
+        IdStamp::new(1, self.now_ms())
     }
 
     fn random(&self) -> u128 {

@@ -81,6 +81,7 @@ fn why_a_call_failed_is_read_and_written_as_recorded() {
         key: "a".to_owned(),
         node: "a@h".to_owned(),
         reason: text(),
+        hashes_key: false,
     };
     let passing = StoredKind::Transient;
     let samples = [
@@ -241,6 +242,7 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
             or_else: Some(Blob::from(b"another")),
             wants_result: false,
             ignores_failure: false,
+            options: None,
         }],
         marks: vec![export::SavedHighWaterMark {
             actor_type: actor_type.clone(),

@@ -36,6 +36,7 @@ fn what_stores_dead_letters_is_read_and_written_as_recorded() {
         or_else: None,
         result_at: None,
         ignores_failure: true,
+        options: None,
     };
     let work = [
         FailedWork::Timer(StoredTimer::new(

@@ -4,7 +4,7 @@ use super::super::*;
 use super::flagless;
 use super::recorded::{check_all_variants, check_codec};
 use crate::protocol::blob::Blob;
-use crate::protocol::dedup::{Fingerprint, OpenIds};
+use crate::protocol::dedup::{CallHash, IdOrigin, IdStamp, OpenIds};
 use crate::protocol::delta::{Delta, DeltaPiece};
 use crate::protocol::durability::{DiskProgress, Manifest, StoreInfo, StoreSummary};
 use crate::protocol::engine::{
@@ -228,7 +228,18 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
                 key: key("a"),
                 token,
                 request: Request {
-                    fingerprint: Fingerprint::new(5, 6),
+                    call_hash: CallHash::new(5, 6),
+                    ..request()
+                },
+            },
+        ),
+        (
+            "Forward: with a generated id",
+            Msg::Forward {
+                key: key("a"),
+                token,
+                request: Request {
+                    id_origin: IdOrigin::Node(IdStamp::new(7, 1_700_000_000_000)),
                     ..request()
                 },
             },

@@ -5,11 +5,12 @@ use super::recorded::{check, check_all_variants, check_codec};
 use crate::protocol::blob::Blob;
 use crate::protocol::sends::{
     Collect, Collected, Delivery, HighWaterMark, HighWaterMarkId, QueuedSend, Receipt,
-    ReceiptOutcome, SendBatch, SendOutcome, SendReply, SendRequest, SendState,
+    ReceiptOutcome, SendBatch, SendOptions, SendOutcome, SendReply, SendRequest, SendState,
 };
 use crate::protocol::shard::requests;
 use crate::protocol::snapshot::{Snapshot, SnapshotContent};
 use crate::protocol::timer::StoredTimer;
+use crate::protocol::types::RequestId;
 use crate::protocol::types::{ActorKind, Epoch, Key, Member, NodeId};
 
 const STREAM: u64 = 1 << 31;
@@ -32,6 +33,7 @@ fn delivery() -> Delivery {
         is_on_probation: false,
         forgotten: vec![mark_id()],
         wants_result: false,
+        options: None,
     }
 }
 
@@ -55,6 +57,7 @@ fn backups_with_a_send_state_are_read_and_written_as_recorded() {
         or_else,
         result_at: None,
         ignores_failure: false,
+        options: None,
     };
     let outcomes = [
         ("c", SendOutcome::Accepted),
@@ -139,6 +142,17 @@ fn requests_about_sends_are_read_and_written_as_recorded() {
             "Deliver: result",
             SendRequest::Deliver(Delivery {
                 wants_result: true,
+                ..delivery()
+            }),
+        ),
+        (
+            "Deliver: options",
+            SendRequest::Deliver(Delivery {
+                options: SendOptions {
+                    id: Some(RequestId(1 << 100)),
+                    caller: Some("ann".into()),
+                }
+                .boxed(),
                 ..delivery()
             }),
         ),

@@ -7,7 +7,11 @@ use super::samples::{id, restored_view, store_info};
 use crate::protocol::attempts::{AttemptLog, Evidence, MessageId};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
-use crate::protocol::dedup::{DEDUP_WINDOW_LEN, DedupWindow, Fingerprint, Ids};
+use crate::protocol::dedup::{
+    CallHash, DEDUP_WINDOW_LEN, DedupWindow, Fingerprint, IdDetails, IdOrigin, IdStamp, IdWindow,
+    Ids,
+};
+use crate::protocol::defect::Planted;
 use crate::protocol::durability::StoreLastWrite;
 use crate::protocol::engine::{DelegatedReply, Msg, Request};
 use crate::protocol::jobs::{JobTable, StoredJob};
@@ -52,10 +56,11 @@ fn the_backups_of_actors_are_read_and_written_as_recorded() {
     let (mut compared, once) = (DedupWindow::default(), Some(RequestId(1 << 100 | 7)));
     let ids = Ids {
         once,
-        fingerprint: Fingerprint::new(5, 6),
+        call_hash: CallHash::new(5, 6),
         ..Ids::default()
     };
     compared.remember(ids, b"a reply", 3);
+    let kept = with_all_kinds_of_ids();
     let samples = [
         ("deleted", backup(SnapshotContent::Nothing, &none)),
         (
@@ -72,8 +77,37 @@ fn the_backups_of_actors_are_read_and_written_as_recorded() {
         ),
         ("a timer with a name", named_timers),
         ("a fingerprint", backup(SnapshotContent::Nothing, &compared)),
+        (
+            "chosen, applied and generated ids",
+            backup(SnapshotContent::Nothing, &kept),
+        ),
     ];
     check_codec("backups", &samples);
+}
+
+/// A dedup window in the format of protocol level 3.
+fn with_all_kinds_of_ids() -> DedupWindow {
+    let mut dedup = DedupWindow::default();
+    dedup.set_id_window(IdWindow::default().for_checks(1, Planted::NONE));
+    for n in 0..12_u32 {
+        let now_ms = 1_700_000_000_000 + u64::from(n / 8) * 600_000;
+        let origin = match n % 2 {
+            0 => IdOrigin::Node(IdStamp::new(7, now_ms + u64::from(n))),
+            _ => IdOrigin::Caller,
+        };
+        let ids = Ids {
+            once: Some(RequestId(1 << 100 | u128::from(n))),
+            origin,
+            ..Ids::default()
+        };
+        dedup.advance_clock(now_ms);
+        let details = IdDetails::new(origin, &Fingerprint::new(5, &mut [(6, n)]), now_ms);
+        dedup.remember_with(ids, &details, &[0], 2);
+    }
+    // The length of the window is not part of a backup.
+    let mut bytes = Vec::new();
+    codec::write(&dedup, &mut bytes).expect("it can be serialized");
+    codec::read(&bytes).expect("it can be deserialized")
 }
 
 #[test]

@@ -38,8 +38,9 @@ const LIMITS: &str = "
 | Size of a row, with | protocol/src/tables/stored.rs | ROW_BYTES_MAX |
 | Size of the edits | gen_server/table/session.rs | CALL_BYTES_MAX |
 | Size of the rows of an actor | call/tables.rs | TABLES_BYTES_MAX |
-| Age of an id | protocol/src/dedup/old_ids.rs | REMEMBERED_MS |
+| Age of an id | protocol/src/dedup/client_id.rs | REMEMBERED_MS |
 | Ids of one actor | protocol/src/dedup/old_ids.rs | REMEMBERED_IDS |
+| Applied ids that | protocol/src/dedup/applied_ids.rs | APPLIED_IDS |
 | Stored replies | protocol/src/dedup/mod.rs | DEDUP_WINDOW_LEN |
 | Size of a small reply | protocol/src/dedup/old_replies.rs | OLD_REPLY_MAX |
 | Time for Server::retry_for | gen_server/retry.rs | RETRIES_MAX |

@@ -44,6 +44,7 @@ enum Call {
 
 impl GenServer for Cart {
     const NAME: &'static str = "cart";
+    const PUBLIC_CALLS: statekeeper::CallFilter<Self::Call> = statekeeper::CallFilter::ALL;
     type State = State;
     type Call = Call;
 

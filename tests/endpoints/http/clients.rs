@@ -1,8 +1,8 @@
 //! Tests the requests of real clients: reused idempotency keys, awkward keys, values of other
 //! types, other encodings, and an `EventSource` during an outage.
 
-use serde_json::{Value, json};
-use statekeeper::Node;
+use serde_json::json;
+use statekeeper::{CallError, Node};
 use statekeeper_harness::http::Request;
 use statekeeper_harness::wait_until;
 
@@ -16,23 +16,19 @@ fn keyed(path: &str, call: &str) -> Request {
     request.header("idempotency-key", "order-7")
 }
 
-/// The reply, and whether it is marked as that of another call.
-fn reply(api: &Api, request: &Request) -> (Value, bool) {
-    let mut response = api.send(request);
-    let is_marked = response.header("idempotency-key-reused") == Some("true");
-    (response.json().expect("a body"), is_marked)
-}
-
 #[test]
 fn a_reused_key_is_noticed_on_any_node_and_after_a_failover() {
     let three = Three::start(steady);
     let [a, b, c] = &three.apis;
-    assert_eq!(reply(a, &keyed("x", r#"{"Add": [5]}"#)), (json!(5), false));
+    assert_eq!(a.answer(&keyed("x", r#"{"Add": [5]}"#)), (200, json!(5)));
     let check = |api: &Api| {
         for same in [r#"{"Add": [5]}"#, r#"["add", "5"]"#, r#"{"Add": 5.0}"#] {
-            assert_eq!(reply(api, &keyed("x", same)), (json!(5), false));
+            assert_eq!(api.answer(&keyed("x", same)), (200, json!(5)));
         }
-        assert_eq!(reply(api, &keyed("x", r#"{"Add": 700}"#)), (json!(5), true));
+        problem(
+            api.answer(&keyed("x", r#"{"Add": 700}"#)),
+            (422, "key_reused", "not_done"),
+        );
         assert_eq!(api.ask("GET /servers/account/x").1["total"], 5);
     };
     [a, b, c].into_iter().for_each(check);
@@ -48,18 +44,21 @@ fn a_reused_key_is_noticed_on_any_node_and_after_a_failover() {
 }
 
 #[test]
-fn with_the_option_a_reused_key_is_refused_and_the_first_call_can_still_be_retried() {
-    let (runtime, node, api) = solo(|it| it.refuse_reused_keys());
-    for (key, first, status) in [("a", r#"{"Add": 5}"#, 200), ("b", r#""Fail""#, 500)] {
+fn a_reused_key_is_refused_and_the_first_call_can_still_be_retried() {
+    let (runtime, node, api) = solo(|it| it);
+    for (key, first, status, fate) in [
+        ("a", r#"{"Add": 5}"#, 200, "was applied"),
+        ("b", r#""Fail""#, 500, "has failed"),
+    ] {
         assert_eq!(api.answer(&keyed(key, first)).0, status);
         let second = api.answer(&keyed(key, r#"{"Add": 700}"#));
         let detail = problem(second, (422, "key_reused", "not_done"));
-        assert!(detail.contains("first call may have counted"), "{detail}");
+        assert!(detail.contains(fate), "{detail}");
         assert_eq!(api.answer(&keyed(key, first)).0, status);
     }
     let account = node.actor::<super::Account>("a").with_id("order-7");
     let in_rust = runtime.block_on(account.call(|to| super::Call::Add(700, to)));
-    assert_eq!(in_rust, Ok(5), "with_id compares nothing");
+    assert_eq!(in_rust, Err(CallError::IdReused { was_applied: true }));
 }
 
 #[test]

@@ -33,6 +33,7 @@ impl History for Feed {
 
 impl GenServer for Feed {
     const NAME: &'static str = "feed";
+    const PUBLIC_CALLS: statekeeper::CallFilter<Self::Call> = statekeeper::CallFilter::ALL;
     type State = ();
     type Call = (Vec<u64>, ReplyTo<()>);
 

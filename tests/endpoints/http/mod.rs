@@ -59,6 +59,7 @@ enum Call {
 
 impl GenServer for Account {
     const NAME: &'static str = "account";
+    const PUBLIC_CALLS: statekeeper::CallFilter<Self::Call> = statekeeper::CallFilter::ALL;
     type State = State;
     type Call = Call;
 

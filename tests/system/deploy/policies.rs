@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::{Value, json};
 use statekeeper_harness::sandbox::{Sandbox, run};
 
-use super::files::{self, Container, IMAGE, UNIT};
+use super::files::{self, IMAGE};
 
 #[test]
 fn pods_request_all_the_memory_that_they_may_use() {
@@ -38,15 +38,6 @@ fn the_service_monitor_selects_only_the_service_that_lists_all_pods() {
     assert!(is_selected(&files::resource("Service", "game")));
     assert!(!is_selected(&files::resource("Service", "game-http")));
     assert!(!is_selected(&files::resource("Service", "game-dashboard")));
-}
-
-#[test]
-fn each_platform_refuses_reused_idempotency_keys() {
-    let setting = "STATEKEEPER_HTTP_REFUSE_REUSED_KEYS=true".to_owned();
-    assert!(UNIT.contains(&format!("\nEnvironment={setting}\n")));
-    for container in [Container::composed(), Container::of_pod("app-0")] {
-        assert!(container.variables.contains(&setting), "{container:?}");
-    }
 }
 
 #[test]

@@ -128,6 +128,7 @@ impl Attempts {
             call: Blob::EMPTY,
             has_or_else: false,
             wants_result: false,
+            options: None,
             is_on_probation: true,
             forgotten: Vec::new(),
         };

@@ -1,7 +1,6 @@
 //! I3, model-checked: deduplication. Of the requests that nodes forward under their own ids, none
 //! is applied twice, and none that may still be retried is evicted, however messages are delayed,
-//! duplicated or reordered. Requests with a client id are applied once within the retention time of
-//! ids: see [`clients`].
+//! duplicated or reordered. `client_ids.rs` checks the ids of clients.
 //!
 //! The [`Issuer`]s and the [`DedupWindow`] are the real ones. A sent message can arrive at any
 //! later time, repeatedly, or never. The actor can crash, and then restarts from its backup. Only
@@ -56,7 +55,7 @@ impl Actor {
 }
 
 /// A dedup window as a backup stores it.
-fn serialized(dedup: &DedupWindow) -> DedupWindow {
+pub(super) fn serialized(dedup: &DedupWindow) -> DedupWindow {
     let mut bytes = Vec::new();
     codec::write(dedup, &mut bytes).expect("it can be serialized");
     codec::read(&bytes).expect("it can be deserialized")
@@ -307,183 +306,6 @@ fn a_request_whose_reply_is_erased_is_not_applied_again() {
     check(ERASING, Small);
 }
 
-/// Requests with client ids. Each attempt can arrive at any time, through any node, and looks like
-/// a new request there.
-mod clients {
-    use statekeeper_protocol::dedup::REMEMBERED_MS;
-
-    use super::*;
-
-    pub(super) const IN_TIME: &str = "I3: within the time, no request of a client is applied twice";
-    const LATER: &str = "an id is forgotten some time";
-
-    /// One pause is within the retention time, and two are not.
-    const PAUSE: u64 = REMEMBERED_MS / 4 * 3;
-
-    #[derive(Clone, Copy, Debug)]
-    pub(super) struct Clients {
-        pub requests: u128,
-        /// The total number of attempts.
-        pub tries: u8,
-        pub crashes: u8,
-        /// How many pauses may pass.
-        pub pauses: u64,
-        /// Whether erasures evict replies.
-        pub erases: bool,
-        pub planted: Planted,
-    }
-
-    /// An actor: its dedup window, and when it applied each request.
-    #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-    struct Actor {
-        dedup: DedupWindow,
-        applied: BTreeMap<RequestId, u64>,
-    }
-
-    #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-    pub(super) struct State {
-        node: Issuer,
-        actor: Actor,
-        backup: Actor,
-        tries: u8,
-        crashes: u8,
-        /// How many pauses have passed.
-        now: u64,
-        /// After how many pauses a request was applied again.
-        again_after: Option<u64>,
-    }
-
-    #[derive(Clone, Copy, PartialEq, Debug)]
-    pub(super) enum Action {
-        /// A client makes an attempt, on the actor's node or on another one, which gives the
-        /// attempt an id of its own.
-        Try {
-            once: RequestId,
-            is_forwarded: bool,
-        },
-        Backup,
-        Crash,
-        Pause,
-        Erase(RequestId),
-    }
-
-    impl Searchable for Clients {}
-
-    impl Model for Clients {
-        type State = State;
-        type Action = Action;
-
-        fn init_states(&self) -> Vec<State> {
-            vec![State {
-                node: Issuer::new(&NodeId::new("a@h", 1), 0),
-                actor: Actor::default(),
-                backup: Actor::default(),
-                tries: 0,
-                crashes: 0,
-                now: 0,
-                again_after: None,
-            }]
-        }
-
-        fn actions(&self, s: &State, actions: &mut Vec<Action>) {
-            if s.tries < self.tries {
-                let ways = |id| [false, true].map(|is_forwarded| (RequestId(id), is_forwarded));
-                let tries = (1..=self.requests).flat_map(ways);
-                actions
-                    .extend(tries.map(|(once, is_forwarded)| Action::Try { once, is_forwarded }));
-            }
-            if s.backup != s.actor {
-                actions.push(Action::Backup);
-                if s.crashes < self.crashes {
-                    actions.push(Action::Crash);
-                }
-            }
-            if self.erases {
-                actions.extend(s.actor.dedup.iter().map(|(id, _)| Action::Erase(id)));
-            }
-            if s.now < self.pauses {
-                actions.push(Action::Pause);
-            }
-        }
-
-        fn next_state(&self, before: &State, action: Action) -> Option<State> {
-            let mut s = before.clone();
-            match action {
-                Action::Try { once, is_forwarded } => {
-                    s.tries += 1;
-                    let id = is_forwarded.then(|| s.node.issue());
-                    let ids = Ids {
-                        once: Some(once),
-                        id,
-                        span: id.map_or(0, |id| s.node.span(id, self.planted)),
-                        again: false,
-                        ..Ids::default()
-                    };
-                    if s.actor.dedup.lookup(ids, self.planted) == DedupResult::New {
-                        s.actor.dedup.advance_clock(1 + s.now * PAUSE);
-                        // There is capacity for one reply, so the next attempt evicts it.
-                        s.actor.dedup.remember(ids, b"reply", 1);
-                        // No node retransmits here, so the anti-replay window only adds states.
-                        s.actor.dedup = serialized(&s.actor.dedup);
-                        if let Some(at) = s.actor.applied.insert(once, s.now) {
-                            let after = s.now - at;
-                            s.again_after = Some(s.again_after.map_or(after, |it| it.min(after)));
-                        }
-                    }
-                    id.inspect(|id| s.node.close(*id));
-                }
-                Action::Backup => s.backup = s.actor.clone(),
-                Action::Crash => {
-                    s.crashes += 1;
-                    s.actor = s.backup.clone();
-                }
-                Action::Pause => s.now += 1,
-                Action::Erase(id) => {
-                    s.actor.dedup.evict_replies(&[id], self.planted);
-                    // The commit reads the clock only after the eviction.
-                    s.actor.dedup.advance_clock(1 + s.now * PAUSE);
-                    s.actor.dedup = serialized(&s.actor.dedup);
-                }
-            }
-            Some(s)
-        }
-
-        fn properties(&self) -> Vec<Property<Self>> {
-            vec![
-                Property::always(IN_TIME, |_, s: &State| {
-                    s.again_after.is_none_or(|pauses| pauses > 1)
-                }),
-                Property::sometimes(LATER, |_, s: &State| s.again_after.is_some()),
-            ]
-        }
-    }
-
-    pub(super) const FEW: Clients = Clients {
-        requests: 4,
-        tries: 5,
-        crashes: 1,
-        pauses: 2,
-        erases: false,
-        planted: Planted::NONE,
-    };
-
-    #[test]
-    fn what_clients_try_is_applied_once_within_the_time() {
-        check(FEW, Small);
-    }
-
-    #[test]
-    fn an_erasure_lets_no_client_id_expire_early() {
-        let erasing = Clients {
-            requests: 3,
-            tries: 4,
-            erases: true,
-            ..FEW
-        };
-        check(erasing, Small);
-    }
-}
-
 #[cfg(debug_assertions)]
 mod defects {
     use statekeeper_protocol::defect::Defect;
@@ -520,15 +342,5 @@ mod defects {
     fn a_request_whose_id_is_erased_is_applied_twice() {
         let planted = Defect::IdErasedWithReply.into();
         assert_violates(Config { planted, ..ERASING }, ONCE);
-    }
-
-    #[test]
-    fn an_id_that_others_push_out_does_not_count() {
-        let planted = Defect::IdForgottenEarly.into();
-        let model = clients::Clients {
-            planted,
-            ..clients::FEW
-        };
-        assert_violates(model, clients::IN_TIME);
     }
 }

@@ -8,6 +8,7 @@
 
 mod attempts;
 mod change_tracking;
+mod client_ids;
 mod data;
 mod drain;
 mod durability;

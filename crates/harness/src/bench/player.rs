@@ -21,6 +21,7 @@ pub enum Call {
 
 impl<const GUEST: bool> GenServer for Points<GUEST> {
     const NAME: &'static str = if GUEST { "guest" } else { "player" };
+    const PUBLIC_CALLS: statekeeper::CallFilter<Self::Call> = statekeeper::CallFilter::ALL;
     type State = i64;
     type Call = Call;
 

@@ -1,19 +1,52 @@
-//! Reads the serialized entries of a dedup window.
+//! Reads and writes the serialized entries of a dedup window.
+//!
+//! ```text
+//!   id │ span or marker │ [id from the node] │ length │ [details] reply │ [call hash]
+//!   details:  0xfe │ their length │ stamp │ fingerprint
+//! ```
+//! Only the entry of a client's id can have details. No stored reply begins with their first byte.
 
+use super::super::blob::Blob;
 use super::super::types::RequestId;
+use super::call_hash::CallHash;
+use super::client_id::{IdOrigin, IdStamp};
 use super::fingerprint::Fingerprint;
 use super::issuer::{SPAN_MAX, latest_finished};
 
+/// Marks that details precede the reply.
+const DETAILS: u8 = 0xfe;
+
 /// Marks a length that does not fit into one byte. The next four bytes hold it.
-pub(super) const LONG: u8 = u8::MAX;
+const LONG: u8 = u8::MAX;
 
 /// Marks, in place of the span, an id from a client. No span is that long.
-pub(super) const OF_CLIENT: u16 = u16::MAX;
+const OF_CLIENT: u16 = u16::MAX;
 
 /// Like [`OF_CLIENT`], for a request that a node has forwarded. The id from that node follows.
-pub(super) const FORWARDED: u16 = u16::MAX - 1;
+const FORWARDED: u16 = u16::MAX - 1;
 
 const _: () = assert!(SPAN_MAX < FORWARDED);
+
+/// What an entry has about the id from its client: a stamp, and the fingerprint of the call. The
+/// default is nothing, which release 0.2.19 can read.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct IdDetails(Blob);
+
+impl IdDetails {
+    /// The details of a request that runs at this Unix time.
+    pub fn new(origin: IdOrigin, fingerprint: &Fingerprint, now_ms: u64) -> Self {
+        let IdStamp(stamp) = origin.stamp().unwrap_or(IdStamp::of_actor(now_ms));
+        let mut bytes = [0; u8::MAX as usize];
+        let len = stamp.len() + fingerprint.bytes().len();
+        bytes[..stamp.len()].copy_from_slice(&stamp);
+        bytes[stamp.len()..len].copy_from_slice(fingerprint.bytes());
+        Self(bytes[..len].into())
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
 
 /// A remembered request.
 #[derive(Clone, Copy)]
@@ -25,13 +58,36 @@ pub(super) struct DedupEntry<'a> {
     /// See [`Issuer::span`](super::Issuer::span). It counts only if the client gave no id.
     pub(super) span: u16,
     pub(super) reply: &'a [u8],
-    pub(super) fingerprint: Fingerprint,
+    /// The bytes of an [`IdDetails`].
+    pub(super) details: &'a [u8],
+    pub(super) call_hash: CallHash,
 }
 
 impl DedupEntry<'_> {
     /// The id from the client, or else the id from the node.
     pub(super) fn main_id(&self) -> Option<RequestId> {
         self.once.or(self.id)
+    }
+
+    /// The stamp of the id from the client, if a node has generated it.
+    pub(super) fn generated_at(&self) -> Option<IdStamp> {
+        self.stamp().filter(|stamp| stamp.is_generated())
+    }
+
+    /// The Unix time at which the request ran, if its client has chosen the id.
+    pub(super) fn chosen_at(&self) -> Option<u64> {
+        self.stamp()
+            .filter(|stamp| !stamp.is_generated())
+            .map(IdStamp::time_ms)
+    }
+
+    fn stamp(&self) -> Option<IdStamp> {
+        self.details.first_chunk().copied().map(IdStamp)
+    }
+
+    /// The bytes of its [`Fingerprint`].
+    pub(super) fn fingerprint(&self) -> &[u8] {
+        self.details.get(size_of::<IdStamp>()..).unwrap_or_default()
     }
 
     /// Whether the request failed. The layer above flags that in the lowest bit of the reply's
@@ -50,6 +106,40 @@ impl DedupEntry<'_> {
     /// The latest id that the span of this entry shows to be finished.
     pub(super) fn latest_finished(&self) -> Option<RequestId> {
         latest_finished(self.id.filter(|_| self.once.is_none())?, self.span)
+    }
+
+    /// Appends the serialized form.
+    pub(super) fn push_to(self, entries: &mut Vec<u8>) {
+        let (first, second, span) = match (self.once, self.id) {
+            (Some(once), None) => (once, None, OF_CLIENT),
+            (Some(once), Some(id)) => (once, Some(id), FORWARDED),
+            (None, Some(id)) => (id, None, self.span.min(SPAN_MAX)),
+            (None, None) => return,
+        };
+        entries.extend(<[u8; 16]>::from(first));
+        entries.extend(span.to_le_bytes());
+        if let Some(second) = second {
+            entries.extend(<[u8; 16]>::from(second));
+        }
+        let has_details =
+            self.once.is_some() && (!self.details.is_empty() || self.reply.starts_with(&[DETAILS]));
+        let length = self.reply.len() + usize::from(has_details) * (2 + self.details.len());
+        match u8::try_from(length) {
+            Ok(length) if length != LONG => entries.push(length),
+            _ => {
+                let length = u32::try_from(length).expect("a reply is shorter than 4 GiB");
+                entries.push(LONG);
+                entries.extend(length.to_le_bytes());
+            }
+        }
+        if has_details {
+            entries.extend([DETAILS, self.details.len() as u8]);
+            entries.extend_from_slice(self.details);
+        }
+        entries.extend_from_slice(self.reply);
+        if let Some(once) = self.once {
+            self.call_hash.push(once, entries);
+        }
     }
 }
 
@@ -75,13 +165,18 @@ pub(super) fn first_of(entries: &[u8]) -> Option<(DedupEntry<'_>, &[u8])> {
         (length, remaining) = (u32::from_le_bytes(*long), after);
     }
     let (reply, mut remaining) = remaining.split_at_checked(usize::try_from(length).ok()?)?;
-    let fingerprint = once.map(|once| Fingerprint::take(once, &mut remaining));
+    let (details, reply) = match reply {
+        [DETAILS, len, tail @ ..] if once.is_some() => tail.split_at_checked(usize::from(*len))?,
+        reply => (&[][..], reply),
+    };
+    let call_hash = once.map(|once| CallHash::take(once, &mut remaining));
     let entry = DedupEntry {
         once,
         id,
         span,
         reply,
-        fingerprint: fingerprint.unwrap_or_default(),
+        details,
+        call_hash: call_hash.unwrap_or_default(),
     };
     Some((entry, remaining))
 }

@@ -6,13 +6,13 @@
 //! - *No request is executed twice.* An entry leaves by the ordinary eviction, which records its
 //!   ids. That is safe in any order, since a high-water mark only rises. The ids of an old reply
 //!   are recorded already, and the other old replies keep their order.
-//! - *No client id expires early.* The next clock reading may drop all old ids, if the previous one
-//!   is older than their time to live. But each entry is at least as old as that previous reading.
+//! - *No client id expires early.* The next clock reading may drop the ids of all failures, if the
+//!   previous one is older than the window. But each entry is at least as old as that reading.
 //! - *The keepers lose the replies too.* The request makes a version even if it finds no reply,
-//!   since a read may have evicted the reply without a version (`shard/backup.rs`).
+//!   since a read may have evicted the reply without a version (`shard/backup/mod.rs`).
 
-use super::DedupWindow;
 use super::entry::DedupEntry;
+use super::{DedupWindow, Remainder};
 use crate::defect::{Defect, Planted};
 use crate::types::RequestId;
 
@@ -24,7 +24,7 @@ impl DedupWindow {
         if planted.has(Defect::IdErasedWithReply) {
             self.retain(|entry| !is_chosen(&entry));
         }
-        while self.evict_oldest(false, is_chosen).is_some() {}
+        while self.evict_oldest(Remainder::Id, is_chosen).is_some() {}
         if let Some(evicted) = &mut self.evicted {
             evicted.replies.remove(&mut self.entries, is_chosen);
         }

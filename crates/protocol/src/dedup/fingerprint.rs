@@ -1,65 +1,90 @@
-//! Call fingerprints, which show that a client has reused an idempotency key for another call.
+//! Call fingerprints, which show that a client has reused an id for another call.
+//!
+//! Rule: **Reused ids** (retries).
 //!
 //! A fingerprint decides nothing about execution: a request with a known id is never executed,
-//! whatever its fingerprint. It only marks the reply.
+//! whatever its fingerprint. It only turns the reply into a refusal.
 //!
-//! In the dedup window, a fingerprint follows the entry of its request. The window's format cannot
-//! change, so the fingerprint has the form of another entry: an empty reply to a node that does not
-//! exist. A stored window may have lost the request and kept its fingerprint, which therefore
-//! includes some bits of the request's id.
+//! The client of a refused retry would repeat the call under a new id. So a fingerprint hashes each
+//! argument by itself, and only those that both tries have are compared. Equal values have equal
+//! hashes, so a collision can only hide a difference.
 
-use serde::{Deserialize, Serialize};
+use crate::blob::Blob;
 
-use super::super::types::RequestId;
+/// The size of the hash of a method.
+const METHOD_BYTES: usize = 4;
 
-/// The size of a stored fingerprint in bytes.
-pub(super) const STORED_BYTES: usize = 19;
+/// The size of an argument: two bytes for the hash of its name, and four for that of its value.
+const ARGUMENT_BYTES: usize = 6;
 
-/// Two hashes of one call. Calls count as equal if either hash is, since each can differ between
-/// true retries: the one as sent if the client spells the call differently, and the decoded one if
-/// the type has a `HashSet` or a random default. The default value means that there is none.
-#[derive(
-    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
-)]
-#[serde(transparent)]
-pub struct Fingerprint(u64);
+/// How many arguments of a call are compared.
+const ARGUMENTS_MAX: usize = 32;
+
+/// The hashes of a call's method and of its arguments. The default fits every call.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Fingerprint(Blob);
 
 impl Fingerprint {
-    /// Combines the hash of the call as it was sent with that of the decoded call.
-    pub fn new(as_sent: u32, decoded: u32) -> Self {
-        Self(u64::from(as_sent.max(1)) << 32 | u64::from(decoded))
-    }
-
-    /// Whether both are known, and belong to different calls.
-    pub fn contradicts(self, other: Self) -> bool {
-        let differences = self.0 ^ other.0;
-        self.0 != 0 && other.0 != 0 && differences >> 32 != 0 && differences as u32 != 0
-    }
-
-    /// Appends the stored form for the request with that client id, unless there is no fingerprint.
-    pub(super) fn push(self, once: RequestId, entries: &mut Vec<u8>) {
-        if self.0 != 0 {
-            entries.extend(self.0.to_le_bytes());
-            entries.extend(suffix(once));
+    /// Takes the hash of the method, and for each argument those of its name and its value.
+    pub fn new(method: u32, arguments: &mut [(u16, u32)]) -> Self {
+        let mut bytes = [0; METHOD_BYTES + ARGUMENTS_MAX * ARGUMENT_BYTES];
+        let (head, places) = bytes.split_at_mut(METHOD_BYTES);
+        head.copy_from_slice(&method.to_le_bytes());
+        arguments.sort_unstable();
+        // Arguments whose names collide could be taken for each other, so they are left out.
+        let by_name = arguments.chunk_by(|one, other| one.0 == other.0);
+        let distinct = by_name.filter(|same| same.len() == 1).flatten();
+        let mut len = METHOD_BYTES;
+        for ((name, value), place) in distinct.zip(places.as_chunks_mut::<ARGUMENT_BYTES>().0) {
+            place[..2].copy_from_slice(&name.to_le_bytes());
+            place[2..].copy_from_slice(&value.to_le_bytes());
+            len += ARGUMENT_BYTES;
         }
+        Self(bytes[..len].into())
     }
 
-    /// Takes the fingerprint of that client id off the front of `entries`, if it is there.
-    pub(super) fn take(once: RequestId, entries: &mut &[u8]) -> Self {
-        if let Some((hashes, tail)) = entries.split_first_chunk()
-            && let Some(tail) = tail.strip_prefix(&suffix(once))
-        {
-            *entries = tail;
-            return Self(u64::from_le_bytes(*hashes));
-        }
-        Self::default()
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// Whether the `stored` fingerprint has another method, or another value for an argument.
+    pub(super) fn contradicts(&self, stored: &[u8]) -> bool {
+        let both = split(&self.0).zip(split(stored));
+        both.is_some_and(|((method, arguments), (stored_method, stored))| {
+            let differs = |one: &Argument| {
+                let mut same_name = stored.iter().filter(|other| other[..2] == one[..2]);
+                same_name.any(|other| other != one)
+            };
+            method != stored_method || arguments.iter().any(differs)
+        })
     }
 }
 
-/// The end of a stored fingerprint: the upper half of a node's id, the span 0 and the length 0. The
-/// issuer is constant, so all evicted fingerprints take one high-water mark. The number is below
-/// those of any real node.
-fn suffix(once: RequestId) -> [u8; STORED_BYTES - 8] {
-    let [a, b, ..] = <[u8; 16]>::from(once);
-    [a, b, 0, 0, 0xf0, 0xff, 0xff, 0xff, 0, 0, 0]
+type Argument = [u8; ARGUMENT_BYTES];
+
+fn split(fingerprint: &[u8]) -> Option<(&[u8; METHOD_BYTES], &[Argument])> {
+    let (method, arguments) = fingerprint.split_first_chunk()?;
+    Some((method, arguments.as_chunks().0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_method_and_the_arguments_of_both_tries_are_compared() {
+        let first = Fingerprint::new(1, &mut [(1, 5), (2, 6)]);
+        for (retry, is_other) in [
+            (Fingerprint::new(1, &mut [(2, 6), (1, 5)]), false),
+            (Fingerprint::new(1, &mut [(1, 5), (3, 7)]), false),
+            (Fingerprint::new(1, &mut [(1, 5), (1, 7)]), false),
+            (Fingerprint::new(1, &mut []), false),
+            (Fingerprint::default(), false),
+            (Fingerprint::new(1, &mut [(1, 500), (3, 7)]), true),
+            (Fingerprint::new(2, &mut []), true),
+        ] {
+            assert_eq!(retry.contradicts(first.bytes()), is_other, "{retry:?}");
+            assert_eq!(first.contradicts(retry.bytes()), is_other, "{retry:?}");
+        }
+    }
 }

@@ -36,25 +36,31 @@
 //! the client is answered elsewhere and never asks again. When the node resumes, the attempt is new
 //! to it and gets a new id from the node, so only the client's id shows that it was executed.
 //! Client ids have no order, so the window must keep each one. The number of requests in between
-//! says nothing about how late an attempt can arrive: a busy actor gets 32 within a millisecond. So
-//! an id has a time to live (TTL), and `dedup/old_ids.rs` bounds the memory that this takes. Why
-//! this is enough:
+//! says nothing about how late an attempt can arrive: a busy actor gets 32 within a millisecond.
+//! Why no attempt within the actor's [`IdWindow`] is executed again:
 //!
-//! - Each executed request with a client id adds the id to the entries. An id leaves the entries
-//!   only for the old ids, and leaves those only when it expires, or when more than
-//!   [`REMEMBERED_IDS`] came after it.
-//! - Entries and old ids are one value, which is backed up with the state that the requests
-//!   produced. So no node loss separates a request's change from its id.
+//! - Each executed request with a client id adds the id to the entries. It leaves them only for
+//!   `kept_ids.rs`, or as a failure that is older than the window.
+//! - A chosen id stays there until it expires (`old_ids.rs`, `applied_ids.rs`). A generated one may
+//!   leave earlier, but then no try with its stamp runs (`generated_ids.rs`).
+//! - All of this is one value, which is backed up with the state that the requests produced. So no
+//!   node loss separates a request's change from its id.
 //! - Requests without a client id have their own quota of entries. However many there are, they
 //!   push out no client id.
 //!
 //! A small reply to a client stays for a while after its eviction: see `dedup/old_replies.rs`.
 
 mod anti_replay;
+mod applied_ids;
+mod call_hash;
+mod client_id;
 mod entry;
 mod erasure;
+mod evicted;
 mod fingerprint;
+mod generated_ids;
 mod issuer;
+mod kept_ids;
 mod old_ids;
 mod old_replies;
 
@@ -64,30 +70,29 @@ use std::ops::Deref;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::blob::{Blob, Raw};
+use super::blob::Raw;
 use super::codec;
 use super::cpu_cache;
 use super::defect::{Defect, Planted};
 use super::types::RequestId;
 
-use anti_replay::AntiReplayWindow;
+pub use applied_ids::{APPLIED_IDS, APPLIED_MS};
+pub use call_hash::CallHash;
+pub use client_id::{IdOrigin, IdStamp, IdWindow, REMEMBERED_MS};
+pub use entry::IdDetails;
 pub(crate) use entry::replies;
-use entry::{DedupEntry, FORWARDED, LONG, OF_CLIENT, entries_of, first_of, prefix_bytes};
+use entry::{DedupEntry, entries_of, first_of, prefix_bytes};
+use evicted::{EvictedIds, SerializedEvictedIds};
 pub use fingerprint::Fingerprint;
-use issuer::SPAN_MAX;
 pub(crate) use issuer::latest_finished;
 pub use issuer::{INCARNATION_MAX, Issuer, OpenIds};
-use old_ids::OldIds;
-pub use old_ids::{REMEMBERED_IDS, REMEMBERED_MS};
+use kept_ids::KeptIds;
+pub use old_ids::REMEMBERED_IDS;
 use old_replies::{OLD_REPLIES_BYTES_MAX, OldReplies};
 
 /// The size of the dedup window: how many replies an actor keeps for clients that gave an id, and
 /// as many for nodes that forwarded a request. Older small replies to clients come on top.
 pub const DEDUP_WINDOW_LEN: usize = 32;
-
-/// For how many nodes the latest evicted id is kept. When the list is full, a retransmitted request
-/// from an unlisted node counts as possibly executed.
-const EVICTED_NODES_MAX: usize = 64;
 
 /// How many bytes of short replies are kept. The limit exists because the window is backed up with
 /// every write.
@@ -96,6 +101,9 @@ pub const DEDUP_BYTES_MAX: usize = 256 * 1024;
 /// The greatest length of a short reply. Of the longer ones only the latest is kept, and they evict
 /// no short one.
 const SHORT_REPLY_MAX: usize = DEDUP_BYTES_MAX / 4;
+
+/// The most bytes by which one request grows a window, without its reply and its details.
+pub(crate) const ENTRY_BYTES_MAX: usize = 160 + call_hash::STORED_BYTES;
 
 /// Whether a reply of this length counts as long.
 pub fn is_long(reply: usize) -> bool {
@@ -106,9 +114,7 @@ pub fn is_long(reply: usize) -> bool {
 /// id), the client ids before them, and the latest small replies to those. An empty window is
 /// serialized as two bytes. `B` holds the bytes, which a window borrows if it is only searched.
 ///
-/// The entries are stored in serialized form, since every write serializes them. An entry consists
-/// of the id, its span or a marker in place of the span, the id from the node if there are two ids,
-/// the length of the reply, the reply, and perhaps a [`Fingerprint`].
+/// The entries are stored in serialized form, since every write serializes them: see `entry.rs`.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct DedupWindow<B = Vec<u8>> {
     /// The old replies, and then the latest entries. Both begin with the oldest.
@@ -116,19 +122,8 @@ pub struct DedupWindow<B = Vec<u8>> {
     /// None if no reply was evicted that may still be asked for. This must be the last field: it is
     /// large, and rarely changes.
     evicted: Option<Box<EvictedIds<B>>>,
-}
-
-/// The ids of requests whose replies were evicted.
-#[derive(Clone, PartialEq, Eq, Hash, Default)]
-struct EvictedIds<B = Vec<u8>> {
-    /// For each node, the latest id whose reply was evicted.
-    of_nodes: Vec<RequestId>,
-    of_clients: OldIds<B>,
-    /// The leading entries, whose ids are in `of_clients`. This field is not serialized.
-    replies: OldReplies,
-    /// For the nodes in `of_nodes` with an eviction since the window was deserialized. This is not
-    /// serialized.
-    exactly: Vec<AntiReplayWindow>,
+    /// See [`set_id_window`](Self::set_id_window). This is not serialized.
+    id_window: Option<IdWindow>,
 }
 
 /// The ids by which an actor deduplicates a request.
@@ -143,28 +138,22 @@ pub struct Ids {
     pub span: u16,
     /// The request was sent or handled before.
     pub again: bool,
-    /// The fingerprint of the call, if the client gave one with its id.
-    pub fingerprint: Fingerprint,
+    /// The hash of the call, if the client's node wants an exact comparison.
+    pub call_hash: CallHash,
+    /// Who has made the id from the client.
+    pub origin: IdOrigin,
 }
 
-/// The serialized form of a [`DedupWindow`], not validated yet. It is a tuple and never gains a
-/// field, so it needs no length prefix, which would have to be moved into place with each write.
-/// Later releases add their data as fields of the snapshot.
-#[derive(Deserialize)]
-struct SerializedWindow(Blob, Option<(Vec<RequestId>, OldIds)>);
+/// The serialized form of a [`DedupWindow`], not validated yet.
+#[derive(Serialize, Deserialize)]
+struct SerializedWindow<'a>(#[serde(borrow)] Raw<'a>, SerializedEvictedIds<'a>);
 
 /// Skips a serialized [`DedupWindow`] at the front of `bytes`, without copying. None if it is
 /// truncated.
 #[inline]
 pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
     codec::take_prefixed(bytes)?;
-    let has_evicted = codec::take_varint(bytes)? > 0;
-    if has_evicted {
-        let of_nodes = usize::try_from(codec::take_varint(bytes)?).ok()?;
-        *bytes = bytes.get(of_nodes.checked_mul(size_of::<RequestId>())?..)?;
-        old_ids::skip(bytes)?;
-    }
-    Some(())
+    evicted::skip(bytes)
 }
 
 /// How many bytes were dropped from the front of the serialized entries `old`, if `new` continues
@@ -181,42 +170,35 @@ impl Default for DedupWindow {
         Self {
             entries: Vec::new(),
             evicted: None,
+            id_window: None,
         }
     }
 }
 
 impl Serialize for DedupWindow {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        (Raw(&self.entries), &self.evicted).serialize(to)
-    }
-}
-
-impl Serialize for EvictedIds {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        (&self.of_nodes, &self.of_clients).serialize(to)
+        let evicted = self.evicted.as_deref().map(EvictedIds::serialized);
+        SerializedWindow(Raw(&self.entries), evicted.unwrap_or_default()).serialize(to)
     }
 }
 
 impl<'de> Deserialize<'de> for DedupWindow {
     /// Accepts a window from a peer if all its entries are complete.
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let SerializedWindow(entries, evicted) = SerializedWindow::deserialize(from)?;
-        if prefix_bytes(&entries, |_, _| true) < entries.len() {
+        let SerializedWindow(Raw(entries), evicted) = SerializedWindow::deserialize(from)?;
+        if prefix_bytes(entries, |_, _| true) < entries.len() {
             return Err(D::Error::custom(
                 "an entry of the dedup window is truncated",
             ));
         }
-        let evicted = evicted.map(|(of_nodes, of_clients)| {
-            Box::new(EvictedIds {
-                replies: OldReplies::among(&entries, &of_clients),
-                of_nodes,
-                of_clients,
-                exactly: Vec::new(),
-            })
-        });
+        let mut evicted = evicted.read().map_err(D::Error::custom)?;
+        if let Some(evicted) = &mut evicted {
+            evicted.replies = OldReplies::among(entries, &evicted.of_clients);
+        }
         Ok(Self {
             entries: entries.to_vec(),
             evicted,
+            id_window: None,
         })
     }
 }
@@ -237,15 +219,13 @@ impl<'a> DedupWindow<&'a [u8]> {
     /// Borrows a serialized window for lookups, which then scan its old replies too. A window that
     /// cannot be read is empty.
     pub(crate) fn borrowed(window: &'a [u8]) -> Self {
-        let (entries, evicted): (_, Option<_>) = codec::read(window).unwrap_or_default();
-        let evicted = evicted.map(|(of_nodes, of_clients)| {
-            Box::new(EvictedIds {
-                of_nodes,
-                of_clients: OldIds::borrowed(of_clients),
-                ..EvictedIds::default()
-            })
-        });
-        Self { entries, evicted }
+        let (Raw(entries), evicted): (_, SerializedEvictedIds<'a>) =
+            codec::read(window).unwrap_or((Raw(&[]), SerializedEvictedIds::None));
+        Self {
+            entries,
+            evicted: evicted.read().unwrap_or_default(),
+            id_window: None,
+        }
     }
 }
 
@@ -263,9 +243,8 @@ impl<B: Deref<Target = [u8]>> DedupWindow<B> {
             }
             is_over |= ids.id.is_some_and(|id| entry.is_after(id));
         }
-        let is_old = || self.has_failed(ids).is_some() && !planted.has(Defect::IdForgottenEarly);
         let is_over = is_over && !planted.has(Defect::LateRequest);
-        if is_over || self.may_have_forgotten(ids, planted) || is_old() {
+        if is_over || self.may_have_forgotten(ids, planted) || self.may_have_run(ids, planted) {
             let reply = ids
                 .once
                 .and_then(|once| self.old_replies().find(&self.entries, once));
@@ -281,33 +260,43 @@ impl<B: Deref<Target = [u8]>> DedupWindow<B> {
     }
 
     /// Whether the window has the reply to another call under the client's id of this request.
-    pub fn is_reused(&self, ids: Ids) -> bool {
+    pub fn is_reused(&self, ids: Ids, fingerprint: &Fingerprint) -> bool {
         let mut same_id = entries_of(&self.entries).filter(|entry| entry.once == ids.once);
-        same_id.any(|entry| entry.fingerprint.contradicts(ids.fingerprint))
+        same_id.any(|entry| {
+            entry.call_hash.contradicts(ids.call_hash)
+                || fingerprint.contradicts(entry.fingerprint())
+        })
     }
 
     /// Whether a client's request failed, given that its reply is
     /// [evicted](DedupResult::Forgotten). None if it is unknown whether the request was executed.
     pub fn has_failed(&self, ids: Ids) -> Option<bool> {
-        self.evicted.as_ref()?.of_clients.has_failed(ids.once?)
+        let kept = &self.evicted.as_ref()?.of_clients;
+        let once = ids.once?;
+        let in_window = kept.has_failed(once, ids.origin.stamp());
+        in_window.or_else(|| kept.applied.contains(once).then_some(false))
     }
 
-    /// Whether a request that is not in the window may have been executed.
+    /// Whether a request with this client id, which is in no entry, may have been executed.
+    fn may_have_run(&self, ids: Ids, planted: Planted) -> bool {
+        let (Some(once), Some(evicted)) = (ids.once, &self.evicted) else {
+            return false;
+        };
+        let kept = &evicted.of_clients;
+        let stamp = ids.origin.stamp();
+        let is_dropped = stamp.is_some_and(|stamp| kept.generated.may_have_dropped(stamp));
+        is_dropped && !planted.has(Defect::DroppedIdRunsAgain)
+            || kept.has_failed(once, stamp).is_some() && !planted.has(Defect::IdForgottenEarly)
+            || kept.applied.contains(once) && !planted.has(Defect::AppliedIdForgotten)
+    }
+
+    /// Whether a request with this id from a node, which is in no entry, may have been executed.
     fn may_have_forgotten(&self, Ids { id, again, .. }: Ids, planted: Planted) -> bool {
         // A node gives an id to each request that it forwards, unless it has handled the request
         // before.
         let Some(id) = id else { return again };
-        let Some(evicted) = &self.evicted else {
-            return false;
-        };
-        let is_overtaken = || {
-            let exactly = evicted.exactly.iter().find(|it| it.is_for(id));
-            exactly.is_some_and(|it| !it.may_have(id)) && !planted.has(Defect::OvertakenForgotten)
-        };
-        match evicted.latest_of_node(id) {
-            Some(at) => id <= evicted.of_nodes[at] && !is_overtaken(),
-            None => again && evicted.of_nodes.len() >= EVICTED_NODES_MAX,
-        }
+        let evicted = self.evicted.as_ref();
+        evicted.is_some_and(|evicted| evicted.may_have(id, again, planted))
     }
 
     /// The latest entries, without the old replies.
@@ -322,42 +311,87 @@ impl<B: Deref<Target = [u8]>> DedupWindow<B> {
 }
 
 impl DedupWindow {
-    /// Advances the clock to this Unix time in milliseconds, and drops expired client ids. A window
-    /// whose clock is never advanced drops them only when there are too many.
-    pub fn advance_clock(&mut self, now: u64) {
-        if let Some(evicted) = &mut self.evicted {
-            evicted.change_old_ids(&mut self.entries, |ids| ids.advance_clock(now));
-            if evicted.of_nodes.is_empty() && evicted.of_clients.is_empty() {
-                self.evicted = None;
-            }
+    /// Starts the rules and the formats that release 0.2.19 lacks. Until then, the window takes
+    /// each id for a chosen one, and drops the oldest of those beyond about 15,000.
+    pub fn set_id_window(&mut self, window: IdWindow) {
+        self.id_window = Some(window);
+    }
+
+    /// Whether [`set_id_window`](Self::set_id_window) was called.
+    pub fn has_id_window(&self) -> bool {
+        self.id_window.is_some()
+    }
+
+    /// Counts the gap before a call at this Unix time, and drops the expired client ids.
+    pub fn advance_clock(&mut self, now_ms: u64) {
+        self.expire(now_ms, true);
+    }
+
+    /// Drops the client ids that have expired by the wall clock, and counts no gap.
+    pub(crate) fn expire_idle(&mut self, now_ms: u64) {
+        self.expire(now_ms, false);
+    }
+
+    fn expire(&mut self, now_ms: u64, is_call: bool) {
+        let Some(evicted) = &mut self.evicted else {
+            return;
+        };
+        let expire = |ids: &mut KeptIds| ids.expire(now_ms, is_call, self.id_window);
+        if evicted.change_client_ids(&mut self.entries, expire) {
+            evicted
+                .replies
+                .remove(&mut self.entries, |entry| entry.generated_at().is_none());
+        }
+        if evicted.of_nodes.is_empty() && evicted.of_clients.is_empty() {
+            self.evicted = None;
         }
     }
 
+    /// Forgets the failures under chosen ids that are older than the window, so that a quiet actor
+    /// runs a late retry as a busy one does.
+    pub(crate) fn forget_old_failures(&mut self, now_ms: u64) {
+        let window_ms = self.id_window.unwrap_or_default().ms();
+        let is_old = |entry: &DedupEntry<'_>| {
+            entry.has_failed() && entry.chosen_at().is_some_and(|at| at + window_ms < now_ms)
+        };
+        while self.evict_oldest(Remainder::Nothing, is_old).is_some() {}
+    }
+
+    /// Whether a new chosen id must be refused.
+    pub(crate) fn is_full(&self) -> bool {
+        let evicted = self.evicted.as_ref();
+        evicted.is_some_and(|evicted| evicted.of_clients.chosen.is_full())
+    }
+
     /// Renews the client id of a duplicate if it is aging, and returns whether it has.
-    pub(crate) fn renew(&mut self, once: RequestId, now: u64) -> bool {
+    pub(crate) fn renew(&mut self, once: RequestId) -> bool {
         let Some(evicted) = &mut self.evicted else {
             return false;
         };
-        let has_failed = evicted.of_clients.has_failed(once);
-        let Some(has_failed) = has_failed.filter(|_| evicted.of_clients.is_aging(once, now)) else {
-            return false;
-        };
-        evicted.change_old_ids(&mut self.entries, |ids| ids.advance_clock(now));
-        if !evicted.of_clients.is_open(once) {
-            evicted.replies.renew(&mut self.entries, once);
-            evicted.change_old_ids(&mut self.entries, |ids| ids.push(once, has_failed));
+        let window = self.id_window;
+        let aging = evicted
+            .of_clients
+            .chosen
+            .find_aging(once, window.unwrap_or_default());
+        if let Some(has_failed) = aging {
+            evicted.change_client_ids(&mut self.entries, |ids| {
+                ids.push(once, None, has_failed, window)
+            });
         }
-        true
+        aging.is_some()
     }
 
     /// Forgets all client ids with their replies, since a restore takes their changes back. The
     /// ids from nodes are evicted as usual, so no late duplicate of a forwarded request runs.
     pub(crate) fn forget_client_ids(&mut self) {
         let is_of_client = |entry: &DedupEntry<'_>| entry.once.is_some();
-        while self.evict_oldest(false, is_of_client).is_some() {}
+        while self
+            .evict_oldest(Remainder::Nothing, is_of_client)
+            .is_some()
+        {}
         if let Some(evicted) = &mut self.evicted {
             evicted.replies.remove(&mut self.entries, is_of_client);
-            evicted.of_clients = OldIds::default();
+            evicted.of_clients = KeptIds::default();
         }
         self.evicted.take_if(|evicted| evicted.of_nodes.is_empty());
     }
@@ -375,6 +409,11 @@ impl DedupWindow {
     /// # Panics
     /// If the reply is 4 GiB or longer. The limit for serialized replies is far lower.
     pub fn remember(&mut self, ids: Ids, reply: &[u8], most: usize) {
+        self.remember_with(ids, &IdDetails::default(), reply, most);
+    }
+
+    /// Like [`remember`](Self::remember), with the details of the client's id.
+    pub fn remember_with(&mut self, ids: Ids, details: &IdDetails, reply: &[u8], most: usize) {
         let Ids { once, id, span, .. } = ids;
         if once.or(id).is_none() {
             return;
@@ -384,7 +423,8 @@ impl DedupWindow {
             id,
             span,
             reply,
-            fingerprint: ids.fingerprint,
+            details: details.bytes(),
+            call_hash: ids.call_hash,
         };
         // A client may retry under its own id, even if its node has received the reply.
         let is_acknowledged = |entry: &DedupEntry<'_>| {
@@ -413,9 +453,12 @@ impl DedupWindow {
         }
         // A loop, since a window from a peer may have more entries than it should. Only one becomes
         // an old reply, since `weight_with` allows for the ids of one.
-        let may_stay = |count: usize| count == DEDUP_WINDOW_LEN;
+        let remainder = |count: usize| match count {
+            DEDUP_WINDOW_LEN => Remainder::SmallReply,
+            _ => Remainder::Id,
+        };
         while count >= most
-            && let Some(forgotten) = self.evict_oldest(may_stay(count), |entry| {
+            && let Some(forgotten) = self.evict_oldest(remainder(count), |entry| {
                 entry.once.is_some() == once.is_some()
             })
         {
@@ -424,21 +467,20 @@ impl DedupWindow {
         }
         while bytes > capacity
             && let Some(forgotten) =
-                self.evict_oldest(false, |entry| of_like(entry.reply.len()) > 0)
+                self.evict_oldest(Remainder::Id, |entry| of_like(entry.reply.len()) > 0)
         {
             bytes -= forgotten;
         }
         if let Some(evicted) = &mut self.evicted {
             evicted.raise_floor(id.and_then(|id| latest_finished(id, span)));
         }
-        self.push(now);
+        now.push_to(&mut self.entries);
     }
 
-    /// Evicts the oldest reply of a sort, and records its ids. With `may_stay`, a small one becomes
-    /// an old reply. Returns the length of the reply.
+    /// Evicts the oldest reply of a sort, and records its id from a node. Returns its length.
     fn evict_oldest(
         &mut self,
-        may_stay: bool,
+        remainder: Remainder,
         is_of_sort: impl Fn(&DedupEntry<'_>) -> bool,
     ) -> Option<usize> {
         let mut remaining = &self.entries[self.old_replies().end()..];
@@ -452,16 +494,19 @@ impl DedupWindow {
                     // Only this entry may show that those requests were executed.
                     evicted.raise_floor(entry.latest_finished());
                 }
-                let of_client = entry.once.map(|once| (once, entry.has_failed()));
+                let once = entry.once.filter(|_| remainder != Remainder::Nothing);
+                let of_client = once.map(|once| (once, entry.generated_at(), entry.has_failed()));
                 let forgotten = entry.reply.len();
                 let to = self.entries.len() - younger.len();
-                if may_stay && OldReplies::accept(&entry) {
+                if remainder == Remainder::SmallReply && OldReplies::accept(&entry) {
                     evicted.replies.add(&mut self.entries, from..to);
                 } else {
                     self.entries.drain(from..to);
                 }
-                if let Some((once, has_failed)) = of_client {
-                    evicted.change_old_ids(&mut self.entries, |ids| ids.push(once, has_failed));
+                if let Some((once, stamp, has_failed)) = of_client {
+                    let push =
+                        |ids: &mut KeptIds| ids.push(once, stamp, has_failed, self.id_window);
+                    evicted.change_client_ids(&mut self.entries, push);
                 }
                 return Some(forgotten);
             }
@@ -469,37 +514,9 @@ impl DedupWindow {
         }
     }
 
-    fn push(&mut self, entry: DedupEntry<'_>) {
-        let (first, second, span) = match (entry.once, entry.id) {
-            (Some(once), None) => (once, None, OF_CLIENT),
-            (Some(once), Some(id)) => (once, Some(id), FORWARDED),
-            (None, Some(id)) => (id, None, entry.span.min(SPAN_MAX)),
-            (None, None) => return,
-        };
-        self.entries.extend(<[u8; 16]>::from(first));
-        self.entries.extend(span.to_le_bytes());
-        if let Some(second) = second {
-            self.entries.extend(<[u8; 16]>::from(second));
-        }
-        match u8::try_from(entry.reply.len()) {
-            Ok(length) if length != LONG => self.entries.push(length),
-            _ => {
-                let length = u32::try_from(entry.reply.len());
-                let length = length.expect("a reply is shorter than 4 GiB");
-                self.entries.push(LONG);
-                self.entries.extend(length.to_le_bytes());
-            }
-        }
-        self.entries.extend_from_slice(entry.reply);
-        if let Some(once) = entry.once {
-            entry.fingerprint.push(once, &mut self.entries);
-        }
-    }
-
     /// An upper bound for the serialized length of this window after one more reply of `reply`
     /// bytes.
     pub(crate) fn weight_with(&self, reply: usize) -> usize {
-        const OVERHEAD: usize = 128 + fingerprint::STORED_BYTES;
         if is_long(reply) {
             // A long reply replaces the other long ones.
             return self.weight_with(0) - self.long_bytes() + reply;
@@ -508,7 +525,7 @@ impl DedupWindow {
             evicted.of_nodes.len() * size_of::<RequestId>() + evicted.of_clients.weight()
         };
         let evicted = self.evicted.as_deref().map_or(0, of_evicted);
-        evicted + self.entries.len() + reply + OVERHEAD
+        evicted + self.entries.len() + reply + ENTRY_BYTES_MAX
     }
 
     /// The total size of the long replies.
@@ -548,63 +565,13 @@ impl DedupWindow {
     }
 }
 
-impl<B> EvictedIds<B> {
-    /// The index of the latest evicted id from the same node.
-    fn latest_of_node(&self, id: RequestId) -> Option<usize> {
-        let mut latest = self.of_nodes.iter();
-        latest.position(|latest| latest.issuer() == id.issuer())
-    }
-}
-
-impl EvictedIds {
-    /// Changes the old ids, and drops from `entries` the old replies whose ids are then gone.
-    fn change_old_ids(&mut self, entries: &mut Vec<u8>, change: impl FnOnce(&mut OldIds)) {
-        let before = self.of_clients.weight();
-        change(&mut self.of_clients);
-        if self.of_clients.weight() < before {
-            self.replies.expire(entries, &self.of_clients);
-        }
-    }
-
-    fn forget_node(&mut self, id: RequestId) {
-        let floor = match self.latest_of_node(id) {
-            Some(at) => {
-                let mark = self.of_nodes[at];
-                self.of_nodes[at] = mark.max(id);
-                mark
-            }
-            None => {
-                // The node may have had a high-water mark that a full list has lost.
-                let may_be_lost = self.of_nodes.len() >= EVICTED_NODES_MAX;
-                // A loop, since a window from a peer may have more entries than it should.
-                while self.of_nodes.len() >= EVICTED_NODES_MAX {
-                    let oldest = self.of_nodes.remove(0);
-                    self.exactly.retain(|it| !it.is_for(oldest));
-                }
-                self.of_nodes.push(id);
-                match may_be_lost {
-                    true => id,
-                    false => RequestId(id.0 - id.number()),
-                }
-            }
-        };
-        let at = self.exactly.iter().position(|it| it.is_for(id));
-        let at = at.unwrap_or_else(|| {
-            self.exactly.reserve_exact(1);
-            self.exactly.push(AntiReplayWindow::above(floor));
-            self.exactly.len() - 1
-        });
-        self.exactly[at].insert(id);
-    }
-
-    /// Records that the requests of a node are finished up to this id.
-    fn raise_floor(&mut self, finished: Option<RequestId>) {
-        if let Some(id) = finished
-            && let Some(exactly) = self.exactly.iter_mut().find(|it| it.is_for(id))
-        {
-            exactly.raise_floor(id);
-        }
-    }
+/// What a window keeps for a client when it evicts a reply.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Remainder {
+    Nothing,
+    Id,
+    /// The id, and a small reply as an old one.
+    SmallReply,
 }
 
 impl fmt::Debug for DedupWindow {

@@ -1,40 +1,40 @@
-//! The client ids (idempotency keys) whose replies were evicted from the dedup window. They show
-//! that a late attempt was already executed, for as long as clients retry.
+//! The ids that callers have chosen (idempotency keys), after the eviction of their replies. They
+//! show that a late attempt was already executed, for as long as clients retry.
 //!
 //! Rule: **Ids of clients** (retries).
 //!
 //! ```text
-//!   new ids ──▶ open, at most 63 ──▶ closed batches, newest first ──▶ evicted, 1/8 at a time
+//!   new ids ──▶ open, at most 63 ──▶ closed batches, newest first ──▶ `applied_ids.rs`
 //! ```
 //! All of this is replicated to the keepers with each change of the state. So an id takes only 8
 //! bytes, and most of these bytes stay in place at the end of the snapshot, where the patch of a
-//! large snapshot omits them (`engine/replication/patch.rs`). Batches are closed and evicted
-//! rarely, since that shifts the bytes behind them.
+//! large snapshot omits them (`engine/replication/patch.rs`).
 //!
-//! *A duplicate renews its id* once half of its time or of its places are used up. So an id lasts
-//! for as long as it is retried, as by a timer that waits for back pressure.
+//! *No id leaves for lack of space.* An actor that has [`REMEMBERED_IDS`] refuses new ones.
 //!
-//! *Time* comes from the nodes that own the actor. Their clocks may be skewed or jump, so only
-//! elapsed time counts. A clock that is ahead shortens the retention of the current ids by its
-//! offset, at most once. A clock that is behind lengthens it. Neither affects later ids, and the
-//! number of ids is bounded whatever the clocks read.
+//! *Time* passes only between calls, and one gap counts as at most a fifth of the window. So an
+//! outage, or a clock that is ahead, costs an applied id no more than that. A clock that is behind
+//! lengthens its retention. The id of a failure also leaves after a gap of a whole window.
+//!
+//! *A duplicate renews its id* once half of its time is used up. So an id lasts for as long as it
+//! is retried, as by a timer that waits for back pressure.
 
 use std::ops::Deref;
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
-use super::super::blob::{Blob, Raw};
+use super::super::blob::Raw;
 use super::super::codec;
+use super::super::defect::Defect;
 use super::super::types::RequestId;
+use super::applied_ids::AppliedIds;
+use super::client_id::{FAILED, IdWindow, REMEMBERED_MS, has_failed_in, short_id};
 
-/// The time to live (TTL) of a client id: it is remembered at least this long. A user who reloads a
-/// page, and a proxy that retries after a minute, are done by then. A tombstone is retained as
-/// long, since it holds such ids.
-pub const REMEMBERED_MS: u64 = 5 * 60 * 1_000;
+/// An actor takes this many chosen ids within its window: 1,000 a second by default.
+pub const REMEMBERED_IDS: usize = 300_000;
 
-/// This many client ids are remembered for the whole TTL, whatever else arrives: fifty calls a
-/// second.
-pub const REMEMBERED_IDS: usize = 15_000;
+/// It takes at least so many gaps between calls to use up a window.
+const GAPS_MIN: u64 = 5;
 
 /// The size of a stored id in bytes.
 const ID: usize = 8;
@@ -46,32 +46,31 @@ const BATCH: usize = 64;
 /// halves. So a search reads half of the bytes, and the CPU compares several ids at a time (SIMD).
 const BATCH_BYTES: usize = 8 + BATCH * ID;
 
-/// One in this many batches is evicted at once.
+/// Expired batches leave when they are one in this many, since that shifts the bytes behind them.
 const SHARE: usize = 8;
 
-/// The most batches. When one more is closed, the oldest ones are evicted, and [`REMEMBERED_IDS`]
-/// ids are left.
-const BATCHES_MAX: usize = REMEMBERED_IDS.div_ceil(BATCH) * SHARE / (SHARE - 1) + 1;
+/// The most batches, apart from renewed ids. The oldest one may have mostly expired ids.
+const BATCHES_MAX: usize = REMEMBERED_IDS.div_ceil(BATCH) + 2;
 
-/// The client ids whose replies were evicted.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Deserialize)]
-#[serde(try_from = "SerializedOldIds")]
-#[serde(bound = "Self: TryFrom<SerializedOldIds, Error = &'static str>")]
+/// The most batches of release 0.2.19, which drops the oldest ones beyond that.
+const PREVIOUS_BATCHES_MAX: usize = 269;
+
+/// The chosen ids whose replies were evicted.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct OldIds<B = Vec<u8>> {
     /// The latest clock reading, in milliseconds. 0: none yet.
     last_reading: u64,
-    /// The total elapsed time since the first reading, according to the clocks.
+    /// The sum of the gaps since the first reading.
     age: u64,
     /// The latest ids, oldest first.
     open: B,
-    /// Full batches, newest first.
+    /// Full batches, newest first. A zero stands for an id that has left early.
     closed: B,
 }
 
-/// The serialized form of [`OldIds`], not validated yet. Like that of the dedup window, it never
-/// gains a field.
-#[derive(Deserialize)]
-struct SerializedOldIds(u64, u64, Blob, Blob);
+/// The serialized form of [`OldIds`], not validated yet.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SerializedOldIds<'a>(u64, u64, #[serde(borrow)] Raw<'a>, Raw<'a>);
 
 /// Skips a [`SerializedOldIds`] at the front of `bytes`. None if it is truncated.
 pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
@@ -81,24 +80,12 @@ pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
     codec::take_prefixed(bytes).map(drop)
 }
 
-impl Serialize for OldIds {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        (
-            self.last_reading,
-            self.age,
-            Raw(&self.open),
-            Raw(&self.closed),
-        )
-            .serialize(to)
-    }
-}
-
-impl TryFrom<SerializedOldIds> for OldIds {
+impl<'a, B: From<&'a [u8]>> TryFrom<SerializedOldIds<'a>> for OldIds<B> {
     type Error = &'static str;
 
     /// Accepts data from a peer if it has only complete ids and batches.
     fn try_from(
-        SerializedOldIds(last_reading, age, open, closed): SerializedOldIds,
+        SerializedOldIds(last_reading, age, Raw(open), Raw(closed)): SerializedOldIds<'a>,
     ) -> Result<Self, &'static str> {
         if open.len() % ID != 0 || open.len() >= BATCH * ID || closed.len() % BATCH_BYTES != 0 {
             return Err("an old id is truncated");
@@ -106,64 +93,62 @@ impl TryFrom<SerializedOldIds> for OldIds {
         Ok(Self {
             last_reading,
             age,
-            open: open.to_vec(),
-            closed: closed.to_vec(),
+            open: open.into(),
+            closed: closed.into(),
         })
     }
 }
 
-/// The highest bit of a stored id flags that its call failed.
-const FAILED: u64 = 1 << 63;
-
-/// The 63-bit fingerprint that is stored of an id. Client ids are hashes. Even at an actor with the
-/// most ids, only one new call in 10^14 collides with another by chance.
-fn fingerprint(id: RequestId) -> u64 {
-    (id.0 ^ id.0 >> 64) as u64 & !FAILED
+/// The first halves and the second halves of the ids in a closed batch.
+fn halves(batch: &[u8]) -> (&[[u8; 4]], &[[u8; 4]]) {
+    batch.as_chunks().0.split_at(BATCH)
 }
 
-/// Searches a closed batch for a fingerprint, and returns it as stored, with its failure flag.
+/// The short ids of a closed batch, oldest first.
+fn short_ids(batch: &[u8]) -> impl DoubleEndedIterator<Item = u64> {
+    let (first, second) = halves(batch);
+    first.iter().zip(second).map(|(first, second)| {
+        u64::from(u32::from_le_bytes(*first)) | u64::from(u32::from_le_bytes(*second)) << 32
+    })
+}
+
+/// Searches a closed batch for a short id, and returns it as stored, with its failure flag.
 fn find(batch: &[u8], wanted: u64) -> Option<u64> {
-    let (first, second) = batch.split_at(batch.len() / 2);
-    let (first, second) = (first.as_chunks::<4>().0, second.as_chunks::<4>().0);
     let is_it = |half: &[u8; 4]| u32::from_le_bytes(*half) == wanted as u32;
     // No early exit, since there is usually no match.
-    if !first.iter().fold(false, |found, half| found | is_it(half)) {
+    if !halves(batch)
+        .0
+        .iter()
+        .fold(false, |found, half| found | is_it(half))
+    {
         return None;
     }
-    let halves = first.iter().zip(second).filter(|(first, _)| is_it(first));
-    let mut fingerprints = halves.map(|(first, second)| {
-        u64::from(u32::from_le_bytes(*first)) | u64::from(u32::from_le_bytes(*second)) << 32
-    });
-    fingerprints.find(|fingerprint| fingerprint & !FAILED == wanted)
+    short_ids(batch).find(|short_id| short_id & !FAILED == wanted)
 }
 
-impl<'a> OldIds<&'a [u8]> {
-    /// Borrows the fields of a [`SerializedOldIds`].
-    pub(super) fn borrowed(
-        (last_reading, age, open, closed): (u64, u64, &'a [u8], &'a [u8]),
-    ) -> Self {
-        Self {
-            last_reading,
-            age,
-            open,
-            closed,
-        }
-    }
+fn is_applied(short_id: &u64) -> bool {
+    (1..FAILED).contains(short_id)
 }
 
 impl<B: Deref<Target = [u8]>> OldIds<B> {
     /// Whether the call with this id failed. None if the id is not stored.
     pub(super) fn has_failed(&self, id: RequestId) -> Option<bool> {
-        let wanted = fingerprint(id);
-        let mut open = self.open().map(|id| u64::from_le_bytes(*id));
-        let in_open = open.find(|fingerprint| fingerprint & !FAILED == wanted);
-        let mut batches = self.batches().map(|(_, ids)| ids);
-        let found = in_open.or_else(|| batches.find_map(|ids| find(ids, wanted)));
-        found.map(|fingerprint| fingerprint & FAILED != 0)
+        has_failed_in(&self.open, id).or_else(|| Some(self.find_closed(id)?.1 & FAILED != 0))
     }
 
-    fn open(&self) -> impl Iterator<Item = &[u8; ID]> {
-        self.open.as_chunks().0.iter()
+    /// When the latest batch with this id was closed, and the id as stored.
+    fn find_closed(&self, id: RequestId) -> Option<(u64, u64)> {
+        let wanted = short_id(id, false);
+        self.batches()
+            .find_map(|(closed, ids)| Some((closed, find(ids, wanted)?)))
+    }
+
+    fn open(&self) -> impl DoubleEndedIterator<Item = u64> {
+        self.open
+            .as_chunks()
+            .0
+            .iter()
+            .map(|id| u64::from_le_bytes(*id))
     }
 
     /// The closed batches, the newest one first: when each was closed, and its ids.
@@ -177,68 +162,97 @@ impl<B: Deref<Target = [u8]>> OldIds<B> {
 }
 
 impl OldIds {
-    /// Whether this id is stored, and has used up half of its time or of its places at `now`.
-    pub(super) fn is_aging(&self, id: RequestId, now: u64) -> bool {
-        let idle_ms = match self.last_reading {
-            0 => 0,
-            last_reading => now.saturating_sub(last_reading),
-        };
-        let is_aged = |closed: u64| self.age.saturating_sub(closed) + idle_ms > REMEMBERED_MS / 2;
-        if self.is_open(id) {
-            return is_aged(self.age);
+    /// Whether the call with this id failed, if the id is stored and has used up half of its time.
+    pub(super) fn find_aging(&self, id: RequestId, window: IdWindow) -> Option<bool> {
+        if has_failed_in(&self.open, id).is_some() {
+            return None;
         }
-        let mut batches = self.batches().enumerate();
-        let found = batches.find(|(_, (_, ids))| find(ids, fingerprint(id)).is_some());
-        found.is_some_and(|(newer, (closed, _))| {
-            newer * BATCH > REMEMBERED_IDS / 2 || is_aged(closed)
-        })
+        let (closed, stored) = self.find_closed(id)?;
+        (self.age.saturating_sub(closed) > window.ms() / 2).then_some(stored & FAILED != 0)
     }
 
-    /// Whether this id is among the latest, which no batch has yet.
-    pub(super) fn is_open(&self, id: RequestId) -> bool {
-        self.open()
-            .any(|open| u64::from_le_bytes(*open) & !FAILED == fingerprint(id))
+    /// Whether the actor must refuse a new chosen id.
+    pub(super) fn is_full(&self) -> bool {
+        self.closed.len() >= BATCHES_MAX * BATCH_BYTES
     }
 
     /// Adds an id as the latest one.
     pub(super) fn push(&mut self, id: RequestId, has_failed: bool) {
-        let failed = if has_failed { FAILED } else { 0 };
-        self.open.extend((fingerprint(id) | failed).to_le_bytes());
+        self.open.extend(short_id(id, has_failed).to_le_bytes());
         if self.open.len() == BATCH * ID {
             let mut batch = self.age.to_le_bytes().to_vec();
             for half in [0..ID / 2, ID / 2..ID] {
-                batch.extend(self.open().flat_map(|id| &id[half.clone()]));
+                batch.extend(self.open.chunks(ID).flat_map(|id| &id[half.clone()]));
             }
             self.closed.splice(0..0, batch);
             self.open.clear();
-            if self.closed.len() > BATCHES_MAX * BATCH_BYTES {
-                let kept = BATCHES_MAX - BATCHES_MAX / SHARE;
-                self.closed.truncate(kept * BATCH_BYTES);
-            }
         }
     }
 
-    /// Advances the clock to `now`, in milliseconds, and evicts ids that are older than
-    /// [`REMEMBERED_MS`].
-    pub(super) fn advance_clock(&mut self, now: u64) {
-        if (1..=REMEMBERED_MS).contains(&self.last_reading.saturating_sub(now)) {
+    /// Drops the oldest ids as release 0.2.19 does, whose nodes do not say which ids they generate.
+    pub(super) fn truncate_as_previous_release(&mut self) {
+        if self.closed.len() > PREVIOUS_BATCHES_MAX * BATCH_BYTES {
+            let kept = PREVIOUS_BATCHES_MAX - PREVIOUS_BATCHES_MAX / SHARE;
+            self.closed.truncate(kept * BATCH_BYTES);
+        }
+    }
+
+    /// The time since the latest call, by the wall clock.
+    pub(super) fn gap_ms(&self, now_ms: u64) -> u64 {
+        match self.last_reading {
+            0 => 0,
+            last_reading => now_ms.saturating_sub(last_reading),
+        }
+    }
+
+    /// Drops the ids of failures after a long gap. Without batches, the other ids move to
+    /// `applied`, where no older ones can push them out.
+    pub(super) fn end_idle_period(&mut self, now_ms: u64, applied: &mut AppliedIds) {
+        for batch in self.closed.as_chunks_mut::<BATCH_BYTES>().0 {
+            let (first, second) = batch[8..].as_chunks_mut::<4>().0.split_at_mut(BATCH);
+            for (first, second) in first.iter_mut().zip(second) {
+                if u64::from(u32::from_le_bytes(*second)) << 32 >= FAILED {
+                    first.fill(0);
+                    second.fill(0);
+                }
+            }
+        }
+        self.open = self
+            .open()
+            .filter(is_applied)
+            .flat_map(u64::to_le_bytes)
+            .collect();
+        if self.closed.is_empty() {
+            applied.add(self.open().rev(), now_ms);
+            *self = Self::default();
+        }
+    }
+
+    /// Counts the gap before a call at this Unix time. The expired ids that were applied move to
+    /// `applied`.
+    pub(super) fn advance_clock(
+        &mut self,
+        now_ms: u64,
+        window: IdWindow,
+        applied: &mut AppliedIds,
+    ) {
+        if (1..=REMEMBERED_MS).contains(&self.last_reading.saturating_sub(now_ms)) {
             // Another node's clock was ahead. Time resumes when this clock catches up.
             return;
         }
-        let passed = match self.last_reading {
-            0 => 0,
-            last_reading => now.saturating_sub(last_reading),
-        };
-        self.last_reading = now;
-        self.age = self.age.saturating_add(passed);
-        if passed > REMEMBERED_MS {
-            // All ids were added before the previous clock reading.
-            (self.open, self.closed) = Default::default();
+        let mut gap_ms = self.gap_ms(now_ms);
+        if !window.planted.has(Defect::GapCountsInFull) {
+            gap_ms = gap_ms.min(window.ms() / GAPS_MIN);
         }
-        let is_over = |(closed, _): &(u64, &[u8])| self.age.saturating_sub(*closed) > REMEMBERED_MS;
+        self.last_reading = now_ms;
+        self.age = self.age.saturating_add(gap_ms);
+        let is_over = |(closed, _): &(u64, &[u8])| self.age.saturating_sub(*closed) > window.ms();
         let over = self.batches().rev().take_while(is_over).count();
         let count = self.closed.len() / BATCH_BYTES;
-        if over * SHARE >= count {
+        if over > 0 && (over * SHARE >= count || self.is_full()) {
+            let expired = self.batches().skip(count - over);
+            let expired = expired.flat_map(|(_, ids)| short_ids(ids).rev());
+            applied.add(expired.filter(is_applied), now_ms);
             self.closed.truncate((count - over) * BATCH_BYTES);
         }
         if self.is_empty() {
@@ -255,6 +269,15 @@ impl OldIds {
     /// How many bytes the ids have.
     pub(super) fn weight(&self) -> usize {
         self.open.len() + self.closed.len()
+    }
+
+    pub(super) fn serialized(&self) -> SerializedOldIds<'_> {
+        SerializedOldIds(
+            self.last_reading,
+            self.age,
+            Raw(&self.open),
+            Raw(&self.closed),
+        )
     }
 }
 
@@ -274,87 +297,78 @@ mod tests {
         RequestId(n as u128 + 1)
     }
 
+    impl OldIds {
+        fn call_at(&mut self, now_ms: u64) {
+            self.advance_clock(now_ms, IdWindow::default(), &mut AppliedIds::default());
+        }
+    }
+
     /// An actor that gets an id every `pause` milliseconds.
     fn called(ids: usize, pause: u64) -> OldIds {
         let mut old = <OldIds>::default();
         for n in 0..ids {
-            old.advance_clock(BEGIN + n as u64 * pause);
+            old.call_at(BEGIN + n as u64 * pause);
+            assert!(!old.is_full(), "{n}");
             old.push(id(n), n % 3 == 0);
         }
         old
     }
 
     #[test]
-    fn fifty_calls_a_second_are_remembered_for_the_whole_time() {
-        let (count, pause) = (4 * REMEMBERED_IDS, 20);
-        let old = called(count, pause);
-        let in_time = usize::try_from(REMEMBERED_MS / pause).unwrap();
-        for n in (count - in_time..count).step_by(101) {
+    fn a_thousand_calls_a_second_are_remembered_for_the_whole_time() {
+        let count = REMEMBERED_IDS + 5_000;
+        let old = called(count, 1);
+        for n in (count - REMEMBERED_IDS..count).step_by(10_001) {
             assert_eq!(old.has_failed(id(n)), Some(n % 3 == 0), "{n}");
         }
         assert_eq!(old.has_failed(id(0)), None);
     }
 
     #[test]
-    fn however_many_come_the_memory_has_a_bound() {
-        let most = BATCHES_MAX * BATCH_BYTES + BATCH * ID;
-        assert!(most < 144 * 1024, "{most}");
-        let mut old = <OldIds>::default();
-        for n in 0..3 * REMEMBERED_IDS {
-            old.push(id(n), false);
-            assert!(old.weight() <= most);
-            let oldest = (n + 1).saturating_sub(REMEMBERED_IDS);
-            assert!(n % 997 > 0 || old.has_failed(id(oldest)).is_some());
+    fn a_full_actor_keeps_its_ids_and_takes_new_ones_when_those_expire() {
+        let mut old = called(BATCHES_MAX * BATCH, 0);
+        assert!(old.weight() < 2_500_000);
+        for minute in 1..=5 {
+            old.call_at(BEGIN + minute * 60_000);
+            assert!(old.is_full() && old.has_failed(id(0)).is_some());
         }
-    }
-
-    #[test]
-    fn an_idle_actor_keeps_nothing() {
-        for count in [1, 10 * BATCH] {
-            let mut old = called(count, 1);
-            let end = BEGIN + count as u64;
-            old.advance_clock(end + REMEMBERED_MS - 1);
-            assert!(old.has_failed(id(count - 1)).is_some());
-            let mut moved = old.clone();
-            moved.advance_clock(end + 2 * REMEMBERED_MS);
-            assert!(moved.is_empty());
-        }
-    }
-
-    #[test]
-    fn ids_that_come_after_a_long_silence_are_as_new_as_any() {
-        let mut old = called(3, 1);
-        old.advance_clock(BEGIN + 2 * REMEMBERED_MS);
+        old.call_at(BEGIN + REMEMBERED_MS + 1);
         assert!(old.is_empty());
-        // The clock has not been advanced since.
-        old.push(id(7), false);
-        old.advance_clock(BEGIN + 5 * REMEMBERED_MS);
-        assert!(old.has_failed(id(7)).is_some());
     }
 
     #[test]
-    fn a_clock_that_was_wrong_for_once_has_no_effect_on_later_ids() {
+    fn an_outage_or_a_step_of_the_clock_counts_as_a_minute() {
         const CENTURY: u64 = 100 * 365 * 24 * 60 * 60 * 1_000;
-        let mut old = called(3 * BATCH, 1);
+        let mut old = called(BATCH, 0);
         // The actor moves to a node whose clock is a century ahead, and back.
-        old.advance_clock(BEGIN + CENTURY);
+        for now_ms in [BEGIN + CENTURY, BEGIN] {
+            old.call_at(now_ms);
+        }
+        for outage in 1..=4 {
+            old.call_at(BEGIN + outage * 600_000);
+            assert!(old.has_failed(id(1)).is_some());
+        }
+        old.call_at(BEGIN + 5 * 600_000);
         assert!(old.is_empty());
-        old.push(id(7), false);
-        old.advance_clock(BEGIN + 1_000);
-        assert!(old.has_failed(id(7)).is_some());
-        old.advance_clock(BEGIN + REMEMBERED_MS);
-        assert!(old.has_failed(id(7)).is_some());
-        old.advance_clock(BEGIN + 3 * REMEMBERED_MS);
-        assert!(old.is_empty());
+    }
+
+    #[test]
+    fn an_idle_period_drops_only_the_ids_of_failures() {
+        for count in [10, BATCH + 10] {
+            let mut old = called(count, 1);
+            let mut applied = AppliedIds::default();
+            old.end_idle_period(BEGIN, &mut applied);
+            for n in 0..count {
+                let is_kept = old.has_failed(id(n)).is_some() || applied.contains(id(n));
+                assert_eq!(is_kept, n % 3 != 0, "{n}");
+            }
+        }
     }
 
     #[test]
     fn truncated_ids_from_a_peer_are_refused() {
         let old = called(2 * BATCH + 3, 1);
-        let read = |old: &OldIds| {
-            let written = postcard::to_vec(old).expect("it is written");
-            postcard::from_bytes::<OldIds>(&written)
-        };
+        let read = |old: &OldIds| <OldIds>::try_from(old.serialized());
         assert_eq!(read(&old), Ok(old.clone()));
         for (open, closed) in [(1, 0), (0, 1), (0, ID)] {
             let mut truncated = old.clone();
@@ -380,7 +394,7 @@ mod tests {
             for (n, (pause, behind)) in calls.into_iter().enumerate() {
                 // From zero to a few minutes.
                 now += (1 << pause) - 1;
-                old.advance_clock(now - behind);
+                old.call_at(now - behind);
                 old.push(id(n), false);
                 given.push((n, now));
                 given.retain(|(_, at)| now - at <= REMEMBERED_MS - SKEW);

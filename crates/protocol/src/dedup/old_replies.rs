@@ -8,8 +8,8 @@
 //! request that must not be executed searches the old replies. So an actor scans none of them for a
 //! new request.
 //!
-//! The invariant: the id of each old reply is among the old ids, in the same order. The reply is
-//! dropped when its id expires, so it never answers a later use of that id.
+//! The invariant: the id of each old reply is among the kept ids. The reply is dropped when its id
+//! leaves the actor's window, so it never answers a later use of that id.
 //!
 //! Old replies are serialized as ordinary entries, and the invariant identifies them.
 
@@ -17,7 +17,7 @@ use std::ops::Range;
 
 use super::super::types::RequestId;
 use super::entry::{DedupEntry, entries_of, first_of, prefix_bytes};
-use super::old_ids::OldIds;
+use super::kept_ids::KeptIds;
 
 /// How many bytes the old replies have together, with their ids and fingerprints.
 pub(super) const OLD_REPLIES_BYTES_MAX: usize = 6 * 1024;
@@ -31,8 +31,8 @@ pub(super) struct OldReplies(usize);
 
 impl OldReplies {
     /// Finds the old replies in deserialized entries.
-    pub(super) fn among(entries: &[u8], ids: &OldIds) -> Self {
-        let is_old = |entry: &DedupEntry<'_>, _| Self::accept(entry) && has_old_id(entry, ids);
+    pub(super) fn among(entries: &[u8], ids: &KeptIds) -> Self {
+        let is_old = |entry: &DedupEntry<'_>, _| Self::accept(entry) && ids.has_id_of(entry);
         Self(prefix_bytes(entries, is_old))
     }
 
@@ -57,22 +57,9 @@ impl OldReplies {
         entries[self.0..entry.end].rotate_right(entry.len());
         self.0 += entry.len();
         let excess = self.0.saturating_sub(OLD_REPLIES_BYTES_MAX);
-        self.drop_while(entries, |_, offset| offset < excess);
-    }
-
-    /// Makes the reply to this id the latest, if there is one, since its id was added again.
-    pub(super) fn renew(self, entries: &mut [u8], once: RequestId) {
-        let start = prefix_bytes(&entries[..self.0], |entry, _| entry.once != Some(once));
-        let old = &mut entries[start..self.0];
-        if let Some((_, younger)) = first_of(old) {
-            let len = younger.len();
-            old.rotate_right(len);
-        }
-    }
-
-    /// Drops the replies whose ids are no longer among the old ids.
-    pub(super) fn expire(&mut self, entries: &mut Vec<u8>, ids: &OldIds) {
-        self.drop_while(entries, |entry, _| !has_old_id(entry, ids));
+        let dropped = prefix_bytes(&entries[..self.0], |_, offset| offset < excess);
+        entries.drain(..dropped);
+        self.0 -= dropped;
     }
 
     /// Drops the replies that match, wherever they are.
@@ -92,18 +79,4 @@ impl OldReplies {
             }
         }
     }
-
-    fn drop_while(
-        &mut self,
-        entries: &mut Vec<u8>,
-        drops: impl Fn(&DedupEntry<'_>, usize) -> bool,
-    ) {
-        let dropped = prefix_bytes(&entries[..self.0], drops);
-        entries.drain(..dropped);
-        self.0 -= dropped;
-    }
-}
-
-fn has_old_id(entry: &DedupEntry<'_>, ids: &OldIds) -> bool {
-    entry.once.and_then(|once| ids.has_failed(once)).is_some()
 }

@@ -1,6 +1,7 @@
 //! Tests what a dedup window remembers, and what it may evict.
 
 use super::super::types::NodeId;
+use super::evicted::EVICTED_NODES_MAX;
 use super::*;
 
 fn id(n: usize) -> RequestId {
@@ -32,6 +33,10 @@ fn of_client(once: RequestId, id: Option<RequestId>) -> Ids {
 impl DedupWindow {
     fn record(&mut self, id: RequestId, span: u16, reply: &[u8]) {
         self.remember(of_node(id, span), reply, DEDUP_WINDOW_LEN);
+    }
+
+    fn has_other_hash(&self, ids: Ids) -> bool {
+        self.is_reused(ids, &Fingerprint::default())
     }
 
     /// For how many nodes the latest evicted id is kept.
@@ -380,9 +385,9 @@ fn no_more_forgotten_ids_are_kept_than_there_may_be() {
     assert_eq!(dedup.nodes(), EVICTED_NODES_MAX);
 }
 
-fn fingerprinted(n: usize, as_sent: u32, decoded: u32) -> Ids {
+fn hashed(n: usize, as_sent: u32, decoded: u32) -> Ids {
     Ids {
-        fingerprint: Fingerprint::new(as_sent, decoded),
+        call_hash: CallHash::new(as_sent, decoded),
         ..of_client(id(n), None)
     }
 }
@@ -390,46 +395,46 @@ fn fingerprinted(n: usize, as_sent: u32, decoded: u32) -> Ids {
 #[test]
 fn an_id_is_reused_only_if_both_hashes_of_its_call_differ() {
     let mut dedup = DedupWindow::default();
-    dedup.remember(fingerprinted(1, 5, 6), b"first", DEDUP_WINDOW_LEN);
+    dedup.remember(hashed(1, 5, 6), b"first", DEDUP_WINDOW_LEN);
     dedup.remember(of_client(id(2), None), b"second", DEDUP_WINDOW_LEN);
     assert_eq!(dedup.len(), 2);
     for (ids, is_reused) in [
-        (fingerprinted(1, 5, 6), false),
-        (fingerprinted(1, 7, 6), false),
-        (fingerprinted(1, 5, 8), false),
-        (fingerprinted(1, 7, 8), true),
+        (hashed(1, 5, 6), false),
+        (hashed(1, 7, 6), false),
+        (hashed(1, 5, 8), false),
+        (hashed(1, 7, 8), true),
         (of_client(id(1), None), false),
-        (fingerprinted(2, 7, 8), false),
+        (hashed(2, 7, 8), false),
     ] {
-        assert_eq!(dedup.is_reused(ids), is_reused, "{ids:?}");
+        assert_eq!(dedup.has_other_hash(ids), is_reused, "{ids:?}");
         let known = dedup.lookup(ids, Planted::NONE);
         assert!(matches!(known, DedupResult::Replied(_)));
     }
 }
 
 #[test]
-fn a_fingerprint_is_evicted_with_its_reply() {
+fn a_call_hash_is_evicted_with_its_reply() {
     let (mut with, mut without) = (DedupWindow::default(), DedupWindow::default());
     for n in 0..100 {
-        with.remember(fingerprinted(n, 5, 6), &reply(n), 3);
+        with.remember(hashed(n, 5, 6), &reply(n), 3);
         without.remember(of_client(id(n), None), &reply(n), 3);
     }
     assert!(with.iter().eq(without.iter()) && with.evicted == without.evicted);
     let extra = with.entries.len() - without.entries.len();
-    assert_eq!(extra, 3 * fingerprint::STORED_BYTES);
+    assert_eq!(extra, 3 * call_hash::STORED_BYTES);
 }
 
-/// A window that release 0.2.12 has stored may have a fingerprint without its reply.
+/// A window that release 0.2.12 has stored may have a call hash without its reply.
 #[test]
-fn a_fingerprint_without_its_request_is_an_entry_of_no_client() {
+fn a_call_hash_without_its_request_is_an_entry_of_no_client() {
     let mut dedup = DedupWindow::default();
     dedup.remember(of_client(id(1), None), b"first", DEDUP_WINDOW_LEN);
-    Fingerprint::new(5, 6).push(id(2), &mut dedup.entries);
-    dedup.remember(fingerprinted(3, 5, 6), b"third", DEDUP_WINDOW_LEN);
+    CallHash::new(5, 6).push(id(2), &mut dedup.entries);
+    dedup.remember(hashed(3, 5, 6), b"third", DEDUP_WINDOW_LEN);
     let clients = Vec::from_iter(dedup.entries().map(|entry| entry.once));
     assert_eq!(clients, [Some(id(1)), None, Some(id(3))]);
-    assert!(!dedup.is_reused(fingerprinted(1, 7, 8)));
-    assert!(dedup.is_reused(fingerprinted(3, 7, 8)));
+    assert!(!dedup.has_other_hash(hashed(1, 7, 8)));
+    assert!(dedup.has_other_hash(hashed(3, 7, 8)));
 }
 
 /// The window after a move or a restart of its actor.
@@ -479,7 +484,7 @@ fn an_id_that_is_further_back_than_any_span_counts_as_evicted() {
 fn typed(n: usize) -> Ids {
     Ids {
         id: Some(id(n)),
-        ..fingerprinted(n, 5, 6)
+        ..hashed(n, 5, 6)
     }
 }
 
@@ -520,7 +525,7 @@ fn small_replies_are_limited_by_their_bytes_also_in_a_deserialized_or_borrowed_w
             assert_eq!(borrowed.lookup(retry, Planted::NONE), expected, "{n}");
         }
     }
-    assert!(active.is_reused(fingerprinted(400, 7, 8)));
+    assert!(active.has_other_hash(hashed(400, 7, 8)));
     assert_eq!(
         borrowed.lookup(of_node(id(1), 0), Planted::NONE),
         DedupResult::Forgotten
@@ -531,7 +536,9 @@ fn small_replies_are_limited_by_their_bytes_also_in_a_deserialized_or_borrowed_w
 fn old_replies_expire_with_their_ids() {
     let mut dedup = deserialized(&shared(100));
     dedup.advance_clock(1);
-    dedup.advance_clock(REMEMBERED_MS);
+    for minute in 1..=5 {
+        dedup.advance_clock(1 + minute * 60_000);
+    }
     assert_eq!(entries_of(&dedup.entries).count(), 101);
     // The first batch of 64 ids expires.
     dedup.advance_clock(REMEMBERED_MS + 2);
@@ -542,10 +549,12 @@ fn old_replies_expire_with_their_ids() {
 
 #[test]
 fn an_old_reply_outlasts_larger_replies_until_its_id_is_pushed_out() {
+    // Without an id window, the capacity is that of release 0.2.19.
+    const KEPT: usize = 15_000;
     let mut dedup = shared(1);
-    for n in 1..2 * REMEMBERED_IDS {
+    for n in 1..2 * KEPT {
         dedup.remember(typed(n), &[0; 201], DEDUP_WINDOW_LEN);
-        if n == REMEMBERED_IDS {
+        if n == KEPT {
             assert_eq!(lookup_again(&dedup, typed(0)), DedupResult::Replied(b"0"));
         }
     }

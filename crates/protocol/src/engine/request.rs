@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::super::blob::Blob;
 use super::super::codec::is_default;
-use super::super::dedup::{Fingerprint, Ids};
+use super::super::dedup::{CallHash, IdOrigin, Ids};
 use super::super::types::{DurabilityMode, Key, NodeId, RequestId};
 
 /// A request from a client to an actor.
@@ -33,9 +33,9 @@ pub struct Request {
     /// The caller's tracing spans, as the layer above serializes them. No rule reads them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub trace: Option<Arc<Blob>>,
-    /// The fingerprint of the call, if its client wants to know whether it has reused its id.
+    /// The hash of the call, if its node wants it compared exactly with the first use of its id.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub fingerprint: Fingerprint,
+    pub call_hash: CallHash,
     /// Whether a node was lost while it had the request. All copies have been in place since: see
     /// `poison.rs`.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -55,6 +55,9 @@ pub struct Request {
     /// Whether the request has the mode [`DurabilityMode::WriteBehind`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_write_behind: bool,
+    /// Who has made the id from the client.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub id_origin: IdOrigin,
 }
 
 /// How a mailbox treats a request: see `mailboxes.rs`.
@@ -171,7 +174,8 @@ impl Request {
             },
             span: self.span,
             again: self.again,
-            fingerprint: self.fingerprint,
+            call_hash: self.call_hash,
+            origin: self.id_origin,
         }
     }
 

@@ -129,6 +129,7 @@ impl PageOrder {
             or_else: None,
             result_at: None,
             ignores_failure: false,
+            options: None,
         }
     }
 }

@@ -2,10 +2,11 @@
 //! reply arrives only when the version behind it is backed up.
 
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use crate::blob::Blob;
 use crate::codec::{self, is_default};
-use crate::types::Key;
+use crate::types::{Key, RequestId};
 
 /// The first byte of a reply. A failure begins with another.
 const REPLIED: u8 = 0;
@@ -128,6 +129,30 @@ pub struct Delivery {
     /// Whether the sender gets the result.
     #[serde(default, skip_serializing_if = "is_default")]
     pub wants_result: bool,
+    /// The options of the send.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub options: Option<Box<SendOptions>>,
+}
+
+/// The options that a send has from its request.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct SendOptions {
+    /// The receiver runs one request with this id, whether that is a send or a call.
+    pub id: Option<RequestId>,
+    /// The name that its handler sees as the caller.
+    pub caller: Option<SmolStr>,
+}
+
+impl SendOptions {
+    /// The options as a send stores them. None if there are none.
+    pub fn boxed(self) -> Option<Box<Self>> {
+        (self != Self::default()).then(|| Box::new(self))
+    }
+
+    /// How many bytes they take in a backup, at most.
+    pub(super) fn weight(&self) -> usize {
+        2 * size_of::<RequestId>() + self.caller.as_ref().map_or(0, SmolStr::len)
+    }
 }
 
 /// The reply to a [`SendRequest`].

@@ -50,8 +50,8 @@ mod window;
 
 pub use courier::{Courier, CourierEffect, CourierInput, Purpose};
 pub use messages::{
-    Collect, Collected, Delivery, HighWaterMarkId, Receipt, ReceiptOutcome, SendBatch, SendReply,
-    SendRequest,
+    Collect, Collected, Delivery, HighWaterMarkId, Receipt, ReceiptOutcome, SendBatch, SendOptions,
+    SendReply, SendRequest,
 };
 pub use outbox::{
     ByteRange, Committed, HighWaterMark, NUMBERS_PER_MS, QueuedSend, RECEIVER_BYTES_MAX,

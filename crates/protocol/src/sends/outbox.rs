@@ -30,7 +30,8 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use super::messages::{
-    Collect, Collected, Delivery, HighWaterMarkId, Receipt, ReceiptOutcome, SendBatch, SendReply,
+    Collect, Collected, Delivery, HighWaterMarkId, Receipt, ReceiptOutcome, SendBatch, SendOptions,
+    SendReply,
 };
 use crate::blob::Blob;
 use crate::codec::{UnknownFields, is_default};
@@ -120,6 +121,9 @@ pub struct QueuedSend {
     /// Whether a failure leaves no dead letter.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ignores_failure: bool,
+    /// The options of its request.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub options: Option<Box<SendOptions>>,
 }
 
 /// The latest send that a receiver has got from one stream.
@@ -219,10 +223,14 @@ impl Committed {
 }
 
 impl QueuedSend {
-    /// The size of its calls, with the space for its result.
+    /// The size of its calls, with its options and the space for its result.
     pub fn call_bytes(&self) -> usize {
+        let of_options = self.options.as_deref().map_or(0, SendOptions::weight);
         let of_result = self.result_at.map_or(0, |_| RESULT_BYTES_MAX);
-        self.call.len() + self.or_else.as_ref().map_or(0, |call| call.len()) + of_result
+        self.call.len()
+            + self.or_else.as_ref().map_or(0, |call| call.len())
+            + of_result
+            + of_options
     }
 
     /// How many bytes the send takes in a backup, at most.
@@ -456,6 +464,7 @@ impl SendState {
                 is_on_probation: send.epoch < gen_ && !is_page(send.to.kind()),
                 forgotten: Vec::new(),
                 wants_result: send.result_at.is_some(),
+                options: send.options.clone(),
             });
         }
         let id = |mark: &HighWaterMark| HighWaterMarkId {
@@ -570,6 +579,7 @@ impl SendState {
             or_else: None,
             result_at: None,
             ignores_failure: false,
+            options: None,
         });
         self.outbox.retain(|it| it.number > *number || it.to != *to);
         or_else.into_iter().for_each(|it| self.queue(it));

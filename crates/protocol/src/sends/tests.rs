@@ -23,6 +23,7 @@ fn send(to: &str, bytes: usize) -> QueuedSend {
         or_else: None,
         result_at: None,
         ignores_failure: false,
+        options: None,
     }
 }
 

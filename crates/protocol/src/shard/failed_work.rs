@@ -129,6 +129,7 @@ mod tests {
                 or_else: None,
                 result_at: None,
                 ignores_failure: false,
+                options: None,
             };
             let sent = Committed {
                 sends: vec![send],

@@ -22,7 +22,7 @@
 //! | sending frames | `out.rs`, `exchange.rs`, `peer_queue.rs`, `in_flight.rs`, `repair_pacing.rs` |
 //! | receiving frames | `acks.rs`, `early.rs` |
 //! | the location cache | `hints.rs` |
-//! | what an actor commits | `backup.rs`, `schedule.rs`, `ticks.rs`, `write_cost.rs` |
+//! | what an actor commits | `backup/`, `schedule.rs`, `ticks.rs`, `write_cost.rs` |
 //! | what an operator changes | `import_pause.rs`, `failed_work.rs` |
 //! | the order in a mailbox | `shares.rs` |
 //! | possible poison messages | `suspicion.rs` |
@@ -86,7 +86,7 @@ use watchers::Watchers;
 
 pub use super::engine::TICK_MS;
 pub use backup::{
-    Backup, BackupChange, FailureKind, FinalSnapshot, HistoryChange, Retry, StateChange,
+    Backup, BackupChange, FailureKind, FinalSnapshot, HistoryChange, IdVerdict, Retry, StateChange,
     TablesChange,
 };
 pub use effect::{Cast, Deadline, Effect};

@@ -113,6 +113,7 @@ mod tests {
             call: Blob::EMPTY,
             has_or_else: false,
             wants_result: false,
+            options: None,
             is_on_probation: false,
             forgotten: Vec::new(),
         }

@@ -15,7 +15,8 @@ pub struct Schema {
     pub kind: ActorKind,
     /// The latest schema version of its states that the release can read.
     pub version: u32,
-    /// A hash of the names of its calls.
+    /// A hash of the names of its calls and of their arguments. Release 0.2.19 hashes only the
+    /// former, so beside it a type with arguments counts as mixed.
     pub calls: u32,
 }
 

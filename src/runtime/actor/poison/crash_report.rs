@@ -7,21 +7,15 @@ use crate::error::Crash;
 use crate::log::{one_line, warn};
 use crate::protocol::types::NodeName;
 
-/// Logs and returns the crash report of the actor `key`: all `nodes` died while they held the
-/// request `asked`. The log line is not rate-limited, since few calls crash their nodes.
-pub(crate) fn report(
-    node: &NodeName,
-    kind: &str,
-    key: &str,
-    (nodes, asked): (&str, &[u8]),
-) -> Crash {
-    let crash = crash(kind, key, nodes, asked);
-    let (key, text) = (one_line(key), one_line(&crash.to_string()));
+/// Logs the report. The line is not rate-limited, since few calls crash their nodes.
+pub(super) fn log(node: &NodeName, crash: &Crash) {
+    let key = one_line(&crash.logged_key());
+    let text = one_line(&crash.to_string());
     warn!(target: "statekeeper::crash", %node, %key, "{text}");
-    crash
 }
 
-fn crash(kind: &str, key: &str, nodes: &str, asked: &[u8]) -> Crash {
+/// The reason of the report, if all its nodes died while they held the request `asked`.
+pub(super) fn reason(asked: &[u8]) -> String {
     let call = match Operation::read(asked) {
         Some(Operation::Sends) => "the call of a send".to_owned(),
         Some(Operation::Job(_)) => "the call of a job".to_owned(),
@@ -42,14 +36,7 @@ fn crash(kind: &str, key: &str, nodes: &str, asked: &[u8]) -> Crash {
         )
         | None => "this request".to_owned(),
     };
-    let reason =
-        format!("each of these processes ended while it had {call}; no other node gets it");
-    Crash {
-        kind: kind.to_owned(),
-        key: key.to_owned(),
-        node: nodes.to_owned(),
-        reason,
-    }
+    format!("each of these processes ended while it had {call}; no other node gets it")
 }
 
 #[cfg(test)]
@@ -61,7 +48,7 @@ mod tests {
     use crate::protocol::shard::requests;
 
     #[test]
-    fn the_report_names_the_actor_the_nodes_and_the_call_but_not_its_contents() {
+    fn the_report_names_the_call_but_not_its_contents() {
         #[derive(Serialize, Deserialize)]
         enum Call {
             Stop,
@@ -73,11 +60,8 @@ mod tests {
         struct Add(u64);
 
         let reason = |request: crate::protocol::engine::Request| {
-            let crash = crash("shop", "bob", "a@h, b@h", request.call());
-            let text = crash.to_string();
-            let reason = text.strip_prefix(
-                "shop 'bob' on a@h, b@h crashed: each of these processes ended while it had ",
-            );
+            let text = reason(request.call());
+            let reason = text.strip_prefix("each of these processes ended while it had ");
             let reason = reason.and_then(|text| text.strip_suffix("; no other node gets it"));
             reason.expect("it begins and ends so").to_owned()
         };

@@ -127,8 +127,9 @@ impl Live {
         message: &Candidate,
     ) -> Result<bool, NotRun> {
         let report = |nodes: &str| {
-            let (key, asked) = (instance.shown_key(), (nodes, request.call()));
-            crash_report::report(&this_node.name, hosting.name, key, asked)
+            let crash = instance.crash(hosting.name, nodes, crash_report::reason(request.call()));
+            crash_report::log(&this_node.name, &crash);
+            crash
         };
         let Some((turn, evidence)) = self.await_turn(this_node, message, report).await? else {
             return Ok(false);

@@ -144,7 +144,7 @@ impl ActorSlot {
 
     fn log_stuck(&self, kind: &str, time: Duration) {
         let node = &self.shard.this_node.name;
-        let key = one_line(self.instance.shown_key());
+        let key = one_line(&self.instance.logged_key());
         let method = self.instance.usage.running();
         warn!(%node, method, "a handler of {kind} '{key}' has held its thread for {time:.0?}, far longer than usual, and calls to its actor time out; look for an endless loop");
     }

@@ -26,6 +26,7 @@ use ractor::{ActorCell, ActorId};
 use slab::Slab;
 use tokio::sync::oneshot;
 
+use crate::call::key_privacy::Audience;
 use crate::call::method_meter::PERIOD;
 use crate::log::{debug, error, info};
 use crate::protocol::SHARDS;
@@ -567,7 +568,7 @@ impl Driver {
         let Some(verdict) = self.actors.ended(actor, abnormal) else {
             return;
         };
-        info!(node = %self.shared.name, key = self.shared.shown_key(&key), "server.exit {verdict:?}");
+        info!(node = %self.shared.name, key = &*self.shared.key_for(Audience::Log, &key), "server.exit {verdict:?}");
         self.step(Input::Exited {
             key: key.clone(),
             gen_,
@@ -698,11 +699,11 @@ impl Driver {
             }
 
             Effect::Broken(what) => {
-                let what = shared.this_node.secret_keys.shown_diagnostic(&what);
+                let what = shared.this_node.key_policy.logged_diagnostic(&what);
                 error!(node = %shared.name, part = shard, "broken invariant: {what}")
             }
             Effect::Refused { from, reason } => {
-                let reason = shared.this_node.secret_keys.shown_diagnostic(&reason);
+                let reason = shared.this_node.key_policy.logged_diagnostic(&reason);
                 shared.network.refused(&from, &reason);
             }
         }

@@ -279,7 +279,6 @@ fn a_retry_runs_once_through_any_node_and_never_gets_the_reply_of_another_user()
             (status, reply),
             "{user}: {line}"
         );
-        assert_eq!(response.header("idempotency-key-reused"), None);
     }
     assert_eq!(
         with_key("bob", "DELETE /wallet/joint")
@@ -309,12 +308,7 @@ fn a_reused_key_executes_nothing() {
     let other = with_key("ann", r#"POST /wallet/a/deposit {"cents":6}"#);
     let site = start();
     site.send(&first);
-    assert_eq!(
-        site.send(&other).header("idempotency-key-reused"),
-        Some("true")
-    );
-    assert_eq!(site.answer(&other), (200, json!(5)));
-    // The reply of the first call would contradict the schema of this method.
+    problem(site.answer(&other), (422, "key_reused", "not_done"));
     let read = with_key("ann", "POST /wallet/a/events {}");
     problem(site.answer(&read), (422, "key_reused", "not_done"));
 

@@ -1,5 +1,4 @@
-//! Strict mode: unknown arguments and reused keys are refused, and a read stores no absent actor.
-//! Also the path of a bad argument, which a problem has in both modes.
+//! Unknown arguments, with the path of a bad one, and the rules that strict mode adds.
 
 use std::time::Duration;
 
@@ -94,9 +93,9 @@ fn with_key(line: &str) -> Request {
 }
 
 #[test]
-fn only_strict_mode_refuses_an_unknown_argument_wherever_it_stands() {
-    let strict = start(TypedApi::strict);
-    let lenient = start(|api| api);
+fn an_unknown_argument_is_refused_wherever_it_stands_unless_the_api_is_lenient() {
+    let strict = start(|api| api);
+    let lenient = start(TypedApi::lenient);
     for line in [
         r#"POST /deck/a/add {"cards":[],"typo":1}"#,
         r#"POST /deck/a/add {"cards":[],"typo":null}"#,
@@ -126,8 +125,7 @@ fn only_strict_mode_refuses_an_unknown_argument_wherever_it_stands() {
 
 #[test]
 fn a_field_that_is_only_serialized_is_unknown() {
-    let (_, problem) =
-        start(TypedApi::strict).ask(r#"POST /deck/a/add {"cards":[{"due_ms":1,"id":7}]}"#);
+    let (_, problem) = start(|api| api).ask(r#"POST /deck/a/add {"cards":[{"due_ms":1,"id":7}]}"#);
     assert_eq!(problem["field"], "cards[0].id");
 }
 
@@ -143,8 +141,8 @@ fn a_handler_that_a_read_calls_keeps_its_effects() {
 
 #[test]
 fn aliases_fields_that_are_not_serialized_and_the_keys_of_maps_are_known() {
-    let strict = start(TypedApi::strict);
-    let lenient = start(|api| api);
+    let strict = start(|api| api);
+    let lenient = start(TypedApi::lenient);
     for line in [
         r#"POST /mirror/a/set {"value":{"any":1},"price":5,"pin":7}"#,
         r#"POST /mirror/a/set {"value":null,"price":"5"}"#,
@@ -166,8 +164,8 @@ fn aliases_fields_that_are_not_serialized_and_the_keys_of_maps_are_known() {
 
 #[test]
 fn a_problem_has_the_path_of_the_bad_argument() {
-    let strict = start(TypedApi::strict);
-    let lenient = start(|api| api);
+    let strict = start(|api| api);
+    let lenient = start(TypedApi::lenient);
     let check = |site: &Site, line, field: &str| {
         let answer = site.ask(line);
         assert_eq!(answer.1["field"], field, "{line}: {}", answer.1);
@@ -204,7 +202,7 @@ fn a_problem_has_the_path_of_the_bad_argument() {
 }
 
 #[test]
-fn only_strict_mode_refuses_a_key_that_is_reused_for_another_request() {
+fn only_strict_mode_refuses_a_key_for_a_request_with_a_further_argument() {
     let strict = start(TypedApi::strict);
     let lenient = start(|api| api);
     let set = |body: &str| with_key(&format!("POST /mirror/a/set {body}"));
@@ -213,19 +211,21 @@ fn only_strict_mode_refuses_a_key_that_is_reused_for_another_request() {
     assert_eq!(strict.answer(&first), reply);
     for body in [
         r#"{"value":{"a":2,"b":1},"pin":7}"#,
-        // These two are serialized like the first call.
         r#"{"value":{"a":1,"b":2},"pin":8}"#,
         r#"{"value":{"a":1,"b":2},"pin":7,"city":null}"#,
     ] {
         let answer = strict.answer(&set(body));
         assert_eq!(answer.0, 422, "{body}");
         problem(answer, (422, "key_reused", "not_done"));
-        assert_eq!(lenient.answer(&set(body)), reply, "{body}");
+        assert_eq!(
+            lenient.answer(&set(body)) == reply,
+            body.contains("city"),
+            "{body}"
+        );
     }
     for site in [&strict, &lenient] {
         let retry = set(r#"{ "pin": 7, "value": { "b": 2, "a": 1 } }"#);
         assert_eq!(site.answer(&retry), reply);
-        assert_eq!(site.send(&retry).header("idempotency-key-reused"), None);
         let state = site
             .runtime
             .block_on(site.node.actor::<Mirror>("a").state());

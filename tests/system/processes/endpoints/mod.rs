@@ -5,4 +5,5 @@ mod dashboard;
 mod erlang;
 mod notes;
 mod own_routes;
+mod rules;
 mod web;

@@ -330,6 +330,7 @@ impl Sends {
                 None => Some(call.clone()),
             },
             ignores_failure: false,
+            options: None,
             result_at: wants_result.then_some((1, 2)),
             call,
         };

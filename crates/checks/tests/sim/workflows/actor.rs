@@ -8,6 +8,7 @@ use statekeeper_protocol::attempts::{Candidate, Evidence};
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::dedup::DEDUP_WINDOW_LEN;
+use statekeeper_protocol::dedup::Fingerprint;
 use statekeeper_protocol::engine::{Ran, Request};
 use statekeeper_protocol::jobs::{JobChange, JobDecision, JobReply, JobRequest, RetryPolicy};
 use statekeeper_protocol::memory::{MemoryLedger, NoHeadroom};
@@ -15,6 +16,7 @@ use statekeeper_protocol::sends::{
     Collect, Collected, Committed, Delivery, NUMBERS_PER_MS, ReceiptOutcome, Screening, SendChange,
     SendOutcome, SendReply, SendRequest, SendState, Settlement,
 };
+use statekeeper_protocol::shard::IdVerdict;
 use statekeeper_protocol::shard::{Backup, BackupChange, FailureKind, PendingWrite, Retry};
 use statekeeper_protocol::types::{Epoch, Key, is_page};
 
@@ -160,14 +162,17 @@ impl Actor {
         {
             cx.wake_courier(false);
         }
-        if let Some(retry) = self.backup.deduplicate(request) {
+        let verdict = self
+            .backup
+            .screen(request, Fingerprint::default, || cx.now_ms);
+        if let IdVerdict::Duplicate(retry) = verdict {
             cx.count("duplicates");
             let reply = match retry {
                 Retry::Replied(reply) => reply,
                 Retry::Executed | Retry::Failed => Failure::Forgotten.outcome(),
                 Retry::Unknown => return Turn::Done(Ran::Unknown),
             };
-            let data = self.backup.renew_id(request, || cx.now_ms);
+            let data = self.backup.renew_id(request);
             return Turn::Done(Ran::Done { reply, data });
         }
         self.prepare_for_failures(cx);

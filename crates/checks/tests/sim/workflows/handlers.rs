@@ -311,6 +311,7 @@ fn new_send(to: Key, call: Call, cx: &mut Context<'_>) -> (QueuedSend, OnFailure
         or_else: or_else.as_ref().map(encode),
         result_at: (on_failure == OnFailure::Result).then_some((0, 1)),
         ignores_failure: on_failure == OnFailure::Ignore,
+        options: None,
     };
     (send, on_failure)
 }

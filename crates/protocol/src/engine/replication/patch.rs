@@ -101,7 +101,7 @@ impl Patch {
 mod tests {
     use super::*;
     use crate::codec;
-    use crate::dedup::{DEDUP_WINDOW_LEN, DedupWindow, Ids, REMEMBERED_IDS};
+    use crate::dedup::{DEDUP_WINDOW_LEN, DedupWindow, Ids};
     use crate::snapshot::{Snapshot, SnapshotContent};
     use crate::types::{ActorKind, Epoch, RequestId};
 
@@ -109,6 +109,7 @@ mod tests {
     #[test]
     fn the_old_ids_and_replies_of_clients_are_not_sent_with_each_call() {
         const CALLS: usize = 4_000;
+        const EARLIER: usize = 15_000;
         let mut dedup = DedupWindow::default();
         let mut call = |n: usize| {
             let once = Some(RequestId(n as u128 * 0x9e37_79b9_7f4a_7c15));
@@ -127,9 +128,9 @@ mod tests {
             codec::write(&snapshot, &mut written).expect("it serializes");
             written
         };
-        let mut before = (0..REMEMBERED_IDS).map(&mut call).last().expect("many");
+        let mut before = (0..EARLIER).map(&mut call).last().expect("many");
         let mut sent = 0;
-        for n in REMEMBERED_IDS..REMEMBERED_IDS + CALLS {
+        for n in EARLIER..EARLIER + CALLS {
             let now = call(n);
             let delta = Delta::between(&before, &now);
             assert_eq!(delta.apply(&before).as_ref(), Some(&now));

@@ -17,7 +17,7 @@
 //!   a later generation.
 //! - *A tombstone has a grace period*, since it remembers the requests of clients: a first attempt
 //!   may arrive minutes after its retry. The retention is the time to live of their ids,
-//!   `REMEMBERED_MS` in `dedup/old_ids.rs`.
+//!   `REMEMBERED_MS` in `dedup/client_id.rs`.
 //! - *Views keep coming.* The view does not change by itself while no node joins or leaves, so a
 //!   member with tombstones requests a new view periodically. A cluster that deletes a million
 //!   sessions a day must not remember them for ever.

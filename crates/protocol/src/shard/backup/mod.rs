@@ -21,23 +21,26 @@ use std::sync::LazyLock;
 
 use smol_str::SmolStr;
 
-use super::super::attempts::{AttemptLog, Evidence, MessageId};
-use super::super::blob::{self, Blob, Raw};
-use super::super::codec::UnknownFields;
-use super::super::dead_letters::{self, DeadLetterMode, DeadLetters, FailedWork, StoredDeadLetter};
-use super::super::dedup::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, is_long};
-use super::super::defect::{Defect, Planted};
-use super::super::engine::Request;
-use super::super::history::StoredHistory;
-use super::super::jobs::{JobChange, JobTable};
-use super::super::sends::{QueuedSend, SendChange, SendState};
-use super::super::snapshot::{self, BACKUP_BYTES_MAX, Snapshot, SnapshotContent, SnapshotRef};
-use super::super::tables::StoredTable;
-use super::super::timer::StoredTimer;
-use super::super::types::RequestId;
-use super::requests;
 use super::schedule::{self, Schedule, TimerChange, TimerOutcome};
+use crate::attempts::{AttemptLog, Evidence, MessageId};
+use crate::blob::{self, Blob, Raw};
+use crate::codec::UnknownFields;
+use crate::dead_letters::{self, DeadLetterMode, DeadLetters, FailedWork, StoredDeadLetter};
+use crate::dedup::{
+    DEDUP_WINDOW_LEN, DedupResult, DedupWindow, ENTRY_BYTES_MAX, Fingerprint, IdDetails, IdWindow,
+    Ids, is_long,
+};
+use crate::defect::{Defect, Planted};
+use crate::engine::Request;
+use crate::history::StoredHistory;
+use crate::jobs::{JobChange, JobTable};
 use crate::limit::LimitError;
+use crate::sends::{QueuedSend, SendChange, SendState};
+use crate::shard::requests;
+use crate::snapshot::{self, BACKUP_BYTES_MAX, Snapshot, SnapshotContent, SnapshotRef};
+use crate::tables::StoredTable;
+use crate::timer::StoredTimer;
+use crate::types::RequestId;
 
 /// From this size in bytes, a state shares the memory of its serialized backup.
 const SHARED_FROM: usize = 1_024;
@@ -54,6 +57,8 @@ pub struct Backup {
     optional: Option<Box<OptionalFields>>,
     /// The outcome of the first timer, if the current request fires it.
     fired: Option<TimerOutcome>,
+    /// The latest client id that [`screen`](Self::screen) has admitted, and its details.
+    admitted: Option<Box<(RequestId, IdDetails)>>,
     /// The version, as the shard will count it.
     ver: u64,
     /// Whether the dedup window has requests that the shard has not seen. They changed nothing.
@@ -106,6 +111,8 @@ pub struct BackupChange {
     pub tables: Option<Box<TablesChange>>,
     /// The next dead letters, if an operator or an import replaces them.
     pub dead_letters: Option<Box<DeadLetters>>,
+    /// If the request delivers a send with an id: that id, and the reply of its handler.
+    pub id_of_send: Option<Box<(RequestId, Blob)>>,
 }
 
 /// The next tables of an actor, and the sends to the pages of their journals.
@@ -147,6 +154,19 @@ pub enum Retry {
     Failed,
     /// The request may have been executed.
     Unknown,
+}
+
+/// What an actor does with a request, as far as its ids decide that.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum IdVerdict {
+    /// The request runs.
+    New,
+    /// The request is a retry.
+    Duplicate(Retry),
+    /// Another call had its id, and got this reply.
+    Reused(Blob),
+    /// The request is refused, since the actor has no capacity for its id.
+    Full,
 }
 
 /// How a request failed.
@@ -219,6 +239,7 @@ impl Backup {
             timers: Schedule::new(timer, named_timers),
             optional: (optional != OptionalFields::default()).then(|| Box::new(optional)),
             fired: None,
+            admitted: None,
             ver,
             has_unversioned_requests: false,
             needs_version: false,
@@ -307,14 +328,65 @@ impl Backup {
         self.known(ids).or_else(|| self.known(of_node()?))
     }
 
-    /// Renews the client id of a [duplicate](Self::deduplicate): see `dedup/old_ids.rs`. Returns
-    /// the new version of the backup, if that was due and the backup has capacity.
-    pub fn renew_id(&mut self, request: &Request, now_ms: impl Fn() -> u64) -> Option<Blob> {
-        let once = request
-            .ids()
-            .once
-            .filter(|_| self.dedup.has_expiring_ids())?;
-        if !self.dedup.renew(once, now_ms()) {
+    /// Starts the rules for client ids that all members must know, with the window of the actor's
+    /// type. `window` is asked until it has one.
+    #[inline]
+    pub fn start_id_window(&mut self, window: impl FnOnce() -> Option<IdWindow>) {
+        if !self.dedup.has_id_window()
+            && let Some(window) = window()
+        {
+            self.dedup.set_id_window(window);
+        }
+    }
+
+    /// [Deduplicates](Self::deduplicate) a request, and applies the rules for its client id. The
+    /// dedup window stores the fingerprint with the reply.
+    #[inline]
+    pub fn screen(
+        &mut self,
+        request: &Request,
+        fingerprint: impl FnOnce() -> Fingerprint,
+        now_ms: impl Fn() -> u64,
+    ) -> IdVerdict {
+        match request.ids().once {
+            Some(once) => self.screen_id(request, once, &fingerprint(), now_ms()),
+            None => self
+                .deduplicate(request)
+                .map_or(IdVerdict::New, IdVerdict::Duplicate),
+        }
+    }
+
+    fn screen_id(
+        &mut self,
+        request: &Request,
+        once: RequestId,
+        fingerprint: &Fingerprint,
+        now_ms: u64,
+    ) -> IdVerdict {
+        self.dedup.advance_clock(now_ms);
+        self.dedup.forget_old_failures(now_ms);
+        match self.deduplicate(request) {
+            Some(Retry::Replied(first)) if self.dedup.is_reused(request.ids(), fingerprint) => {
+                IdVerdict::Reused(first)
+            }
+            Some(retry) => IdVerdict::Duplicate(retry),
+            None if !self.dedup.has_id_window() => IdVerdict::New,
+            None if self.dedup.is_full() && request.id_origin.stamp().is_none() => IdVerdict::Full,
+            None => {
+                let admitted = (once, IdDetails::new(request.id_origin, fingerprint, now_ms));
+                match &mut self.admitted {
+                    Some(earlier) => **earlier = admitted,
+                    None => self.admitted = Some(Box::new(admitted)),
+                }
+                IdVerdict::New
+            }
+        }
+    }
+
+    /// Renews the client id of a [duplicate](Self::screen): see `dedup/old_ids.rs`. Returns the new
+    /// version of the backup, if that was due and the backup has capacity.
+    pub fn renew_id(&mut self, request: &Request) -> Option<Blob> {
+        if !self.dedup.renew(request.ids().once?) {
             return None;
         }
         let data = self.encode(&self.dedup).ok()?;
@@ -322,11 +394,6 @@ impl Backup {
         self.ver += 1;
         self.share(&data);
         Some(data)
-    }
-
-    /// Whether a [duplicate](Self::deduplicate) has another call than the request with its id.
-    pub fn is_reused(&self, request: &Request) -> bool {
-        self.dedup.is_reused(request.ids())
     }
 
     /// The timers, the next one first.
@@ -543,9 +610,22 @@ impl Backup {
         if self.dedup.has_expiring_ids() {
             self.dedup.advance_clock(now_ms());
         }
-        self.dedup
-            .remember(request.ids(), reply, self.dedup_len.into());
+        self.remember(request.ids(), reply);
         self.has_unversioned_requests = true;
+    }
+
+    fn remember(&mut self, ids: Ids, reply: &[u8]) {
+        match self
+            .admitted
+            .as_deref()
+            .filter(|(id, _)| ids.once == Some(*id))
+        {
+            Some((_, details)) => {
+                self.dedup
+                    .remember_with(ids, details, reply, self.dedup_len.into())
+            }
+            None => self.dedup.remember(ids, reply, self.dedup_len.into()),
+        }
     }
 
     /// By how many bytes this reply would grow the dedup window, where it may evict others. This
@@ -594,7 +674,7 @@ impl Backup {
     pub fn final_snapshot(&self, now_ms: impl Fn() -> u64) -> Option<FinalSnapshot> {
         let data = if self.dedup.has_expiring_ids() {
             let mut dedup = self.dedup.clone();
-            dedup.advance_clock(now_ms());
+            dedup.expire_idle(now_ms());
             self.encode(&dedup)
         } else {
             self.has_unversioned_requests
@@ -705,6 +785,7 @@ impl Backup {
             history,
             tables,
             dead_letters: _,
+            id_of_send,
         } = changes;
         let mut schedule = None;
         if self.fired.is_some() || !timers.is_empty() {
@@ -759,7 +840,6 @@ impl Backup {
         let of_state = state.as_ref().map_or(0, |state| state.len());
         let of_timers = schedule.as_ref().unwrap_or(&self.timers).weight();
         let of_reply = if is_remembered { reply.len() } else { 0 };
-        let of_dedup = self.dedup.weight_with(of_reply);
         let of_sends = self.send_state().map_or(0, SendState::weight) + send_change.growth();
         let of_rest = jobs.as_ref().unwrap_or(self.jobs()).weight()
             + self.attempts().weight()
@@ -775,14 +855,28 @@ impl Backup {
             Some(change) => StoredTable::weight(&change.next) + change.send_change.growth(),
             None => StoredTable::weight(self.tables()),
         };
-        let len = of_state + of_timers + of_sends + of_dedup + of_rest + of_history + of_tables;
-        blob::check_length(len + of_dead_letters, BACKUP_BYTES_MAX)?;
         if self.dedup.has_expiring_ids() {
             self.dedup.advance_clock(now_ms());
         }
+        let of_dedup = self.dedup.weight_with(of_reply)
+            + self
+                .admitted
+                .as_ref()
+                .map_or(0, |admitted| admitted.1.bytes().len())
+            + id_of_send
+                .as_ref()
+                .map_or(0, |sent| ENTRY_BYTES_MAX + sent.1.len());
+        let len = of_state + of_timers + of_sends + of_dedup + of_rest + of_history + of_tables;
+        blob::check_length(len + of_dead_letters, BACKUP_BYTES_MAX)?;
         if is_remembered {
-            self.dedup
-                .remember(request.ids(), reply, self.dedup_len.into());
+            self.remember(request.ids(), reply);
+        }
+        if let Some((id, reply)) = id_of_send.as_deref() {
+            let ids = Ids {
+                once: Some(*id),
+                ..Ids::default()
+            };
+            self.remember(ids, reply);
         }
         self.fired = None;
         if state.is_none() {
@@ -902,297 +996,4 @@ impl Backup {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::dedup::Issuer;
-    use crate::defect::breaks;
-    use crate::delta::Delta;
-    use crate::types::NodeId;
-
-    fn now_ms() -> u64 {
-        1_700_000_000_000
-    }
-
-    fn without_id() -> Request {
-        requests::plain(Blob::from(&[0]))
-    }
-
-    fn with_id(id: u128) -> Request {
-        let payload = [&<[u8; 16]>::from(RequestId(id))[..], &[0]].concat();
-        Request {
-            once: true,
-            ..requests::plain(payload.into())
-        }
-    }
-
-    /// Commits a request with this client id, which changes the state.
-    fn commit(backup: &mut Backup, id: u128, reply: &[u8]) -> Request {
-        let request = with_id(id);
-        let change = StateChange::State(Blob::from(&id.to_le_bytes()));
-        let written = backup.write(&request, reply, change, Vec::new(), now_ms);
-        assert!(written.is_ok_and(|data| data.is_some()));
-        request
-    }
-
-    /// The backup of an actor that has evicted the replies to its first two requests, and those
-    /// requests.
-    fn called_often() -> (Backup, [Request; 2]) {
-        let mut backup = Backup::read(&[], 0).expect("it is new");
-        let (answer, failure) = ([0, 5], [1, 5]);
-        let first = [(1, &answer), (2, &failure)].map(|(id, reply)| commit(&mut backup, id, reply));
-        for id in 3..400 {
-            commit(&mut backup, id, &answer);
-        }
-        (backup, first)
-    }
-
-    #[test]
-    fn a_retry_whose_reply_is_evicted_learns_how_the_call_ended() {
-        let (backup, first) = called_often();
-        let known = first.map(|request| backup.deduplicate(&request));
-        assert_eq!(known, [Some(Retry::Executed), Some(Retry::Failed)]);
-    }
-
-    #[test]
-    fn a_restore_forgets_the_old_and_the_latest_client_ids() {
-        let (mut backup, _) = called_often();
-        backup.forget_client_ids();
-        let after = commit(&mut backup, 400, &[0]);
-        assert!((1..400).all(|id| backup.deduplicate(&with_id(id)).is_none()));
-        assert!(backup.deduplicate(&after).is_some());
-    }
-
-    #[test]
-    fn client_ids_expire_also_when_an_actor_is_passivated() {
-        let (mut backup, [request, _]) = called_often();
-        // As if the latest call had been long ago.
-        backup.dedup.advance_clock(1);
-        let FinalSnapshot { data, ver } = backup
-            .final_snapshot(now_ms)
-            .expect("there is something to forget");
-        let mut passivated = Backup::read(&data, ver).expect("it is whole");
-        assert_eq!((ver, passivated.dedup.has_expiring_ids()), (399, false));
-        let mut active = backup.dedup.clone();
-        assert!(active.has_expiring_ids());
-        active.advance_clock(now_ms());
-        assert_eq!(active, passivated.dedup);
-        // The entries stay, and only they identify a retry now.
-        let known = passivated.dedup.lookup(request.ids(), Planted::NONE);
-        assert_eq!(known, DedupResult::New);
-        commit(&mut passivated, 400, b"");
-        assert!(
-            passivated.dedup.has_expiring_ids(),
-            "the 33rd reply from the end"
-        );
-    }
-
-    #[test]
-    fn an_erasure_evicts_only_the_chosen_replies_and_keeps_their_ids() {
-        let ids_in = |data: &[u8]| Vec::from_iter(snapshot::replies(data).map(|(id, _)| id));
-        let (mut backup, _) = called_often();
-        let all = ids_in(&backup.encode(&backup.dedup).expect("it fits"));
-        assert!(all.len() > 2 * DEDUP_WINDOW_LEN, "some replies are old");
-        let (kept, erased): (Vec<RequestId>, Vec<_>) = all.iter().partition(|id| id.0 % 3 == 0);
-        backup.evict_replies(&erased);
-        let data = backup.encode(&backup.dedup).expect("it fits");
-        assert_eq!(ids_in(&data), kept);
-        assert_eq!(
-            Backup::read(&data, 0).expect("it is whole").dedup,
-            backup.dedup
-        );
-        for id in all {
-            let known = backup.deduplicate(&with_id(id.0)).expect("its id is kept");
-            assert_eq!(known == Retry::Executed, erased.contains(&id));
-        }
-    }
-
-    #[test]
-    fn an_id_lasts_with_its_reply_for_as_long_as_it_is_retried() {
-        for calls_between in [0, 1, 2_000] {
-            let (mut backup, _) = called_often();
-            let (retried, other) = (with_id(360), with_id(361));
-            let mut ids = 1_000..;
-            let mut renewals = 0;
-            for minute in 1..=30 {
-                let now = || now_ms() + minute * 60_000;
-                let count = if minute == 30 { 640 } else { calls_between };
-                let retry = backup.deduplicate(&retried).expect("its id is kept");
-                assert!(calls_between > 1 || retry == Retry::Replied(Blob::from(&[0, 5])));
-                if let Some(data) = backup.renew_id(&retried, now) {
-                    backup = Backup::read(&data, backup.ver()).expect("it is whole");
-                    renewals += 1;
-                }
-                for id in ids.by_ref().take(count) {
-                    let written =
-                        backup.write(&with_id(id), &[0], StateChange::None, Vec::new(), now);
-                    written.expect("it fits");
-                }
-            }
-            assert!((1..=15).contains(&renewals), "{renewals}");
-            assert!(backup.deduplicate(&retried).is_some());
-            assert!(calls_between < 2_000 || backup.deduplicate(&other).is_none());
-        }
-    }
-
-    #[test]
-    fn an_erasure_makes_one_version_even_if_it_finds_no_reply() {
-        breaks(Defect::ErasureWithoutVersion, |planted| {
-            let mut backup = Backup::read(&[], 0)
-                .expect("it is new")
-                .for_checks(1, planted);
-            backup.evict_replies(&[RequestId(1)]);
-            let mut makes_version = || {
-                let written =
-                    backup.write_with(&without_id(), b"", BackupChange::default(), now_ms);
-                written.expect("it fits").is_some()
-            };
-            [makes_version(), makes_version()] == [true, false]
-        });
-    }
-
-    #[test]
-    fn a_long_reply_to_a_read_takes_no_memory() {
-        let (mut backup, _) = called_often();
-        let request = Request {
-            id: Some(RequestId(1_000)),
-            ..without_id()
-        };
-        let before = backup.dedup.clone();
-        let mut read = |len| {
-            let reply = vec![0; len];
-            let written = backup.write(&request, &reply, StateChange::None, Vec::new(), now_ms);
-            assert_eq!(written, Ok(None));
-            backup.dedup == before
-        };
-        let short = (1..).take_while(|len| !is_long(*len)).last();
-        let short = short.expect("some replies are short");
-        assert!(read(short + 1));
-        assert!(!read(short));
-    }
-
-    #[test]
-    fn one_changed_letter_of_a_megabyte_costs_a_kilobyte_whoever_calls() {
-        let mut backup = Backup::read(&[], 0).expect("it is new");
-        let mut text: Vec<u8> = (0..250_000_u32)
-            .flat_map(|n| n.wrapping_mul(0x9e37_79b9).to_le_bytes())
-            .collect();
-        let (mut before, mut issuer) = (None, Issuer::new(&NodeId::new("a@h", 1), 0));
-        for n in 0..100 {
-            text[n * 9_999] ^= 1;
-            let mut request = match n % 2 {
-                0 => without_id(),
-                _ => with_id(n as u128),
-            };
-            // These requests come from the clients of another node.
-            request.id = (n % 4 < 2).then(|| issuer.issue());
-            let timer = StoredTimer::new(n as u64, 1, Blob::EMPTY);
-            let (state, timer) = (Blob::from(&text[..]), vec![TimerChange::Set(timer)]);
-            let written =
-                backup.write(&request, b"reply", StateChange::State(state), timer, now_ms);
-            let data = written.expect("it has room").expect("it has changed");
-            if let Some(before) = before.replace(data.clone()) {
-                let sent = Delta::between(&before, &data).len();
-                assert!(sent < 1_500, "{sent} bytes for call {n}");
-            }
-        }
-    }
-
-    #[test]
-    fn what_a_later_release_has_added_to_a_state_stays_until_the_state_ends() {
-        let mut backup = Backup::read(&[], 0).expect("it is new");
-        commit(&mut backup, 1, b"");
-        let data = backup.encode(&backup.dedup).expect("it has room");
-        let added = [&data, &b"\0\0\0\0\0\0\0more fields"[..]].concat();
-        let mut backup = Backup::read(&added, 1).expect("it is whole");
-        commit(&mut backup, 2, b"");
-        let written = backup.encode(&backup.dedup).expect("it has room");
-        assert!(written.ends_with(b"more fields"));
-        let request = without_id();
-        let deleted = backup.write(&request, b"", StateChange::Deleted, Vec::new(), now_ms);
-        let written = deleted.expect("it has room").expect("it has changed");
-        assert!(!written.ends_with(b"more fields"));
-    }
-
-    #[test]
-    fn an_owner_whose_clock_is_behind_sets_the_next_round_by_the_clock_of_the_home() {
-        let (mut backup, hour) = (Backup::read(&[], 0).expect("it is new"), 3_600_000);
-        let timer = StoredTimer {
-            name: "rounds".into(),
-            every: 500,
-            ..StoredTimer::new(hour, 500, Blob::EMPTY)
-        };
-        let (state, timers) = (
-            StateChange::State(Blob::EMPTY),
-            vec![TimerChange::Set(timer)],
-        );
-        backup
-            .write(&without_id(), b"", state, timers, || 0)
-            .expect("it has room");
-        let request = requests::timer(hour, hour + 30);
-        backup.due_timer(&request);
-        backup.end_timer();
-        backup.fail(&request, b"", FailureKind::Final, "", || 530);
-        assert_eq!(backup.timers()[0].due, hour + 500);
-    }
-
-    #[test]
-    fn a_timer_that_stays_due_is_not_fired_again_at_once() {
-        let mut backup = Backup::read(&[], 0).expect("it is new");
-        let timer = StoredTimer {
-            name: "retried".into(),
-            ..StoredTimer::new(500, 500, Blob::EMPTY)
-        };
-        let (state, timers) = (
-            StateChange::State(Blob::EMPTY),
-            vec![TimerChange::Set(timer)],
-        );
-        assert!(
-            backup
-                .write(&without_id(), b"", state, timers, || 0)
-                .is_ok()
-        );
-        let after = |fired| backup.next_timer_request(&requests::timer(fired, 600));
-        assert_eq!(
-            (after(499), after(500)),
-            (Some(requests::timer(500, 600)), None)
-        );
-
-        let request = requests::timer(500, 600);
-        backup.due_timer(&request);
-        backup.set_evidence(
-            &MessageId::Timer("retried".into(), 500),
-            Evidence::default(),
-            600,
-        );
-        assert!(
-            backup
-                .fail(&request, b"", FailureKind::Transient, "", || 600)
-                .is_some()
-        );
-        let timer = &backup.timers()[0];
-        assert_eq!((timer.due, timer.time()), (1_600, 500));
-    }
-
-    #[test]
-    fn a_timer_that_ends_frees_memory_for_the_state() {
-        let mut backup = Backup::read(&[], 0).expect("it is new");
-        let timers = vec![TimerChange::Set(StoredTimer::new(500, 500, Blob::EMPTY))];
-        let state = StateChange::State(Blob::EMPTY);
-        let written = backup.write(&without_id(), b"", state, timers, || 0);
-        assert!(written.is_ok());
-        let grown = StateChange::State(Blob::from(b"more"));
-        assert_eq!(backup.growth(&grown, &[]), 4);
-        backup.due_timer(&requests::timer(500, 500));
-        backup.end_timer();
-        assert_eq!(backup.growth(&grown, &[]), 0);
-    }
-
-    #[test]
-    fn a_deleted_actor_still_knows_what_clients_asked() {
-        let (mut backup, first) = called_often();
-        let request = without_id();
-        let deleted = backup.write(&request, b"", StateChange::Deleted, Vec::new(), now_ms);
-        assert!(deleted.is_ok_and(|data| data.is_some()));
-        assert!(first.iter().all(|it| backup.deduplicate(it).is_some()));
-    }
-}
+mod tests;
