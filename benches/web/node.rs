@@ -94,7 +94,7 @@ async fn authorize(access: Access) -> Result<Grant, Denial> {
 
 fn main() -> std::process::ExitCode {
     app::main(async |options| {
-        let api = |path| TypedApi::new(path).strict().authorize(authorize);
+        let api = |path| TypedApi::new(path).authorize(authorize);
         let durable = api("/durable").expose_durable::<Player>();
         let default = api("/actors")
             .expose::<Player>()

@@ -96,8 +96,9 @@ impl KeyPolicy {
         self.privacy(key.kind()).logged_text(text, key.name())
     }
 
-    /// Truncates a text of the protocol at the first key that the log must not have. Such a text has
-    /// keys in their `Debug` form: eight hexadecimal digits for the type, a slash, and the name.
+    /// Truncates a text of the protocol at the first key that the log must not have. Such a text
+    /// has keys in their `Debug` form: eight hexadecimal digits for the type, a slash, and the
+    /// name.
     pub(crate) fn logged_diagnostic(&self, text: &str) -> String {
         let is_hidden = |slash: &usize| {
             let digits = slash

@@ -32,11 +32,12 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The method of a call that is no variant of its type, or whose type is no enum.
 const OTHER: &str = "other";
 
-/// The constants of an actor type that its meter needs.
+/// The constants of an actor type that its meter and its clients need.
 #[derive(Debug)]
 pub(crate) struct TypeSpec {
     pub(crate) name: &'static str,
     pub(crate) key_privacy: KeyPrivacy,
+    pub(crate) id_window: Duration,
     pub(crate) methods: fn() -> &'static [&'static str],
 }
 
@@ -268,6 +269,7 @@ mod tests {
         let meter = TypeMeter::new(&TypeSpec {
             name: "account",
             key_privacy: KeyPrivacy::Hashed,
+            id_window: Duration::ZERO,
             methods: || &["pay"],
         });
         TypeMeters::new([(ActorKind(1), Arc::new(meter))].into())

@@ -4,7 +4,7 @@
 //! handler of such a call passes the restriction on to its own calls. Its handles refuse casts,
 //! deletions and the methods that take `&mut self`. They cannot tell whether the call of a
 //! `GenServer` writes, so the actor also rolls back a read-only call that has changed anything.
-//! `init` is exempt, since a read creates its actor.
+//! `init` is exempt, since a read may create its actor.
 
 use std::cell::Cell;
 use std::future::poll_fn;

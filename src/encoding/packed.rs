@@ -81,8 +81,8 @@ pub(crate) fn ordered_hash(mut value: &[u8]) -> u64 {
     take_hash(&mut value, HashRule::Ordered)
 }
 
-/// Like [`unordered_hash`], without the fields that are [empty](is_empty). So it stays when a struct
-/// gains a field with a default. Fingerprints store it, so it must never change.
+/// Like [`unordered_hash`], without the fields that are [empty](is_empty). So it stays when a
+/// struct gains a field with a default. Fingerprints store it, so it must never change.
 pub(crate) fn hash_without_empty_fields(mut value: &[u8]) -> u64 {
     take_hash(&mut value, HashRule::WithoutEmptyFields)
 }

@@ -81,6 +81,20 @@ impl Exception {
         matches!(&self.0, Cause::Exit(Term::Tuple(reason)) if reason.first().is_some_and(is_done))
     }
 
+    /// The exit reason as the log may show it. A tuple has only its first atoms, since the rest may
+    /// quote a key or an argument.
+    pub(super) fn logged_reason(&self) -> Term {
+        match self.clone().into_reason() {
+            Term::Tuple(reason) => {
+                let atoms = reason
+                    .into_iter()
+                    .take_while(|it| matches!(it, Term::Atom(_)));
+                Term::Tuple(atoms.collect())
+            }
+            reason => reason,
+        }
+    }
+
     /// Converts the exception into a process's exit reason.
     pub(super) fn into_reason(self) -> Term {
         match self.0 {

@@ -337,7 +337,8 @@ fn log_cast(names: &RegisteredNames, throttle: &Throttle, to: &Term, exception: 
     if !exception.is_done()
         && let Some(suppressed) = throttle.pass()
     {
-        let text = one_line(&format!("{} has failed: {exception:.500}", to.brief()));
-        warn!(node = %names.node.name(), suppressed, "a cast from Erlang to {text}");
+        let reason = exception.logged_reason();
+        let text = one_line(&format!("{} has failed: {reason:.500}", to.brief()));
+        warn!(node = %names.node.name(), suppressed, "a cast from Erlang to {text}; make it a call to see the whole error");
     }
 }

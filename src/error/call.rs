@@ -76,8 +76,8 @@ pub enum CallError {
         was_applied: bool,
     },
     /// The program has asked for something that cannot work: a change in a read, a durable call
-    /// without disks, an option that a [request](crate::ActorRequest) cannot honour, a bad name for a timer or a job, or more of those than an actor may have. Not
-    /// carried out.
+    /// without disks, an option that a [request](crate::ActorRequest) cannot honour, a bad name for
+    /// a timer or a job, or more of those than an actor may have. Not carried out.
     #[error("not carried out: {0}")]
     Invalid(String),
     /// A job has called its actor, although its attempt is no longer the latest. Not carried out.
@@ -154,8 +154,8 @@ pub enum CallError {
     ///   and one of this node's types.
     ///
     /// While the members differ in that way, the HTTP API and the shell also report it for a call
-    /// or an argument that their node does not know. For a type with methods or with `PUBLIC_CALLS`, it replaces
-    /// every `bad_call`.
+    /// or an argument that their node does not know. For a type with methods or with
+    /// `PUBLIC_CALLS`, it replaces every `bad_call`.
     ///
     /// If such a request has an `Idempotency-Key`, its outcome is `unknown`, since an upgraded node
     /// may have applied an earlier try. Nodes do not announce their routes. So a method or a type
@@ -346,9 +346,7 @@ fn with_nodes(nodes: &[NodeName]) -> String {
 
 /// The report of a crash, as a supervisor prints it. Its text has the key
 /// [as the log has it](crate::GenServer::LOG_KEYS).
-#[derive(
-    Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, thiserror::Error,
-)]
+#[derive(Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub struct Crash {
     /// The actor type.
@@ -373,6 +371,13 @@ impl Crash {
         } else {
             self.key.clone()
         }
+    }
+}
+
+/// Like the text, this has no key that the log must not have, since `unwrap` prints it.
+impl fmt::Debug for Crash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Crash").field(&self.to_string()).finish()
     }
 }
 

@@ -63,7 +63,8 @@ impl<G: GenServer> Server<G> {
     /// The stream retries while an error is [temporary](CallError::is_temporary). Any other error
     /// is its last item, and so is [`CallError::Loop`] after ten tries. A
     /// [refusal](ReplyTo::refuse) is an answer, so a stream can follow an actor that does not exist
-    /// yet, or no longer exists. A call that replies creates the actor, even after a deletion.
+    /// yet, or no longer exists. A call that replies [may create](GenServer::CREATED_BY_READS) the
+    /// actor, even after a deletion.
     #[doc(alias = "subscribe", alias = "watch")]
     pub fn follow<T: DeserializeOwned + Send + 'static>(
         &self,

@@ -200,7 +200,8 @@ impl<G: GenServer> Server<G> {
     /// [`CallError::Loop`] also ends the retries.
     ///
     /// An actor keeps at least 8,192 such ids for its [window](GenServer::ID_WINDOW). A try that
-    /// comes after its id may have left is not carried out, and its outcome is unknown.
+    /// comes after its id may have left is not carried out, and its outcome is unknown. With
+    /// an id of your own, retries end once an unknown try is older than four fifths of the window.
     #[must_use]
     pub fn retry_for(mut self, time: Duration) -> Self {
         self.raw.retries = Some(time.min(RETRIES_MAX)).filter(|time| !time.is_zero());
@@ -224,13 +225,14 @@ impl<G: GenServer> Server<G> {
     ///
     /// A call with another method, or another value for an argument, fails with
     /// [`CallError::IdReused`]. So does one with another [caller](Self::with_caller). The order in
-    /// maps and lists does not count, nor does an argument that only one try has, nor an empty field
-    /// inside an argument. The calls of handlers and jobs, which may run again with other values,
-    /// are compared by their method only. A call is compared while the first answer is stored.
+    /// maps and lists does not count, nor does an argument that only one try has, nor an empty
+    /// field inside an argument. The calls of handlers and jobs, which may run again with other
+    /// values, are compared by their method only. A call is compared while the first answer is
+    /// stored.
     ///
     /// An id is remembered for the actor's [window](GenServer::ID_WINDOW) of five minutes, even if
-    /// the actor is deleted meanwhile. The latest 256 ids whose calls were applied stay for at least
-    /// a day, while the actor exists. A try that arrives later is carried out again.
+    /// the actor is deleted meanwhile. The latest 256 ids whose calls were applied stay for at
+    /// least a day, while the actor exists. A try that arrives later is carried out again.
     ///
     /// The actor keeps its latest 32 answers, and of those above 64 KiB only the latest. It also
     /// keeps 6 KiB of older small answers: about a hundred numbers. A retry whose answer has been
@@ -250,9 +252,9 @@ impl<G: GenServer> Server<G> {
         self
     }
 
-    /// Names the user for whom the calls, casts and sends through the returned handle are made. Their
-    /// handlers read the name with [`Context::caller`](crate::Context::caller). The calls of a job
-    /// to its own actor have no caller.
+    /// Names the user for whom the calls, casts and sends through the returned handle are made.
+    /// Their handlers read the name with [`Context::caller`](crate::Context::caller). The calls of
+    /// a job to its own actor have no caller.
     ///
     /// The name is not a part of a call's [id](Self::with_id), so put it there too.
     #[must_use]

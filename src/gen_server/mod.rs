@@ -184,8 +184,8 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// A name counts at any depth of the type's states, rows, events, stored calls and inputs of
     /// jobs, wherever this release has no such field. The next write of a value removes it, and the
     /// command `type migrate` does so for all states and rows. Keep the name while you may still
-    /// restore an older backup, retention keeps events with it, or clients still send it. Give it to
-    /// no new field.
+    /// restore an older backup, retention keeps events with it, or clients still send it. Give it
+    /// to no new field.
     const DROPPED: &'static [&'static str] = &[];
 
     /// Whether nodes with a [disk](crate::NodeBuilder::disk) persist the actors of this type. Set
@@ -206,12 +206,13 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     const WRITE_BEHIND: bool = false;
 
     /// For how long an actor remembers the [id](crate::Server::with_id) of a call: from a second to
-    /// five minutes. A gap between two calls counts as at most a fifth of it, so that an outage or a
-    /// step of the clock does not use it up. The id of a failure lasts this long by the wall clock.
+    /// five minutes. A gap between two calls counts as at most a fifth of it, so that an outage or
+    /// a step of the clock does not use it up. The id of a failure lasts this long by the wall
+    /// clock.
     ///
-    /// An actor takes 300,000 ids that callers have chosen within this time, and refuses further ones
-    /// with [`CallError::Overloaded`]. Each write copies all its ids, so a shorter window makes a
-    /// busy actor [faster](crate::guide::speed).
+    /// An actor takes 300,000 ids that callers have chosen within this time, and refuses further
+    /// ones with [`CallError::Overloaded`]. Each write copies all its ids, so a shorter window
+    /// makes a busy actor [faster](crate::guide::speed).
     #[doc(alias = "dedup window")]
     const ID_WINDOW: Duration = Duration::from_millis(REMEMBERED_MS);
 
@@ -233,14 +234,14 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// jobs and events are dropped. The attribute `actor` sets this only for a block with `init`.
     const CREATED_BY_READS: bool = true;
 
-    /// Whether the log, the spans and the library's errors have the keys of this type. Keys are often
-    /// personal data, and a log outlives every erasure. So by default they have `#` and the first ten
-    /// hexadecimal digits of the key's SHA-256, also where the actor's own errors and panics quote
-    /// it. `actor list TYPE --hash HASH` finds the key. A node can
-    /// [log all keys](crate::config::Config::log_keys).
+    /// Whether the log, the spans and the library's errors have the keys of this type. Keys are
+    /// often personal data, and a log outlives every erasure. So by default they have `#` and the
+    /// first ten hexadecimal digits of the key's SHA-256, also where the actor's own errors and
+    /// panics quote it. `actor list TYPE --hash HASH` finds the key. A node can [log all
+    /// keys](crate::config::Config::log_keys).
     ///
-    /// Whoever guesses a key can check it against its hash. The names of timers and jobs, and the
-    /// other values in your errors, are logged as they are.
+    /// Whoever guesses a key can check it against its hash. Other values in your errors and in
+    /// the names of timers and jobs are logged as they are, even the key of another actor.
     const LOG_KEYS: bool = false;
 
     /// Whether the keys are secrets, such as session tokens. If so, logs, spans, alarms, errors,
@@ -435,7 +436,8 @@ pub trait GenServer: Sized + Send + Sync + 'static {
 
     /// Whether a call only reads. Such a call is still answered while a disk of the actor has
     /// [failed](crate::guide::disks#a-full-or-hung-disk), and is dropped once its caller has timed
-    /// out. The attribute `actor` returns true for the methods that take `&self`.
+    /// out. See also [`CREATED_BY_READS`](Self::CREATED_BY_READS). The attribute `actor` returns
+    /// true for the methods that take `&self`.
     fn is_read(_call: &Self::Call) -> bool {
         false
     }
@@ -465,12 +467,13 @@ impl<G: GenServer> Accepts<G::Call> for G {
     }
 }
 
-/// The constants of an actor type for its meter.
+/// The constants of an actor type for its meter and its clients.
 pub(crate) fn type_spec<G: GenServer>() -> &'static TypeSpec {
     &const {
         TypeSpec {
             name: G::NAME,
             key_privacy: KeyPrivacy::of_type(G::SECRET_KEYS, G::LOG_KEYS),
+            id_window: G::ID_WINDOW,
             methods: variants::all::<G::Call>,
         }
     }

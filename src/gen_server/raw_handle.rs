@@ -346,8 +346,9 @@ impl RawHandle {
         let mut end_ms = self.transport.now_ms() + clock::ms_of(time);
         // A job waits without a limit, unless it has chosen its own time.
         let mut waits_for_back_pressure = self.attempt.is_some() && time == retry::RETRIES_MAX;
-        let mut stamp = None;
+        let (mut stamp, mut unknown_since_ms) = (None, None);
         loop {
+            let began_ms = self.transport.now_ms();
             let mut request = self.stamped(request.clone(), Some(tries));
             if request.once && self.once.is_none() {
                 // A new stamp is safe while no try can have run, and keeps the id from getting old.
@@ -355,7 +356,7 @@ impl RawHandle {
                 let stamp = stamp.get_or_insert_with(|| self.transport.id_stamp());
                 request.id_origin = IdOrigin::Node(*stamp);
             }
-            let time_left = Duration::from_millis(end_ms.saturating_sub(self.transport.now_ms()));
+            let time_left = Duration::from_millis(end_ms.saturating_sub(began_ms));
             request.timeout_ms = clock::timeout_ms(time_left);
             let made_ms = request.made_ms;
             let tried = pin!(self.try_once(key, &request, Some(tries)));
@@ -385,8 +386,21 @@ impl RawHandle {
             if let Either::Left(_) = select(&mut over, self.transport.sleep(pause)).await {
                 return Err(error);
             }
+            if tries.is_outcome_unknown()
+                && self.may_be_forgotten(*unknown_since_ms.get_or_insert(began_ms))
+            {
+                return Err(error);
+            }
             pauses += 1;
         }
+    }
+
+    /// Whether the actor may forget a chosen id of that time before a further try arrives. It
+    /// recognises a generated id that is too old by itself.
+    fn may_be_forgotten(&self, tried_ms: u64) -> bool {
+        let is_chosen = self.once.as_ref().is_some_and(|id| id.stamp.is_none());
+        let age = Duration::from_millis(self.transport.now_ms().saturating_sub(tried_ms));
+        is_chosen && age > self.spec.id_window * 4 / 5
     }
 
     /// Stamps a request with the time and the spans that its handler will see.

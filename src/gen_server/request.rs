@@ -69,17 +69,6 @@ bitflags::bitflags! {
 impl RequestOptions {
     /// The options of a request that nobody awaits.
     const UNAWAITED: Self = Self::WITH_ID.union(Self::WITH_CALLER);
-
-    /// Fails if one of these options is not `allowed` for that delivery.
-    fn check(self, allowed: Self, delivery: &str) -> Result<(), CallError> {
-        let Some((name, _)) = self.difference(allowed).iter_names().next() else {
-            return Ok(());
-        };
-        let name = name.to_lowercase();
-        Err(CallError::Invalid(format!(
-            "{delivery} cannot honour the option `{name}`; remove it from the request"
-        )))
-    }
 }
 
 impl<G: GenServer> Server<G> {
@@ -152,7 +141,7 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
     /// # Errors
     /// See [`CallError`]. The call was not sent.
     pub fn cast(self) -> Result<(), CallError> {
-        self.options.check(RequestOptions::UNAWAITED, "a cast")?;
+        self.check(RequestOptions::UNAWAITED, "a cast")?;
         self.actor.cast(self.call)
     }
 
@@ -202,7 +191,7 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
         Self: ReadRequest,
     {
         let allowed = RequestOptions::WITH_CALLER | RequestOptions::TIMEOUT;
-        let checked = self.options.check(allowed, "`follow`");
+        let checked = self.check(allowed, "`follow`");
         match checked.and_then(|()| round_trip::copier(&self.call)) {
             Ok(copy) => self.actor.follow(move |_| copy()),
             Err(error) => stream::iter([Err(error)]).boxed(),
@@ -215,7 +204,7 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
     /// If the request has an option, or its client an id or a caller. The call would lose it.
     #[track_caller]
     pub fn into_call(self) -> G::Call {
-        if let Err(error) = self.check_bare("`into_call`") {
+        if let Err(error) = self.check(RequestOptions::empty(), "`into_call`") {
             panic!("{}", error.reason());
         }
         self.call
@@ -231,20 +220,27 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
                 "a timer, `or_else` or a result can only call its own actor; use `cx.me()`",
             ));
         }
-        self.check_bare("a timer, `or_else` or a result")?;
+        self.check(RequestOptions::empty(), "a timer, `or_else` or a result")?;
         Ok(self.call)
     }
 
-    /// Checks a request whose delivery takes nothing but the call.
-    fn check_bare(&self, delivery: &str) -> Result<(), CallError> {
+    /// Fails if the request has an option that is not `allowed` for that delivery. The id and the
+    /// caller of its client count too.
+    fn check(&self, allowed: RequestOptions, delivery: &str) -> Result<(), CallError> {
         let mut options = self.options;
         options.set(RequestOptions::WITH_ID, self.actor.raw.once.is_some());
         options.set(RequestOptions::WITH_CALLER, self.actor.raw.caller.is_some());
-        options.check(RequestOptions::empty(), delivery)
+        let Some((name, _)) = options.difference(allowed).iter_names().next() else {
+            return Ok(());
+        };
+        let name = name.to_lowercase();
+        Err(CallError::Invalid(format!(
+            "{delivery} cannot honour the option `{name}`; remove it from the request"
+        )))
     }
 
     fn send_options(&self) -> Result<SendOptions, CallError> {
-        self.options.check(RequestOptions::UNAWAITED, "a send")?;
+        self.check(RequestOptions::UNAWAITED, "a send")?;
         Ok(SendOptions {
             id: self.actor.raw.id(),
             caller: self.actor.raw.caller.as_deref().map(Into::into),

@@ -100,9 +100,9 @@ impl<S: Send + Sync> FromRequestParts<S> for ActorPath {
 }
 
 #[derive(Deserialize)]
-pub(super) struct ReadQuery {
+struct ReadQuery {
     #[serde(default)]
-    pub(super) committed: bool,
+    committed: bool,
 }
 
 /// Unknown parameters are refused, because a misspelt `prefix` must not select all actors.
@@ -327,6 +327,30 @@ impl ActorsApi {
         }
     }
 
+    /// Refuses an unknown query parameter, since one such as `dry_run` must not be ignored. Each
+    /// route may have `key` and `token`, besides its `own` parameters.
+    pub(super) fn check_query(&self, uri: &Uri, own: &[&str]) -> Result<(), Problem> {
+        if self.rules.is_lenient || uri.query().is_none() {
+            return Ok(());
+        }
+        let Query(pairs) =
+            Query::<Vec<(String, String)>>::try_from_uri(uri).map_err(Problem::bad)?;
+        let is_known = |name: &str| ["key", "token"].contains(&name) || own.contains(&name);
+        match pairs.iter().find(|(name, _)| !is_known(name)) {
+            Some((name, _)) => Err(Problem::bad(format_args!(
+                "this route has no query parameter '{name:.100}'; remove it"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether the query of a request for a state asks for a committed one.
+    pub(super) fn wants_committed(&self, uri: &Uri) -> Result<bool, Problem> {
+        self.check_query(uri, &["committed"])?;
+        let Query(ReadQuery { committed }) = Query::try_from_uri(uri).map_err(Problem::bad)?;
+        Ok(committed)
+    }
+
     async fn admit_state_read(&self) -> Result<impl Send + use<>, Problem> {
         let memory = self.node.admit_state_read().await;
         memory.map_err(|_| {
@@ -345,22 +369,20 @@ impl ActorsApi {
     }
 }
 
-async fn read(
-    State(s): ApiState,
-    of: ActorPath,
-    query: Result<Query<ReadQuery>, QueryRejection>,
-) -> Result<Response, Problem> {
+async fn read(State(s): ApiState, of: ActorPath, uri: Uri) -> Result<Response, Problem> {
     s.exposed(&of.server_type, None)?;
-    let Query(ReadQuery { committed }) = query.map_err(Problem::bad)?;
+    let committed = s.wants_committed(&uri)?;
     s.read((&of.server_type, &of.server_key), committed).await
 }
 
 async fn call(
     State(s): ApiState,
     of: ActorPath,
+    uri: Uri,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
+    s.check_query(&uri, &[])?;
     s.call((&of.server_type, &of.server_key), &headers, body)
         .await
 }
@@ -368,9 +390,11 @@ async fn call(
 async fn cast(
     State(s): ApiState,
     of: ActorPath,
+    uri: Uri,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Problem> {
+    s.check_query(&uri, &[])?;
     let id = id_of(&headers)?;
     let exposed = s.exposed(&of.server_type, id)?;
     let (call, _memory) = s.bodies.read(&headers, body).await?;
@@ -381,8 +405,10 @@ async fn cast(
 async fn delete(
     State(s): ApiState,
     of: ActorPath,
+    uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
+    s.check_query(&uri, &[])?;
     s.delete((&of.server_type, &of.server_key), id_of(&headers)?)
         .await
 }

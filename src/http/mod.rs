@@ -289,8 +289,8 @@ impl Http {
     /// any way after decoding. By default, the order in a list does not count, nor does an argument
     /// that only one try has: see [`Server::with_id`](crate::Server::with_id).
     ///
-    /// A deletion never shares an id with a call. The actor's node logs each reuse, and counts it in
-    /// `idempotency_keys_reused_total`. For a cast, nothing else shows it.
+    /// A deletion never shares an id with a call. The actor's node logs each reuse, and counts it
+    /// in `idempotency_keys_reused_total`. For a cast, nothing else shows it.
     #[must_use]
     pub fn refuse_reused_keys(mut self) -> Self {
         self.rules.id_comparison = IdComparison::Decoded;

@@ -171,7 +171,7 @@ impl Shared {
     }
 
     /// The type and the key of an actor, as the log and errors may show them.
-    pub(crate) fn label(&self, key: &Key) -> String {
+    pub(crate) fn logged_label(&self, key: &Key) -> String {
         self.label_for(Audience::Log, key)
     }
 

@@ -197,7 +197,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         arguments: "TYPE KEY JSON [--as USER] [--id N]",
         example: r#"actor call account ann {"deposit": {"amount": 5}}"#,
         about: "calls an actor, and shows its reply",
-        details: "Makes any call of an actor, and creates the actor if it does not exist. The call is JSON, as in the HTTP API; one without arguments is just its name. On the command line, put the JSON in single quotes. With --as, the handler sees USER as its caller. A retry with the same --id, on any node, counts only once.",
+        details: "Makes any call of an actor. A write creates the actor if it does not exist. The call is JSON, as in the HTTP API; one without arguments is just its name. On the command line, put the JSON in single quotes. With --as, the handler sees USER as its caller. A retry with the same --id, on any node, counts only once.",
         completes: &[Type, Key],
         ..Verb::EMPTY
     },

@@ -102,8 +102,8 @@ pub(crate) struct HttpOptions {
           value_parser = |text: &str| number::<u32>(text, 1..=100_000_000))]
     pub(crate) rate_max: u32,
 
-    /// Respond with the status 422 if an Idempotency-Key comes again with a call that differs in any
-    /// way, even in the order of a list or by a further argument
+    /// Respond with the status 422 if an Idempotency-Key comes again with a call that differs in
+    /// any way, even in the order of a list or by a further argument
     #[arg(id = "http-refuse-reused-keys", long, env = "STATEKEEPER_HTTP_REFUSE_REUSED_KEYS", hide_env_values = true, value_parser = FalseyValueParser::new())]
     pub(crate) refuses_reused_keys: bool,
 

@@ -159,8 +159,8 @@ pub(crate) struct NodeOptions {
     #[arg(help_heading = DISKS, long, env = "STATEKEEPER_NO_CRASH_FILES", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) no_crash_files: bool,
 
-    /// Write the keys of actors to the log; they may be personal data [default: their hashes, unless
-    /// the program asks for keys]
+    /// Write the keys of actors to the log; they may be personal data [default: their hashes,
+    /// unless the program asks for keys]
     #[arg(help_heading = PROCESS, id = "statekeeper-log-keys", long = "log-keys", env = "STATEKEEPER_LOG_KEYS", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) log_keys: bool,
 

@@ -90,8 +90,8 @@ impl fmt::Debug for Access {
 ///
 /// A handle from `cx.actor` stays restricted for as long as you keep it. Calls through a [`Node`]
 /// are not restricted, whether a layer, the authorization function or a spawned task makes them.
-/// Neither is `init`. It runs again after a read that fails, refuses or stores nothing, so let it use
-/// sends, or calls with an id.
+/// Neither is `init`. It runs again after a read that fails, refuses or stores nothing, so let it
+/// use sends, or calls with an id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Action {

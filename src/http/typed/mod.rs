@@ -231,8 +231,8 @@ impl TypedApi {
         self
     }
 
-    /// Ignores unknown arguments and query parameters, and accepts integers in place of strings, for
-    /// all types: see [`GenServer::LENIENT_CALLS`].
+    /// Ignores unknown arguments and query parameters, and accepts integers in place of strings,
+    /// for all types: see [`GenServer::LENIENT_CALLS`].
     pub fn lenient(mut self) -> Self {
         self.rules.is_lenient = true;
         self

@@ -20,7 +20,7 @@ use percent_encoding::percent_decode_str;
 use rmpv::Value;
 use tokio::time::timeout;
 
-use super::super::actors::{ActorsApi, KEY_IN_QUERY, ReadQuery, key_in_query};
+use super::super::actors::{ActorsApi, KEY_IN_QUERY, key_in_query};
 use super::super::events::RECONNECT_DELAY;
 use super::super::exposed::Address;
 use super::super::guard::{self, Admitted, RequestLimits};
@@ -194,8 +194,7 @@ impl TypedResponder {
                 Ok(lifetime.apply(self.follow(&endpoint, method, &grant, request)?))
             }
             TypedOperation::State => {
-                let query = Query::<ReadQuery>::try_from_uri(&request.uri).map_err(Problem::bad)?;
-                Box::pin(actors.read(of, query.committed)).await
+                Box::pin(actors.read(of, actors.wants_committed(&request.uri)?)).await
             }
             TypedOperation::Changes => {
                 let lifetime = StreamLifetime::begin(&mut grant);
@@ -219,6 +218,7 @@ impl TypedResponder {
             }
             TypedOperation::List(ref wanted) => Box::pin(actors.list(of.0, wanted)).await,
             TypedOperation::Delete => {
+                actors.check_query(&request.uri, &[])?;
                 let id = scoped_id(&grant, request)?;
                 let id = id.filter(|_| self.privilege(&grant) == Privilege::Client);
                 Box::pin(actors.delete(of, id)).await

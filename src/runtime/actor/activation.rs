@@ -121,7 +121,7 @@ impl Instance {
     }
 
     /// The key as commands and callers may see it.
-    pub(crate) fn shown_key(&self) -> Cow<'_, str> {
+    pub(crate) fn operator_key(&self) -> Cow<'_, str> {
         self.key_privacy
             .key_for(Audience::Operator, self.key.name())
     }
@@ -132,8 +132,8 @@ impl Instance {
     }
 
     /// A text of the application, without the key if that is a secret.
-    pub(crate) fn shown_text(&self, text: &str) -> String {
-        replace_key(text, self.key.name(), &self.shown_key())
+    pub(crate) fn operator_text(&self, text: &str) -> String {
+        replace_key(text, self.key.name(), &self.operator_key())
     }
 
     /// A text of the application, with the key as the log may show it.
@@ -145,7 +145,7 @@ impl Instance {
     pub(crate) fn crash(&self, actor_type: &str, nodes: &str, reason: String) -> Crash {
         Crash {
             kind: actor_type.to_owned(),
-            key: self.shown_key().into_owned(),
+            key: self.operator_key().into_owned(),
             node: nodes.to_owned(),
             reason,
             hashes_key: self.key_privacy == KeyPrivacy::Hashed,

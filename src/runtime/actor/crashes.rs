@@ -42,7 +42,7 @@ impl ActiveActor {
         reason: String,
     ) -> (Ran, ActorHealth) {
         let reason = instance
-            .shown_text(&reason)
+            .operator_text(&reason)
             .chars()
             .take(REASON_MAX)
             .collect();

@@ -51,7 +51,7 @@ fn record<'a>(
     error: String,
 ) -> Option<&'a MethodLog> {
     instance.usage.record_failure(MethodFailure {
-        key: instance.shown_key().into_owned(),
+        key: instance.operator_key().into_owned(),
         error,
         node: this_node.name.to_string(),
         at_ms: clock::now_ms(),

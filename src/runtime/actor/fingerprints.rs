@@ -17,7 +17,7 @@ use super::hosting::Hosting;
 const DELETION: &[u8] = b"\xff";
 const CALLER: &[u8] = b"\xfe";
 
-/// A call with more arguments is really a map, and only its first ones are hashed.
+/// A call with more arguments is really a map or a list.
 const ARGUMENTS_MAX: usize = 256;
 
 /// The hashes of the name and of the value of each argument.
@@ -73,9 +73,12 @@ fn hash_arguments(form: VariantForm, content: &[u8]) -> Option<ArgumentHashes> {
     };
     let names = form.names();
     let has_positions = matches!(form, VariantForm::Struct(_) | VariantForm::Tuple(_));
-    match ValueHeader::split(content) {
+    // The one entry of a newtype may be the variant of a nested enum, whose name must count.
+    let split = ValueHeader::split(content)
+        .filter(|(header, _)| header.len <= ARGUMENTS_MAX && (has_positions || header.len > 1));
+    match split {
         Some((header, mut entries)) if header.is_map => {
-            for _ in 0..header.len.min(ARGUMENTS_MAX) {
+            for _ in 0..header.len {
                 let key = take_value(&mut entries)?;
                 let value = take_value(&mut entries)?;
                 let name = packed::text(key);
@@ -86,7 +89,7 @@ fn hash_arguments(form: VariantForm, content: &[u8]) -> Option<ArgumentHashes> {
             }
         }
         Some((header, mut items)) if has_positions => {
-            for index in 0..header.len.min(ARGUMENTS_MAX) {
+            for index in 0..header.len {
                 let position = [index as u8];
                 let name = names
                     .get(index)
@@ -101,4 +104,30 @@ fn hash_arguments(form: VariantForm, content: &[u8]) -> Option<ArgumentHashes> {
 
 fn hash(bytes: &[u8]) -> u32 {
     xxh3_64(bytes) as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::encoding;
+
+    fn of_newtype(content: &impl serde::Serialize) -> ArgumentHashes {
+        let content = encoding::write(content).expect("it is written");
+        hash_arguments(VariantForm::Newtype, &content).expect("it is whole")
+    }
+
+    #[test]
+    fn the_variant_of_a_nested_enum_is_compared() {
+        let [one, other] = ["Deposit", "Withdraw"].map(|name| of_newtype(&json!({ name: [5] })));
+        assert_eq!(one[0].0, other[0].0);
+        assert_ne!(one[0].1, other[0].1);
+    }
+
+    #[test]
+    fn a_large_map_has_one_fingerprint_in_any_order() {
+        let map = || std::collections::HashMap::<_, _>::from_iter((0..1_000).zip(1..));
+        assert_eq!(of_newtype(&map()), of_newtype(&map()));
+    }
 }

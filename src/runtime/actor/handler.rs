@@ -427,7 +427,7 @@ fn of_unreadable_table(
 /// removed here.
 pub(super) fn failure_of_refusal(instance: &Instance, outcome: &[u8]) -> CallError {
     CallError::Failed(match call::name_of_refusal(outcome) {
-        Some(name) => format!("refused: {}", instance.shown_text(name)),
+        Some(name) => format!("refused: {}", instance.operator_text(name)),
         None => "refused".to_owned(),
     })
 }
@@ -438,7 +438,7 @@ fn failed<G: GenServer>(cx: &Context<G>, instance: &Instance, error: &BoxError) 
     if let CallError::Failed(reason) | CallError::TooLarge(reason) = &mut failure
         && instance.key_privacy == KeyPrivacy::Secret
     {
-        *reason = instance.shown_text(reason);
+        *reason = instance.operator_text(reason);
     }
     failure
 }

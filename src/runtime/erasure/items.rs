@@ -106,7 +106,7 @@ impl<T: Copy + Send + 'static> ItemSearch<T> {
         // Cleaning may have moved a snapshot, and a peer may repair a damaged one.
         unread.keys().for_each(|key| walk.push(key));
         if let Some((key, reason)) = unread.first_key_value() {
-            let actor = shared.label(key);
+            let actor = shared.logged_label(key);
             waiter
                 .pause(format!("cannot read {actor}: {reason}"))
                 .await?;
@@ -146,7 +146,7 @@ pub(super) async fn await_end(
                 }
             }
         }
-        let Some(actor) = example.map(|key| shared.label(&key)) else {
+        let Some(actor) = example.map(|key| shared.logged_label(&key)) else {
             return Ok(());
         };
         let count = next_walk.len();

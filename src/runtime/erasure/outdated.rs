@@ -103,7 +103,7 @@ async fn backed_up(
             None => next_walk.push(&record.key),
             Some(ver) if ver >= record.ver => ready.push(record),
             Some(_) => {
-                let actor = shared.label(&record.key);
+                let actor = shared.logged_label(&record.key);
                 waiter
                     .pause(format!("waits for the keepers of {actor}"))
                     .await?;

@@ -82,7 +82,7 @@ async fn evict_all(
             let evictions = batch.iter().map(|(key, ids)| evict(shared, key, ids));
             for (actor, result) in batch.iter().zip(join_all(evictions).await) {
                 if let Err(error) = result {
-                    first_failure.get_or_insert_with(|| (shared.label(&actor.0), error));
+                    first_failure.get_or_insert_with(|| (shared.logged_label(&actor.0), error));
                     failed.push(actor.clone());
                 } else {
                     left -= 1;

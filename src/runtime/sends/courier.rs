@@ -121,7 +121,7 @@ async fn drive(shared: &Shared) {
                     open.push(stable.map(CourierInput::Stable).boxed());
                 }
                 CourierEffect::InDoubt { from, to } => {
-                    let (from, to) = (shared.label(&from), shared.label(&to));
+                    let (from, to) = (shared.logged_label(&from), shared.logged_label(&to));
                     warn!(node = %shared.name, "sends from {from} to {to} were under way when state was lost: they may be lost or repeated, so check both actors");
                 }
             }

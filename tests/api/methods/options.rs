@@ -6,7 +6,9 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use serde::{Deserialize, Serialize};
 use statekeeper::testing::{Sim, Simulation};
-use statekeeper::{AnswerError, BoxError, CallError, Context, JobContext, JobFailure, SendResult};
+use statekeeper::{
+    AnswerError, BoxError, CallError, Context, JobContext, JobFailure, Outcome, SendResult,
+};
 use statekeeper_harness::depth::seeds_at_depth;
 
 use crate::actors::Res;
@@ -97,8 +99,24 @@ impl Diary {
     }
 }
 
+/// Forgets its ids soon.
+#[derive(Default, Serialize, Deserialize)]
+struct Turnstile(u32);
+
+#[statekeeper::actor(name = "turnstile")]
+impl Turnstile {
+    const ID_WINDOW: Duration = Duration::from_secs(5);
+
+    async fn turn(&mut self, seconds: u64) -> u32 {
+        statekeeper::testing::sleep(Duration::from_secs(seconds)).await;
+        self.0 += 1;
+        self.0
+    }
+}
+
 fn simulate(test: impl AsyncFnMut(Sim) -> Res) {
-    Simulation::new().register(Diary::actor()).run(0..1, test);
+    let simulation = Simulation::new().register(Diary::actor());
+    simulation.register(Turnstile::actor()).run(0..1, test);
 }
 
 async fn pass(
@@ -158,6 +176,7 @@ fn each_option_works_in_each_delivery_or_fails_by_its_name() {
         let read = || sim.actor::<Diary>("ann").lines();
         for (refused, option) in [
             (read().with_id(7), "with_id"),
+            (sim.actor::<Diary>("ann").with_id(7).lines(), "with_id"),
             (read().retry_for(MINUTE), "retry_for"),
             (read().durable(), "durable"),
         ] {
@@ -253,6 +272,21 @@ fn a_late_retry_learns_that_it_was_applied() {
         pass(&sim, ["ann", "bob"], "result", "with_id", "late").await?;
         assert_eq!(lines(&sim, "ann").await?, ["Err(true)"]);
         assert_eq!(lines(&sim, "bob").await?.len(), 207);
+        Ok(())
+    });
+}
+
+#[test]
+fn retries_with_a_chosen_id_end_before_a_short_window_does() {
+    simulate(async |sim| {
+        sim.settle().await;
+        let turn = |key| {
+            let request = sim.actor::<Turnstile>(key).turn(8);
+            request.timeout(Duration::from_secs(1)).retry_for(MINUTE)
+        };
+        let chosen = turn("a").with_id(7).await;
+        assert_eq!(chosen.map_err(|it| it.outcome()), Err(Outcome::Unknown));
+        assert_eq!(turn("b").await, Ok(1));
         Ok(())
     });
 }

@@ -62,6 +62,23 @@ fn a_reused_key_is_refused_and_the_first_call_can_still_be_retried() {
 }
 
 #[test]
+fn an_unknown_query_parameter_is_refused_unless_the_api_is_lenient() {
+    let (_runtime, _node, api) = solo(|it| it);
+    let (_runtime, _node, lenient) = solo(statekeeper::http::Http::lenient);
+    for request in [
+        keyed("x?dry_run=true", r#"{"Add": 5}"#),
+        Request::new("GET /servers/account/x?dry_run=true"),
+        Request::new("DELETE /servers/account/x?dry_run=true"),
+        keyed("x/cast?dry_run=true", r#"{"Add": 5}"#),
+    ] {
+        let detail = problem(api.answer(&request), (400, "bad_request", "not_done"));
+        assert!(detail.contains("'dry_run'"), "{detail}");
+        assert!(lenient.send(&request).status < 300);
+    }
+    assert_eq!(api.ask("GET /servers/account/x").0, 404);
+}
+
+#[test]
 fn every_key_can_be_given_in_the_query() {
     let (_runtime, _node, api) = solo(|it| it);
     let keys = [

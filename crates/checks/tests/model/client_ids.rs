@@ -1,5 +1,6 @@
 //! I3, model-checked: the ids of clients. Each try can arrive at any time, through any node, and
-//! looks like a new request there. The [`DedupWindow`] is the real one, with capacity for one reply.
+//! looks like a new request there. The [`DedupWindow`] is the real one, with capacity for one
+//! reply.
 //!
 //! A chosen id is applied again only after its window, in which an outage counts as a minute. That
 //! also takes a day, or many other applied ids. A generated id is never applied again within a day.

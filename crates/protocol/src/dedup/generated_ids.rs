@@ -7,8 +7,8 @@
 //! ```
 //! These ids need no limit on their rate, since dropping one is always safe. Each has an
 //! [`IdStamp`], and a generation that is dropped raises the *floor* of each of its issuers. A try
-//! whose stamp is not above its floor is not executed, and its outcome is unknown. The stamps of one
-//! issuer are only compared with each other, so no clock of another node matters.
+//! whose stamp is not above its floor is not executed, and its outcome is unknown. The stamps of
+//! one issuer are only compared with each other, so no clock of another node matters.
 //!
 //! A floor is forgotten only when its ids are older than the window, and its stamp than a day. Or
 //! else the actor has more issuers than [`ISSUERS_MAX`], and that stamp is the oldest.

@@ -145,7 +145,7 @@ function showPages() {
 
 /** @type {(place?: Place | null) => string} */
 export function placeInWords(place) {
-  if (!place) return place === null ? 'This actor does not exist yet. A call creates it.' : '';
+  if (!place) return place === null ? 'This actor does not exist yet. A write creates it.' : '';
   const replicas = place.keepers.length
     ? `replicated on ${LIST.format(place.keepers.map(labelOf))}`
     : 'with no replica';

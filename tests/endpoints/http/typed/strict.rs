@@ -120,6 +120,7 @@ fn an_unknown_argument_is_refused_wherever_it_stands_unless_the_api_is_lenient()
     }
     let follow = request(Some("ann"), "GET /deck/a/size?typo=1");
     assert_eq!(open(&strict, follow).status, 422);
+    assert_eq!(strict.ask("DELETE /deck/a?typo=1").0, 400);
     assert_eq!(decks(&strict), json!([]));
 }
 

@@ -670,7 +670,7 @@ impl Backup {
 
     /// The final snapshot, if the shard needs one before the actor stops: some requests made no
     /// version, or some ids may have expired. A passivated actor may never be called again, and
-    /// must not keep expired ids for ever.
+    /// must not keep the ids of failures for ever.
     pub fn final_snapshot(&self, now_ms: impl Fn() -> u64) -> Option<FinalSnapshot> {
         let data = if self.dedup.has_expiring_ids() {
             let mut dedup = self.dedup.clone();
