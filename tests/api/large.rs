@@ -32,7 +32,7 @@ async fn use_it(actor: Server<Text>, letter: &str) {
     // Large replies to other calls do not evict these replies from the dedup window.
     assert_eq!(first.call(Call::Edit).await, Ok(1));
     assert_eq!(
-        long.call(|to| Call::Swap(String::new(), to)).await,
+        long.call(|to| Call::Swap(text(letter), to)).await,
         Ok(before)
     );
 }

@@ -282,7 +282,11 @@ async fn a_full_mailbox_refuses_no_retry_of_a_finished_running_or_queued_call() 
     office.block_after(&[]).await?;
     let queued = begun(office.hot(0).work(JOB, 0).with_id("queued"));
     let calls = office.burst(office.hot(0), 1_600).await?;
-    let retries = ["finished", "wait", "queued"].map(|id| begun(office.hot(1).wait().with_id(id)));
+    let retries = [
+        begun(office.hot(1).work(SENT, 0).with_id("finished")),
+        begun(office.hot(1).wait().with_id("wait")),
+        begun(office.hot(1).work(JOB, 0).with_id("queued")),
+    ];
     assert_eq!(
         office.hot(1).wait().with_id("new").await,
         Err(CallError::Overloaded)

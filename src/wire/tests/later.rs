@@ -319,6 +319,8 @@ struct UrgentRequest {
     #[serde(default, skip_serializing_if = "is_default")]
     is_write_behind: bool,
     #[serde(default, skip_serializing_if = "is_default")]
+    id_origin: crate::protocol::dedup::IdOrigin,
+    #[serde(default, skip_serializing_if = "is_default")]
     is_urgent: bool,
 }
 
@@ -372,6 +374,7 @@ fn a_call_may_be_urgent() {
             kind: Default::default(),
             timeout_ms: 0,
             is_write_behind: false,
+            id_origin: Default::default(),
             is_urgent,
         },
     };

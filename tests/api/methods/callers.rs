@@ -30,7 +30,7 @@ impl Guests {
     async fn pass_on(&mut self, cx: &Context<Self>) -> Result<(), BoxError> {
         let others = cx.actor::<Self>("others");
         others.sign().await?;
-        others.sign().with_caller("lost").send(cx)?;
+        others.sign().with_caller("bob").send(cx)?;
         others.sign_later().await?;
         Ok(())
     }
@@ -62,7 +62,10 @@ async fn calls_casts_and_subscriptions_have_it_but_it_does_not_pass_on() -> Res 
     let others = node.actor::<Guests>("others");
     let signed = async || others.state().await.ok().flatten().unwrap_or_default().0;
     until("all have signed", async || signed().await.len() == 3).await;
-    assert_eq!(signed().await, [None, None, None]);
+    assert_eq!(
+        Vec::from_iter(signed().await.into_iter().flatten()),
+        ["bob"]
+    );
     Ok(())
 }
 

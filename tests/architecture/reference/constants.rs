@@ -12,7 +12,7 @@ const IMPORTED: [&str; 4] = [
     "protocol/src/blob.rs",
     "config/mod.rs",
     "protocol/src/lib.rs",
-    "protocol/src/dedup/old_ids.rs",
+    "protocol/src/dedup/client_id.rs",
 ];
 
 /// Constants and the fields of `Config::within`, by name.

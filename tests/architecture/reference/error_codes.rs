@@ -39,6 +39,7 @@ fn one_of_each() -> Vec<CallError> {
         CallError::Crashed(Crash::default()),
         CallError::Failed(String::new()),
         CallError::FailureForgotten,
+        CallError::IdReused { was_applied: true },
         CallError::Invalid(String::new()),
         CallError::Superseded,
         CallError::Loop,

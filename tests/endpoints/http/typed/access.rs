@@ -41,7 +41,12 @@ const OPERATIONS: [(&str, &str, Action, u16); 9] = [
 
 /// A request line for an operation. `actor` has `{}` where that follows the key.
 fn line(verb: &str, actor: &str, tail: &str) -> String {
-    format!(r#"{verb} {} {{"cents":5}}"#, actor.replace("{}", tail))
+    let body = if tail == "/deposit" {
+        r#"{"cents":5}"#
+    } else {
+        "{}"
+    };
+    format!("{verb} {} {body}", actor.replace("{}", tail))
 }
 
 #[test]
@@ -218,7 +223,7 @@ fn a_denial_activates_nothing_and_does_not_reveal_whether_the_actor_exists() {
 
 #[test]
 fn only_the_function_names_the_caller() {
-    let site = Site::start(everything().authorize(async |access: Access| {
+    let site = Site::start(everything().lenient().authorize(async |access: Access| {
         Ok(user_of(&access).map_or(Grant::anonymous(), Grant::to))
     }));
     for line in [

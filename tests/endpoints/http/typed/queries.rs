@@ -100,7 +100,11 @@ fn without_nulls(mut object: Value) -> Value {
 }
 
 fn start() -> Site {
-    let api = TypedApi::new("/actors").expose::<Shop>().allow_all();
+    start_with(|api| api)
+}
+
+fn start_with(mode: fn(TypedApi) -> TypedApi) -> Site {
+    let api = mode(TypedApi::new("/actors")).expose::<Shop>().allow_all();
     Site::with(
         Node::builder("solo").no_disk().register(Shop::actor()),
         api,
@@ -280,40 +284,22 @@ fn a_known_argument_in_another_form_or_spelling_is_refused() {
         ("GET /shop/a/search?text=a&text=b", "text"),
         ("GET /shop/a/search?filter[x]=1", "filter"),
         ("GET /shop/a/search?filter.x=1", "filter"),
-        ("GET /shop/a/search?maxPrice=1", "max_price"),
-        ("GET /shop/a/search?max-price=1", "max_price"),
-        ("GET /shop/a/search?MAX_PRICE=1", "max_price"),
+        ("GET /shop/a/search?maxPrice=1", "maxPrice"),
+        ("POST /shop/a/search?max_price=1 {}", "max_price"),
     ]);
 }
 
 #[test]
-fn an_unknown_parameter_is_ignored() {
-    assert_read_as(&[
-        ("search?utm_source=a&max_price=1", r#"{"max_price":1}"#),
-        ("search?_=1&_=2&other[x]=1&more.x=", "{}"),
-        ("page?limit=1&_=2", r#"{"limit":1}"#),
-    ]);
-}
-
-#[test]
-fn a_post_is_refused_if_only_its_query_has_an_argument() {
-    assert_refused(&[("POST /shop/a/search?max_price=1 {}", "max_price")]);
-    let site = start();
-    for target in ["a/search?max_price=1", "a/search?_=2", "-/search?key=a"] {
-        let answer = site.ask(&format!(r#"POST /shop/{target} {{"max_price":1}}"#));
-        assert_eq!(answer, (200, json!({ "max_price": 1 })), "{target}");
+fn a_lenient_api_ignores_unknown_parameters() {
+    let site = start_with(TypedApi::lenient);
+    for (line, arguments) in [
+        (
+            "GET /shop/a/search?utm_source=a&max_price=1",
+            json!({ "max_price": 1 }),
+        ),
+        ("GET /shop/a/search?_=1&_=2&other[x]=1&more.x=", json!({})),
+        ("GET /shop/a/page?limit=1&_=2", json!({ "limit": 1 })),
+    ] {
+        assert_eq!(site.ask(line), (200, arguments), "{line}");
     }
-}
-
-#[test]
-fn another_spelling_in_a_body_is_ignored_with_a_warning() {
-    with_warnings(|log| {
-        let site = start();
-        for name in ["colour", "maxPrice"] {
-            let answer = site.ask(&format!(r#"POST /shop/a/search {{"{name}":1}}"#));
-            assert_eq!(answer, (200, json!({})));
-        }
-        assert_eq!(log.lines_with("colour"), [""; 0]);
-        assert_eq!(log.lines_with("max_price").len(), 1);
-    });
 }

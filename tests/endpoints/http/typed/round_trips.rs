@@ -63,7 +63,10 @@ impl Profile {
 }
 
 fn profiles(builder: NodeBuilder) -> Site {
-    let api = TypedApi::new("/actors").expose::<Profile>().allow_all();
+    let api = TypedApi::new("/actors")
+        .expose::<Profile>()
+        .lenient()
+        .allow_all();
     Site::with(builder.register(Profile::actor()), api, |_, router| router)
 }
 
@@ -234,14 +237,14 @@ impl GenServer for NewTill {
 }
 
 #[test]
-fn an_argument_that_only_the_owner_knows_reaches_it_and_must_pass_its_filter() {
+fn a_lenient_api_passes_an_unknown_argument_to_the_filter_of_the_owner() {
     let sites = ThreeSites::start(
         |config| match number_of(&config.name) {
             0 => steady(config).register(OldTill),
             _ => steady(config).register(NewTill),
         },
         |node| match node {
-            0 => TypedApi::new("/actors").expose::<OldTill>(),
+            0 => TypedApi::new("/actors").expose::<OldTill>().lenient(),
             _ => TypedApi::new("/actors"),
         },
     );

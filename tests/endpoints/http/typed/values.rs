@@ -101,7 +101,8 @@ impl PlainAxum {
 fn start() -> (ThreeSites, PlainAxum) {
     let sites = ThreeSites::start(
         |config| steady(config).register(Mirror::actor()),
-        |_| table::api(),
+        // axum ignores unknown fields too.
+        |_| table::api().lenient(),
     );
     let plain = PlainAxum::start(&sites.runtime);
     (sites, plain)
@@ -306,7 +307,7 @@ fn a_call_with_the_token_arrives_exactly_and_its_retry_from_rust_gets_the_reply(
         api.answer(&request.header("idempotency-key", id))
     };
     let from_rust = |id| {
-        let call = mirror.set(json!(true), Some(None), 0, None).with_id(id);
+        let call = mirror.set(json!(null), None, 5, Some(7)).with_id(id);
         (
             200,
             json!(runtime.block_on(call.into_future()).expect("a reply")),

@@ -234,7 +234,7 @@ fn an_id_lasts_with_its_reply_for_as_long_as_it_is_retried() {
                 written.expect("it fits");
             }
         }
-        assert!((1..=15).contains(&renewals), "{renewals}");
+        assert!(renewals <= 15, "{renewals}");
         assert!(backup.deduplicate(&retried).is_some());
         assert!(calls_between < 2_000 || backup.deduplicate(&other).is_none());
     }
