@@ -7,7 +7,7 @@
 //!
 //! `cargo bench -- large [--seconds N]`
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -29,7 +29,7 @@ const FILLERS: usize = 32;
 const RETRY_TIME: Duration = Duration::from_secs(10);
 
 /// The key, the workload, the node that calls, and its callers.
-const CASES: [(&str, &str, usize, usize); 16] = [
+const CASES: [(&str, &str, usize, usize); 19] = [
     ("100", "change", 0, 16),
     ("100000", "change", 0, 16),
     ("5000", "change", 0, 1),
@@ -43,8 +43,11 @@ const CASES: [(&str, &str, usize, usize); 16] = [
     ("1000000", "read", 0, 1),
     ("1000000", "read", 2, 1),
     ("100+0", "change+id", 0, 1),
+    ("100+0", "change+id", 0, 16),
     ("100+10000", "change+id", 0, 1),
+    ("100+10000", "change+id", 0, 16),
     ("100+290000", "change+id", 0, 1),
+    ("100+290000", "change+id", 0, 16),
     ("100", "change+retry", 0, 1),
 ];
 
@@ -100,8 +103,11 @@ pub(crate) fn run() -> Res<()> {
     let mut fleet = Fleet::serving(Role::new("large", ""), NODES)?;
     println!("| state | workload | callers | per second | CPU µs | bytes |");
     println!("| --- | --- | --- | --- | --- | --- |");
+    let mut filled = HashSet::new();
     for (key, workload, node, callers) in CASES {
-        if let Some((_, ids)) = key.split_once('+') {
+        if let Some((_, ids)) = key.split_once('+')
+            && filled.insert(key)
+        {
             fleet[node].ask(&format!("fill {key} {ids}"))?;
         }
         let (cpu, wire) = (fleet.cpu_us()?, wire_bytes()?);
