@@ -97,6 +97,11 @@ impl TypeMeters {
         Self(Mutex::new(meters))
     }
 
+    /// The name of a type that this node hosts or has counted.
+    pub(crate) fn type_name(&self, kind: ActorKind) -> Option<&'static str> {
+        lock(&self.0).get(&kind).map(|meter| meter.spec.name)
+    }
+
     /// Counts the call of a method, and logs a timeout. Other requests are ignored.
     pub(crate) fn record_unanswered(
         &self,

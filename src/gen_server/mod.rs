@@ -235,8 +235,8 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     const CREATED_BY_READS: bool = true;
 
     /// Whether the log, the spans and the library's errors have the keys of this type. Keys are
-    /// often personal data, and a log outlives every erasure. So by default they have `#` and the
-    /// first ten hexadecimal digits of the key's SHA-256, also where the actor's own errors and
+    /// often personal data, and a log outlives every erasure. So by default they have `sha256:` and
+    /// the first ten hexadecimal digits of the key's hash, also where the actor's own errors and
     /// panics quote it. `actor list TYPE --hash HASH` finds the key. A node can [log all
     /// keys](crate::config::Config::log_keys).
     ///

@@ -335,10 +335,14 @@ impl ActorsApi {
         }
         let Query(pairs) =
             Query::<Vec<(String, String)>>::try_from_uri(uri).map_err(Problem::bad)?;
-        let is_known = |name: &str| ["key", "token"].contains(&name) || own.contains(&name);
-        match pairs.iter().find(|(name, _)| !is_known(name)) {
+        let known = [own, &["key", "token"]].concat();
+        match pairs
+            .iter()
+            .find(|(name, _)| !known.contains(&name.as_str()))
+        {
             Some((name, _)) => Err(Problem::bad(format_args!(
-                "this route has no query parameter '{name:.100}'; remove it"
+                "the query parameter '{name:.100}' is unknown; this route has only {}",
+                known.join(", ")
             ))),
             None => Ok(()),
         }

@@ -65,7 +65,7 @@ impl Mismatch {
 
     /// The mismatch of a name that its type would ignore.
     pub(crate) fn ignored_name() -> Self {
-        let text = "this name is unknown; correct it, or leave it out";
+        let text = "this name is unknown; check its spelling";
         Self::new(MismatchCause::IgnoredName, text.to_owned())
     }
 

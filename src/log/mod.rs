@@ -28,6 +28,9 @@ pub(crate) const SECRET: &str = "<secret>";
 /// A key of this length is not part of another word by chance.
 const DISTINCT_KEY_BYTES: usize = 12;
 
+/// What the hash of a key begins with. Each shell and each URL takes it without quotes.
+pub(crate) const HASH_PREFIX: &str = "sha256:";
+
 /// How many hexadecimal digits the hash of a key has.
 pub(crate) const HASH_DIGITS: usize = 10;
 
@@ -36,7 +39,7 @@ pub(crate) fn key_hash(key: &str) -> String {
     let hash = digest(&SHA256, key.as_bytes());
     let bytes = hash.as_ref()[..HASH_DIGITS / 2].iter();
     let number = bytes.fold(0, |number, byte| number << 8 | u64::from(*byte));
-    format!("#{number:0HASH_DIGITS$x}")
+    format!("{HASH_PREFIX}{number:0HASH_DIGITS$x}")
 }
 
 /// Replaces a key in a text. A short key is replaced only where it is a whole word.
@@ -111,7 +114,7 @@ mod tests {
 
     #[test]
     fn the_hash_of_a_key_begins_its_sha_256() {
-        assert_eq!(key_hash("abc"), "#ba7816bf8f");
+        assert_eq!(key_hash("abc"), "sha256:ba7816bf8f");
     }
 
     #[test]

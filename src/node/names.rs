@@ -12,7 +12,7 @@ use crate::error::CallError;
 use crate::export::kind_of;
 use crate::gen_server::GenServer;
 use crate::gen_server::actor_type::ActorType;
-use crate::log::{HASH_DIGITS, key_hash};
+use crate::log::{HASH_DIGITS, HASH_PREFIX, key_hash};
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{Page, Selection};
 use crate::protocol::types::{ActorKind, Key};
@@ -114,15 +114,16 @@ impl Names {
     }
 
     /// The matching names that have this [hash](crate::GenServer::LOG_KEYS), with or without its
-    /// `#`. This transfers all matching names.
+    /// `sha256:`. This transfers all matching names.
     pub async fn with_hash(&self, hash: &str) -> Result<Vec<String>, CallError> {
-        let digits = hash.strip_prefix('#').unwrap_or(hash);
+        let digits = hash.strip_prefix(HASH_PREFIX).unwrap_or(hash);
         if digits.len() != HASH_DIGITS || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
             return Err(CallError::Key(
                 "the hash of a key has ten hexadecimal digits; copy it from the log",
             ));
         }
-        let has_hash = |name: &String| ready(key_hash(name)[1..].eq_ignore_ascii_case(digits));
+        let wanted = format!("{HASH_PREFIX}{}", digits.to_lowercase());
+        let has_hash = |name: &String| ready(key_hash(name) == wanted);
         self.stream().try_filter(has_hash).try_collect().await
     }
 

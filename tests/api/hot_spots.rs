@@ -247,13 +247,21 @@ fn each_outcome_is_counted_and_logged_under_its_method() {
         let last = method(&node, "jam").last_error.expect("an error");
         assert_eq!([last.key, last.error], ["ann", "no paper\nleft"]);
 
-        let jams = log.lines_with("the method jam of till '#49915e0d7d' has failed");
+        let jams = log.lines_with("the method jam of till 'sha256:49915e0d7d' has failed");
         assert!(
             jams.len() < 10 && jams[0].contains("no paper\\nleft"),
             "{jams:?}"
         );
-        until_logged(log, "the method other of till '#49915e0d7d' has failed").await;
-        until_logged(log, "a call of fill to till '#49915e0d7d' has timed out").await;
+        until_logged(
+            log,
+            "the method other of till 'sha256:49915e0d7d' has failed",
+        )
+        .await;
+        until_logged(
+            log,
+            "a call of fill to till 'sha256:49915e0d7d' has timed out",
+        )
+        .await;
         assert!(
             until_logged(log, "crashed: boom")
                 .await
@@ -386,7 +394,7 @@ fn a_secret_key_is_in_no_log_line_alarm_or_ranking() {
         assert!(error.contains("<secret> has expired"), "{error}");
         let ann = node.actor::<Till>("ann").timeout(WAIT_TIMEOUT);
         assert!(ann.check(TOKEN.to_owned()).await.is_err());
-        until_logged(log, "the method check of till '#49915e0d7d' has failed").await;
+        until_logged(log, "the method check of till 'ann' has failed").await;
         until_logged(log, "crashed: no <secret>").await;
 
         let api = TypedApi::new("/actors").expose::<Login>().allow_all();

@@ -180,7 +180,7 @@ async fn slow_timer() -> Res {
     assert_eq!(log.lines_with("a call that nobody waits for"), [""; 0]);
     let logged = log.lines_with("a handler is slow");
     assert!(
-        matches!(&logged[..], [it] if it.contains(&line.replace("ann", "#49915e0d7d"))),
+        matches!(&logged[..], [it] if it.contains(&line.replace("ann", "sha256:49915e0d7d"))),
         "{logged:?}"
     );
     assert_eq!(log.lines_with("secret"), [""; 0]);

@@ -161,7 +161,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         arguments: "TYPE [PREFIX] [--after KEY] [--hash HASH] [--json]",
         example: "actor list account a",
         about: "lists the actors of the whole cluster",
-        details: "Lists the keys of all actors of that type, or those that begin with PREFIX. An interactive shell shows the first 100 and the command for the next page; a script gets all. --hash finds the key that has this hash in the log.",
+        details: "Lists the keys of all actors of that type, or those that begin with PREFIX. An interactive shell shows the first 100 and the command for the next page; a script gets all. --hash finds the existing actor whose key has this hash in the log.",
         synonyms: &["list", "ls"],
         completes: &[Type, Key],
         ..READ_ONLY

@@ -96,8 +96,9 @@ fn send(this_node: &ThisNode, casts: Vec<Cast>) -> impl Future<Output = ()> {
                 && let Some(suppressed) = limit.pass()
             {
                 let error = one_line(&this_node.key_policy.logged_text(&error.to_string(), &key));
+                let actor_type = this_node.meters.type_name(key.kind());
                 let key = one_line(&this_node.key_policy.logged_key(&key));
-                warn!(%key, suppressed, "a call that nobody waits for: {error}");
+                warn!(actor_type, %key, suppressed, "a call that nobody waits for: {error}");
             }
         }
     }

@@ -46,7 +46,7 @@ fn each_failure_says_whether_anything_was_done_and_the_connection_stays() {
     with_shell(|_, _, shell| {
         shell.check(&[
             ("monitor_node(N, true)", "true"),
-            ("Call({a, crash})", r#"{exit,{{not_done,crashed,<<"cart '#ca978112ca' on …on purpose…">>},{gen_server,call,…"#),
+            ("Call({a, crash})", r#"{exit,{{not_done,crashed,<<"cart 'sha256:ca978112ca' on …on purpose…">>},{gen_server,call,…"#),
             ("Call({a, fail})", r#"{exit,{{not_done,failed,<<"…no luck">>},…"#),
             ("Call({a, pay})", "{exit,{{not_done,bad_call,<<…`pay`, expected one of `AddItem`…"),
             ("Call({a, {add_item, a, -1}})", "{exit,{{not_done,bad_call,<<…`add_item[1]`: expected an integer from 0 to…"),

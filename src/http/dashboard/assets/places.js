@@ -80,7 +80,7 @@ function isListDue() {
 /** @type {(wanted: KeyListing) => Promise<void>} */
 async function list(wanted) {
   const query = new URLSearchParams({
-    [/^#[0-9a-f]{10}$/.test(wanted.prefix) ? 'hash' : 'prefix']: wanted.prefix,
+    [/^sha256:[0-9a-f]{10}$/.test(wanted.prefix) ? 'hash' : 'prefix']: wanted.prefix,
     after: wanted.trail.at(-1) ?? '',
     limit: String(PAGE_KEYS),
   });

@@ -250,7 +250,7 @@ fn each_rule_holds_by_default_for_each_interface() {
         .node("b")
         .ask(&format!("actor list till --hash {hash}"));
     assert_eq!(found, "personal-8-Rust");
-    let target = format!("GET /servers/till?hash={}", hash.replace('#', "%23"));
+    let target = format!("GET /servers/till?hash={hash}");
     let mut response = Request::new(&target)
         .send(http_addr(&cluster.sandbox, "b"))
         .expect("a response");
