@@ -51,7 +51,8 @@ fn line(verb: &str, actor: &str, tail: &str) -> String {
 
 #[test]
 fn each_operation_is_allowed_only_to_the_owner_however_the_key_is_spelt() {
-    let site = Site::start(everything().authorize(only_own));
+    // By default, a second key in the query would be refused before it could do harm.
+    let site = Site::start(everything().lenient().authorize(only_own));
     for (owner, actor) in [
         ("ann", "/wallet/ann{}"),
         ("ann", "/%77allet/%61n%6E{}"),

@@ -171,6 +171,7 @@ fn run_scenario(deaths: usize, clients: impl AsyncFn(&Node)) {
     reexec::run(async {
         let mut config = reexec::config(&name, &ALL);
         config.call_timeout = WAIT_TIMEOUT;
+        config.log_keys = true;
         let builder = Node::builder(config).no_disk();
         let builder = match &*name {
             FRONT => builder,

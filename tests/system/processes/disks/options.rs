@@ -71,7 +71,8 @@ fn a_node_joins_a_cluster_with_another_choice_of_disks_only_with_write_behind() 
         });
         let (a, joiner) = (stage.cluster.node("a"), stage.spec_among("c", &ABC));
         let epoch = a.view().epoch;
-        stage.start_as(vec![joiner.clone()]);
+        // It may end before its guardian is ready, so nothing waits for that.
+        stage.cluster.spawn(joiner.clone());
         assert!(!stage.cluster.take("c").wait_for_end().success());
         stage.wait_logged("c", "--write-behind");
         assert_eq!(a.view().epoch, epoch);
