@@ -232,7 +232,7 @@ impl<G: GenServer> Server<G> {
     ///
     /// An id is remembered for the actor's [window](GenServer::ID_WINDOW) of five minutes, even if
     /// the actor is deleted meanwhile. The latest 256 ids whose calls were applied stay for at
-    /// least a day, while the actor exists. A try that arrives later is carried out again.
+    /// least a day, while the actor exists. A try that arrives later may run again.
     ///
     /// The actor keeps its latest 32 answers, and of those above 64 KiB only the latest. It also
     /// keeps 6 KiB of older small answers: about a hundred numbers. A retry whose answer has been

@@ -66,6 +66,7 @@ struct State {
     backup: Actor,
     tries: u8,
     crashes: u8,
+    has_had_traffic: bool,
     now: Progress,
     /// When a request was applied, if the latest step has applied it again.
     repeated: Option<Progress>,
@@ -83,6 +84,8 @@ enum Action {
     Backup,
     Crash,
     Pause,
+    /// Other ids that fill a batch, but are too few to push an applied id out.
+    Traffic,
     Burst,
     NextDay,
     Erase(RequestId),
@@ -145,6 +148,12 @@ impl Config {
                     dedup.advance_clock(now_ms + outage * 2 * REMEMBERED_MS);
                 }
             }
+            Action::Traffic => {
+                s.has_had_traffic = true;
+                for other in 0..APPLIED_IDS as u128 / 2 {
+                    dedup.remember(self.ids(RequestId(100 + other)), &[0], 1);
+                }
+            }
             Action::Burst => {
                 s.now.has_had_burst = true;
                 for other in 0..2 * APPLIED_IDS as u128 {
@@ -174,6 +183,7 @@ impl Model for Config {
             backup: Actor::default(),
             tries: 0,
             crashes: 0,
+            has_had_traffic: false,
             now: Progress::default(),
             repeated: None,
             has_unknown_outcome: false,
@@ -198,6 +208,7 @@ impl Model for Config {
         }
         actions.extend((s.now.pauses < self.pauses).then_some(Action::Pause));
         if self.lasts_long {
+            actions.extend((!s.has_had_traffic).then_some(Action::Traffic));
             actions.extend((!s.now.has_had_burst).then_some(Action::Burst));
             actions.extend((!s.now.is_next_day).then_some(Action::NextDay));
         }
@@ -314,7 +325,7 @@ mod defects {
 
     #[test]
     fn a_late_retry_is_applied_twice() {
-        is_caught(Defect::AppliedIdForgotten, CRASHING, IN_DAY);
+        is_caught(Defect::AppliedIdForgotten, LONG, IN_DAY);
     }
 
     #[test]

@@ -67,7 +67,7 @@ impl KeptIds {
         applied.expire(now_ms);
         let was_idle = self.chosen.gap_ms(now_ms) > window.ms();
         if was_idle {
-            self.chosen.end_idle_period(now_ms, applied);
+            self.chosen.drop_failures();
         }
         if is_call {
             self.chosen.advance_clock(now_ms, window, applied);

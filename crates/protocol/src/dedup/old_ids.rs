@@ -14,7 +14,8 @@
 //!
 //! *Time* passes only between calls, and one gap counts as at most a fifth of the window. So an
 //! outage, or a clock that is ahead, costs an applied id no more than that. A clock that is behind
-//! lengthens its retention. The id of a failure also leaves after a gap of a whole window.
+//! lengthens its retention. The id of a failure also leaves after a gap of a whole window. Other
+//! ids leave only in batches, so the latest ones of a quiet actor stay.
 //!
 //! *A duplicate renews its id* once half of its time is used up. So an id lasts for as long as it
 //! is retried, as by a timer that waits for back pressure.
@@ -205,9 +206,8 @@ impl OldIds {
         }
     }
 
-    /// Drops the ids of failures after a long gap. Without batches, the other ids move to
-    /// `applied`, where no older ones can push them out.
-    pub(super) fn end_idle_period(&mut self, now_ms: u64, applied: &mut AppliedIds) {
+    /// Drops the ids of failures, after a long gap.
+    pub(super) fn drop_failures(&mut self) {
         for batch in self.closed.as_chunks_mut::<BATCH_BYTES>().0 {
             let (first, second) = batch[8..].as_chunks_mut::<4>().0.split_at_mut(BATCH);
             for (first, second) in first.iter_mut().zip(second) {
@@ -222,8 +222,7 @@ impl OldIds {
             .filter(is_applied)
             .flat_map(u64::to_le_bytes)
             .collect();
-        if self.closed.is_empty() {
-            applied.add(self.open().rev(), now_ms);
+        if self.is_empty() {
             *self = Self::default();
         }
     }
@@ -356,11 +355,9 @@ mod tests {
     fn an_idle_period_drops_only_the_ids_of_failures() {
         for count in [10, BATCH + 10] {
             let mut old = called(count, 1);
-            let mut applied = AppliedIds::default();
-            old.end_idle_period(BEGIN, &mut applied);
+            old.drop_failures();
             for n in 0..count {
-                let is_kept = old.has_failed(id(n)).is_some() || applied.contains(id(n));
-                assert_eq!(is_kept, n % 3 != 0, "{n}");
+                assert_eq!(old.has_failed(id(n)).is_some(), n % 3 != 0, "{n}");
             }
         }
     }

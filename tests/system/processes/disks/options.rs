@@ -74,7 +74,7 @@ fn a_node_joins_a_cluster_with_another_choice_of_disks_only_with_write_behind() 
         // It may end before its guardian is ready, so nothing waits for that.
         stage.cluster.spawn(joiner.clone());
         assert!(!stage.cluster.take("c").wait_for_end().success());
-        stage.wait_logged("c", "--write-behind");
+        assert!(stage.cluster.sandbox.log("c").contains("--write-behind"));
         assert_eq!(a.view().epoch, epoch);
 
         stage.start_as(vec![joiner.flag("--write-behind")]);
