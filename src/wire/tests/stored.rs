@@ -89,8 +89,9 @@ fn the_backups_of_actors_are_read_and_written_as_recorded() {
 fn with_all_kinds_of_ids() -> DedupWindow {
     let mut dedup = DedupWindow::default();
     dedup.set_id_window(IdWindow::default().for_checks(1, Planted::NONE));
-    for n in 0..12_u32 {
-        let now_ms = 1_700_000_000_000 + u64::from(n / 8) * 600_000;
+    for n in 0..156_u32 {
+        // Seven long gaps let a batch of chosen ids expire.
+        let now_ms = 1_700_000_000_000 + u64::from(n.clamp(140, 147) - 140) * 600_000;
         let origin = match n % 2 {
             0 => IdOrigin::Node(IdStamp::new(7, now_ms + u64::from(n))),
             _ => IdOrigin::Caller,

@@ -51,7 +51,7 @@ impl Fingerprint {
     pub(super) fn contradicts(&self, stored: &[u8]) -> bool {
         let both = split(&self.0).zip(split(stored));
         both.is_some_and(|((method, arguments), (stored_method, stored))| {
-            let differs = |one: &StoredArgument| {
+            let differs = |one: &HashedArgument| {
                 let mut same_name = stored.iter().filter(|other| other[..2] == one[..2]);
                 same_name.any(|other| other != one)
             };
@@ -60,9 +60,9 @@ impl Fingerprint {
     }
 }
 
-type StoredArgument = [u8; ARGUMENT_BYTES];
+type HashedArgument = [u8; ARGUMENT_BYTES];
 
-fn split(fingerprint: &[u8]) -> Option<(&[u8; METHOD_BYTES], &[StoredArgument])> {
+fn split(fingerprint: &[u8]) -> Option<(&[u8; METHOD_BYTES], &[HashedArgument])> {
     let (method, arguments) = fingerprint.split_first_chunk()?;
     Some((method, arguments.as_chunks().0))
 }
