@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::log::{SECRET, key_hash, replace_key};
 use crate::protocol::types::{ActorKind, Key};
 
-/// Who may read the keys of a type.
+/// The visibility of the keys of an actor type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum KeyPrivacy {
     /// The log has the keys.
@@ -17,7 +17,7 @@ pub(crate) enum KeyPrivacy {
     Secret,
 }
 
-/// Who reads a text.
+/// The reader of a text that may contain a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Audience {
     /// An operator, through a command or the dashboard.

@@ -240,7 +240,7 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// panics quote it. `actor list TYPE --hash HASH` finds the key. A node can [log all
     /// keys](crate::config::Config::log_keys).
     ///
-    /// Whoever guesses a key can check it against its hash. Other values in your errors and in
+    /// A guessed key can be checked against its hash. Other values in your errors and in
     /// the names of timers and jobs are logged as they are, even the key of another actor.
     const LOG_KEYS: bool = false;
 

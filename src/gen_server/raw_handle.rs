@@ -427,7 +427,7 @@ impl RawHandle {
         }
     }
 
-    /// Who has made the id of this handle.
+    /// The origin of this handle's call id.
     fn origin_of(&self, id: &Tries) -> IdOrigin {
         let may_run_again = self.is_of_job || self.handler.is_some() || call::running().is_some();
         match id.stamp {

@@ -28,7 +28,7 @@ pub(crate) const SECRET: &str = "<secret>";
 /// A key of this length is not part of another word by chance.
 const DISTINCT_KEY_BYTES: usize = 12;
 
-/// What the hash of a key begins with. Each shell and each URL takes it without quotes.
+/// The prefix of a key's hash. It needs no quoting in a shell or a URL.
 pub(crate) const HASH_PREFIX: &str = "sha256:";
 
 /// How many hexadecimal digits the hash of a key has.

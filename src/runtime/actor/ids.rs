@@ -61,7 +61,7 @@ impl Live {
     /// actor has evicted the reply. None if the handler must run.
     ///
     /// # Errors
-    /// That request has failed, or had another method. Or the actor has no capacity for the id.
+    /// The earlier request has failed or had another method, or the dedup window is full.
     pub(super) fn screen_send(
         &mut self,
         hosting: &Hosting,

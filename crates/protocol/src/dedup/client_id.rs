@@ -1,5 +1,4 @@
-//! What is known of a client's id besides its value: who has made it, when, and for how long an
-//! actor keeps it.
+//! The origin and the stamp of a client id, and the window for which an actor keeps it.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +15,7 @@ const GENERATION_LEN: u16 = 8_192;
 /// The bits of an [`IdStamp`] that hold its time.
 const TIME_BITS: u32 = 48;
 
-/// Who has made the id of a request.
+/// The origin of a client id: a caller, a handler or a node.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]

@@ -27,8 +27,8 @@ const FORWARDED: u16 = u16::MAX - 1;
 
 const _: () = assert!(SPAN_MAX < FORWARDED);
 
-/// What an entry has about the id from its client: a stamp, and the fingerprint of the call. The
-/// default is nothing, which release 0.2.19 can read.
+/// The stamp and the call fingerprint that an entry stores with a client id. The default is empty,
+/// which release 0.2.19 can read.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct IdDetails(Blob);
 

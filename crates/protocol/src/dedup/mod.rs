@@ -140,7 +140,7 @@ pub struct Ids {
     pub again: bool,
     /// The hash of the call, if the client's node wants an exact comparison.
     pub call_hash: CallHash,
-    /// Who has made the id from the client.
+    /// The origin of the client id.
     pub origin: IdOrigin,
 }
 

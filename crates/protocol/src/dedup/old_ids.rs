@@ -34,7 +34,7 @@ use super::client_id::{FAILED, IdWindow, REMEMBERED_MS, has_failed_in, short_id}
 /// An actor takes this many chosen ids within its window: 1,000 a second by default.
 pub const REMEMBERED_IDS: usize = 300_000;
 
-/// It takes at least so many gaps between calls to use up a window.
+/// The fewest gaps between calls that can use up a window.
 const GAPS_MIN: u64 = 5;
 
 /// The size of a stored id in bytes.

@@ -55,7 +55,7 @@ pub struct Request {
     /// Whether the request has the mode [`DurabilityMode::WriteBehind`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_write_behind: bool,
-    /// Who has made the id from the client.
+    /// The origin of the client id.
     #[serde(default, skip_serializing_if = "is_default")]
     pub id_origin: IdOrigin,
 }

@@ -71,7 +71,7 @@ fn a_node_joins_a_cluster_with_another_choice_of_disks_only_with_write_behind() 
         });
         let (a, joiner) = (stage.cluster.node("a"), stage.spec_among("c", &ABC));
         let epoch = a.view().epoch;
-        // It may end before its guardian is ready, so nothing waits for that.
+        // The refused node may end before its guardian is ready, so the test does not wait for it.
         stage.cluster.spawn(joiner.clone());
         assert!(!stage.cluster.take("c").wait_for_end().success());
         assert!(stage.cluster.sandbox.log("c").contains("--write-behind"));

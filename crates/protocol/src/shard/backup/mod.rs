@@ -156,7 +156,7 @@ pub enum Retry {
     Unknown,
 }
 
-/// What an actor does with a request, as far as its ids decide that.
+/// The result of screening a request by its ids.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum IdVerdict {
     /// The request runs.
