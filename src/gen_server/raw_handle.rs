@@ -19,7 +19,7 @@ use crate::call::{self, CallTransport, Handler};
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
-use crate::protocol::dedup::IdOrigin;
+use crate::protocol::dedup::{GAPS_MIN, IdOrigin};
 use crate::protocol::engine::{Request, RequestKind};
 use crate::protocol::jobs::{AttemptId, JobRequest};
 use crate::protocol::shard::Cast;
@@ -400,7 +400,8 @@ impl RawHandle {
     fn may_be_forgotten(&self, tried_ms: u64) -> bool {
         let is_chosen = self.once.as_ref().is_some_and(|id| id.stamp.is_none());
         let age = Duration::from_millis(self.transport.now_ms().saturating_sub(tried_ms));
-        is_chosen && age > self.spec.id_window * 4 / 5
+        let longest_gap = self.spec.id_window / GAPS_MIN;
+        is_chosen && age + longest_gap > self.spec.id_window
     }
 
     /// Stamps a request with the time and the spans that its handler will see.

@@ -84,13 +84,7 @@ impl Node {
         if is_done {
             let actor = self.shared.logged_label(&item.key);
             let kind = item.kind.name();
-            let name = one_line(
-                &self
-                    .shared
-                    .this_node
-                    .key_policy
-                    .logged_text(&item.name, &item.key),
-            );
+            let name = one_line(&self.key_policy().logged_text(&item.name, &item.key));
             warn!(target: TARGET, node = %self.name(), %name, "an operator has discarded the {kind} of {actor}");
         }
         Ok(is_done)

@@ -172,7 +172,6 @@ impl Node {
     }
 
     /// How the log of this node shows keys.
-    #[cfg(feature = "http")]
     pub(crate) fn key_policy(&self) -> &crate::call::key_privacy::KeyPolicy {
         &self.shared.this_node.key_policy
     }

@@ -2,11 +2,9 @@
 //! them.
 
 use crate::call::key_privacy::Audience;
-use crate::export::kind_of;
 use crate::inspect::TopOrder;
 use crate::node::sends::pages_overload;
-use crate::node::top::top_actors;
-use crate::protocol::types::Key;
+use crate::node::top::top_figures;
 use crate::runtime::shared::Shared;
 use crate::util::sync::lock;
 
@@ -65,13 +63,10 @@ fn http_overload(shared: &Shared, audience: Audience) -> Option<String> {
 }
 
 fn longest_queue(shared: &Shared, audience: Audience) -> String {
-    match top_actors(shared, TopOrder::Queue, 1).first() {
-        Some(actor) if actor.queue > 0 => format!(
+    match top_figures(shared, TopOrder::Queue, 1).first() {
+        Some((key, actor)) if actor.queue > 0 => format!(
             "; {} has the longest queue on this node, with {} requests{}",
-            shared.label_for(
-                audience,
-                &Key::new(kind_of(&actor.actor_type), actor.key.as_str())
-            ),
+            shared.label_for(audience, key),
             actor.queue,
             busy_with(actor.method.as_deref())
         ),

@@ -17,8 +17,8 @@ use super::hosting::Hosting;
 const DELETION: &[u8] = b"\xff";
 const CALLER: &[u8] = b"\xfe";
 
-/// A call with more arguments is really a map or a list.
-const ARGUMENTS_MAX: usize = 256;
+/// A call with more fields is really a map or a list.
+const FIELDS_MAX: usize = 256;
 
 /// The hashes of the name and of the value of each argument.
 type ArgumentHashes = SmallVec<(u16, u32), 8>;
@@ -75,7 +75,7 @@ fn hash_arguments(form: VariantForm, content: &[u8]) -> Option<ArgumentHashes> {
     let has_positions = matches!(form, VariantForm::Struct(_) | VariantForm::Tuple(_));
     // The one entry of a newtype may be the variant of a nested enum, whose name must count.
     let split = ValueHeader::split(content)
-        .filter(|(header, _)| header.len <= ARGUMENTS_MAX && (has_positions || header.len > 1));
+        .filter(|(header, _)| header.len <= FIELDS_MAX && (has_positions || header.len > 1));
     match split {
         Some((header, mut entries)) if header.is_map => {
             for _ in 0..header.len {

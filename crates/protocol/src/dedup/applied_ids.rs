@@ -39,10 +39,10 @@ impl<B: Deref<Target = [u8]>> AppliedIds<B> {
 
 impl AppliedIds {
     /// Adds short ids, which begin with the newest.
-    pub(super) fn add(&mut self, short_ids: impl Iterator<Item = u64>, now_ms: u64) {
+    pub(super) fn add(&mut self, short_ids: &[u64], now_ms: u64) {
         let minute = now_ms.div_ceil(MINUTE_MS) as u32;
         let mut items = Vec::new();
-        for short_id in short_ids.take(APPLIED_IDS) {
+        for short_id in short_ids {
             items.extend(short_id.to_le_bytes());
             items.extend(minute.to_le_bytes());
         }

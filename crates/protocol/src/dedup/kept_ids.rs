@@ -56,21 +56,19 @@ impl KeptIds {
     /// Drops what has expired by the wall clock, and with `is_call` also counts the gap. Returns
     /// whether the gap was longer than the window.
     pub(super) fn expire(&mut self, now_ms: u64, is_call: bool, window: Option<IdWindow>) -> bool {
-        let mut unkept = AppliedIds::default();
-        let applied = if window.is_some() {
-            &mut self.applied
-        } else {
-            &mut unkept
-        };
+        let keeps_applied = window.is_some();
         let window = window.unwrap_or_default();
         self.generated.expire(now_ms, window);
-        applied.expire(now_ms);
+        self.applied.expire(now_ms);
         let was_idle = self.chosen.gap_ms(now_ms) > window.ms();
         if was_idle {
             self.chosen.drop_failures();
         }
         if is_call {
-            self.chosen.advance_clock(now_ms, window, applied);
+            let expired = self.chosen.advance_clock(now_ms, window);
+            if keeps_applied {
+                self.applied.add(&expired, now_ms);
+            }
         }
         was_idle
     }

@@ -87,7 +87,7 @@ pub use fingerprint::Fingerprint;
 pub(crate) use issuer::latest_finished;
 pub use issuer::{INCARNATION_MAX, Issuer, OpenIds};
 use kept_ids::KeptIds;
-pub use old_ids::REMEMBERED_IDS;
+pub use old_ids::{GAPS_MIN, REMEMBERED_IDS};
 use old_replies::{OLD_REPLIES_BYTES_MAX, OldReplies};
 
 /// The size of the dedup window: how many replies an actor keeps for clients that gave an id, and

@@ -28,14 +28,14 @@ use super::super::blob::Raw;
 use super::super::codec;
 use super::super::defect::Defect;
 use super::super::types::RequestId;
-use super::applied_ids::AppliedIds;
+use super::applied_ids::APPLIED_IDS;
 use super::client_id::{FAILED, IdWindow, REMEMBERED_MS, has_failed_in, short_id};
 
 /// An actor takes this many chosen ids within its window: 1,000 a second by default.
 pub const REMEMBERED_IDS: usize = 300_000;
 
 /// The fewest gaps between calls that can use up a window.
-const GAPS_MIN: u64 = 5;
+pub const GAPS_MIN: u32 = 5;
 
 /// The size of a stored id in bytes.
 const ID: usize = 8;
@@ -227,21 +227,17 @@ impl OldIds {
         }
     }
 
-    /// Counts the gap before a call at this Unix time. The expired ids that were applied move to
-    /// `applied`.
-    pub(super) fn advance_clock(
-        &mut self,
-        now_ms: u64,
-        window: IdWindow,
-        applied: &mut AppliedIds,
-    ) {
+    /// Counts the gap before a call at this Unix time. Returns the latest of the ids that have
+    /// expired and were applied, beginning with the newest.
+    pub(super) fn advance_clock(&mut self, now_ms: u64, window: IdWindow) -> Vec<u64> {
+        let mut applied = Vec::new();
         if (1..=REMEMBERED_MS).contains(&self.last_reading.saturating_sub(now_ms)) {
             // Another node's clock was ahead. Time resumes when this clock catches up.
-            return;
+            return applied;
         }
         let mut gap_ms = self.gap_ms(now_ms);
         if !window.planted.has(Defect::GapCountsInFull) {
-            gap_ms = gap_ms.min(window.ms() / GAPS_MIN);
+            gap_ms = gap_ms.min(window.ms() / u64::from(GAPS_MIN));
         }
         self.last_reading = now_ms;
         self.age = self.age.saturating_add(gap_ms);
@@ -251,7 +247,7 @@ impl OldIds {
         if over > 0 && (over * SHARE >= count || self.is_full()) {
             let expired = self.batches().skip(count - over);
             let expired = expired.flat_map(|(_, ids)| short_ids(ids).rev());
-            applied.add(expired.filter(is_applied), now_ms);
+            applied.extend(expired.filter(is_applied).take(APPLIED_IDS));
             self.closed.truncate((count - over) * BATCH_BYTES);
         }
         if self.is_empty() {
@@ -259,6 +255,7 @@ impl OldIds {
             // not seem as old as the last ones.
             *self = Self::default();
         }
+        applied
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -298,7 +295,7 @@ mod tests {
 
     impl OldIds {
         fn call_at(&mut self, now_ms: u64) {
-            self.advance_clock(now_ms, IdWindow::default(), &mut AppliedIds::default());
+            self.advance_clock(now_ms, IdWindow::default());
         }
     }
 
