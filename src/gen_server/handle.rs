@@ -224,11 +224,11 @@ impl<G: GenServer> Server<G> {
     /// ```
     ///
     /// A call with another method, or another value for an argument, fails with
-    /// [`CallError::IdReused`]. So does one with another [caller](Self::with_caller). The order in
+    /// [`CallError::IdReused`]. The [caller](Self::with_caller) counts as an argument. The order in
     /// maps and lists does not count, nor does an argument that only one try has, nor an empty
-    /// field inside an argument. The calls of handlers and jobs, which may run again with other
-    /// values, are compared by their method only. A call is compared while the first answer is
-    /// stored.
+    /// field inside an argument. The calls and sends of handlers and jobs, which may run again with
+    /// other values, are compared by their method only. A call is compared while the first answer
+    /// is stored.
     ///
     /// An id is remembered for the actor's [window](GenServer::ID_WINDOW) of five minutes, even if
     /// the actor is deleted meanwhile. The latest 256 ids whose calls were applied stay for at

@@ -148,7 +148,8 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
     /// Sends the call exactly once, if the running handler succeeds: see [`Context::send`].
     ///
     /// With an [id](Self::with_id), the receiver runs only the first send or call that has it. A
-    /// further one gets its outcome. A send that has failed does not use up its id.
+    /// further one gets its outcome, also from another sender or with other arguments. A send that
+    /// has failed does not use up its id. Without an id, a send is not repeated either.
     ///
     /// # Errors
     /// As for [`Context::send`].
