@@ -69,7 +69,7 @@ struct ScopedTokens(BTreeMap<TokenScope, ReloadingToken>);
 /// The rate limit and the concurrency limit of one API.
 pub(super) struct RequestLimits {
     node: Node,
-    rate: RateLimiter,
+    rate: Option<RateLimiter>,
     permits: SharedLimit,
 }
 
@@ -171,9 +171,10 @@ impl TokenScope {
 
 impl RequestLimits {
     pub(super) fn new(node: &Node, limits: &ApiLimits) -> Self {
+        let rate_max = limits.rate_max.filter(|rate_max| *rate_max < RATE_MAX);
         Self {
             node: node.clone(),
-            rate: RateLimiter::new(limits.rate_max.unwrap_or(RATE_MAX), Instant::now()),
+            rate: rate_max.map(|rate_max| RateLimiter::new(rate_max, Instant::now())),
             permits: limits.requests(node),
         }
     }
@@ -191,7 +192,9 @@ impl RequestLimits {
                 "requests in all, for one actor or of one caller (--http-requests, requests_max)",
             )
         })?;
-        if !self.rate.admits(Instant::now()) {
+        if let Some(rate) = &self.rate
+            && !rate.admits(Instant::now())
+        {
             return Err(Problem::too_fast());
         }
         Ok(permit)

@@ -252,7 +252,8 @@ impl Http {
     }
 
     /// Sets the rate limit in requests per second, at least one. Further requests get the
-    /// status 429. Requests without the token, health checks and `/metrics` do not count.
+    /// status 429. Requests without the token, health checks and `/metrics` do not count. By
+    /// default there is no limit.
     #[doc(alias = "rate limit")]
     #[must_use]
     pub fn rate_max(mut self, requests: u32) -> Self {

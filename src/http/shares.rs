@@ -4,15 +4,17 @@
 //! Choudhury and Hahne, 1998). So one caller gets half of the limit, two that compete get a third
 //! each, and a newcomer still finds a permit.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::hash::{BuildHasher, Hash, RandomState};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
+
+use hashbrown::HashTable;
 
 use crate::Node;
+use crate::util::sync::lock;
 
-/// The default rate limit, in requests per second. `Http::rate_max` overrides it.
-pub const RATE_MAX: u32 = 50_000;
+/// The default of `Http::rate_max`, in requests per second. No node reaches it, so it is no limit.
+pub const RATE_MAX: u32 = 100_000_000;
 
 /// By default, an API admits one request for so many bytes of the budget, and at least so many.
 /// The budget is read once, at the start.
@@ -25,6 +27,9 @@ const STREAMS_MIN: usize = 22_000;
 
 /// An actor may have this multiple of the free permits, so that one caller cannot take its share.
 const ACTOR_FACTOR: usize = 3;
+
+/// Over how many locks the counts of a limit are spread, so that requests rarely share one.
+const STRIPES: usize = 64;
 
 /// The limits that the application or its flags have set for an API.
 #[derive(Clone, Copy, Debug, Default)]
@@ -79,41 +84,45 @@ impl ShareHolder {
 
 /// How many permits each holder has. Only those with a permit have an entry.
 #[derive(Debug, Default)]
-pub(crate) struct ShareCounts(HashMap<ShareHolder, usize>);
+pub(crate) struct ShareCounts(HashTable<(ShareHolder, usize)>);
 
 impl ShareCounts {
     /// How many permits a holder has. A request without a holder has no share.
     pub(crate) fn of(&self, holder: Option<ShareHolder>) -> usize {
-        holder
-            .and_then(|holder| self.0.get(&holder).copied())
-            .unwrap_or(0)
+        let entry = holder.and_then(|holder| self.0.find(holder.0, |entry| entry.0 == holder));
+        entry.map_or(0, |(_, count)| *count)
     }
 
     /// Counts a permit for each holder.
     pub(crate) fn add(&mut self, holders: &[Option<ShareHolder>]) {
-        for holder in holders.iter().flatten() {
-            *self.0.entry(*holder).or_default() += 1;
+        for &holder in holders.iter().flatten() {
+            let entry = self
+                .0
+                .entry(holder.0, |entry| entry.0 == holder, |entry| entry.0.0);
+            entry.or_insert((holder, 0)).into_mut().1 += 1;
         }
     }
 
     /// Takes one permit back from each holder.
     pub(crate) fn remove(&mut self, holders: &[Option<ShareHolder>]) {
-        for holder in holders.iter().flatten() {
-            match self.0.entry(*holder) {
-                Entry::Occupied(mut count) if *count.get() > 1 => *count.get_mut() -= 1,
-                _ => _ = self.0.remove(holder),
+        for &holder in holders.iter().flatten() {
+            match self.0.find_entry(holder.0, |entry| entry.0 == holder) {
+                Ok(mut entry) if entry.get().1 > 1 => entry.get_mut().1 -= 1,
+                Ok(entry) => _ = entry.remove(),
+                Err(_) => {}
             }
         }
     }
 }
 
-/// A limit on concurrent requests or streams.
+/// A limit on concurrent requests or streams. The total is exact. Requests that arrive at the same
+/// moment may each get the last permit of a share.
 #[derive(Clone)]
-pub(super) struct SharedLimit(Arc<Mutex<FreePermits>>);
+pub(super) struct SharedLimit(Arc<FreePermits>);
 
 struct FreePermits {
-    free: usize,
-    taken: ShareCounts,
+    free: AtomicUsize,
+    taken: [Mutex<ShareCounts>; STRIPES],
 }
 
 /// Counts against a limit, and against the shares of its holders, until it is dropped.
@@ -124,8 +133,10 @@ pub(super) struct SharePermit {
 
 impl SharedLimit {
     pub(super) fn new(free: usize) -> Self {
-        let taken = ShareCounts::default();
-        Self(Arc::new(Mutex::new(FreePermits { free, taken })))
+        Self(Arc::new(FreePermits {
+            free: free.into(),
+            taken: std::array::from_fn(|_| Mutex::default()),
+        }))
     }
 
     /// None if the limit is reached, or if the actor or the caller has its share.
@@ -134,31 +145,32 @@ impl SharedLimit {
         actor: Option<ShareHolder>,
         caller: Option<ShareHolder>,
     ) -> Option<SharePermit> {
+        let held = |holder: Option<ShareHolder>| {
+            holder.map_or(0, |holder| self.stripe(holder).of(Some(holder)))
+        };
+        let weight = held(caller).max(held(actor) / ACTOR_FACTOR);
+        let take = |free: usize| (weight < free).then(|| free - 1);
+        self.0.free.try_update(Relaxed, Relaxed, take).ok()?;
         let holders = [actor, caller];
-        let mut permits = self.permits();
-        let weight = permits
-            .taken
-            .of(caller)
-            .max(permits.taken.of(actor) / ACTOR_FACTOR);
-        if weight >= permits.free {
-            return None;
+        for holder in holders.into_iter().flatten() {
+            self.stripe(holder).add(&[Some(holder)]);
         }
-        permits.free -= 1;
-        permits.taken.add(&holders);
         let limit = self.clone();
         Some(SharePermit { limit, holders })
     }
 
-    fn permits(&self) -> MutexGuard<'_, FreePermits> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn stripe(&self, holder: ShareHolder) -> MutexGuard<'_, ShareCounts> {
+        // The table of a stripe uses the lowest and the highest bits.
+        lock(&self.0.taken[(holder.0 >> 32) as usize % STRIPES])
     }
 }
 
 impl Drop for SharePermit {
     fn drop(&mut self) {
-        let mut permits = self.limit.permits();
-        permits.free += 1;
-        permits.taken.remove(&self.holders);
+        for holder in self.holders.into_iter().flatten() {
+            self.limit.stripe(holder).remove(&[Some(holder)]);
+        }
+        self.limit.0.free.fetch_add(1, Relaxed);
     }
 }
 
@@ -183,7 +195,7 @@ mod tests {
         ];
         assert_eq!(taken.each_ref().map(Vec::len), [8, 4, 0, 2, 2]);
         drop(taken);
-        assert!(limit.permits().taken.0.is_empty());
+        assert!(limit.0.taken.iter().all(|stripe| lock(stripe).0.is_empty()));
         assert_eq!(take_all(None, None).len(), 16);
     }
 }

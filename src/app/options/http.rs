@@ -99,7 +99,7 @@ pub(crate) struct HttpOptions {
 
     /// The rate limit of the JSON API, in requests per second; further requests get the status 429
     #[arg(help_heading = HTTP_LIMITS, id = "http-rate", long, value_name = "N", env = "STATEKEEPER_HTTP_RATE", hide_env_values = true, default_value_t = RATE_MAX,
-          value_parser = |text: &str| number::<u32>(text, 1..=100_000_000))]
+          value_parser = |text: &str| number::<u32>(text, 1..=RATE_MAX.into()))]
     pub(crate) rate_max: u32,
 
     /// Respond with the status 422 if an Idempotency-Key comes again with a call that differs in

@@ -57,7 +57,6 @@ const LIMITS: &str = "
 | Members | protocol/src/membership/validate.rs | VIEW_MAX |
 | Length of a secret | net/auth/cookie.rs | SECRET_MIN |
 | Request body | http/body.rs | BODY_MAX |
-| Requests a second | http/shares.rs | RATE_MAX |
 | Concurrent requests | http/shares.rs | REQUESTS_MIN |
 | Concurrent streams | http/shares.rs | STREAMS_MIN |
 | Events in a page | http/events.rs | EVENTS_MAX |
