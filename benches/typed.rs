@@ -55,10 +55,8 @@ async fn compare(rounds: usize, calls: u32) -> Res<()> {
         Token::read_or_create(dir.path().join("token"))?,
     );
     let bearer = format!("Bearer {}", token.as_str());
-    let generic = Http::new(&node, token)
-        .expose::<Wallet>()
-        .rate_max(u32::MAX);
-    let typed = || TypedApi::new("").expose::<Wallet>().rate_max(u32::MAX);
+    let generic = Http::new(&node, token).expose::<Wallet>();
+    let typed = || TypedApi::new("").expose::<Wallet>();
     let authorized = typed().authorize(async |_| Ok(Grant::to("ann")));
     let (path, body) = ("/wallet/ann/deposit", r#"{"amount":5}"#);
     let subjects: [Subject; 3] = [

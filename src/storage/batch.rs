@@ -144,6 +144,14 @@ impl WriteBatch {
         self.bytes.shrink_to(2 * FULL_BYTES);
     }
 
+    /// Moves the entries of `other` to the end of this batch.
+    pub(crate) fn append(&mut self, other: &mut Self) {
+        self.bytes.extend_from_slice(&other.bytes);
+        self.format = self.format.max(other.format);
+        self.replay_cost += other.replay_cost;
+        other.clear();
+    }
+
     /// Removes the patches, and keeps all other entries.
     pub(super) fn remove_patches(&mut self) {
         let all = std::mem::take(&mut self.bytes);
@@ -159,7 +167,7 @@ impl WriteBatch {
         self.replay_cost = 0;
     }
 
-    pub(super) fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.bytes.len() as u64
     }
 

@@ -5,6 +5,7 @@
 //! | `advice.rs` | the commands and remedies in messages about files |
 //! | `blocking.rs` | the node's own threads for blocking work |
 //! | `clock.rs` | the wall clock |
+//! | `cork.rs` | defers the packets and the wake-ups of a thread, so that they leave together |
 //! | `discard.rs` | drops the values of application code on a dedicated thread |
 //! | `duration.rs` | parses durations with units |
 //! | `file_lock.rs` | a file lock that ends when it is dropped |
@@ -15,6 +16,7 @@
 pub(crate) mod advice;
 pub(crate) mod blocking;
 pub(crate) mod clock;
+pub(crate) mod cork;
 pub(crate) mod discard;
 pub(crate) mod duration;
 pub(crate) mod file_lock;

@@ -47,7 +47,7 @@ const CASES: [&str; 12] = [
 const CASE_SEEDS: u64 = 600;
 
 /// The same for the runs with disks.
-const DISK_CASES: [&str; 14] = [
+const DISK_CASES: [&str; 15] = [
     "power losses in a mixed view",
     "writes that are durable by default",
     "replies that are durable by copies",
@@ -58,6 +58,7 @@ const DISK_CASES: [&str; 14] = [
     "stores swapped for old copies",
     "full disks",
     "durable answers",
+    "commits",
     "compactions",
     "patches written",
     "previous stores merged",

@@ -428,6 +428,10 @@ defects! {
     SyncedUnkept,
     /// A checkpoint answers the waiters that have come while it was in progress.
     SyncedByEarlierCheckpoint,
+    /// A commit counts the records that were dropped after its checkpoint as dropped before it.
+    CommitCountsDrops,
+    /// A keeper's report about its disk acknowledges the owner's latest version.
+    SyncedAcksLatest,
     /// An owner delegates a durable reply like any other, before a disk has its version.
     DelegatedEarly,
     /// An owner releases the replies that wait for disks when it installs a view.

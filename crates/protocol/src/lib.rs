@@ -337,6 +337,8 @@
 //!   twice a second, and ends it with a *manifest* that records the node's place in the cluster. A
 //!   newcomer replaces its store, and keeps the old one until the new one has all its copies. A
 //!   disk that completes no checkpoint for ten seconds is marked failed, also across an eviction.
+//! - **Group commit** (`durability/commits.rs`). Between two checkpoints, the shards whose outputs
+//!   wait have their dirty records written and fsynced. That removes no record.
 //! - **Sync rounds** (`durability/sync_rounds.rs`). A member asks for a *sync round* in its pings.
 //!   Each other member answers when a checkpoint that began after the request is durable.
 //! - **Garbage collection** (`durability/gc.rs`). A disk keeps a record that has moved away until
@@ -407,6 +409,8 @@
 //!   copies in flight. The link decides how many: one to a near peer, and more to a distant one.
 //! - **Acknowledgements** (`shard/acks.rs`). One acknowledgement covers all copies of a frame, and
 //!   counts in one epoch only.
+//! - **Implicit acknowledgements** (`shard/implicit_acks.rs`). Under a light load, a frame to a
+//!   near peer does not ask if each of its messages gets an answer anyway.
 //! - **Repair pacing** (`shard/repair_pacing.rs`). A frame has about as many repair copies as
 //!   messages that clients wait for.
 //! - **Patches** (`engine/replication/patch.rs`). A keeper gets only the changes to a large state

@@ -12,7 +12,9 @@
 //! The thread that adds a frame also writes it to the socket, at once. If another thread is already
 //! writing, that thread writes the new frame as well. So a lone frame waits for no task. If
 //! [`Groups`] expects frames from other shards, the frame waits for the last of them, or until they
-//! have had time to send. So frames that belong together leave together.
+//! have had time to send. So frames that belong together leave together. A thread with a
+//! [cork](cork::Cork) writes only when it drops that. On a busy node, it leaves the frames outside
+//! of a group to the writer task, so that those of other shards can join them.
 //!
 //! Owning the [`WriteHalf`] is what gives a thread the turn, so no other thread can write.
 
@@ -27,13 +29,12 @@ use super::coalesce::{Groups, Lanes};
 use super::frames::AckFlags;
 use super::queue::SendQueue;
 use crate::net::auth::halves::WriteHalf;
+use crate::util::cork::{self, Corked};
 use crate::util::sync::lock;
 
 /// How many records a thread writes in one turn, since others may keep adding frames. Then the
 /// writer task takes over.
 const RECORDS_PER_TURN_MAX: usize = 4;
-/// A frame larger than this usually carries more than one message.
-const LONE_BYTES: usize = 96;
 /// The coalescing delay: how often the writer task yields to the expected shards before it writes
 /// without their frames.
 const YIELDS_MAX: usize = 4;
@@ -55,7 +56,8 @@ enum WriteTurn {
     Taken,
     /// The writer task, when the socket has capacity.
     Blocked(WriteHalf),
-    /// The last of the expected shards, or the writer task when these shards have had time to send.
+    /// The thread with the cork, the last of the expected shards, or the writer task when these
+    /// shards have had time to send.
     Soon(WriteHalf),
     /// Nobody: the link is not up yet, or no longer.
     Closed,
@@ -72,12 +74,12 @@ pub(crate) struct Outgoing {
 
 struct OutgoingState {
     turn: WriteTurn,
-    /// Whether a [`Held`] exists. Dropping it flushes the queue.
-    is_held: bool,
     /// No more frames are accepted. The stream ends when the queue is flushed.
     is_ending: bool,
     queue: SendQueue,
     groups: Groups,
+    /// Whether a queued frame asks for an acknowledgement, or has one.
+    has_group: bool,
     /// The shards that have found the queue too long.
     blocked: Lanes,
 }
@@ -87,10 +89,10 @@ impl Outgoing {
     pub(crate) fn new() -> Arc<Self> {
         let state = OutgoingState {
             turn: WriteTurn::Closed,
-            is_held: false,
             is_ending: false,
             queue: SendQueue::default(),
             groups: Groups::default(),
+            has_group: false,
             blocked: 0,
         };
         Arc::new(Self {
@@ -168,7 +170,7 @@ impl Outgoing {
     /// Adds a frame. Writes it at once, if the socket has capacity and the frame need not wait for
     /// others.
     pub(crate) fn send<'a>(
-        &self,
+        self: &Arc<Self>,
         lane: usize,
         ack_flags: AckFlags,
         body: impl Into<Cow<'a, [u8]>>,
@@ -181,12 +183,10 @@ impl Outgoing {
         if !state.queue.has_place_for(body.len()) {
             return Err(EnqueueError::Full);
         }
-        // Such a frame carries one shard's replies to many requests, so other shards are about to
-        // send theirs.
-        let has_others = body.len() > LONE_BYTES && ack_flags == AckFlags::default();
         state.queue.add(lane, ack_flags, body);
         state.groups.sends(lane, ack_flags);
-        self.write_or_wait(state, has_others);
+        state.has_group |= ack_flags != AckFlags::default();
+        self.write_unless_corked(state);
         Ok(())
     }
 
@@ -202,11 +202,11 @@ impl Outgoing {
     }
 
     /// Records that a shard has nothing to send, so that other frames need not wait for it.
-    pub(crate) fn pass(&self, lane: usize) {
+    pub(crate) fn pass(self: &Arc<Self>, lane: usize) {
         let mut state = lock(&self.state);
         state.groups.sends(lane, AckFlags::default());
         if let WriteTurn::Soon(_) = state.turn {
-            self.write_or_wait(state, false);
+            self.write_unless_corked(state);
         }
     }
 
@@ -239,33 +239,34 @@ impl Outgoing {
         blocked
     }
 
-    /// Corks the socket: frames are only queued until the returned guard is dropped.
-    pub(crate) fn hold(&self) -> Held<'_> {
-        lock(&self.state).is_held = true;
-        Held(self)
-    }
-
     /// How many bytes wait for the socket.
     #[cfg(test)]
     pub(crate) fn queued_bytes(&self) -> usize {
         lock(&self.state).queue.bytes()
     }
 
+    fn write_unless_corked(self: &Arc<Self>, mut state: MutexGuard<'_, OutgoingState>) {
+        if !cork::defer(self) {
+            return self.write_or_wait(state, false);
+        }
+        state.turn = match replace(&mut state.turn, WriteTurn::Taken) {
+            WriteTurn::Free(socket) => WriteTurn::Soon(socket),
+            other => other,
+        };
+    }
+
     /// Flushes the queue, unless another thread is writing, or other shards are about to add
     /// frames.
     fn write_or_wait(&self, mut state: MutexGuard<'_, OutgoingState>, has_others: bool) {
-        let is_whole = state.groups.is_whole() && !has_others && !state.is_held;
+        let is_whole = state.groups.is_whole() && !has_others;
         match replace(&mut state.turn, WriteTurn::Taken) {
             WriteTurn::Free(socket) | WriteTurn::Soon(socket) if is_whole => {
                 self.write(state, socket)
             }
-            WriteTurn::Free(socket) => {
+            WriteTurn::Free(socket) | WriteTurn::Soon(socket) => {
                 state.turn = WriteTurn::Soon(socket);
-                // The guard of `hold` flushes the queue when it is dropped.
-                if !state.is_held {
-                    drop(state);
-                    self.task.notify_one();
-                }
+                drop(state);
+                self.task.notify_one();
             }
             other => state.turn = other,
         }
@@ -284,6 +285,7 @@ impl Outgoing {
                     return;
                 }
                 state.groups.written();
+                state.has_group = false;
             }
             drop(state);
             let written = socket.write();
@@ -360,21 +362,13 @@ impl Outgoing {
     }
 }
 
-/// A cork: while this guard exists, frames are queued. When it is dropped, they leave together.
-pub(crate) struct Held<'a>(&'a Outgoing);
-
-impl Drop for Held<'_> {
-    fn drop(&mut self) {
-        let mut state = lock(&self.0.state);
-        state.is_held = false;
-        match replace(&mut state.turn, WriteTurn::Taken) {
-            // Act as if the frames were added only now: if more are expected, the writer task has
-            // to wait for them.
-            WriteTurn::Soon(socket) => {
-                state.turn = WriteTurn::Free(socket);
-                self.0.write_or_wait(state, false);
-            }
-            other => state.turn = other,
+impl Corked for Outgoing {
+    fn uncork(&self, has_others: bool) {
+        let state = lock(&self.state);
+        if let WriteTurn::Soon(_) = state.turn {
+            // Frames that ask or answer wait only for their groups, or the window would idle.
+            let has_others = has_others && !state.has_group;
+            self.write_or_wait(state, has_others);
         }
     }
 }
@@ -472,7 +466,7 @@ mod tests {
     }
 
     /// Sends frames until the socket takes one at once.
-    async fn gets_ready(out: &Outgoing) {
+    async fn gets_ready(out: &Arc<Outgoing>) {
         until("the socket is ready", || {
             out.send(0, AckFlags::default(), vec![1]).unwrap();
             is_idle(out)
@@ -568,12 +562,10 @@ mod tests {
     async fn what_is_sent_while_it_is_held_leaves_at_the_end() {
         let (out, mut theirs, _read) = connected().await;
         gets_ready(&out).await;
-        let held = out.hold();
+        let held = cork::Cork::new();
         for n in [2, 3] {
             out.send(n, AckFlags::default(), vec![n as u8]).unwrap();
         }
-        // The writer task does not write them either.
-        tokio::task::yield_now().await;
         assert!(!is_idle(&out));
         drop(held);
         assert!(is_idle(&out));
@@ -602,7 +594,7 @@ mod tests {
         tokio::task::yield_now().await;
         let both = [0, 1].map(|lane| (lane, ASKS));
         assert_eq!(out.arrived(both.into_iter()), 0);
-        let held = out.hold();
+        let held = cork::Cork::new();
         out.send(0, AckFlags::ANSWERS, vec![7]).unwrap();
         drop(held);
         while theirs.next(&out).await.1 != [7] {}
@@ -639,8 +631,9 @@ mod tests {
     #[tokio::test]
     async fn nothing_is_taken_before_the_beginning_and_after_the_end() {
         let closed = Outgoing::new();
-        let refused =
-            |out: &Outgoing| out.send(0, AckFlags::default(), vec![1]) == Err(EnqueueError::Closed);
+        let refused = |out: &Arc<Outgoing>| {
+            out.send(0, AckFlags::default(), vec![1]) == Err(EnqueueError::Closed)
+        };
         assert!(refused(&closed));
         let (out, theirs, _read) = connected().await;
         out.send(0, AckFlags::default(), vec![0; 15_000_000])

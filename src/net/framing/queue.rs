@@ -9,15 +9,19 @@
 //!              └── at most one window that the peer has not read
 //! ```
 //! Small frames overtake large ones, even on their own lane. Only the ack-eliciting frames of a
-//! lane keep their order, since they carry calls and patches. Bytes in the socket buffers cannot be
-//! overtaken. So each lane has a flow control window, which bounds the head-of-line blocking of a
-//! small frame.
+//! lane keep their order, since they carry calls and patches. Any other frame with those is small,
+//! and follows none in flight. Bytes in the socket buffers cannot be overtaken. So each lane has a
+//! flow control window, which bounds the head-of-line blocking of a small frame.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use super::frames::{AckFlags, Form, Frame, HEAD_BYTES, SMALL_MAX};
 use crate::net::auth::noise::PLAIN_MAX;
+use crate::protocol::shard::UNASKED_BYTES_MAX;
+
+// The difference is for the head of such a frame.
+const _: () = assert!(UNASKED_BYTES_MAX < SMALL_MAX);
 
 /// The hard limit on queued bytes.
 const BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -17,6 +17,7 @@ use crate::net::auth::halves::ReadHalf;
 use crate::net::counters::count;
 use crate::net::framing::coalesce::Lanes;
 use crate::net::framing::frames::{AckFlags, Form, Frame, PAYLOAD_MAX};
+use crate::util::cork::Cork;
 
 /// The limit for inline handling: up to this many bytes, the task that has read the frames also
 /// handles them, since waking other threads would take longer. Larger batches are spread over all
@@ -178,9 +179,8 @@ impl LinkReader {
             }
         }
         let here = bytes <= INLINE_BYTES_MAX;
-        let held = here.then(|| self.link.out.hold());
+        let _cork = Cork::new();
         self.hub.due(lanes, may_ask, here);
-        drop(held);
     }
 }
 

@@ -1,5 +1,5 @@
-//! One shard's portion of a checkpoint. The shard copies a few records at a time, between the
-//! iterations of its driver loop.
+//! One shard's portion of a checkpoint or a commit. The shard copies a few records at a time,
+//! between the iterations of its driver loop.
 
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
@@ -16,30 +16,46 @@ pub(crate) struct CheckpointJob {
     pub(crate) shard: usize,
     pub(crate) batch: WriteBatch,
     pub(crate) outcome: JobOutcome,
-    /// How the shard used the value files at the end.
-    pub(crate) file_uses: Option<FileUses>,
-    /// The memory of its records at the end.
-    pub(crate) stored_bytes: u64,
     checkpoint: Arc<Checkpoint>,
-    walk: Option<CompactionShare>,
+    kind: JobKind,
     has_begun: bool,
     back: Sender<Box<CheckpointJob>>,
 }
 
-/// A shard's progress in a checkpoint.
+/// What a job copies.
 #[derive(Clone, Copy)]
+pub(crate) enum JobKind {
+    /// The checkpoint, with its share of a compaction.
+    Checkpoint(Option<CompactionShare>),
+    /// A commit that extends the checkpoint.
+    Commit,
+}
+
+/// A shard's progress in a job.
 pub(crate) enum JobOutcome {
     Unfinished,
-    Ended(CheckpointEnd),
+    Ended(ShardEnd),
     /// The shard has lost the memory that the checkpoint was for.
     Void,
 }
+
+/// The state of a shard at the end of its job.
+pub(crate) struct ShardEnd {
+    pub(crate) end: CheckpointEnd,
+    /// How it uses the value files. A commit does not ask.
+    pub(crate) file_uses: Option<FileUses>,
+    /// The memory of its records.
+    pub(crate) stored_bytes: u64,
+}
+
+/// How many steps a job takes in a row. Two suffice for a few dirty records.
+const STEPS_MAX: usize = 2;
 
 impl CheckpointJob {
     pub(crate) fn new(
         shard: usize,
         checkpoint: Arc<Checkpoint>,
-        walk: Option<CompactionShare>,
+        kind: JobKind,
         batch: WriteBatch,
         back: Sender<Box<Self>>,
     ) -> Self {
@@ -47,10 +63,8 @@ impl CheckpointJob {
             shard,
             batch,
             outcome: JobOutcome::Unfinished,
-            file_uses: None,
-            stored_bytes: 0,
             checkpoint,
-            walk,
+            kind,
             has_begun: false,
             back,
         }
@@ -60,14 +74,20 @@ impl CheckpointJob {
     /// batch is full or the checkpoint has ended.
     pub(crate) fn advance(mut self: Box<Self>, shard: &mut Shard) -> Option<Box<Self>> {
         if !std::mem::replace(&mut self.has_begun, true) {
-            shard.begin_checkpoint(&self.checkpoint, self.walk);
+            match self.kind {
+                JobKind::Checkpoint(walk) => shard.begin_checkpoint(&self.checkpoint, walk),
+                JobKind::Commit => shard.begin_commit(&self.checkpoint),
+            }
         }
         if !shard.engine().is_checkpointing(self.checkpoint.number) {
             self.outcome = JobOutcome::Void;
-        } else if let Some(end) = shard.copy_next(&mut self.batch) {
-            self.outcome = JobOutcome::Ended(end);
-            self.file_uses = shard.file_uses();
-            self.stored_bytes = shard.engine().stored_bytes() as u64;
+        } else if let Some(end) = (0..STEPS_MAX).find_map(|_| shard.copy_next(&mut self.batch)) {
+            let is_checkpoint = matches!(self.kind, JobKind::Checkpoint(_));
+            self.outcome = JobOutcome::Ended(ShardEnd {
+                end,
+                file_uses: is_checkpoint.then(|| shard.file_uses()).flatten(),
+                stored_bytes: shard.engine().stored_bytes() as u64,
+            });
         } else if !self.batch.is_full() {
             return Some(self);
         }

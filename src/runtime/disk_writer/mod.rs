@@ -2,18 +2,29 @@
 //! on disk I/O.
 //!
 //! ```text
-//!   membership ── command ──▶ writer ── a job with an empty batch ──▶ each shard
-//!        ▲                     │  ◀──── the job, with a full batch ───┘
-//!        └── written ──────────┘── batches, the manifest, fsync ──▶ store
+//!   membership ── checkpoint ──▶ ┌────────┐ ── a job with an empty batch ──▶ shards
+//!   shard ─────── commit ──────▶ │ writer │ ◀─ the job, with its records ───
+//!   membership ◀─ written ────── └────────┘ ── batches, fsync ──▶ store
 //! ```
-//! At most one checkpoint is requested at a time, so the command queue stays short and each shard
-//! has one batch. `checkpoint_job.rs` fills it, and `load.rs` reads the stores for a cold start.
-//! `offload.rs` writes value files, and `reader.rs` reads them. `state.rs` has what the other tasks
-//! know about disks, and `faults.rs` the faults of tests. `rewrites.rs` serves erasures.
-//! `sync_times.rs` measures the fsyncs, `checks.rs` checks the disk, and `scrub.rs` paces that.
+//! At most one checkpoint is requested at a time, and the shards share a request for a commit. So
+//! the command queue stays short, and each shard has one batch.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `checkpoint_job.rs`, `batches.rs` | fill the batches, and write them |
+//! | `commit_requests.rs`, `commits.rs` | collect the requests for a group commit, and make it |
+//! | `load.rs` | reads the stores for a cold start |
+//! | `offload.rs`, `reader.rs` | write value files, and read them |
+//! | `rewrites.rs` | serves erasures |
+//! | `checks.rs`, `scrub.rs` | check the disk, and pace that |
+//! | `state.rs`, `sync_times.rs` | what the other tasks know about disks, and the times of fsyncs |
+//! | `faults.rs` | the faults of tests |
 
+mod batches;
 pub(crate) mod checkpoint_job;
 mod checks;
+mod commit_requests;
+mod commits;
 mod faults;
 mod load;
 mod offload;
@@ -30,7 +41,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use smol_str::SmolStr;
@@ -40,7 +51,7 @@ use crate::log::{info, warn};
 use crate::protocol::SHARDS;
 use crate::protocol::defect::Planted;
 use crate::protocol::durability::{
-    Checkpoint, CheckpointResult, Compaction, Input, Manifest, Rewrite, ValueGc,
+    Checkpoint, CheckpointResult, CommitGate, Compaction, Input, Manifest, Rewrite, ValueGc,
 };
 use crate::protocol::engine::{CheckpointEnd, ReadPriority};
 use crate::protocol::stub::Stub;
@@ -52,13 +63,14 @@ use crate::util::advice::{FREE_DISK_SPACE, for_io_error, move_aside};
 use crate::util::sync::lock;
 use crate::vitals::LoadCounts;
 
-use self::checkpoint_job::{CheckpointJob, JobOutcome};
+use self::checkpoint_job::JobKind;
+use self::commit_requests::CommitRequests;
 use self::read_stats::ReadStats;
 use self::reader::{ReaderPool, ValueReader};
 use self::rewrites::{RewriteProgress, Rewrites};
 use self::sync_times::SyncTimes;
 use super::inbox::Inbox;
-use super::inbox::messages::{ToDisks, ToMembers, ToShard, ValueWrite};
+use super::inbox::messages::{ToDisks, ToMembers, ValueWrite};
 use super::report::cluster_log::TARGET;
 use super::shard::handle::ShardHandle;
 
@@ -66,8 +78,8 @@ use super::shard::handle::ShardHandle;
 /// the interval of regular checkpoints, so the next of those writes it.
 const COUNTERS_DELAY: Duration = Duration::from_millis(300);
 
-/// The bytes that a checkpoint compacts, since each commit waits for them. Under load it compacts
-/// twice the changes of the checkpoint before, so that the compaction outruns them.
+/// The bytes that a checkpoint compacts, since commits wait for them. Under load it compacts
+/// twice the changes since the checkpoint before, so that the compaction outruns them.
 const COMPACTED_BYTES_MIN: u64 = 1 << 20;
 
 /// A command for the writer thread.
@@ -82,6 +94,8 @@ pub(crate) enum WriterCommand {
     /// Reads the previous stores after the next `Clear`, and gives each shard its cache.
     LoadCache,
     Checkpoint(Box<Checkpoint>),
+    /// Makes a commit for the shards that have [asked](DiskWriter::want_commit).
+    Commit,
     /// Finds out whether a failed disk works again.
     Probe,
     /// Writes these records of the shard with this index to a value file. A shard has at most one
@@ -120,6 +134,7 @@ pub(crate) enum FinalAction {
 #[derive(Debug)]
 pub(crate) struct DiskWriter {
     commands: Sender<WriterCommand>,
+    commit_requests: Arc<CommitRequests>,
     gauges: Arc<Gauges>,
     refused_marker: Arc<RefusedMarker>,
     reader: Arc<ValueReader>,
@@ -176,6 +191,9 @@ impl DiskWriter {
         members: Arc<Inbox<ToMembers>>,
     ) -> std::io::Result<Self> {
         let (commands, received) = channel();
+        let to_thread = commands.clone();
+        let wake = move || _ = to_thread.send(WriterCommand::Commit);
+        let commit_requests = Arc::new(CommitRequests::new(wake));
         let gauges = Arc::new(Gauges {
             bytes: store.bytes().into(),
             types: manifest.types.clone().into(),
@@ -205,6 +223,9 @@ impl DiskWriter {
             members,
             gauges: Arc::clone(&gauges),
             last_checkpoint: None,
+            commit_requests: Arc::downgrade(&commit_requests),
+            commit_gate: CommitGate::default(),
+            commit_shards: 0,
             is_attached: false,
             to_clear: None,
             unwritten: VecDeque::new(),
@@ -222,6 +243,7 @@ impl DiskWriter {
         named.spawn(move || thread.run(&received))?;
         Ok(Self {
             commands,
+            commit_requests,
             gauges,
             refused_marker,
             reader,
@@ -237,6 +259,11 @@ impl DiskWriter {
             self.refused_marker.expect_checkpoint();
         }
         let _ = self.commands.send(send);
+    }
+
+    /// Asks for a commit for the shard with this index. This never blocks.
+    pub(crate) fn want_commit(&self, shard: usize) {
+        self.commit_requests.add(shard);
     }
 
     /// Reads the snapshot of a stub, and passes it to the shard. This never blocks.
@@ -341,6 +368,11 @@ struct WriterThread {
     members: Arc<Inbox<ToMembers>>,
     gauges: Arc<Gauges>,
     last_checkpoint: Option<Box<Checkpoint>>,
+    /// A strong reference would keep the thread's own channel open.
+    commit_requests: Weak<CommitRequests>,
+    commit_gate: CommitGate,
+    /// How many shards have shared the last commit.
+    commit_shards: usize,
     /// Whether the shards have memory that belongs on the disk.
     is_attached: bool,
     /// The manifest of a [`WriterCommand::Clear`] that has not succeeded yet, and whether to set
@@ -358,7 +390,8 @@ struct WriterThread {
     rewrites: Rewrites,
     /// Whether the next checkpoint must write all records.
     lacks_records: bool,
-    /// About how many bytes the last checkpoint had, without those of a compaction.
+    /// About how many bytes were written since the last checkpoint began, without those of a
+    /// compaction.
     changed_bytes: u64,
     scrub: scrub::Scrub,
     /// Whether the scrub has found damage, and no compaction has begun since.
@@ -394,6 +427,7 @@ impl WriterThread {
                     let was_to_be = self.to_clear.as_ref().is_some_and(|(_, aside)| *aside);
                     self.to_clear = Some((manifest, sets_aside || was_to_be));
                     self.is_attached = true;
+                    self.commit_gate.close();
                     continue;
                 }
                 WriterCommand::LoadCache => {
@@ -411,6 +445,7 @@ impl WriterThread {
                 }
                 WriterCommand::Detach => {
                     self.is_attached = false;
+                    self.commit_gate.close();
                     continue;
                 }
                 WriterCommand::FinalManifest {
@@ -428,9 +463,16 @@ impl WriterThread {
                     self.members.push(ToMembers::DiskProbed(is_good));
                     continue;
                 }
-                WriterCommand::Read => self.load(),
+                WriterCommand::Read => {
+                    self.commit_gate.close();
+                    self.load()
+                }
                 WriterCommand::Checkpoint(checkpoint) => {
-                    self.commit(checkpoint);
+                    self.checkpoint(checkpoint);
+                    continue;
+                }
+                WriterCommand::Commit => {
+                    self.commit();
                     continue;
                 }
             };
@@ -438,23 +480,32 @@ impl WriterThread {
         }
     }
 
+    fn answer(&self, input: Input) {
+        self.members.push(ToMembers::Disk(ToDisks::Input(input)));
+    }
+
     /// Writes a checkpoint, and answers the membership.
-    fn commit(&mut self, checkpoint: Box<Checkpoint>) {
-        let written = self.write_checkpoint(&checkpoint);
+    fn checkpoint(&mut self, checkpoint: Box<Checkpoint>) {
+        // It serves the shards that want a commit too.
+        if let Some(requests) = self.commit_requests.upgrade() {
+            drop(requests.take());
+        }
+        let shared = Arc::new((*checkpoint).clone());
+        let written = self.write_checkpoint(&shared);
         (self.last_checkpoint, self.is_attached) = (Some(checkpoint), true);
-        let written = self.report(written).flatten();
-        let answer = |input| self.members.push(ToMembers::Disk(ToDisks::Input(input)));
-        let Some(written) = written else {
-            return answer(Input::NotWritten);
+        let Some(written) = self.report(written).flatten() else {
+            self.commit_gate.close();
+            return self.answer(Input::NotWritten);
         };
+        self.commit_gate.on_written(shared, &written);
         // Each share of a compaction is small, so the next one follows at once.
         if self
             .compaction
             .is_some_and(|compaction| !compaction.has_walked())
         {
-            answer(Input::Expedite);
+            self.answer(Input::Expedite);
         }
-        answer(Input::Written(Box::new(written)));
+        self.answer(Input::Written(Box::new(written)));
         self.scrub_if_due();
     }
 
@@ -462,9 +513,9 @@ impl WriterThread {
     /// full checkpoint.
     fn write_checkpoint(
         &mut self,
-        write_checkpoint: &Checkpoint,
+        checkpoint: &Arc<Checkpoint>,
     ) -> Result<Option<CheckpointResult>, Error> {
-        let written = self.try_checkpoint(write_checkpoint);
+        let written = self.try_checkpoint(checkpoint);
         // If the store could not be replaced, the shards must not wait for it.
         self.load_cache(false);
         let is_foreign = written.as_ref().is_err_and(Error::is_foreign_dir);
@@ -476,7 +527,7 @@ impl WriterThread {
 
     fn try_checkpoint(
         &mut self,
-        checkpoint: &Checkpoint,
+        checkpoint: &Arc<Checkpoint>,
     ) -> Result<Option<CheckpointResult>, Error> {
         faults::before_write(self.store.store_dir().dir())?;
         if self.store.detect_external_change()? {
@@ -488,7 +539,7 @@ impl WriterThread {
             self.store.set_unsynced_max(bytes as u64);
         }
         self.clear()?;
-        self.write_unwritten()?;
+        self.write_unwritten(JobKind::Checkpoint(None))?;
         self.lacks_records |=
             self.store.has_lost() || checkpoint.manifest.off_disk != self.manifest.off_disk;
         let is_idle = self.compaction.is_none();
@@ -505,7 +556,7 @@ impl WriterThread {
             // The manifest must be written again, because it is deleted with the old files.
             self.has_records = true;
         }
-        let Some(ends) = self.copy(checkpoint)? else {
+        let Some(ends) = self.copy_checkpoint(checkpoint)? else {
             return Ok(None);
         };
         let holds_removals = ends.iter().any(|end| end.oldest_held.is_some());
@@ -513,11 +564,8 @@ impl WriterThread {
         if self.has_records || self.is_due(&written.manifest) {
             self.write_manifest(&written.manifest)?;
         }
-        for shard in (0..SHARDS).filter(|it| ends[*it].is_awaited) {
-            if !self.gauges.is_off.load(Relaxed) {
-                self.tell(shard, ToShard::Written(checkpoint.number));
-            }
-        }
+        let awaiting = (0..SHARDS).filter(|shard| ends[*shard].is_awaited);
+        self.tell_written(checkpoint.number, awaiting);
         self.delete_obsolete(checkpoint.number, &ends, &written.manifest)?;
         Ok(Some(written))
     }
@@ -572,45 +620,31 @@ impl WriterThread {
 
     /// Has the shards copy their dirty records, and writes the batches. Returns how each shard has
     /// ended the checkpoint, by its index, if all have.
-    fn copy(&mut self, checkpoint: &Checkpoint) -> Result<Option<Vec<CheckpointEnd>>, Error> {
-        let (back, jobs) = channel();
-        let checkpoint = Arc::new(checkpoint.clone());
+    fn copy_checkpoint(
+        &mut self,
+        checkpoint: &Arc<Checkpoint>,
+    ) -> Result<Option<Vec<CheckpointEnd>>, Error> {
+        let changed_bytes = std::mem::take(&mut self.changed_bytes);
         let share = self
             .compaction
-            .map_or(0, |_| COMPACTED_BYTES_MIN.max(2 * self.changed_bytes));
+            .map_or(0, |_| COMPACTED_BYTES_MIN.max(2 * changed_bytes));
         let walk = self
             .compaction
             .map(|compaction| compaction.walk().at_most(share as usize / SHARDS));
-        let log_bytes = self.store.log_bytes();
-        for shard in 0..self.shards.len() {
-            let batch = self.spare.pop().unwrap_or_default();
-            let job = CheckpointJob::new(shard, Arc::clone(&checkpoint), walk, batch, back.clone());
-            self.submit(Box::new(job));
-        }
-        drop(back);
-        let (mut ends, mut result) = ([None; SHARDS], Ok(()));
-        let mut uses = [const { None }; SHARDS];
-        let mut stored_bytes = 0;
-        // The loop ends when no job is left, even if a shard drops its job.
-        for mut job in jobs {
-            self.unwritten.push_back(std::mem::take(&mut job.batch));
-            result = result.and_then(|()| self.write_unwritten());
-            match job.outcome {
-                JobOutcome::Ended(end) => {
-                    self.lacks_records |= end.has_lost_track;
-                    stored_bytes += job.stored_bytes;
-                    (ends[job.shard], uses[job.shard]) = (Some(end), job.file_uses);
-                }
-                JobOutcome::Unfinished if result.is_ok() => {
-                    job.batch = self.spare.pop().unwrap_or_default();
-                    self.submit(job);
-                }
-                JobOutcome::Unfinished | JobOutcome::Void => {}
-            }
-        }
-        self.changed_bytes = self.store.log_bytes().saturating_sub(log_bytes + share);
+        let kind = JobKind::Checkpoint(walk);
+        let (mut shards, result) = self.copy(checkpoint, kind, 0..self.shards.len());
+        let result = result.and_then(|()| self.write_unwritten(kind));
+        self.changed_bytes = self.changed_bytes.saturating_sub(share);
+        let uses = shards
+            .each_mut()
+            .map(|shard| shard.as_mut()?.file_uses.take());
         self.review_values(checkpoint.number, &uses);
-        let ends: Option<Vec<CheckpointEnd>> = ends.into_iter().collect();
+        let stored_bytes: u64 = shards
+            .iter()
+            .flatten()
+            .map(|shard| shard.stored_bytes)
+            .sum();
+        let ends: Option<Vec<_>> = shards.into_iter().map(|shard| Some(shard?.end)).collect();
         // With the added eighth, even an entry with the longest key is less than twice its
         // estimate. So a compacted log never asks for the next compaction.
         self.live_bytes = match ends {
@@ -620,35 +654,9 @@ impl WriterThread {
         result.map(|()| ends.filter(|_| !self.lacks_records))
     }
 
-    fn submit(&self, job: Box<CheckpointJob>) {
-        self.tell(job.shard, ToShard::Checkpoint(job));
-    }
-
-    /// Gives a shard an item, and has it handle that at once.
-    fn tell(&self, shard: usize, item: ToShard) {
-        self.shards[shard].inbox.put(item);
-        (self.drive)(shard);
-    }
-
-    fn write_unwritten(&mut self) -> Result<(), Error> {
-        while let Some(batch) = self.unwritten.front_mut() {
-            self.store.write(batch)?;
-            self.has_records |= !batch.is_empty();
-            batch.clear();
-            self.spare.extend(self.unwritten.pop_front());
-        }
-        Ok(())
-    }
-
     fn write_manifest(&mut self, manifest: &Manifest) -> Result<(), Error> {
         self.store.write(&mut WriteBatch::of_manifest(manifest))?;
-        if !self.gauges.is_off.load(Relaxed) {
-            lock(&self.gauges.sync_times).begin(Instant::now());
-            faults::before_sync(self.store.store_dir().dir());
-            let synced = self.store.sync();
-            lock(&self.gauges.sync_times).end(Instant::now());
-            synced?;
-        }
+        self.sync()?;
         self.on_durable(manifest);
         self.manifest_written = Some(Instant::now());
         Ok(())
@@ -767,7 +775,10 @@ impl WriterThread {
         // The first attempt may find that a full checkpoint is needed.
         for _ in 0..2 {
             checkpoint.number += 1;
-            if self.write_checkpoint(&checkpoint)?.is_some() {
+            if self
+                .write_checkpoint(&Arc::new((*checkpoint).clone()))?
+                .is_some()
+            {
                 self.store.close()?;
                 // A slow close may have counted as a stall.
                 self.store.set_refused(false);

@@ -11,7 +11,7 @@ const SAMPLES: usize = 5;
 /// How long they count after the last one. An idle node makes none.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
-/// The fsyncs of the checkpoints of one node.
+/// The fsyncs of one node's checkpoints and group commits.
 #[derive(Debug, Default)]
 pub(super) struct SyncTimes {
     latest: [Duration; SAMPLES],

@@ -4,6 +4,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use tokio::sync::{oneshot, watch};
 
 use crate::info::ViewInfo;
@@ -23,7 +24,8 @@ pub(crate) struct MembershipHandle {
     /// The tick interval that the membership needs. None on a solo node without a disk.
     pub(crate) tick_interval: watch::Sender<Option<Duration>>,
     pub(super) info: watch::Sender<ViewInfo>,
-    conditions: Mutex<Arc<ClusterConditions>>,
+    /// Many calls read this, so it has no lock. Only the membership writes it.
+    conditions: ArcSwap<ClusterConditions>,
     shortfall: Mutex<MemberShortfall>,
     /// Whether a shard's view had an outage when it last found a key unavailable. The outage may
     /// have ended when the client gets that answer.
@@ -39,7 +41,7 @@ impl MembershipHandle {
             inbox: Arc::new(Inbox::new()),
             tick_interval: watch::Sender::new(None),
             info: watch::Sender::new(ViewInfo::of(&view)),
-            conditions: Mutex::default(),
+            conditions: ArcSwap::default(),
             shortfall: Mutex::default(),
             was_in_outage: AtomicBool::new(false),
             me: RwLock::new(me),
@@ -80,23 +82,31 @@ impl MembershipHandle {
 
     /// The facts about the cluster that the rules for sends and jobs depend on.
     pub(crate) fn conditions(&self) -> Arc<ClusterConditions> {
-        Arc::clone(&lock(&self.conditions))
+        self.conditions.load_full()
     }
 
     /// Records a new view, before the shards get it. The nodes in `left` have handed over and left.
     pub(crate) fn install_conditions(&self, view: &View, left: &[NodeId]) {
-        let mut conditions = lock(&self.conditions);
-        *conditions = Arc::new(conditions.next(&self.me(), view, left, clock::now_ms()));
+        let next = self
+            .conditions()
+            .next(&self.me(), view, left, clock::now_ms());
+        self.conditions.store(Arc::new(next));
     }
 
     /// Records that the resident barrier of the view is complete.
     pub(super) fn set_residents_repaired(&self) {
-        Arc::make_mut(&mut lock(&self.conditions)).are_residents_repaired = true;
+        self.change_conditions(|conditions| conditions.are_residents_repaired = true);
     }
 
     /// Records that the barrier of the view is complete.
     pub(super) fn set_repaired(&self) {
-        Arc::make_mut(&mut lock(&self.conditions)).is_repairing = false;
+        self.change_conditions(|conditions| conditions.is_repairing = false);
+    }
+
+    fn change_conditions(&self, change: impl FnOnce(&mut ClusterConditions)) {
+        let mut conditions = self.conditions();
+        change(Arc::make_mut(&mut conditions));
+        self.conditions.store(conditions);
     }
 
     /// The current incarnation of the node.

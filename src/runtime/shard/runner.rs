@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 
 use crate::protocol::view::View;
+use crate::util::cork::Cork;
 use crate::util::panics::caught;
 use crate::util::sync::lock;
 
@@ -57,11 +58,10 @@ impl Runner {
     /// The driver has panicked in [`run_if_idle`](Self::run_if_idle).
     fn run<R>(self: &Arc<Self>, usage: impl FnOnce(&mut Driver) -> R) -> Result<R, &'static str> {
         let result = {
+            let mut cork = Cork::new();
             let mut driver = lock(&self.driver);
             let driver = driver.as_mut().ok_or("the driver of the shard panicked")?;
-            let result = usage(driver);
-            self.add_runnable(driver);
-            result
+            self.drive(driver, &mut cork, usage)
         };
         self.run_actors();
         Ok(result)
@@ -84,13 +84,11 @@ impl Runner {
         if !self.shard.inbox.claim() {
             return;
         }
+        let mut cork = Cork::new();
         let is_done = self.driver.try_lock().is_ok_and(|mut place| {
             let rounds = || {
-                place.as_mut().is_some_and(|driver| {
-                    let is_done = driver.rounds();
-                    self.add_runnable(driver);
-                    is_done
-                })
+                let driver = place.as_mut();
+                driver.is_some_and(|driver| self.drive(driver, &mut cork, Driver::rounds))
             };
             caught(rounds).unwrap_or_else(|| {
                 // The ractor actor then finds no driver, and fails as if it had panicked itself.
@@ -103,11 +101,23 @@ impl Runner {
         }
     }
 
-    fn add_runnable(&self, driver: &mut Driver) {
+    /// Uses the driver. The caller drops the cork after it has released the driver's lock.
+    fn drive<R>(
+        &self,
+        driver: &mut Driver,
+        cork: &mut Cork,
+        usage: impl FnOnce(&mut Driver) -> R,
+    ) -> R {
+        let was_busy = driver.is_busy();
+        let result = usage(driver);
+        if was_busy || driver.is_busy() {
+            cork.expect_others();
+        }
         let runnable = driver.take_runnable();
         if runnable.len() > 0 {
             lock(&self.runnable).extend(runnable);
         }
+        result
     }
 
     /// Spawns a task that runs the actors with queued calls. One task for many is much cheaper than

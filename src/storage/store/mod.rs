@@ -1,9 +1,10 @@
 //! The append-only log: appends batches to the newest file, fsyncs it, rotates files, and deletes
 //! old ones after a compaction. Each process starts a new file, so a torn tail is never in the
-//! middle of a file. `replace.rs` replaces a store atomically, `offload.rs` keeps its value files,
-//! and `scrub.rs` checks the disk.
+//! middle of a file. `open_file.rs` writes the bytes, `replace.rs` replaces a store atomically,
+//! `offload.rs` keeps its value files, and `scrub.rs` checks the disk.
 
 mod offload;
+mod open_file;
 mod replace;
 pub(super) mod scrub;
 
@@ -13,8 +14,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use self::open_file::{OpenFile, ZEROS_AHEAD};
 use super::batch::{StoreEntry, WriteBatch};
-use super::dir::{delete, exists, is_file_of, private_file, sync_dir};
+use super::dir::{delete, exists, private_file, sync_dir};
 use super::error::{Error, at};
 use super::file::{self, FRAME_HEADER_LEN, FileFormat, FileHeader, FrameStamp, HEADER_LEN};
 use super::files::{self, Files};
@@ -42,7 +44,7 @@ pub(crate) struct Store {
     limit: Limit,
     files: Files,
     /// The last file, if it accepts more batches.
-    open: Option<File>,
+    open: Option<OpenFile>,
     /// The format of that file.
     format: FileFormat,
     values: ValueFiles,
@@ -68,9 +70,7 @@ pub(crate) struct Store {
     may_have_previous: bool,
     /// From this many bytes that are not fsynced, the next batch waits for an fsync.
     unsynced_max: u64,
-    /// For tests: the bytes that were written but not fsynced. They are dropped with the store, as
-    /// in a power loss.
-    unsynced: Option<Vec<u8>>,
+    simulates_power_losses: bool,
 }
 
 impl Store {
@@ -95,7 +95,7 @@ impl Store {
             has_records: true,
             may_have_previous: true,
             unsynced_max: u64::MAX,
-            unsynced: None,
+            simulates_power_losses: false,
         }
     }
 
@@ -107,7 +107,7 @@ impl Store {
 
     /// Simulates power losses: dropping this store discards everything that was not fsynced.
     pub(crate) fn simulate_power_losses(&mut self) {
-        self.unsynced = Some(Vec::new());
+        self.simulates_power_losses = true;
     }
 
     /// Runs crash recovery, verifies all files, and returns a summary of them. After damage or a
@@ -205,6 +205,30 @@ impl Store {
         }
         let more = (HEADER_LEN + FRAME_HEADER_LEN) as u64 + batch.len();
         self.limit.check(self.store_dir.dir(), self.bytes(), more)?;
+        self.write_unchecked(batch)
+    }
+
+    /// Like [`write`](Self::write), for a batch that callers wait for. A small one overwrites
+    /// zeros, so that its fsync need not write the size of the file too.
+    pub(crate) fn write_awaited(&mut self, batch: &mut WriteBatch) -> Result<(), Error> {
+        let bytes = FRAME_HEADER_LEN as u64 + batch.len();
+        let (len, used) = (self.files.last_len(), self.bytes());
+        let is_small = !batch.is_empty() && bytes <= ZEROS_AHEAD / 4;
+        let has_zeros = self.open.as_mut().filter(|_| is_small).is_some_and(|file| {
+            let has_space = || {
+                let more = ZEROS_AHEAD + bytes;
+                self.limit.check(self.store_dir.dir(), used, more).is_ok()
+            };
+            file.has_zeros_to(len + bytes) || has_space() && file.add_zeros(len).is_ok()
+        });
+        if has_zeros {
+            self.write_unchecked(batch)
+        } else {
+            self.write(batch)
+        }
+    }
+
+    fn write_unchecked(&mut self, batch: &mut WriteBatch) -> Result<(), Error> {
         if self.files.last_len().saturating_sub(self.files.on_disk) >= self.unsynced_max {
             self.sync()?;
         }
@@ -220,23 +244,27 @@ impl Store {
     /// The batches since the last fsync may be missing even if a later one succeeds, because the
     /// kernel does not retry the writes. So the store [has lost](Self::has_lost) something.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
-        let (len, path) = (self.files.last_len(), self.last_path());
+        let len = self.files.last_len();
         let Some(file) = self.open.as_mut().filter(|_| self.files.on_disk < len) else {
             return Ok(());
         };
-        let unsynced = self.unsynced.as_mut().map(std::mem::take);
-        let synced = file.write_all(&unsynced.unwrap_or_default());
-        if let Err(error) = synced.and_then(|()| file.sync_data()) {
+        if let Err(error) = file.sync(len) {
             self.on_failed_sync();
-            return Err(at("sync", &path)(error));
+            return Err(at("sync", &self.last_path())(error));
         }
         self.files.on_disk = len;
         Ok(())
     }
 
+    /// Whether no batch waits for an fsync.
+    pub(crate) fn is_synced(&self) -> bool {
+        self.files.on_disk >= self.files.last_len()
+    }
+
     /// Fsyncs, and records a clean close.
     pub(crate) fn close(&mut self) -> Result<(), Error> {
         self.sync()?;
+        self.remove_zeros()?;
         self.append(&mut WriteBatch::default())?;
         self.sync()?;
         // Without this, damage to the last frames would look like a torn tail. Nothing else depends
@@ -340,24 +368,33 @@ impl Store {
         &self.store_dir
     }
 
+    /// Whether nobody has removed or overwritten the file that takes the next batch. This is the
+    /// quick part of [`detect_external_change`](Self::detect_external_change).
+    pub(crate) fn has_its_last_file(&self) -> Result<bool, Error> {
+        let last = self.files.lens.last_key_value();
+        last.map_or(Ok(true), |(&number, &len)| self.has_file(number, len))
+    }
+
     fn has_its_files(&self) -> Result<bool, Error> {
-        let unsynced = self.unsynced.as_ref().map_or(0, |it| it.len() as u64);
-        for (&number, len) in &self.files.lens {
-            let path = files::path(&self.dir, number);
-            let found = match fs::metadata(&path) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-                found => found.map_err(at("read", &path))?,
-            };
-            let is_last = self.files.last() == Some(number);
-            let is_as_left = match self.open.as_ref().filter(|_| is_last) {
-                Some(open) => is_file_of(&found, open) && found.len() + unsynced == *len,
-                None => found.len() == *len,
-            };
-            if !is_as_left {
+        for (&number, &len) in &self.files.lens {
+            if !self.has_file(number, len)? {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    fn has_file(&self, number: u64, len: u64) -> Result<bool, Error> {
+        let path = files::path(&self.dir, number);
+        let found = match fs::metadata(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            found => found.map_err(at("read", &path))?,
+        };
+        let is_last = self.files.last() == Some(number);
+        Ok(match self.open.as_ref().filter(|_| is_last) {
+            Some(open) => open.is_as_left(&found, len),
+            None => found.len() == len,
+        })
     }
 
     fn append(&mut self, batch: &mut WriteBatch) -> Result<(), Error> {
@@ -375,13 +412,9 @@ impl Store {
         let len = self.files.last_len();
         let entries = batch.seal(number, len + FRAME_HEADER_LEN as u64);
         let head = file::frame(number, len, stamp(self.files.on_disk), entries);
-        let to: &mut dyn Write = match &mut self.unsynced {
-            Some(unsynced) => unsynced,
-            None => file,
-        };
-        if let Err(error) = to.write_all(&head).and_then(|()| to.write_all(entries)) {
+        if let Err(error) = file.write(len, &head, entries) {
             // Truncate the partial frame. It is useless, and would take space on a full disk.
-            if file.set_len(len).is_err() {
+            if file.truncate(len).is_err() {
                 self.mark_lost();
             }
             return Err(at("write", &self.last_path())(error));
@@ -398,6 +431,7 @@ impl Store {
     /// Starts the next file, in this format.
     fn begin_file_with(&mut self, first: u64, format: FileFormat) -> Result<(), Error> {
         self.sync()?;
+        self.remove_zeros()?;
         self.store_dir.create_records()?;
         let head = FileHeader {
             format,
@@ -405,10 +439,20 @@ impl Store {
             first,
             before: self.files.on_disk,
         };
-        self.open = Some(create_file(&self.dir, self.files.next, head)?);
+        let file = create_file(&self.dir, self.files.next, head)?;
+        self.open = Some(OpenFile::new(file, self.simulates_power_losses));
         self.format = format;
         self.files.push(HEADER_LEN as u64);
         Ok(())
+    }
+
+    /// Ends the open file at its last frame. Readers would take zeros for a torn tail.
+    fn remove_zeros(&mut self) -> Result<(), Error> {
+        let len = self.files.last_len();
+        match self.open.as_mut().filter(|file| file.has_zeros_to(len + 1)) {
+            Some(file) => file.truncate(len).map_err(at("write", &self.last_path())),
+            None => Ok(()),
+        }
     }
 
     fn newest(&self) -> Newest {
@@ -426,6 +470,9 @@ impl Store {
 
     /// Records that the batches since the last fsync may be missing on the disk.
     fn mark_lost(&mut self) {
+        if let Some(file) = &self.open {
+            self.files.grow(file.zeros_after(self.files.last_len()));
+        }
         (self.open, self.compaction, self.has_lost) = (None, None, true);
     }
 
@@ -445,7 +492,8 @@ impl Store {
     #[cfg(test)]
     pub(super) fn fail_next_sync(&mut self) {
         let (_, pipe) = io::pipe().expect("a pipe");
-        self.open = Some(std::os::fd::OwnedFd::from(pipe).into());
+        let open = self.open.as_mut().expect("a file is open");
+        open.replace_file(std::os::fd::OwnedFd::from(pipe).into());
     }
 }
 
@@ -459,7 +507,7 @@ impl Drop for Store {
 fn create_file(dir: &Path, number: u64, head: FileHeader) -> Result<File, Error> {
     let path = files::path(dir, number);
     let create = || -> io::Result<File> {
-        let mut file = private_file().append(true).open(&path)?;
+        let mut file = private_file().open(&path)?;
         // An earlier attempt may have left a partial header.
         file.set_len(0)?;
         file.write_all(&head.to_bytes(number))?;

@@ -18,6 +18,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use super::open_file::OpenFile;
 use super::{Store, create_file, stamp};
 use crate::protocol::durability::Manifest;
 use crate::storage::batch::WriteBatch;
@@ -56,7 +57,8 @@ impl Store {
             false => self.retire(PREVIOUS).map(|_| Vec::new())?,
         };
         rename(&new, &self.dir)?;
-        (self.files, self.open) = (files, Some(file));
+        self.files = files;
+        self.open = Some(OpenFile::new(file, self.simulates_power_losses));
         self.refused_marker.renew();
         self.values.gather(&self.dir, &[])?;
         Ok(aside)
@@ -161,7 +163,6 @@ impl Store {
             (true, false) => delete_store(store_dir, &self.dir).map(|()| None)?,
             (true, true) => Some(move_to_next(store_dir, &self.dir, prefix)?),
         };
-        self.unsynced.iter_mut().for_each(Vec::clear);
         (self.files, self.open, self.has_records) = (Files::none(), None, false);
         (self.compaction, self.compacted_bytes, self.has_lost) = (None, 0, false);
         self.replay_cost = 0;

@@ -11,6 +11,7 @@
 //! | `restores.rs` | mistakes of a manual restore |
 //! | `stopped.rs` | the reader of stopped stores |
 //! | `values.rs` | the value files |
+//! | `zeros.rs` | the zeros ahead of the end of the log |
 
 mod damage;
 mod directories;
@@ -21,6 +22,7 @@ mod restores;
 mod salvage;
 mod stopped;
 mod values;
+mod zeros;
 
 use std::collections::BTreeMap;
 use std::fs;

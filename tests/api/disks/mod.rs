@@ -147,10 +147,11 @@ pub(crate) fn records_in(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// The total size of the log files below a directory.
+/// The total size of the log files below a directory, without the zeros at their ends.
 fn log_bytes(dir: &Path) -> u64 {
-    let files = records_in(dir).into_iter().flat_map(std::fs::metadata);
-    files.map(|file| file.len()).sum()
+    let logs = records_in(dir).into_iter().flat_map(std::fs::read);
+    let last_bytes = logs.filter_map(|log| log.iter().rposition(|byte| *byte != 0));
+    last_bytes.map(|last| last as u64 + 1).sum()
 }
 
 /// The offsets at which `bytes` have this text.

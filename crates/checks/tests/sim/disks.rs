@@ -2,16 +2,18 @@
 //! and loses the tail that was not fsynced. A replaced store stays as a previous store until a
 //! durable manifest supersedes it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use statekeeper_protocol::durability::{
-    Checkpoint, Compaction, Effect, Input, Manifest, StoreInfo, StoreSummary, ValueGc,
+    Checkpoint, CommitGate, Compaction, Effect, Input, Manifest, StoreInfo, StoreSummary, ValueGc,
 };
 use statekeeper_protocol::engine::{CheckpointEnd, FileUses, RecoveredRecords};
 use statekeeper_protocol::types::{DurableSince, Epoch, NodeName, StoreId};
 use statekeeper_protocol::{SHARDS, membership, shard};
 
 use super::cluster::{Cluster, Event};
+use super::commits::RunningCommit;
 use super::invariants::HungDisks;
 use super::log::{Batch, Entry, check_last_patch, check_patches, last_manifest, recovered};
 use super::network::Place;
@@ -63,6 +65,10 @@ impl Disk {
         let unsynced = (self.log.len() - self.synced) as u64;
         self.log
             .truncate(self.synced + (random % (unsynced + 1)) as usize);
+    }
+
+    pub(super) fn fsync(&mut self) {
+        self.synced = self.log.len();
     }
 
     /// Opens the store, and returns what a process finds in it.
@@ -127,11 +133,15 @@ pub struct Writer {
     orders: VecDeque<Effect>,
     in_progress: Option<RunningCheckpoint>,
     last_checkpoint: Option<Checkpoint>,
+    pub(super) commit_gate: CommitGate,
+    /// The shards that want a commit.
+    pub(super) wants_commit: BTreeSet<usize>,
+    pub(super) commit: Option<RunningCommit>,
     /// The manifest of the new store, and whether the old records are set aside.
     to_clear: Option<(Manifest, bool)>,
     /// The compaction in progress, and its first entry.
     compaction: Option<(Compaction, usize)>,
-    has_records: bool,
+    pub(super) has_records: bool,
     recovered: Vec<RecoveredRecords>,
     /// The recovered records of each previous store.
     previous: Vec<Vec<RecoveredRecords>>,
@@ -140,19 +150,20 @@ pub struct Writer {
     pub value_gc: ValueGc,
     /// The uses of the value files that each shard has reported at the end of the checkpoint.
     file_uses: [Option<FileUses>; SHARDS],
-    is_scheduled: bool,
+    pub(super) is_scheduled: bool,
     /// Until then the thread is blocked in its next step.
     pub hangs_until: u64,
 }
 
 impl Writer {
-    /// Whether a checkpoint is in progress.
+    /// Whether a checkpoint or a commit is in progress.
     pub fn is_checkpointing(&self) -> bool {
-        self.in_progress.is_some()
+        self.in_progress.is_some() || self.commit.is_some()
     }
 
     /// Drops the records that an incarnation has read, since it has ended.
     pub fn end_incarnation(&mut self) {
+        self.commit_gate.close();
         self.recovered.clear();
         self.previous.clear();
     }
@@ -281,15 +292,20 @@ impl Cluster {
             return self.after(HUNG_POLL_MS, Event::Disk(p));
         }
         let place = process.place;
-        let answer = match process.writer.in_progress.is_some() {
-            true => self.continue_checkpoint(p, place),
-            false => match process.writer.orders.pop_front() {
-                Some(order) => self.begin_order(p, place, order),
-                None => return process.writer.is_scheduled = false,
-            },
+        let writer = &mut process.writer;
+        let answer = if writer.commit.is_some() {
+            self.continue_commit(p, place)
+        } else if writer.in_progress.is_some() {
+            self.continue_checkpoint(p, place)
+        } else if let Some(order) = writer.orders.pop_front() {
+            self.begin_order(p, place, order)
+        } else if !writer.wants_commit.is_empty() {
+            self.begin_commit(p)
+        } else {
+            return writer.is_scheduled = false;
         };
         if let Some(answer) = answer {
-            if !matches!(answer, Input::Read(_)) {
+            if matches!(answer, Input::Written(_) | Input::NotWritten) {
                 self.checker.hung_disks.checkpoint_ends(p);
             }
             self.members(p, membership::Input::Disk(answer));
@@ -348,6 +364,8 @@ impl Cluster {
             if writer.hangs_until > self.now {
                 writer.last_checkpoint = None;
                 return self.checker.effects.memory_is_lost(self.now);
+            } else if writer.commit.is_some() {
+                self.continue_commit(p, place);
             } else if writer.in_progress.is_some() {
                 self.continue_checkpoint(p, place);
             } else if let Some(order) = writer.orders.pop_front() {
@@ -418,6 +436,9 @@ impl Cluster {
             &mut self.processes.get_mut(&p)?.writer,
             self.disks.get_mut(&place)?,
         );
+        if !matches!(order, Effect::Checkpoint(_)) {
+            writer.commit_gate.close();
+        }
         if let Effect::Clear {
             manifest,
             sets_aside,
@@ -451,7 +472,9 @@ impl Cluster {
             return None;
         };
         writer.last_checkpoint = Some((*checkpoint).clone());
+        writer.wants_commit.clear();
         if disk.is_full {
+            writer.commit_gate.close();
             disk.has_failed_checkpoint = true;
             return Some(Input::NotWritten);
         }
@@ -474,6 +497,7 @@ impl Cluster {
         let writer = &mut process.writer;
         let mut in_progress = writer.in_progress.take()?;
         if disk.is_full {
+            writer.commit_gate.close();
             disk.has_failed_checkpoint = true;
             return Some(Input::NotWritten);
         }
@@ -489,6 +513,7 @@ impl Cluster {
                 );
             }
             if !shard.engine().is_checkpointing(checkpoint.number) {
+                writer.commit_gate.close();
                 return Some(Input::NotWritten);
             }
             shards.insert(at, shard.copy_next(&mut batch));
@@ -528,6 +553,8 @@ impl Cluster {
             (in_progress.checkpoint.incarnation, in_progress.began),
         );
         writer.has_records = false;
+        let durable = Arc::new(in_progress.checkpoint.clone());
+        writer.commit_gate.on_written(durable, &written);
         for at in (0..SHARDS).filter(|at| ends[*at].is_awaited) {
             self.tell_shard(p, at, shard::Input::Written(in_progress.checkpoint.number));
         }
@@ -539,7 +566,7 @@ impl Cluster {
         Some(Input::Written(Box::new(written)))
     }
 
-    fn append_entry(&mut self, place: Place, entry: Entry) {
+    pub(super) fn append_entry(&mut self, place: Place, entry: Entry) {
         match &entry {
             Entry::Window(..) => self.count("windows written alone"),
             Entry::Patch(..) => self.count("patches written"),

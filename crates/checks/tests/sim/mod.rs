@@ -39,6 +39,7 @@ pub mod backups;
 pub mod calls;
 pub mod clients;
 pub mod cluster;
+mod commits;
 #[cfg(debug_assertions)]
 mod defects;
 pub mod disk_clients;

@@ -15,13 +15,20 @@ use super::network::{Frame, Page, Payload};
 use super::process::{Driven, Leaving, Process};
 use super::trace;
 
-/// The links of the shard with that index. Half of the shards have a window, as to a distant peer,
-/// and the others have one frame in flight.
-struct ShardLinks(usize);
+/// The links of a shard. Half of the shards have a window, as to a distant peer, and the others
+/// have one frame in flight. In runs with disks, those rely on implicit acknowledgements too.
+struct ShardLinks {
+    has_window: bool,
+    has_disks: bool,
+}
 
 impl FrameLinks for ShardLinks {
+    fn is_pipelined(&self) -> bool {
+        self.has_window || !self.has_disks
+    }
+
     fn may_ask(&mut self, _: &NodeId, is_in_flight: bool) -> bool {
-        !is_in_flight || self.0.is_multiple_of(2)
+        !is_in_flight || self.has_window
     }
 }
 
@@ -172,11 +179,14 @@ impl Cluster {
 
     /// Sends the frames of a shard.
     pub(super) fn flush(&mut self, p: u64, shard: usize) {
+        let mut links = ShardLinks {
+            has_window: shard.is_multiple_of(2),
+            has_disks: self.plan.has_disks,
+        };
         while let Some(process) = self.processes.get_mut(&p) {
             let (driven, mut page) = (&mut process.shards[shard], Page::default());
             let cluster = driven.engine().view().cluster;
-            let Some((peer, head)) = driven.shard.next_frame(&mut ShardLinks(shard), &mut page)
-            else {
+            let Some((peer, head)) = driven.shard.next_frame(&mut links, &mut page) else {
                 driven.will_send = false;
                 return self.plan_ahead(p, shard);
             };
@@ -344,6 +354,7 @@ impl Cluster {
             Effect::NotBackedUp { token } => self.end_wait(p, token, false),
 
             Effect::WantCheckpoint => self.send_to_membership(p, ToMembers::Expedite),
+            Effect::WantCommit => self.want_commit(p, shard),
             Effect::Load(load, _) => self.begin_load(p, shard, load),
             Effect::Lost(_) => self.count("lost keys"),
             Effect::FrameTimedOut(_) => self.count("frames timed out"),

@@ -13,7 +13,7 @@ pub enum Input {
     Written(Box<CheckpointResult>),
     /// The last checkpoint has failed, wholly or in part. The next one makes up for it.
     NotWritten,
-    /// A shard wants the next checkpoint as soon as possible.
+    /// A shard or the writer wants the next checkpoint as soon as possible.
     Expedite,
     /// A batch of clients waits until their replies are durable. The next batch follows the
     /// [`Effect::Durable`] that answers this one.

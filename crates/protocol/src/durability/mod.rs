@@ -7,7 +7,7 @@
 //!   these rules ── request it ──────┘◀── progress, in each ping ──▶ the rules of the other members
 //! ```
 //!
-//! An output waits for the next checkpoint: see `engine/replication/disk_need.rs`.
+//! An output waits for the next commit or checkpoint: see `engine/replication/disk_need.rs`.
 //! When too few copies are left in memory, the members recover from their stores:
 //! `membership/recovery/cold_start.rs` decides when, from the recovery plan ([`RecoveryPlan`]).
 //!
@@ -18,6 +18,7 @@
 //! | --- | --- |
 //! | What does the manifest of a store contain? | `manifest.rs` |
 //! | When is a checkpoint written, and when is a disk marked failed? | `checkpoint.rs` |
+//! | When may a shard have its records written between two checkpoints? | `commits.rs` |
 //! | How does a node learn that the other disks have caught up? | `sync_rounds.rs` |
 //! | When may a disk drop a record, and a shard a tombstone? | `gc.rs` |
 //! | When may a compaction delete the old files? | `compaction.rs` |
@@ -33,6 +34,7 @@
 //! | Which inputs and effects does the driver see? | `interface.rs` |
 
 mod checkpoint;
+mod commits;
 mod compaction;
 mod drain;
 mod durable_replies;
@@ -61,6 +63,7 @@ use gc::Gc;
 use sync_rounds::SyncRounds;
 
 pub use checkpoint::FAILED_AFTER;
+pub use commits::CommitGate;
 pub use compaction::Compaction;
 pub use drain::{CHAIN_MAX, DrainPhases, DrainStep};
 pub use interface::{Checkpoint, CheckpointResult, DiskStatus, Effect, Input, ShutdownMode};

@@ -71,6 +71,8 @@ pub enum Effect {
     OnDisk(Key),
     /// Begin the next checkpoint as soon as possible.
     WantCheckpoint,
+    /// Begin a commit for this shard as soon as possible, or else a checkpoint.
+    WantCommit,
     /// Read the snapshot of this stub, and respond with [`Input::Loaded`](super::Input::Loaded)
     /// or [`Input::LoadDeferred`](super::Input::LoadDeferred).
     Load(Box<(Key, Stub)>, ReadPriority),

@@ -11,7 +11,7 @@
 
 use smallvec::SmallVec;
 
-use super::super::engine::{Engine, Msg, PREFETCHED};
+use super::super::engine::{Engine, KeyVersion, Msg, PREFETCHED};
 use super::super::types::{Epoch, Key, NodeId};
 use super::frame::{FrameAck, FrameMessage, KeptCopies, ShardFrame};
 use super::in_flight::SentCopy;
@@ -94,7 +94,7 @@ struct ReadOutcome {
     /// The indices of the copies that we do not keep.
     except: Vec<u32>,
     /// The keys that are acknowledged by a separate message, since their copies had to wait for a
-    /// view.
+    /// view, or their frames did not ask.
     acked: Vec<Key>,
 }
 
@@ -137,7 +137,7 @@ fn read<'a, E>(
                     engine.receive(leased, from, epoch, msg, out);
                 }
                 FrameMessage::Other(msg) => {
-                    if let Msg::PutAck { key, .. } = &msg {
+                    if let Msg::PutAck { key, .. } | Msg::Synced(KeyVersion { key, .. }) = &msg {
                         outcome.acked.push(key.clone());
                     }
                     engine.receive(leased, from, epoch, msg, out);

@@ -75,8 +75,11 @@ pub enum Effect {
     /// Fail a handler's wait: its actor has moved, too many wait, or it needs a failed disk.
     NotBackedUp { token: u64 },
 
-    /// Have the next checkpoint begin as soon as possible, since outputs wait for it.
+    /// Have the next checkpoint begin as soon as possible, since a barrier waits for it.
     WantCheckpoint,
+    /// Have a commit for this shard begin as soon as possible, since outputs wait for it. A
+    /// checkpoint serves as well.
+    WantCommit,
     /// Read the snapshot of this stub, and respond with [`Input::Loaded`](super::Input::Loaded)
     /// or [`Input::LoadDeferred`](super::Input::LoadDeferred).
     Load(Box<(Key, Stub)>, ReadPriority),

@@ -5,7 +5,8 @@
 //! A frame with requests or copies *asks* for an acknowledgement, and has a number. A shard may
 //! have several such frames in flight (a sliding window), and the link decides how many. To a near
 //! peer it is one, so batches grow with the load. To a distant peer they follow each other within a
-//! round trip, so a write does not wait for the acknowledgement of an earlier one.
+//! round trip, so a write does not wait for the acknowledgement of an earlier one. Under a light
+//! load, most frames to a near peer do not ask: see `implicit_acks.rs`.
 //!
 //! No invariant depends on the size of the window. Each acknowledgement names its frame, and a
 //! frame that times out can be overtaken anyway. This file owns the queues, and only reads the
@@ -113,7 +114,7 @@ impl Exchange {
             let was_expected = queue.was_expected();
             if queue.is_ready(may_ask)
                 && links.has_capacity(peer)
-                && let Some(head) = queue.fill(peer, engine, may_ask, frame)
+                && let Some(head) = queue.fill(peer, engine, may_ask, !links.is_pipelined(), frame)
             {
                 self.cursor = QueueCursor { at, may_ask };
                 return Some((peer, head));

@@ -92,12 +92,17 @@ impl InFlight {
         let at = self.frames.iter().position(is_it);
         let frame = at.and_then(|at| self.frames.remove(at));
         let copies = frame.map(|it| it.copies).unwrap_or_default();
+        self.allow_repeats(&copies);
+        copies
+    }
+
+    /// Lets these copies be sent again, since they wait for no acknowledgement.
+    pub(super) fn allow_repeats(&mut self, copies: &[SentCopy]) {
         if !self.unique.is_empty() {
-            for (key, copy) in &copies {
+            for (key, copy) in copies {
                 self.unique.remove_if(key.hash(), |it| it == copy);
             }
         }
-        copies
     }
 
     /// Counts a tick. Returns how many frames time out now, as when the peer has dropped them for

@@ -153,8 +153,9 @@ pub enum Input {
     Install { view: View, left: Vec<NodeId> },
     /// The next view recovers from the disks. These are the shard's records from this node's disk.
     Restore(Box<RecoveredRecords>),
-    /// The checkpoint with this number is durable. Only a shard that
-    /// [awaits](super::super::engine::CheckpointEnd::is_awaited) it needs this input.
+    /// The checkpoint with this number is durable, or the commit that extends it. Only a shard that
+    /// [awaits](super::super::engine::CheckpointEnd::is_awaited) it needs this input, and must get
+    /// it before the next commit begins.
     Written(u64),
     /// The disks of these members are marked failed.
     FailedDisks(Vec<NodeName>),

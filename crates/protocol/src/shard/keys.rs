@@ -48,6 +48,10 @@ impl KeyQueue {
         self.queued.len()
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Key> {
+        self.order.iter().filter(|key| self.contains(key))
+    }
+
     /// The next keys, possibly including removed ones.
     pub(super) fn ahead(&self) -> impl Iterator<Item = KeyRef<'_>> {
         self.order.iter().map(Key::borrowed)

@@ -19,7 +19,7 @@
 //! | subject | files |
 //! | --- | --- |
 //! | the interface to the driver | `input.rs`, `effect.rs`, `settings.rs` |
-//! | sending frames | `out.rs`, `exchange.rs`, `peer_queue.rs`, `in_flight.rs`, `repair_pacing.rs` |
+//! | sending frames | `out.rs`, `exchange.rs`, `peer_queue.rs`, `in_flight.rs`, `implicit_acks.rs`, `repair_pacing.rs` |
 //! | receiving frames | `acks.rs`, `early.rs` |
 //! | the location cache | `hints.rs` |
 //! | what an actor commits | `backup/`, `schedule.rs`, `ticks.rs`, `write_cost.rs` |
@@ -46,6 +46,7 @@ pub mod failed_work;
 mod fire_timers;
 mod frame;
 mod hints;
+mod implicit_acks;
 pub mod import_pause;
 mod in_flight;
 mod input;
@@ -94,6 +95,7 @@ pub use exchange::{FrameLinks, OpenLinks};
 pub use frame::{
     FRAME_BYTES, FrameAck, FrameHead, FrameMessage, FrameWriter, KeptCopies, ShardFrame,
 };
+pub use implicit_acks::UNASKED_BYTES_MAX;
 pub use in_flight::WINDOW_FRAMES;
 pub use input::{Input, Leased};
 pub use node_barrier::NodeBarrier;
@@ -339,8 +341,16 @@ impl Shard {
         }
     }
 
-    /// Copies a few records of the checkpoint in progress. Returns its outcome once no records are
-    /// left.
+    /// Begins a commit that extends this durable checkpoint, unless the shard has since lost the
+    /// memory that it was for. [`Engine::is_checkpointing`] reports whether it began.
+    pub fn begin_commit(&mut self, checkpoint: &Checkpoint) {
+        if self.engine.is_checkpointing(checkpoint.number) {
+            self.engine.begin_commit(checkpoint.number);
+        }
+    }
+
+    /// Copies a few records of the checkpoint or the commit in progress. Returns its outcome once
+    /// no records are left.
     pub fn copy_next(&mut self, to: &mut impl RecordSink) -> Option<CheckpointEnd> {
         self.engine.copy_next(to)
     }
@@ -614,6 +624,7 @@ impl Shard {
                     .release_of(&key, &mut self.engine, leased, &mut self.out);
             }
             Of::WantCheckpoint => Effect::WantCheckpoint,
+            Of::WantCommit => Effect::WantCommit,
             Of::Load(load, priority) => Effect::Load(load, priority),
             Of::Lost(key) if self.engine.has_authority(&key) => Effect::Lost(key),
             Of::Lost(_) => return,

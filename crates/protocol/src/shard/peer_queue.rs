@@ -9,6 +9,7 @@ use super::super::defect::Planted;
 use super::super::engine::{Bases, DelegatedReply, Engine, LARGE_BYTES, Msg, PREFETCHED};
 use super::super::types::{Key, NodeId};
 use super::frame::{FrameAck, FrameHead, FrameWriter, KeptCopies};
+use super::implicit_acks::ImplicitAcks;
 use super::in_flight::{ACK_TIMEOUT_TICKS, FRAMES_MAX, InFlight, SentCopy, UnackedFrame};
 use super::keys::KeyQueue;
 use super::repair_pacing::{self, RepairBudget, RepairPause};
@@ -44,6 +45,7 @@ pub(super) struct PeerQueue {
     /// The acknowledgements that we owe for frames received from the peer.
     acks_owed: VecDeque<FrameAck>,
     in_flight: InFlight,
+    implicit_acks: ImplicitAcks,
     /// Whether the peer has acknowledged our frame, and this shard has not sent another since.
     /// Other shards may be waiting for this shard.
     expected: bool,
@@ -73,7 +75,10 @@ impl PeerQueue {
     /// dropped, and the peer retransmits the requests that still matter.
     pub(super) fn push(&mut self, msg: Msg, bytes_max: usize) {
         if let Msg::Delegate(delegated) = msg {
-            self.delegated.push_back(delegated);
+            // A near keeper's `Synced` comes as soon as a delegated reply would.
+            if !delegated.is_durable || !self.implicit_acks.are_allowed() {
+                self.delegated.push_back(delegated);
+            }
         } else if msg.is_answer() {
             let bytes = msg.weight();
             if self.answers.is_empty() || self.answers_bytes + bytes <= bytes_max {
@@ -175,6 +180,7 @@ impl PeerQueue {
                 ..Self::default()
             };
         }
+        self.implicit_acks.tick();
         self.repair_pause.tick();
         self.in_flight.tick()
     }
@@ -240,6 +246,7 @@ impl PeerQueue {
         peer: &NodeId,
         engine: &Engine,
         may_ask: bool,
+        are_all_near: bool,
         frame: &mut impl FrameWriter,
     ) -> Option<FrameHead> {
         while !frame.is_full()
@@ -250,6 +257,7 @@ impl PeerQueue {
         let mut number = 0;
         if may_ask && !frame.is_full() {
             let (answers, mut sent) = (frame.len(), UnackedFrame::default());
+            let is_light = are_all_near && self.has_only_answered_work(peer, engine);
             let awaited = self.add_awaited((peer, engine), frame, &mut sent);
             if self.may_repair(engine) {
                 let budget = RepairBudget::beside(awaited, frame.len() - answers, engine);
@@ -257,7 +265,10 @@ impl PeerQueue {
                 self.repair_pause = RepairPause::Running;
             }
             sent.bytes = frame.len() - answers;
-            if sent.bytes > 0 {
+            if is_light && ImplicitAcks::is_small(frame.len()) {
+                self.in_flight.allow_repeats(&sent.copies);
+            } else if sent.bytes > 0 {
+                self.implicit_acks.on_asked(are_all_near);
                 self.number += 1;
                 number = self.number;
                 debug_assert!(
@@ -273,6 +284,18 @@ impl PeerQueue {
             number,
             ack,
         })
+    }
+
+    /// Whether the peer will answer all that is queued, so that a frame need not ask.
+    fn has_only_answered_work(&self, peer: &NodeId, engine: &Engine) -> bool {
+        self.implicit_acks.are_usable(engine)
+            && !self.is_in_flight()
+            && !self.has_repairs()
+            && self.delegated.is_empty()
+            && self.requests.iter().all(ImplicitAcks::is_request_answered)
+            && self.puts.iter().all(|key| {
+                self.syncs.contains(key) && ImplicitAcks::is_copy_answered(key, peer, engine)
+            })
     }
 
     /// Adds requests, then the copies that clients wait for, and then what follows those copies.

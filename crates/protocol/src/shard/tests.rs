@@ -3,7 +3,7 @@
 
 use super::super::blob::Blob;
 use super::super::defect::breaks;
-use super::super::types::{ActorKind, ClusterId, Member};
+use super::super::types::{ActorKind, ClusterId, Member, StoreId};
 use super::*;
 use crate::types::DurabilityMode;
 
@@ -49,11 +49,28 @@ pub(super) fn deliver(from: &mut Shard, to: &mut Shard, lease: Leased) -> bool {
 impl Pair {
     /// Both shards have version 1 of the actor.
     pub(super) fn new() -> Self {
+        Self::of_members(vec![member("a@h"), member("b@h")])
+    }
+
+    /// The same with disks, which write nothing by themselves.
+    pub(super) fn with_disks() -> Self {
+        let with_store = |(name, store)| Member {
+            store: Some(StoreId(store)),
+            ..member(name)
+        };
+        Self::of_members([("a@h", 1), ("b@h", 2)].map(with_store).into())
+    }
+
+    fn of_members(members: Vec<Member>) -> Self {
+        let settings = Settings {
+            has_disk: members[0].store.is_some(),
+            ..Settings::default()
+        };
         let view = View {
-            members: vec![member("a@h"), member("b@h")],
+            members,
             ..View::alone(ClusterId(1), member("a@h"))
         };
-        let shard = |name| Shard::new(member(name).id, view.clone(), Settings::default());
+        let shard = |name| Shard::new(member(name).id, view.clone(), settings.clone());
         let (owner, keeper) = (shard("a@h"), shard("b@h"));
         let mut keys = (0..100).map(|n| Key::new(ActorKind(1), n.to_string()));
         let key = keys.find(|key| owner.engine.has_authority(key));

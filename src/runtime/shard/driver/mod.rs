@@ -60,6 +60,9 @@ use crate::runtime::shared::Shared;
 /// How many rounds of the event loop a shard runs before it yields to other tasks.
 const ROUNDS_MAX: usize = 4;
 
+/// From this many pending requests, a frame waits briefly for those of the other shards.
+const BUSY_REQUESTS: usize = 2;
+
 /// Drives one shard. Only one thread at a time uses it: see [`Runner`](super::runner::Runner).
 pub(super) struct Driver {
     shared: Arc<Shared>,
@@ -163,6 +166,17 @@ impl Driver {
         self.shard.next_deadline() == Deadline::Now
             || self.listing.is_some()
             || self.checkpoint.is_some()
+    }
+
+    /// Whether so many requests are pending that the other shards are about to send frames too.
+    pub(super) fn is_busy(&self) -> bool {
+        let clients: usize = self
+            .shared
+            .shards
+            .iter()
+            .map(|shard| shard.load.clients())
+            .sum();
+        clients.max(self.shard.engine().pending()) >= BUSY_REQUESTS
     }
 
     /// Does a small step of each background job: repair, listing and checkpoint.
@@ -672,6 +686,11 @@ impl Driver {
             Effect::WantCheckpoint => {
                 let expedite = ToDisks::Input(durability::Input::Expedite);
                 shared.members.push(ToMembers::Disk(expedite));
+            }
+            Effect::WantCommit => {
+                if let Some(writer) = shared.disk.writer() {
+                    writer.want_commit(shard);
+                }
             }
             Effect::Load(load, priority) => {
                 if let Some(writer) = shared.disk.writer() {

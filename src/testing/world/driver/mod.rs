@@ -524,6 +524,7 @@ impl SimDriver {
             // are not simulated.
             Effect::FrameTimedOut(_)
             | Effect::WantCheckpoint
+            | Effect::WantCommit
             | Effect::Load(..)
             | Effect::Lost(_)
             | Effect::ShowView(_)

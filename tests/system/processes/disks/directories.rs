@@ -15,7 +15,8 @@ fn an_old_copy_of_a_store_counts_as_missing() {
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.wait_on_disk();
-    stage.back_up(&["a"]);
+    // A copy that commits overtake would count as damaged.
+    stage.without_client(|| stage.back_up(&["a"]));
     // The disk of a advances, the others hear of that, and their manifests record it.
     for _ in 0..3 {
         stage.work();

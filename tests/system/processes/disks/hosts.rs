@@ -183,7 +183,7 @@ fn a_copy_of_a_store_that_runs_beside_its_original_is_not_admitted() {
     let stage = Stage::new();
     stage.wait_safe("a");
     let (host, data) = (Sandbox::new(), stage.data("copy"));
-    copy(&stage.store_dir("a"), &data.join("a.disk"));
+    stage.without_client(|| copy(&stage.store_dir("a"), &data.join("a.disk")));
     stage.work();
     let spec = Spec::new(&format!("a@{}", host.addr(PORT).ip()))
         .listen(host.addr(PORT))

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use statekeeper_harness::programs::{binary, previous_release};
 
-use super::stage::{ABC, Stage};
+use super::stage::{ABC, Stage, files};
 
 /// The client calls through all nodes, so each release answers durable calls for owners of the
 /// other one.
@@ -29,4 +29,11 @@ fn no_durable_call_is_lost_in_a_power_loss_halfway_through_an_upgrade() {
         stage.start_as(nodes.iter().map(|node| node.spec.clone()).collect());
         stage.check_all();
     }
+
+    stage.wait_acknowledged(60);
+    stage.lose_power_after_durable_calls(&ABC);
+    let mut logs = files(&stage.store_dir("b")).into_values();
+    assert!(logs.any(|log| log.ends_with(&[0; 64])), "b has zeros ahead");
+    stage.start_as(ABC.map(|name| stage.spec(name).program(previous)).into());
+    stage.check_all();
 }

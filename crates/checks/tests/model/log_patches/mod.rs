@@ -7,11 +7,13 @@
 
 mod scenarios;
 
+use std::sync::Arc;
+
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::codec;
 use statekeeper_protocol::dedup::Ids;
 use statekeeper_protocol::defect::Planted;
-use statekeeper_protocol::durability::{Checkpoint, Compaction, Manifest};
+use statekeeper_protocol::durability::{Checkpoint, CommitGate, Compaction, Manifest};
 use statekeeper_protocol::engine::{
     CheckpointEnd, LogReplay, Msg, Offloaded, RecordSink, WindowUpdate,
 };
@@ -37,6 +39,7 @@ const WINDOW_IN_CHAIN: &str = "a chain goes on after a window update";
 const BASE_DELETED: &str = "a walk over several checkpoints deletes the base of two patches";
 const RELOADED: &str = "a record is patched after its stub";
 const RETURNED: &str = "a patched record is removed and returns";
+const COMMITTED: &str = "a commit writes a patch";
 const RESUMED: &str = "patches resume after a lost write";
 
 const EPOCH: Epoch = Epoch(1);
@@ -54,6 +57,8 @@ const FURTHER_KEYS: usize = 8;
 struct LogPatches {
     /// The actions between the first whole entry and the search.
     opening: &'static [Action],
+    /// Whether the search makes commits.
+    has_commits: bool,
     planted: Planted,
 }
 
@@ -66,6 +71,9 @@ struct State {
     /// How many entries survive a power loss.
     synced: usize,
     phase: Phase,
+    /// Whether the phase belongs to a commit.
+    is_commit: bool,
+    commit_gate: CommitGate,
     checkpoint: u64,
     released: u64,
     /// The compaction in progress, and its first entry.
@@ -120,6 +128,7 @@ enum Action {
     Release,
     BeginCompaction,
     BeginCheckpoint(Share),
+    BeginCommit,
     CopyNext,
     Fsync,
     Fail(Fault),
@@ -271,6 +280,8 @@ impl State {
     fn begin_compaction(&mut self, is_urgent: bool) {
         let compaction = Compaction::begin(self.checkpoint + 1, is_urgent);
         self.compaction = Some((compaction, self.log.len()));
+        // The writer begins a compaction only with a checkpoint.
+        self.commit_gate.close();
     }
 
     fn begin_checkpoint(&mut self, share: Share) {
@@ -289,13 +300,31 @@ impl State {
             Share::All => compaction.walk(),
         });
         self.shard.begin_checkpoint(&checkpoint, walk);
+        // No commit begins before the fsync, and a failure closes the gate.
+        let result = checkpoint.written(true, false);
+        self.commit_gate.on_written(Arc::new(checkpoint), &result);
         self.due.begun = self.due.current;
         self.dropped.begun = self.dropped.current;
         self.phase = Phase::Copying;
     }
 
+    fn begin_commit(&mut self) {
+        let checkpoint = self.commit_gate.checkpoint().expect("the gate is open");
+        self.shard.begin_commit(checkpoint);
+        self.due.begun = self.due.current;
+        self.phase = Phase::Copying;
+        self.is_commit = true;
+    }
+
+    fn fail(&mut self) {
+        self.commit_gate.close();
+        self.phase = Phase::Idle;
+        self.is_commit = false;
+    }
+
     fn fsync(&mut self) {
-        if let Phase::Copied(end) = self.phase
+        if !std::mem::take(&mut self.is_commit)
+            && let Phase::Copied(end) = self.phase
             && let Some((compaction, first)) = &mut self.compaction
             && compaction.ends_with(self.checkpoint, &[end])
         {
@@ -321,7 +350,7 @@ impl State {
         self.log.truncate(self.synced);
         self.lacks_records = true;
         self.lost = self.latest();
-        self.phase = Phase::Idle;
+        self.fail();
     }
 
     fn take(&mut self, action: Action) {
@@ -358,6 +387,7 @@ impl State {
             }
             Action::BeginCompaction => self.begin_compaction(false),
             Action::BeginCheckpoint(share) => self.begin_checkpoint(share),
+            Action::BeginCommit => self.begin_commit(),
             Action::CopyNext => {
                 let mut batch = Batch(None);
                 let end = self.shard.copy_next(&mut batch);
@@ -366,7 +396,7 @@ impl State {
             }
             Action::Fsync => self.fsync(),
             Action::Complete => self.complete_checkpoint(),
-            Action::Fail(Fault::FullDisk) => self.phase = Phase::Idle,
+            Action::Fail(Fault::FullDisk) => self.fail(),
             Action::Fail(Fault::LostWrite) => self.lose_write(),
         }
         // No compaction repairs the lost write of a record that has left the memory.
@@ -397,6 +427,8 @@ impl Model for LogPatches {
             log: Vec::new(),
             synced: 0,
             phase: Phase::Idle,
+            is_commit: false,
+            commit_gate: CommitGate::default(),
             checkpoint: 0,
             released: 0,
             compaction: None,
@@ -420,6 +452,9 @@ impl Model for LogPatches {
                     Some(_) => Action::BeginCheckpoint(Share::OneBucket),
                     None => Action::BeginCompaction,
                 });
+                if self.has_commits && state.commit_gate.checkpoint().is_some() {
+                    actions.push(Action::BeginCommit);
+                }
             }
             Phase::Copying => actions.push(Action::CopyNext),
             Phase::Copied(_) => actions.push(Action::Fsync),
@@ -494,6 +529,10 @@ impl Model for LogPatches {
             }),
             Property::<Self>::sometimes(RETURNED, |_, state| {
                 matches!(state.log[..], [.., Patch(..), Removal, Whole(..)])
+            }),
+            Property::<Self>::sometimes(COMMITTED, |_, state| {
+                let unsynced = &state.log[state.synced..];
+                state.is_commit && matches!(unsynced, [Patch(..)])
             }),
             Property::<Self>::sometimes(RESUMED, |_, state| {
                 let last = state.log.last();

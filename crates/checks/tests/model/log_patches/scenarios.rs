@@ -16,6 +16,7 @@ const WALKING: &[Action] = &[
 ];
 const LOST_WRITE: &[Action] = &[Put, BEGIN, CopyNext, Fail(Fault::LostWrite)];
 const DROPPED: &[Action] = &[Hold(Delete), Complete, Drop, Complete];
+const DROPPED_AFTER_CHECKPOINT: &[Action] = &[Hold(Delete), Complete, Drop];
 const DROPPED_IN_WALK: &[Action] = &[
     Hold(Delete),
     Complete,
@@ -38,9 +39,18 @@ const PATCHED_AND_DROPPED_IN_WALK: &[Action] = &[
 ];
 
 fn check(opening: &'static [Action], situations: &[&str]) {
-    let planted = Planted::NONE;
-    let is_required = |name: &str| situations.contains(&name);
-    check_reaching(LogPatches { opening, planted }, Large, &is_required);
+    let model = LogPatches {
+        opening,
+        has_commits: situations.contains(&COMMITTED),
+        planted: Planted::NONE,
+    };
+    check_reaching(model, Large, &|name| situations.contains(&name));
+}
+
+#[test]
+fn a_commit_keeps_the_bases_of_its_patches_and_the_records_that_were_dropped() {
+    check(WALKING, &[COMMITTED]);
+    check(DROPPED_AFTER_CHECKPOINT, &[COMMITTED]);
 }
 
 #[test]
@@ -78,8 +88,17 @@ mod defects {
     use crate::search::assert_violates;
 
     fn assert_found(defect: Defect, opening: &'static [Action], invariant: &str) {
-        let planted = defect.into();
-        assert_violates(LogPatches { opening, planted }, invariant);
+        let model = LogPatches {
+            opening,
+            has_commits: defect == Defect::CommitCountsDrops,
+            planted: defect.into(),
+        };
+        assert_violates(model, invariant);
+    }
+
+    #[test]
+    fn a_commit_that_counts_a_drop_lets_the_record_go_too_early() {
+        assert_found(Defect::CommitCountsDrops, DROPPED_AFTER_CHECKPOINT, RECENT);
     }
 
     #[test]

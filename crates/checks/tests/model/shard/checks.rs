@@ -5,7 +5,7 @@ use statekeeper_protocol::engine::Msg;
 use stateright::{Model, Property};
 
 use super::actor::{Call, FIRED, ROUND};
-use super::node::{Node, Waiter};
+use super::node::{Frame, Node, Waiter};
 use super::world::{Action, Cfg, World};
 use crate::data::harness::net::{KEY, Set, Val, bit, has, index, iter};
 use crate::search::Searchable;
@@ -57,6 +57,7 @@ pub const FIRES_WHEN_PASSIVATED: &str = "the timer calls a passivated actor";
 pub const FIRES_ON_PROBATION: &str = "the call of the timer is on probation";
 pub const NOTIFIED_REMOTELY: &str = "a watcher on another node knows of all calls";
 pub const IS_DURABLE: &str = "all calls are durable, and one disk has nothing";
+pub const UNASKED: &str = "a copy asks for no acknowledgement";
 pub const WINDOW_USED: &str = "two frames with copies are in flight on one link";
 pub const OFFERED_TWICE: &str = "two holders offer a copy to one member";
 pub const HINT_RIGHT: &str = "a call can follow a hint to the owner";
@@ -262,6 +263,7 @@ fn cases() -> Vec<Property<Cfg>> {
             let all = bit(cfg.calls.len() as u8) - 1;
             w.ledger.durable == all && w.disks.contains(&Val::default())
         }),
+        sometimes(UNASKED, |_, w| w.has_frame(Frame::has_unasked_copy)),
         sometimes(WINDOW_USED, |_, w| {
             let links = Vec::from_iter(w.links_with(|msg| matches!(msg, Msg::Put { .. })));
             links.windows(2).any(|two| two[0] == two[1])

@@ -1,5 +1,6 @@
 //! The disk of a node. It writes only the checkpoints that its shard asks for, so it lags as much
 //! as it may. A checkpoint takes the records when it begins, and becomes durable in a later step.
+//! Those after the first one are commits, if the shard has asked for them.
 
 use statekeeper_protocol::durability::{Checkpoint, Manifest};
 use statekeeper_protocol::engine::{RecordSink, WindowUpdate};
@@ -16,10 +17,16 @@ const NUMBER: u64 = 1;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Disk {
-    /// Whether the shard wants the next checkpoint.
-    pub is_wanted: bool,
+    wanted: Option<DiskWork>,
     /// The state in the checkpoint in progress, if it has one.
     in_progress: Option<Option<Val>>,
+}
+
+/// What a shard can ask for. A checkpoint serves for both.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum DiskWork {
+    Commit,
+    Checkpoint,
 }
 
 /// The record in a checkpoint, if its value was dirty.
@@ -47,8 +54,12 @@ impl RecordSink for Written {
 }
 
 impl Disk {
+    pub fn want(&mut self, work: DiskWork) {
+        self.wanted = self.wanted.max(Some(work));
+    }
+
     pub fn is_busy(&self) -> bool {
-        self.is_wanted || self.in_progress.is_some()
+        self.wanted.is_some() || self.in_progress.is_some()
     }
 
     /// The state that the next step makes durable.
@@ -72,11 +83,15 @@ impl Disk {
             released: 0,
             manifest: Manifest::default(),
         };
-        shard.begin_checkpoint(&checkpoint, None);
+        if self.wanted.take() == Some(DiskWork::Commit) && shard.engine().is_checkpointing(NUMBER) {
+            shard.begin_commit(&checkpoint);
+        } else {
+            shard.begin_checkpoint(&checkpoint, None);
+        }
         let mut written = Written::default();
         while shard.copy_next(&mut written).is_none() {}
         let state = written.0.and_then(|it| values.state_in(&it));
-        (self.is_wanted, self.in_progress) = (false, Some(state));
+        self.in_progress = Some(state);
         None
     }
 }

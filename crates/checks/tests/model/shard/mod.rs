@@ -50,6 +50,7 @@ const NO_FAULTS: Cfg = Cfg {
     disk_faults: &[],
     has_cache: false,
     is_short: false,
+    are_near: false,
     planted: Planted::NONE,
 };
 
@@ -308,6 +309,21 @@ fn offers_put_all_copies_in_place() {
 #[test]
 fn a_durable_reply_waits_for_the_disks_of_its_copies_and_no_other() {
     holds(DURABLE, &[IS_DURABLE], Small);
+}
+
+#[test]
+fn a_copy_that_asks_for_no_acknowledgement_is_acknowledged_by_its_disk() {
+    let near = Cfg {
+        are_near: true,
+        ..DURABLE
+    };
+    holds(near, &[IS_DURABLE, UNASKED], Small);
+    let crashing = Cfg {
+        overlap: false,
+        fates: &[Crash],
+        ..near
+    };
+    holds(crashing, &[UNASKED], Small);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use statekeeper_protocol::engine::{
     ActivationCredit, BarrierProgress, CallAnswer, Headroom, Msg, Request, WorkClass,
 };
 use statekeeper_protocol::shard::{
-    Deadline, Effect, FrameHead, FrameMessage, Input, Leased, OpenLinks, Settings, Shard,
+    Deadline, Effect, FrameHead, FrameLinks, FrameMessage, Input, Leased, Settings, Shard,
     ShardFrame, requests,
 };
 use statekeeper_protocol::stub;
@@ -16,7 +16,7 @@ use statekeeper_protocol::types::{DurabilityMode, Epoch};
 use statekeeper_protocol::view::View;
 
 use super::actor::{self, Actor, Call};
-use super::disk::Disk;
+use super::disk::{Disk, DiskWork};
 use super::values::ValueFile;
 use crate::data::harness::net::{KEY, MAIN, Val, id, index};
 
@@ -25,6 +25,26 @@ use crate::data::harness::net::{KEY, MAIN, Val, id, index};
 pub struct Frame {
     head: FrameHead,
     pub messages: Vec<Msg>,
+}
+
+/// Links that take every frame at once.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct NodeLinks {
+    pub are_near: bool,
+}
+
+impl FrameLinks for NodeLinks {
+    fn is_pipelined(&self) -> bool {
+        !self.are_near
+    }
+}
+
+impl Frame {
+    /// Whether it has a copy, and asks for no acknowledgement.
+    pub fn has_unasked_copy(&self) -> bool {
+        let is_copy = |msg: &Msg| matches!(msg, Msg::Put { .. });
+        self.head.number == 0 && self.messages.iter().any(is_copy)
+    }
 }
 
 /// Who waits for the shard.
@@ -83,6 +103,7 @@ pub struct Node {
     pub waiters: BTreeMap<u64, Waiter>,
     pub is_leased: bool,
     pub is_short: bool,
+    pub links: NodeLinks,
     pub disk: Disk,
     pub values: ValueFile,
     /// Whether the node knew its record to be damaged when it installed the view.
@@ -103,6 +124,7 @@ impl Node {
             waiters: BTreeMap::new(),
             is_leased: true,
             is_short: false,
+            links: NodeLinks::default(),
             disk: Disk::default(),
             values: ValueFile::default(),
             was_damaged: false,
@@ -258,7 +280,7 @@ impl Node {
     /// The next frame, and its receiver.
     pub fn next_frame(&mut self) -> Option<(u8, Frame)> {
         let mut messages = Vec::new();
-        let (to, head) = self.shard.next_frame(&mut OpenLinks, &mut messages)?;
+        let (to, head) = self.shard.next_frame(&mut self.links, &mut messages)?;
         Some((index(to), Frame { head, messages }))
     }
 
@@ -310,7 +332,8 @@ impl Node {
             Effect::Run { request, .. } => self.actor.as_mut()?.queue.push_back(request),
             Effect::Stop { .. } => self.actor = None,
             Effect::Answer { token, answer } => outputs.extend(self.answer(token, &answer)),
-            Effect::WantCheckpoint => self.disk.is_wanted = true,
+            Effect::WantCheckpoint => self.disk.want(DiskWork::Checkpoint),
+            Effect::WantCommit => self.disk.want(DiskWork::Commit),
             Effect::Load(load, _) => self.values.reads.push_back(load.1),
             Effect::Changed(_) => self.wake_watcher(),
             Effect::Cast(cast) if cast.key == *KEY => {

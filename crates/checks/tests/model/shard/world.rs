@@ -69,6 +69,8 @@ pub struct Cfg {
     pub has_cache: bool,
     /// Whether memory is short. A home then has no credit for activations before its first tick.
     pub is_short: bool,
+    /// Whether the nodes are near each other, so that they rely on implicit acknowledgements.
+    pub are_near: bool,
     pub planted: Planted,
 }
 
@@ -210,6 +212,7 @@ impl World {
             };
             let mut node = Node::new(n, view, cfg.settings());
             node.is_short = cfg.is_short;
+            node.links.are_near = cfg.are_near;
             node.report_memory(0);
             (n, Shared::new(node))
         };
@@ -256,6 +259,10 @@ impl World {
         let frames = self.wire.iter();
         let frames = frames.filter(move |(_, frame)| frame.messages.iter().any(is_it));
         frames.map(|(link, _)| *link)
+    }
+
+    pub fn has_frame(&self, is_it: fn(&Frame) -> bool) -> bool {
+        self.wire.iter().any(|(_, frame)| is_it(frame))
     }
 
     /// Whether no frame is in flight, and every member has the last view and its lease.

@@ -201,7 +201,9 @@ impl Run {
     /// If a disk still hangs, another node restarts, and must be admitted all the same. Then the
     /// disk works again.
     fn restart_beside_hung_disk(&mut self) -> Result<(), String> {
-        let Some(hung) = self.cluster.with_hung_disk() else {
+        // A node that has stepped out between two hangs returns only when its disk works.
+        let stays = |p: &u64| !self.cluster.processes[p].members.has_stepped_out();
+        let Some(hung) = self.cluster.with_hung_disk().filter(stays) else {
             return Ok(());
         };
         let hang_until = |cluster: &mut Cluster, until| {

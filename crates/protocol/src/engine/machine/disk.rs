@@ -23,7 +23,7 @@ impl Engine {
         self
     }
 
-    /// Whether the checkpoint with this number is in progress. A restore cancels it.
+    /// Whether this is the last checkpoint that has begun. A restore cancels it.
     pub fn is_checkpointing(&self, number: u64) -> bool {
         self.slots.is_checkpointing(number)
     }
@@ -41,6 +41,12 @@ impl Engine {
         self.slots.begin_checkpoint(numbers, walk, off_disk);
         self.durable.waiters.begin(numbers.0);
         self.cx.barrier.resident.begin_checkpoint(numbers.0);
+    }
+
+    /// Begins a commit that extends the checkpoint with this number.
+    pub(crate) fn begin_commit(&mut self, number: u64) {
+        self.slots.begin_commit(self.cx.planted);
+        self.durable.waiters.begin(number);
     }
 
     /// Copies the next records of the checkpoint. Returns the result once the checkpoint is
@@ -104,17 +110,11 @@ impl Engine {
         self.durable.waiters.add_sync(owner.clone(), version, out);
     }
 
-    /// Records that the disk of `from` meets a need.
-    pub(super) fn synced(
-        &mut self,
-        from: &NodeId,
-        need: DiskNeed,
-        version: &KeyVersion,
-        out: &mut dyn Effects,
-    ) {
+    /// Records that the disk of `from` has the value of this version.
+    pub(super) fn has_value(&mut self, from: &NodeId, version: &KeyVersion, out: &mut dyn Effects) {
         let key = self.touch(&version.key, out);
         if let Some(mut owner) = self.owner(key, version.gen_) {
-            owner.synced(from, need, version.ver, out);
+            owner.synced(from, DiskNeed::Value, version.ver, out);
         }
     }
 

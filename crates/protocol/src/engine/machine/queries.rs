@@ -54,6 +54,16 @@ impl Engine {
         leave::is_quiet(&self.pending_requests, &self.unrouted)
     }
 
+    /// How many requests are pending.
+    pub fn pending(&self) -> usize {
+        self.pending_requests.pending()
+    }
+
+    /// Whether some member refuses copies, for lack of memory.
+    pub(crate) fn has_refusing_members(&self) -> bool {
+        !self.cx.headroom.refusing.is_empty()
+    }
+
     /// Whether actors must wait with their queued calls, until peers acknowledge more replies.
     pub fn is_reply_cache_full(&self) -> bool {
         self.pending_requests.reply_cache.is_full()

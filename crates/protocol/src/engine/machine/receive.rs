@@ -253,8 +253,14 @@ impl Engine {
             }
             Msg::Sync(version) => self.sync(from, DiskNeed::Version, version, out),
             Msg::SyncValue(version) => self.sync(from, DiskNeed::Value, version, out),
-            Msg::Synced(version) => self.synced(from, DiskNeed::Version, &version, out),
-            Msg::HasValue(version) => self.synced(from, DiskNeed::Value, &version, out),
+            Msg::Synced(version) => {
+                let key = self.touch(&version.key, out);
+                if let Some(mut owner) = self.owner(key, version.gen_) {
+                    owner.implicit_ack(leased, from, version.ver, out);
+                    owner.synced(from, DiskNeed::Version, version.ver, out);
+                }
+            }
+            Msg::HasValue(version) => self.has_value(from, &version, out),
             Msg::HoldAck { key, gen_, ver } => {
                 let key = self.touch(&key, out);
                 self.router().hold_ack(from, key, gen_, ver, out);

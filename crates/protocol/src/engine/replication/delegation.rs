@@ -21,7 +21,8 @@
 //!   the reply in the owner's reply cache.
 //! - *A durable reply waits for both disks.* The owner delegates it when its own disk has the
 //!   version, unless the keeper has acknowledged the copy by then. The keeper passes it on after a
-//!   checkpoint. The owner replies too, and the caller takes the first answer.
+//!   group commit. The owner replies too, and the caller takes the first answer. To a near keeper,
+//!   the send queue usually drops such a delegation.
 //!
 //! The rule's state is a flag in [`HeldReply`], which `revoke_delegations` clears. The shard's
 //! send queue sends each delegated reply after its copy.

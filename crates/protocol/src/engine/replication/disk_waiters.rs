@@ -1,6 +1,7 @@
 //! The owners and the delegated replies that wait for the disk of this node. A waiter is added when
 //! its version is in memory. So the next checkpoint that *begins* has that version, and the one in
-//! progress may lack it. All waiters share that checkpoint (group commit).
+//! progress may lack it. All waiters share that checkpoint (group commit). Here a commit counts as
+//! a checkpoint: see `durability/commits.rs`.
 
 use std::mem::take;
 
@@ -78,7 +79,7 @@ impl DiskWaiters {
     /// The waiters of the next checkpoint. The first of them asks for it.
     fn next(&mut self, out: &mut dyn Effects) -> &mut CheckpointWaiters {
         if self.next.is_empty() {
-            out.push(Effect::WantCheckpoint);
+            out.push(Effect::WantCommit);
         }
         &mut self.next
     }

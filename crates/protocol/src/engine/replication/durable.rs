@@ -4,18 +4,19 @@
 //! ```text
 //!   owner                            keeper
 //!     │── Put, Sync ──────────────────▶│
-//!     │ checkpoint                     │ checkpoint
-//!     │◀─ acknowledgement ─────────────│
+//!     │ commit                         │ commit
+//!     │◀─ acknowledgement, if asked ───│
 //!     │◀─ Synced ──────────────────────│
 //! ```
 //!
 //! Rule: **Durable by copies** (durability).
 //!
 //! - *A disk reports only what it has.* A node answers a `Sync` only if it has the version in
-//!   memory, and when a checkpoint is durable that began after that: see `disk_waiters.rs`. It
-//!   answers a `SyncValue` at once if an earlier checkpoint has written the value.
+//!   memory, and when a commit is durable that began after that: see `disk_waiters.rs`. It answers
+//!   a `SyncValue` at once if the disk has the value already.
 //! - *The other rules come first.* A reply arrives here when the keepers have acknowledged it and
-//!   the node has a lease. The wait only delays it, as the network may. It holds up no other reply.
+//!   the node has a lease. The wait only delays it, as the network may. It holds up no other reply,
+//!   unless its copy has asked for no acknowledgement: see `shard/implicit_acks.rs`.
 //! - *A move does not overtake it.* The actor is not passivated while a reply waits, so no node
 //!   drops its record before the checkpoint. Afterwards a disk forgets last (`durability/gc.rs`).
 //!   The next owner asks its own disks again.
@@ -307,11 +308,7 @@ mod tests {
     fn owner() -> Fixture {
         let mut shard = node("a@h");
         shard.ask(1, durable(1));
-        assert!(
-            shard
-                .ran("one", Some("1"))
-                .contains(&Effect::WantCheckpoint)
-        );
+        assert!(shard.ran("one", Some("1")).contains(&Effect::WantCommit));
         assert_eq!(answers(&shard.acked("b@h", 1)), []);
         shard
     }
@@ -343,6 +340,21 @@ mod tests {
             }
             let synced = Msg::Synced(version(&shard, 1));
             sent_to("a@h", &checkpoint(&mut shard)) == [&synced]
+        });
+    }
+
+    #[test]
+    fn a_report_of_a_disk_acknowledges_its_own_version_and_no_later_one() {
+        breaks(Defect::SyncedAcksLatest, |planted| {
+            let mut shard = owner();
+            shard.engine.plant(planted);
+            shard.ask(2, durable(2));
+            shard.ran("two", Some("2"));
+            shard.ask(3, write_behind(3));
+            shard.ran("three", Some("3"));
+            checkpoint(&mut shard);
+            let synced = Msg::Synced(version(&shard, 2));
+            answers(&shard.hear("b@h", synced)) == [reply(1, "one"), reply(2, "two")]
         });
     }
 

@@ -167,6 +167,26 @@ impl Owner<'_> {
         }
     }
 
+    /// Counts a keeper's `Synced` as the acknowledgement of its version: see
+    /// `shard/implicit_acks.rs`.
+    pub(crate) fn implicit_ack(
+        &mut self,
+        leased: bool,
+        from: &NodeId,
+        mut ver: u64,
+        out: &mut dyn Effects,
+    ) {
+        if self.cx.planted.has(Defect::SyncedAcksLatest) {
+            ver = self.own.ver;
+        }
+        let is_behind = |(keeper, acked): &(NodeId, Option<u64>)| {
+            keeper == from && acked.is_some_and(|acked| acked < ver)
+        };
+        if ver <= self.own.ver && self.own.keepers.iter().any(is_behind) {
+            self.put_ack(leased, from, ver, out);
+        }
+    }
+
     /// Replicates the new state, and queues the reply until all keepers have it.
     fn record(&mut self, leased: bool, pending: PendingRequest, ran: Ran, out: &mut dyn Effects) {
         let (reply, data, is_first_read) = match ran {

@@ -390,6 +390,18 @@ impl DirtyRecords {
             && !self.planted.has(Defect::PatchAfterLostWrite);
     }
 
+    /// Extends the last checkpoint, which is durable, by the slots that are dirty now.
+    pub(super) fn begin_commit(&mut self, planted: Planted) {
+        let checkpoint = &mut self.checkpoint;
+        checkpoint.dirty.append(&mut self.dirty);
+        checkpoint.steps = 0;
+        checkpoint.lacks_bases = false;
+        if planted.has(Defect::CommitCountsDrops) && !self.dropped.is_empty() {
+            let dropped = std::mem::take(&mut self.dropped);
+            self.held.push_back((checkpoint.number, dropped));
+        }
+    }
+
     /// Whether the checkpoint with this number has begun.
     pub(super) fn is_checkpointing(&self, number: u64) -> bool {
         self.checkpoint.number == number

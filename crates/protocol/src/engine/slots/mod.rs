@@ -415,6 +415,13 @@ impl Slots {
         }
     }
 
+    /// Begins a commit that extends the last checkpoint.
+    pub(super) fn begin_commit(&mut self, planted: Planted) {
+        if let Some((dirty, _)) = self.inventory.for_checkpoint() {
+            dirty.begin_commit(planted);
+        }
+    }
+
     /// Records that no disk can restore a copy from before this epoch. The retained records must
     /// not do so either.
     pub(super) fn record_purged(&mut self, epoch: Epoch) {

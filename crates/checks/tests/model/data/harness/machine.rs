@@ -466,6 +466,7 @@ impl Cfg {
             | Effect::Progress(_, BarrierProgress::Sent | BarrierProgress::Resident)
             | Effect::FrameTimedOut(_)
             | Effect::WantCheckpoint
+            | Effect::WantCommit
             | Effect::Load(..)
             | Effect::Lost(_)
             | Effect::TurnOver(_) => {}

@@ -424,6 +424,7 @@ impl World {
                 | Effect::Listed { .. }
                 | Effect::FrameTimedOut(_)
                 | Effect::WantCheckpoint
+                | Effect::WantCommit
                 | Effect::Renew(_)
                 | Effect::TurnOver(_) => {}
                 Effect::Cast(_)
