@@ -41,7 +41,7 @@ const BENCHMARKS: &[Benchmark] = &[
     ("restart", zones::restart::run, "the traffic of a rolling restart over such links"),
     ("cluster", cluster::run, "throughput and latency, beside ractor, Redis and Erlang"),
     ("allocations", allocations::run, "the same systems, with a counting allocator"),
-    ("web", web::run, "a typed API after five minutes of load, beside axum with PostgreSQL"),
+    ("web", web::run, "a typed API beside axum with PostgreSQL, also as in a cloud"),
     ("failover", failover::run, "the time of a failover, and a rolling restart under load"),
     ("leave", leave::run, "the CPU time of a graceful shutdown"),
     ("start", start::run, "the time of a start, and of a graceful shutdown under load"),

@@ -11,6 +11,8 @@ use statekeeper_harness::bench::Res;
 use statekeeper_harness::process::{KillOnDrop, free_port};
 use statekeeper_harness::wait_until;
 
+use super::site::Site;
+
 /// The data fits into the buffers, and no checkpoint falls into a run.
 const SETTINGS: &str = "
     listen_addresses = '127.0.0.1'
@@ -32,7 +34,7 @@ pub(crate) fn programs() -> Option<PathBuf> {
 }
 
 pub(crate) struct Database {
-    /// The port of the primary.
+    /// The port at which other servers reach the primary.
     pub(crate) port: u16,
     pub(crate) servers: Vec<KillOnDrop>,
     dir: PathBuf,
@@ -41,11 +43,12 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    pub(crate) fn start(dir: &Path) -> Res<Self> {
+    pub(crate) fn start(dir: &Path, site: &mut Site) -> Res<Self> {
         let user = User::from_name("postgres")?.filter(|_| Uid::effective().is_root());
         chown(dir, user.as_ref().map(|user| user.uid), None)?;
+        let port = free_port()?;
         let mut database = Self {
-            port: free_port()?,
+            port: site.link_to(port)?,
             servers: Vec::new(),
             dir: dir.to_owned(),
             user,
@@ -53,11 +56,11 @@ impl Database {
         let primary = ["-Dprimary", "-Upostgres", "-Atrust", "-EUTF8", "--locale=C"];
         database.run("initdb", &primary)?;
         fs::write(dir.join("primary/postgresql.auto.conf"), SETTINGS)?;
-        database.serve("primary", database.port)?;
+        database.serve("primary", port, site)?;
         wait_until("the primary serves", || database.query("SELECT").is_ok());
         let standby = ["-Dstandby", "-cfast", "-R", "--create-slot", "-Sstandby"];
         database.run("pg_basebackup", &standby)?;
-        database.serve("standby", free_port()?)?;
+        database.serve("standby", free_port()?, site)?;
         wait_until("the standby is synchronous", || database.check().is_ok());
         database.query(include_str!("postgres/schema.sql"))?;
         Ok(database)
@@ -76,9 +79,10 @@ impl Database {
         self.run("psql", &["--no-psqlrc", "-At", "--command", sql])
     }
 
-    fn serve(&mut self, name: &str, port: u16) -> Res<()> {
+    fn serve(&mut self, name: &str, port: u16, site: &Site) -> Res<()> {
         let mut postgres = self.command("postgres")?;
         postgres.args(["-D", name, "-p", &port.to_string()]);
+        postgres.envs(site.environment());
         postgres.stderr(fs::File::create(self.dir.join(format!("{name}.log")))?);
         self.servers.push(KillOnDrop::spawn(&mut postgres));
         Ok(())

@@ -94,19 +94,14 @@ async fn authorize(access: Access) -> Result<Grant, Denial> {
 
 fn main() -> std::process::ExitCode {
     app::main(async |options| {
-        let api = |path| TypedApi::new(path).authorize(authorize);
-        let durable = api("/durable").expose_durable::<Player>();
-        let default = api("/actors")
+        let api = TypedApi::new("/actors")
+            .authorize(authorize)
             .expose::<Player>()
             .expose_state::<Player>()
             .expose::<Market>();
         Ok(App::new(options)
             .register(Player::actor())
             .register(Market::actor())
-            .routes_with_api(default, |node, default| {
-                Router::new()
-                    .nest_service("/actors", default)
-                    .nest_service("/durable", durable.service(&node))
-            }))
+            .routes_with_api(api, |_, api| Router::new().nest_service("/actors", api)))
     })
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use statekeeper_harness::bench::Res;
@@ -12,6 +12,7 @@ use statekeeper_harness::{programs, wait_until};
 use tempfile::TempDir;
 
 use super::database::Database;
+use super::site::Site;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 /// The CPU time of one tick in `/proc/PID/stat`.
@@ -45,41 +46,61 @@ impl System {
     }
 }
 
+/// The settings that both systems share.
+#[derive(Clone, Copy)]
+pub(crate) struct Mode {
+    pub(crate) is_cloud: bool,
+    pub(crate) is_write_behind: bool,
+}
+
 /// The running processes of a system. They end in the order of the fields.
 pub(crate) struct Servers {
     /// Where each of them serves HTTP.
     pub(crate) addresses: Vec<SocketAddr>,
     processes: Vec<KillOnDrop>,
     pub(crate) database: Option<Database>,
+    _site: Site,
     pub(crate) dir: TempDir,
 }
 
 impl Servers {
     /// Starts three copies of the system's program, and waits until they serve.
-    pub(crate) fn start(system: System, program: PathBuf) -> Res<Self> {
+    pub(crate) fn start(system: System, program: &Path, mode: Mode) -> Res<Self> {
         let dir = tempfile::tempdir()?;
-        let database = match system {
-            System::Statekeeper => None,
-            System::Postgres => Some(Database::start(dir.path())?),
+        let mut site = match mode.is_cloud {
+            true => Site::cloud(dir.path())?,
+            false => Site::default(),
         };
-        let mut addresses = Vec::new();
-        let mut processes = Vec::new();
-        for name in NAMES {
-            let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
-            let mut command = Command::new(&program);
-            match &database {
-                Some(database) => command.args([address.to_string(), database.port.to_string()]),
-                None => command
-                    .args([name, "--connect", &NAMES.join(",")])
-                    .arg("--write-behind")
-                    .args(["--http", &address.to_string(), "--data"])
-                    .arg(dir.path().join("data")),
-            };
-            command.env("HOME", dir.path());
-            command.stdin(Stdio::null()).stdout(Stdio::null());
-            processes.push(KillOnDrop::spawn(&mut command));
-            addresses.push(address);
-        }
+        let addresses = NAMES.map(|_| Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?))));
+        let addresses = addresses.into_iter().collect::<Res<Vec<_>>>()?;
+        let mut commands = NAMES.map(|_| Command::new(program));
+        let database = match system {
+            System::Statekeeper => {
+                link_nodes(&mut commands, &mut site)?;
+                for (command, address) in commands.iter_mut().zip(&addresses) {
+                    command.args(["--http", &address.to_string(), "--data", "data"]);
+                    command.args(mode.is_write_behind.then_some("--write-behind"));
+                }
+                None
+            }
+            System::Postgres => {
+                let database = Database::start(dir.path(), &mut site)?;
+                let commit = if mode.is_write_behind {
+                    "remote_write"
+                } else {
+                    "on"
+                };
+                for (command, address) in commands.iter_mut().zip(&addresses) {
+                    command.args([&address.to_string(), &database.port.to_string(), commit]);
+                }
+                Some(database)
+            }
+        };
+        let processes = Vec::from(commands.map(|mut command| {
+            command.current_dir(&dir).env("HOME", dir.path());
+            command.envs(site.environment());
+            KillOnDrop::spawn(command.stdin(Stdio::null()).stdout(Stdio::null()))
+        }));
         for address in &addresses {
             wait_until("each server is ready", || {
                 let response = Request::new("GET /readyz").send(*address);
@@ -90,6 +111,7 @@ impl Servers {
             addresses,
             processes,
             database,
+            _site: site,
             dir,
         })
     }
@@ -117,4 +139,20 @@ impl Servers {
         }
         Ok(ticks * TICK_US)
     }
+}
+
+/// Gives the nodes their names, and the addresses at which they reach each other.
+fn link_nodes(commands: &mut [Command], site: &mut Site) -> Res<()> {
+    let mut seeds = Vec::new();
+    for (command, name) in commands.iter_mut().zip(NAMES) {
+        let port = free_port()?;
+        let advertised = format!("127.0.0.1:{}", site.link_to(port)?);
+        command.args([name, "--listen", &format!("127.0.0.1:{port}")]);
+        command.args(["--advertise", &advertised]);
+        seeds.push(format!("{name}@{advertised}"));
+    }
+    for command in commands {
+        command.args(["--connect", &seeds.join(",")]);
+    }
+    Ok(())
 }

@@ -4,6 +4,7 @@ use std::process::Command;
 
 use statekeeper_harness::bench::Res;
 
+use super::counts;
 use super::servers::Servers;
 
 /// Its arguments are a method, a path with `%d`, and how many numbers there are for that.
@@ -46,8 +47,11 @@ pub(crate) struct Round {
     pub(crate) per_second: f64,
     pub(crate) median_ms: f64,
     pub(crate) p99_ms: f64,
-    /// The CPU time of all servers, for each response.
+    /// The CPU time of all servers. This and the counts are for one response.
     pub(crate) cpu_us: f64,
+    pub(crate) flushes: f64,
+    pub(crate) segments: f64,
+    pub(crate) context_switches: f64,
 }
 
 impl Load {
@@ -65,19 +69,26 @@ impl Load {
         wrk.args(["--timeout", "15", "--script"]).arg(script);
         wrk.arg(format!("http://{}", servers.addresses[0]));
         wrk.args([self.method, &self.path, &self.numbers.to_string()]);
-        let cpu_before = servers.cpu_us()?;
+        let (cpu_before, before) = (servers.cpu_us()?, counts::read(servers.dir.path())?);
         let output = wrk.output()?;
-        let cpu_us = servers.cpu_us()?.saturating_sub(cpu_before);
+        let (after, cpu_after) = (counts::read(servers.dir.path())?, servers.cpu_us()?);
         let text = String::from_utf8([output.stderr, output.stdout].concat())?;
-        match serde_json::from_str::<[u64; 5]>(text.lines().last().unwrap_or_default()) {
-            Ok([0, responses, duration_us, median_us, p99_us]) if responses > 0 => Ok(Round {
-                responses,
-                per_second: responses as f64 * 1e6 / duration_us as f64,
-                median_ms: median_us as f64 / 1e3,
-                p99_ms: p99_us as f64 / 1e3,
-                cpu_us: cpu_us as f64 / responses as f64,
-            }),
-            _ => Err(format!("{} has failed: {text}", self.path).into()),
-        }
+        let summary = serde_json::from_str::<[u64; 5]>(text.lines().last().unwrap_or_default());
+        let Ok([0, responses @ (1..), duration_us, median_us, p99_us]) = summary else {
+            return Err(format!("{} has failed: {text}", self.path).into());
+        };
+        let each = |before, after: u64| after.saturating_sub(before) as f64 / responses as f64;
+        let [flushes, segments, context_switches] =
+            std::array::from_fn(|at| each(before[at], after[at]));
+        Ok(Round {
+            responses,
+            per_second: responses as f64 * 1e6 / duration_us as f64,
+            median_ms: median_us as f64 / 1e3,
+            p99_ms: p99_us as f64 / 1e3,
+            cpu_us: each(cpu_before, cpu_after),
+            flushes,
+            segments,
+            context_switches,
+        })
     }
 }

@@ -1,5 +1,5 @@
 //! The routes of `node.rs`, with axum and PostgreSQL. The arguments are the address to listen on,
-//! and the port of the primary.
+//! the port of the primary, and the value of `synchronous_commit`.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -31,6 +31,7 @@ static NEW_KEYS: AtomicI64 = AtomicI64::new(0);
 async fn main() -> Result<(), Box<dyn Error>> {
     let address = std::env::args().nth(1).ok_or("no address")?;
     let port = std::env::args().nth(2).ok_or("no port")?;
+    let commit = std::env::args().nth(3).ok_or("no synchronous_commit")?;
     tokio::spawn(expire_keys(pool(&port, "off")?));
     let routes = Router::new()
         .route("/player/{key}", get(player))
@@ -39,11 +40,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .route("/player/{key}/reward_in_rust", post(reward::<true>))
         .route("/market/{key}/add", post(add))
         .route("/market/{key}/page", get(page));
-    let default = routes.clone().with_state(pool(&port, "remote_write")?);
     let app = Router::new()
         .route("/readyz", get(async || ()))
-        .nest("/actors", default)
-        .nest("/durable", routes.with_state(pool(&port, "on")?));
+        .nest("/actors", routes.with_state(pool(&port, &commit)?));
     let listener = tokio::net::TcpListener::bind(address).await?;
     let listener = listener.tap_io(|stream| _ = stream.set_nodelay(true));
     Ok(axum::serve(listener, app).await?)
