@@ -72,7 +72,7 @@ impl ShareHolder {
         Self::of((kind, key))
     }
 
-    pub(super) fn caller(name: &str) -> Self {
+    pub(crate) fn caller(name: &str) -> Self {
         Self::of(name)
     }
 

@@ -21,6 +21,10 @@ use crate::http::{Admitted, ShareCounts, ShareHolder};
 /// This fraction of the slots stays free or evictable.
 const RESERVE_SHARE: usize = 8;
 
+/// While this many slots are free, a connection may count against the share of an earlier caller.
+/// Behind a load balancer, each response would otherwise lock the table.
+const AMPLE_SLOTS: usize = 256;
+
 const EVICTABLE: [EvictionRank; 3] = [
     EvictionRank::Plain,
     EvictionRank::Named,
@@ -227,7 +231,8 @@ impl EvictionEntry {
     /// if it would use up the reserve or the share of its caller.
     fn move_to(&self, rank: EvictionRank, caller: Option<ShareHolder>) -> bool {
         let mut place = self.place();
-        if place.rank == rank && place.caller == caller {
+        let has_ample_slots = || self.slots.permits.available_permits() >= AMPLE_SLOTS;
+        if place.rank == rank && (place.caller == caller || has_ample_slots()) {
             return true;
         }
         let mut table = self.slots.table();
@@ -262,6 +267,23 @@ impl Drop for EvictionEntry {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_connection_follows_its_caller_once_slots_are_scarce() {
+        let slots = ConnectionSlots::new();
+        slots.resize(AMPLE_SLOTS + 1);
+        let reused = slots.acquire().await.expect("a slot");
+        let [ann, bob] = ["ann", "bob"].map(|name| Some(ShareHolder::caller(name)));
+        let shares_after = |caller| {
+            reused
+                .entry
+                .begin_response(Some(Admitted { caller }), false);
+            [ann, bob].map(|caller| slots.table().shares.of(caller))
+        };
+        assert_eq!([ann, bob].map(shares_after), [[1, 0], [1, 0]]);
+        let _other = slots.acquire().await.expect("a slot");
+        assert_eq!(shares_after(bob), [0, 1]);
+    }
 
     #[tokio::test]
     async fn a_lower_limit_closes_no_connection_and_keeps_the_reserve() {
