@@ -48,12 +48,12 @@ pub(crate) fn refused(answer: &impl Serialize) -> Result<Blob, CallError> {
 
 /// The same outcome with the JSON of its answer, unless that is too large. An `Err` also keeps its
 /// MessagePack, from which the typed API computes the status.
-pub(crate) fn with_json(outcome: &[u8], json: &str) -> Option<Blob> {
+pub(crate) fn with_json(outcome: &[u8], json: &[u8]) -> Option<Blob> {
     let answer = read_outcome(outcome).ok()?;
     let with_json = encoding::collect(|to| {
         to.extend(&outcome[..outcome.len() - answer.len()]);
         to.push(JSON);
-        to.extend(json.as_bytes());
+        to.extend(json);
         to.push(JSON);
         if encoding::variant_name(answer) == Some("Err") {
             to.extend(answer);
@@ -167,9 +167,9 @@ mod tests {
 
     #[test]
     fn a_stored_answer_with_json_keeps_its_bytes() {
-        let answer = with_json(&answered(&5).unwrap(), "5").unwrap();
+        let answer = with_json(&answered(&5).unwrap(), b"5").unwrap();
         assert_eq!(*answer, *b"\0\xc15\xc1");
-        let refusal = with_json(&refused(&Err::<(), _>(7)).unwrap(), r#"{"Err":7}"#).unwrap();
+        let refusal = with_json(&refused(&Err::<(), _>(7)).unwrap(), br#"{"Err":7}"#).unwrap();
         assert!(is_refusal(&refusal));
         let expected = (r#"{"Err":7}"#, &b"\x81\xa3Err\x07"[..]);
         assert_eq!(json_in(read_outcome(&refusal).unwrap()), Some(expected));

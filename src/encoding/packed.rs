@@ -169,8 +169,8 @@ pub(super) fn after_value(mut tail: &[u8]) -> Option<&[u8]> {
 }
 
 /// What follows the marker of a MessagePack value: the number of its own bytes, and then the number
-/// of nested values.
-#[inline]
+/// of nested values. Each write runs this for each value of its state.
+#[inline(always)]
 pub(super) fn extent(marker: u8, after: &[u8]) -> Option<(u64, u64)> {
     let number = |bytes: usize| {
         let bytes = after.get(..bytes)?.iter();

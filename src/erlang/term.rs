@@ -1,6 +1,6 @@
 //! Erlang terms, their validation, and their formatting as in an Erlang shell.
 
-use std::collections::HashSet;
+use std::borrow::Cow;
 use std::fmt::{self, Write};
 
 /// The maximum length of an atom, in characters.
@@ -99,14 +99,23 @@ impl Term {
             Self::Atom(name) if name.chars().count() > ATOM_MAX => Err("an atom is too long"),
             Self::Tuple(items) | Self::List(items) => items.iter().try_for_each(Self::check),
             Self::Map(pairs) => {
-                let mut keys = HashSet::new();
-                pairs.iter().try_for_each(|(key, value)| {
-                    let is_new = keys.insert(format!("{key:?}"));
-                    is_new.then_some(()).ok_or("a map has a key twice")?;
-                    key.check().and_then(|()| value.check())
-                })
+                let mut keys = Vec::from_iter(pairs.iter().map(|(key, _)| key.identity()));
+                keys.sort_unstable();
+                if keys.array_windows().any(|[key, next]| key == next) {
+                    return Err("a map has a key twice");
+                }
+                let mut terms = pairs.iter().flat_map(|(key, value)| [key, value]);
+                terms.try_for_each(Self::check)
             }
             _ => Ok(()),
+        }
+    }
+
+    /// A value that only equal terms share. Most keys are binaries, which need no formatting.
+    fn identity(&self) -> (bool, Cow<'_, [u8]>) {
+        match self {
+            Self::Binary(bytes) => (true, bytes.into()),
+            other => (false, format!("{other:?}").into_bytes().into()),
         }
     }
 
@@ -215,11 +224,21 @@ mod tests {
     fn what_erlang_would_hang_up_on_is_found_at_any_depth() {
         let pair = (Term::atom("a"), Term::Integer(1));
         let twice = Term::Map(vec![pair.clone(), pair.clone()]);
-        for wrong in [Term::Float(f64::NAN), Term::atom("ü".repeat(256)), twice] {
+        let named = (Term::Binary(b"a".into()), Term::Integer(1));
+        let apart = Term::Map(vec![named.clone(), pair.clone(), named.clone()]);
+        for wrong in [
+            Term::Float(f64::NAN),
+            Term::atom("ü".repeat(256)),
+            twice,
+            apart,
+        ] {
             let within = Term::Map(vec![(Term::Integer(1), Term::tuple([wrong]))]);
             assert!(within.check().is_err(), "{within}");
         }
-        let right = Term::List(vec![Term::atom("ü".repeat(255)), Term::Map(vec![pair])]);
+        let right = Term::List(vec![
+            Term::atom("ü".repeat(255)),
+            Term::Map(vec![pair, named]),
+        ]);
         assert_eq!(right.check(), Ok(()));
     }
 }

@@ -106,7 +106,7 @@ impl<'de, T> Deserialize<'de> for ReplyTo<T> {
 pub struct Answer {
     pub(crate) outcome: Blob,
     /// The answer for a client of the typed API.
-    json: Option<String>,
+    json: Option<Vec<u8>>,
     pub(crate) is_unchanged: bool,
     /// Whether a caller in Rust would read a `Some` of it as `None`.
     pub(crate) has_hidden_null: bool,
@@ -136,8 +136,8 @@ impl Answer {
     fn new(outcome: Blob, answer: &impl Serialize) -> Self {
         Self {
             has_hidden_null: has_hidden_null(answer, &outcome),
+            json: json_of(answer, outcome.len()),
             outcome,
-            json: json_of(answer),
             is_unchanged: false,
         }
     }
@@ -155,13 +155,17 @@ impl Answer {
 /// The JSON of an answer, if its client wants that. Only the handler's own value gives the exact
 /// JSON, since MessagePack has no form of its own for a unit struct or a 128-bit integer.
 #[cfg(feature = "http")]
-fn json_of(answer: &impl Serialize) -> Option<String> {
-    let is_wanted = CallMode::current().contains(CallMode::JSON_REPLY);
-    is_wanted.then(|| serde_json::to_string(answer).ok())?
+fn json_of(answer: &impl Serialize, packed_bytes: usize) -> Option<Vec<u8>> {
+    if !CallMode::current().contains(CallMode::JSON_REPLY) {
+        return None;
+    }
+    let mut json = Vec::with_capacity(2 * packed_bytes);
+    serde_json::to_writer(&mut json, answer).ok()?;
+    Some(json)
 }
 
 /// Without this feature, the client's node converts the MessagePack.
 #[cfg(not(feature = "http"))]
-fn json_of(_: &impl Serialize) -> Option<String> {
+fn json_of(_: &impl Serialize, _: usize) -> Option<Vec<u8>> {
     None
 }

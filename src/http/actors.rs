@@ -16,7 +16,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, stream};
-use rmpv::Value;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::Semaphore;
@@ -227,7 +226,7 @@ impl ActorsApi {
             Privilege::Client,
         )?;
         memory.release_values();
-        let reply = json::of_value(&reply.await?.read::<Value>()?);
+        let reply = json::of_packed(reply.await?.packed()?);
         Ok(answer(&reply.map_err(CallError::unreadable_answer)?))
     }
 

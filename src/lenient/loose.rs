@@ -460,6 +460,9 @@ fn match_variant<'a>(name: &'a str, names: &[&'a str]) -> &'a str {
     if (name, names) == ("error", &["Ok", "Err"][..]) {
         return "Err";
     }
+    if names.contains(&name) {
+        return name;
+    }
     let letters = |name: &'a str| {
         name.chars()
             .filter(|c| *c != '_')

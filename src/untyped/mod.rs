@@ -69,6 +69,14 @@ impl EncodedReply {
         }
     }
 
+    /// Its MessagePack.
+    pub fn packed(&self) -> Result<&[u8], CallError> {
+        match self.json_and_packed() {
+            Some((_, packed)) => Ok(packed),
+            None => call::read_outcome(&self.0),
+        }
+    }
+
     /// The JSON that the actor has written for [`CallMode::JSON_REPLY`]. Of such replies, only an
     /// `Err` can also be [read](Self::read).
     pub fn json(&self) -> Option<&str> {
