@@ -13,12 +13,14 @@
 //! | page | returns 50 of 100,000 rows of 100 bytes, by an index, from a random start |
 //!
 //! Clients on all three servers choose their keys at random, and each write has a new idempotency
-//! key. The systems take turns, since the speed of a machine drifts. They first share five minutes
-//! of writes with the most connections, since their stored keys grow until then. The rounds of
-//! writes follow without a pause, and then those of reads. Each figure is the median of its rounds,
-//! and so is each ratio. CPU time is that of all servers, with their background work. `wrk` shares
-//! their cores, and corrects its latencies for coordinated omission. Flushes, TCP segments and
-//! context switches are those of the whole machine, so nothing else should run.
+//! key. The warm-up has five minutes in all, of writes with the most connections, since the stored
+//! keys grow until then. The rounds of writes follow without a pause, and then those of reads.
+//!
+//! The systems take turns, since the speed of a machine drifts. Their order alternates, since the
+//! background work of one can fall into a round of the other. Each figure is the median of its
+//! rounds, and so is each ratio. CPU time is that of all servers, with their background work. `wrk`
+//! shares their cores, and corrects its latencies for coordinated omission. Flushes, TCP segments
+//! and context switches are those of the whole machine, so nothing else should run.
 //!
 //! PostgreSQL records a key and its reply in the transaction of the write, and deletes them after
 //! five minutes. A write is measured as one statement, which is the fastest way, and with a handler
@@ -34,10 +36,11 @@
 //!
 //! With `--cloud`, each flush takes at least 2 ms, and each round trip between servers at least
 //! 0.5 ms (`site.rs`). That includes the way from axum to the primary, but not that of the clients.
-//! The proxies that delay the links share the cores, and double those segments.
+//! The proxies that delay the links share the cores, and double those segments. With many
+//! connections, they and the pools limit PostgreSQL. This mode needs `cc`.
 //!
-//! With `--write-behind`, the nodes have that option, and PostgreSQL has `remote_write`. Its primary
-//! then still fsyncs before the reply: no setting waits for the standby and for no disk.
+//! With `--write-behind`, the nodes have that option, and PostgreSQL has `remote_write`. Its
+//! primary then still fsyncs before the reply: no setting waits for the standby and for no disk.
 //!
 //! An error status or a failed connection fails the benchmark. So does a standby that is not
 //! synchronous, a sum that does not fit the acknowledged writes, and a key that is applied twice.
@@ -137,6 +140,9 @@ pub(crate) fn run() -> Res<()> {
         eprintln!("SKIPPED: PostgreSQL, which is not in /usr/lib/postgresql");
         systems.pop();
     }
+    if systems.is_empty() {
+        return Ok(());
+    }
     let programs = Vec::from_iter(systems.iter().map(|system| system.build()));
     let mut contenders = Vec::new();
     for (system, program) in systems.into_iter().zip(programs) {
@@ -168,14 +174,18 @@ fn measure(contenders: &mut [Contender], plan: &Plan, rounds: &mut Rounds) -> Re
     }
     eprintln!("measuring");
     for case in [Case::Write, Case::Read, Case::Page] {
-        for &connections in std::iter::repeat_n(&plan.connections, plan.repeat).flatten() {
-            for contender in &mut *contenders {
-                for &handler in contender.handlers(case) {
-                    let round = contender.run(case, handler, connections, plan.round_seconds)?;
-                    let row = rounds.entry((case, connections, handler));
-                    row.or_default().push(round);
+        for _ in 0..plan.repeat {
+            for &connections in &plan.connections {
+                for contender in &mut *contenders {
+                    for &handler in contender.handlers(case) {
+                        let round =
+                            contender.run(case, handler, connections, plan.round_seconds)?;
+                        let row = rounds.entry((case, connections, handler));
+                        row.or_default().push(round);
+                    }
                 }
             }
+            contenders.reverse();
         }
     }
     Ok(())

@@ -69,7 +69,7 @@ impl EncodedReply {
         }
     }
 
-    /// Its MessagePack.
+    /// Its MessagePack. Beside JSON, only an `Err` has any.
     pub fn packed(&self) -> Result<&[u8], CallError> {
         match self.json_and_packed() {
             Some((_, packed)) => Ok(packed),

@@ -21,8 +21,8 @@ use crate::http::{Admitted, ShareCounts, ShareHolder};
 /// This fraction of the slots stays free or evictable.
 const RESERVE_SHARE: usize = 8;
 
-/// While this many slots are free, a connection may count against the share of an earlier caller.
-/// Behind a load balancer, each response would otherwise lock the table.
+/// While this many slots are free, a connection without a stream may count against the share of an
+/// earlier caller. Behind a load balancer, each response would otherwise lock the table.
 const AMPLE_SLOTS: usize = 256;
 
 const EVICTABLE: [EvictionRank; 3] = [
@@ -231,8 +231,9 @@ impl EvictionEntry {
     /// if it would use up the reserve or the share of its caller.
     fn move_to(&self, rank: EvictionRank, caller: Option<ShareHolder>) -> bool {
         let mut place = self.place();
-        let has_ample_slots = || self.slots.permits.available_permits() >= AMPLE_SLOTS;
-        if place.rank == rank && (place.caller == caller || has_ample_slots()) {
+        let may_keep_caller =
+            || rank == EvictionRank::Named && self.slots.permits.available_permits() >= AMPLE_SLOTS;
+        if place.rank == rank && (place.caller == caller || may_keep_caller()) {
             return true;
         }
         let mut table = self.slots.table();
@@ -269,20 +270,22 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_connection_follows_its_caller_once_slots_are_scarce() {
+    async fn a_connection_follows_its_caller_for_a_stream_or_once_slots_are_scarce() {
         let slots = ConnectionSlots::new();
         slots.resize(AMPLE_SLOTS + 1);
         let reused = slots.acquire().await.expect("a slot");
         let [ann, bob] = ["ann", "bob"].map(|name| Some(ShareHolder::caller(name)));
-        let shares_after = |caller| {
-            reused
-                .entry
-                .begin_response(Some(Admitted { caller }), false);
+        let shares_after = |caller, is_stream| {
+            let admitted = Some(Admitted { caller });
+            reused.entry.begin_response(admitted, is_stream);
             [ann, bob].map(|caller| slots.table().shares.of(caller))
         };
-        assert_eq!([ann, bob].map(shares_after), [[1, 0], [1, 0]]);
+        assert_eq!(shares_after(ann, true), [1, 0]);
+        assert_eq!(shares_after(bob, true), [0, 1]);
+        assert_eq!(shares_after(ann, false), [1, 0]);
+        assert_eq!(shares_after(bob, false), [1, 0]);
         let _other = slots.acquire().await.expect("a slot");
-        assert_eq!(shares_after(bob), [0, 1]);
+        assert_eq!(shares_after(bob, false), [0, 1]);
     }
 
     #[tokio::test]
