@@ -45,8 +45,9 @@
 //! An error status or a failed connection fails the benchmark. So does a standby that is not
 //! synchronous, a sum that does not fit the acknowledged writes, and a key that is applied twice.
 //!
-//! It needs `wrk`, and skips PostgreSQL unless Debian's is installed. A run takes 10 minutes. The
-//! numbers of connections must be multiples of three. `TMPDIR` must be on a block device.
+//! The benchmark needs `wrk`, and skips PostgreSQL unless Debian's is installed. A run takes 10
+//! minutes. The numbers of connections must be multiples of three. `TMPDIR` must be on a block
+//! device.
 //!
 //! ```text
 //!   cargo bench -- web [--cloud] [--write-behind] [--only statekeeper|postgres]
@@ -177,12 +178,7 @@ fn measure(contenders: &mut [Contender], plan: &Plan, rounds: &mut Rounds) -> Re
         for _ in 0..plan.repeat {
             for &connections in &plan.connections {
                 for contender in &mut *contenders {
-                    for &handler in contender.handlers(case) {
-                        let round =
-                            contender.run(case, handler, connections, plan.round_seconds)?;
-                        let row = rounds.entry((case, connections, handler));
-                        row.or_default().push(round);
-                    }
+                    contender.take_turn(case, connections, plan.round_seconds, rounds)?;
                 }
             }
             contenders.reverse();
@@ -198,6 +194,22 @@ impl Contender {
             (System::Postgres, Case::Write) => &[Handler::Sql, Handler::Rust],
             (System::Postgres, Case::Read | Case::Page) => &[Handler::Sql],
         }
+    }
+
+    /// Runs and records one round with each handler.
+    fn take_turn(
+        &mut self,
+        case: Case,
+        connections: u64,
+        seconds: u64,
+        rounds: &mut Rounds,
+    ) -> Res<()> {
+        for &handler in self.handlers(case) {
+            let round = self.run(case, handler, connections, seconds)?;
+            let row = rounds.entry((case, connections, handler));
+            row.or_default().push(round);
+        }
+        Ok(())
     }
 
     fn run(&mut self, case: Case, handler: Handler, connections: u64, seconds: u64) -> Res<Round> {
