@@ -153,7 +153,7 @@ fn measure_lapse(bank: &Accounts) -> Res<()> {
     let is_paused = || {
         bank.cluster
             .node("b")
-            .lines("sends")
+            .lines("send list")
             .concat()
             .contains("paused by")
     };

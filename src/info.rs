@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::error::names;
 use crate::log::{missing_links, one_line, unlinked};
@@ -51,7 +51,7 @@ pub struct ViewInfo {
 }
 
 /// Whether acknowledged writes are on the [disks](crate::guide::disks) by default.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "mode", content = "nodes", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ClusterDurability {
@@ -207,7 +207,7 @@ impl fmt::Display for DiskInfo {
 }
 
 /// Where an actor and its copies are.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Whereis {
     /// The actor's node; none if the actor is passivated, and only its keepers hold it.
@@ -236,59 +236,78 @@ pub struct LocalServer<S> {
 /// One `name: value` per line, as shells show it.
 impl fmt::Display for ViewInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "cluster: {}", self.cluster)?;
-        writeln!(f, "epoch: {}", self.epoch.0)?;
-        self.write_state(f)
+        let lines = [
+            self.identity_lines(),
+            self.member_lines(),
+            self.state_lines(),
+        ];
+        f.write_str(&lines.concat().join("\n"))
     }
 }
 
 impl ViewInfo {
-    /// Writes the lines about the members, and about the state of this node.
-    pub(crate) fn write_state(&self, f: &mut impl fmt::Write) -> fmt::Result {
+    pub(crate) fn identity_lines(&self) -> Vec<String> {
+        vec![
+            format!("cluster: {}", self.cluster),
+            format!("epoch: {}", self.epoch.0),
+        ]
+    }
+
+    /// The members, and the types that only some of them host.
+    pub(crate) fn member_lines(&self) -> Vec<String> {
         let member = |name: &NodeName| {
-            let leaving = if self.leaving.contains(name) {
-                " (leaving)"
-            } else {
-                ""
-            };
-            format!("{name}{leaving}")
+            let leaving = self.leaving.contains(name).then_some(" (leaving)");
+            format!("{name}{}", leaving.unwrap_or_default())
         };
         let members: Vec<String> = self.members.iter().map(member).collect();
-        writeln!(f, "members: {}", members.join(" "))?;
+        let mut lines = vec![format!("members: {}", members.join(" "))];
         let few = |hosts: &&Vec<NodeName>| hosts.len() < self.members.len();
         for (actor_type, hosts) in self.hosts.iter().filter(|(_, hosts)| few(hosts)) {
-            writeln!(f, "{actor_type}: only on {}", list(hosts))?;
+            lines.push(format!("{actor_type}: only on {}", list(hosts)));
         }
-        let state = if self.has_stepped_out {
+        lines
+    }
+
+    /// The state of this node, and its details.
+    pub(crate) fn state_lines(&self) -> Vec<String> {
+        let advice = match self.status {
+            Status::Refusing => ", 'cluster accept-loss' goes on",
+            _ => "",
+        };
+        let state = format!("state: {}{advice}", self.state_name());
+        [vec![state], self.detail_lines()].concat()
+    }
+
+    pub(crate) fn state_name(&self) -> &'static str {
+        if self.has_stepped_out {
             STEPPED_OUT
         } else {
-            word(self.status)
-        };
-        write!(f, "state: {state}")?;
+            status_name(self.status)
+        }
+    }
+
+    /// What this node waits for, and what may be lost.
+    pub(crate) fn detail_lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
         let missing = self.missing_nodes();
         if !missing.is_empty() {
-            write!(f, "\nPOSSIBLE LOSS: {}", outage(&missing))?;
+            lines.push(format!("POSSIBLE LOSS: {}", outage(&missing)));
         }
         if !self.waiting_for.is_empty() {
-            write!(f, "\nwaiting for: {}", list(&self.waiting_for))?;
+            lines.push(format!("waiting for: {}", list(&self.waiting_for)));
         }
         // A cookie mismatch has a line of its own.
         let others = self.waiting_for.iter();
         let others = others.filter(|name| !self.other_cookie.contains(name));
-        for line in unlinked::lines(others.map(NodeName::as_str)) {
-            write!(f, "\n{line}")?;
-        }
+        lines.extend(unlinked::lines(others.map(NodeName::as_str)));
         let known = self.members.iter().chain(&self.waiting_for);
         let known = BTreeSet::from_iter(known.map(NodeName::as_str));
-        for line in missing_links::lines(known) {
-            write!(f, "\n{line}")?;
-        }
+        lines.extend(missing_links::lines(known));
         if !self.other_cookie.is_empty() {
             let nodes = list(&self.other_cookie);
-            write!(
-                f,
-                "\nanother cookie: {nodes}; start all nodes with the same cookie file"
-            )?;
+            lines.push(format!(
+                "another cookie: {nodes}; start all nodes with the same cookie file"
+            ));
         }
         let is_over = |nodes: &[NodeName]| !nodes.iter().any(|it| missing.contains(it));
         for (epoch, nodes) in self.possible_loss.iter().filter(|(_, it)| is_over(it)) {
@@ -296,12 +315,20 @@ impl ViewInfo {
             let result = match self.status {
                 Status::Joining => STILL_AWAITED,
                 _ => {
-                    "what only they held is lost; 'backup recover' restores it from a backup, or 'accept_loss' ends this notice"
+                    "what only they held is lost; 'backup recover' restores it from a backup, or 'cluster accept-loss' ends this notice"
                 }
             };
-            write!(f, "\nPOSSIBLE LOSS: since epoch {epoch}: {nodes}; {result}")?;
+            lines.push(format!(
+                "POSSIBLE LOSS: since epoch {epoch}: {nodes}; {result}"
+            ));
         }
-        Ok(())
+        lines
+    }
+
+    /// How a node that does not serve stops waiting.
+    pub(crate) fn forget_advice(&self) -> Option<String> {
+        let awaited = self.waiting_for.iter().map(NodeName::as_str);
+        unlinked::forget_advice(awaited).filter(|_| !self.status.answers())
     }
 }
 
@@ -341,26 +368,26 @@ impl fmt::Display for TimerInfo {
 }
 
 /// The advice for a possible loss while the whole cluster waits for disks.
-pub(crate) const STILL_AWAITED: &str = "start all nodes with their data directories; 'backup recover' restores lost actors from a backup, or 'accept_loss' gives up what only the missing ones have";
+pub(crate) const STILL_AWAITED: &str = "start all nodes with their data directories; 'backup recover' restores lost actors from a backup, or 'cluster accept-loss' gives up what only the missing ones have";
 
 /// Describes the consequences of these nodes being missing, and what to do.
 pub(crate) fn outage(missing: &[NodeName]) -> String {
     let names = Vec::from_iter(missing.iter().map(NodeName::as_str));
     format!(
-        "some actors are unavailable, since their latest state may be only on the disks of {}; start these nodes with their data directories, and the actors come back; if they are gone for good, run 'backup recover'; without a backup, 'forget {}' or 'accept_loss' gives their data up",
+        "some actors are unavailable, since their latest state may be only on the disks of {}; start these nodes with their data directories, and the actors come back; if they are gone for good, run 'backup recover'; without a backup, 'node forget {}' or 'cluster accept-loss' gives their data up",
         names.join(", "),
         names.join(" ")
     )
 }
 
-/// The word for the status of a node.
-fn word(status: Status) -> &'static str {
+/// The name of a status in all reports.
+pub(crate) fn status_name(status: Status) -> &'static str {
     match status {
         Status::Alone => "alone",
         Status::Joining => "joining",
         Status::Serving => "serving",
         Status::Syncing => "syncing",
-        Status::Refusing => "refusing, 'accept_loss' goes on",
+        Status::Refusing => "refusing",
         Status::Suspended => "suspended",
         Status::Leaving => "leaving",
     }

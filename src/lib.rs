@@ -93,13 +93,13 @@
 // Some private items serve only `app` or `http`. A build with both finds the code that is dead.
 #![cfg_attr(not(feature = "app"), allow(dead_code))]
 
-#[doc(alias = "admin socket", alias = "remote shell")]
-pub mod admin;
 // The unit tests can link this crate a second time, and a program has only one allocator.
 #[cfg(all(feature = "mimalloc", not(test)))]
 mod allocator;
 #[cfg(feature = "app")]
 pub mod app;
+#[cfg(feature = "app")]
+mod backup;
 mod call;
 pub mod config;
 mod crash_file;
@@ -107,8 +107,6 @@ mod encoding;
 #[cfg(feature = "erlang")]
 pub mod erlang;
 mod error;
-#[doc(hidden)]
-pub mod export;
 mod gen_server;
 #[doc(alias = "death notice", alias = "failure detector")]
 pub mod guardian;
@@ -121,19 +119,19 @@ pub mod http_stats;
 mod info;
 #[doc(hidden)]
 pub mod inspect;
-#[cfg(any(feature = "erlang", feature = "http"))]
 mod lenient;
 mod log;
 mod net;
 mod node;
 mod round_trip;
 mod runtime;
+#[doc(hidden)]
+pub mod saved;
 mod storage;
 mod stored;
 mod supervisor;
 pub mod testing;
 mod trace;
-#[cfg(any(feature = "erlang", feature = "http"))]
 #[doc(hidden)]
 pub mod untyped;
 mod util;
@@ -179,12 +177,13 @@ pub use info::{ClusterDurability, DiskInfo, LocalServer, TimerInfo, ViewInfo, Wh
 pub use inspect::work::{DeadLetter, DeadLetterKind, JobInfo, SlowHandler, WaitingSends};
 pub use net::Counters;
 pub use node::Node;
-pub use node::builder::NodeBuilder;
+pub use node::admin;
 #[doc(hidden)]
-pub use node::inspect::Inspector;
+pub use node::admin::inspect::Inspector;
+pub use node::admin::stop_error::StopCheckError;
+pub use node::builder::NodeBuilder;
 pub use node::names::Names;
 pub use node::rebalance::{RebalanceError, Rebalanced};
-pub use node::stop_check::StopCheckError;
 pub use node::unreadable::Unreadable;
 pub use protocol::history::{EVENT_BYTES_MAX, Position, PositionError, Retention};
 pub use protocol::jobs::JOBS_MAX;

@@ -3,22 +3,20 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::admin::Answer;
 use crate::erlang::Erlang;
 use crate::{ActorRegistry, ActorType, BoxError, GenServer, Node, NodeBuilder, NodeName};
 use futures_util::future::BoxFuture;
 
-use crate::app::actor_type::{HostedActors, TypeOperations};
+use crate::app::hosted::HostedActors;
 use crate::app::http_server::handler::{self, HttpService, RequestHandler};
-use crate::app::language::builtin::REPLACEABLE;
-use crate::app::language::command::ShellCommand;
-use crate::app::language::render;
-use crate::app::language::verb::Verb;
-use crate::app::language::vocabulary::Vocabulary;
 use crate::app::options::Options;
-use crate::app::shell::execute::{Interpreter, OwnCommand};
 use crate::app::web::HttpAccess;
 use crate::http::{Http, Service, TypedApi};
+use crate::log::one_line;
+use crate::node::admin::dispatcher::{Dispatcher, OwnCommandFn};
+use crate::node::admin::error::AdminError;
+use crate::node::admin::language::definition::{definitions, own_definition, own_words};
+use crate::node::admin::operations::Operations;
 
 /// A step that configures a builder.
 pub(crate) type Configure<T> = Box<dyn FnOnce(T) -> T>;
@@ -31,7 +29,8 @@ pub struct App {
     pub(crate) options: Options,
     /// Each type, and whether its actors share ractor actors.
     pub(crate) registered: Vec<(Box<dyn HostedActors>, bool)>,
-    pub(crate) interpreter: Interpreter,
+    pub(crate) operations: Operations,
+    pub(crate) dispatcher: Dispatcher,
     pub(crate) node: Vec<Configure<NodeBuilder>>,
     pub(crate) http: Vec<Configure<Http>>,
     pub(crate) erlang: Vec<Configure<Erlang>>,
@@ -51,16 +50,19 @@ pub struct Demo {
     pub erlang_call: fn(&NodeName) -> String,
     /// The shell command that creates a player.
     pub create_command: fn(&str) -> String,
+    /// Turns a line in Erlang's syntax into one of the shell's.
+    pub translate: fn(&str) -> Option<String>,
 }
 
 impl App {
     /// An application without actor types, which runs with these options.
     pub fn new(options: Options) -> Self {
         Self {
-            interpreter: Interpreter {
+            operations: Operations {
                 is_durable: options.is_durable(),
-                ..Interpreter::default()
+                ..Operations::default()
             },
+            dispatcher: Dispatcher::default(),
             options,
             registered: Vec::new(),
             node: Vec::new(),
@@ -157,6 +159,9 @@ impl App {
     /// Adds a command to the admin shell. `usage` is its name and its arguments: `NAME`,
     /// `[OPTIONAL]` or `SEVERAL...`. The shell checks their number, and `help` shows `about`.
     ///
+    /// Your command replaces a built-in one of that name, such as `migrate`, and all that begin
+    /// with it, such as `job list` for `job`.
+    ///
     /// ```
     /// # use statekeeper::app::App;
     /// # fn add(app: App) -> App {
@@ -167,11 +172,9 @@ impl App {
     /// ```
     ///
     /// # Panics
-    /// If `usage` has an option such as `[--all]`, or the name is that of a command that release
-    /// 0.2.17 has built in. A later built-in command, such as `migrate`, is replaced by yours. So
-    /// are all commands of two words that begin with its name, such as `job list` for `job`.
+    /// If `usage` has an option such as `[--all]`, or the name is `help`, `quit` or `exit`.
     pub fn command<F>(
-        self,
+        mut self,
         usage: &'static str,
         about: &'static str,
         run: impl Fn(Node, Vec<String>) -> F + Send + Sync + 'static,
@@ -179,31 +182,25 @@ impl App {
     where
         F: Future<Output = Result<String, BoxError>> + Send + 'static,
     {
-        let (name, arguments) = usage.split_once(' ').unwrap_or((usage, ""));
-        let is_taken = Vocabulary::built_in().named(name).is_some() && !REPLACEABLE.contains(&name);
+        let definition = own_definition(usage, about);
+        let name = definition.get_name();
         assert!(
-            !is_taken,
+            !matches!(name, "help" | "quit" | "exit"),
             "the shell has a command '{name}' already; choose another name"
         );
         assert!(
-            !arguments.contains("--"),
+            !usage.contains("--"),
             "'{usage}' has an option; use a word, such as [MODE]"
         );
-        let verb = Verb {
-            name,
-            arguments,
-            about: if about.is_empty() { usage } else { about },
-            details: about,
-            takes_any_word: true,
-            ..Verb::EMPTY
-        };
-        self.commands(&[verb], move |node, command, _| {
-            let output = run(node, command.words.into_iter().map(|it| it.text).collect());
-            async {
-                let output = output.await.map_err(|why| render::error(&why))?;
-                Ok(render::lines(&output))
-            }
-        })
+        let run: OwnCommandFn = Arc::new(move |node, matches, _| {
+            let output = run(node, own_words(&matches));
+            Box::pin(async {
+                let output = output.await.map_err(AdminError::new)?;
+                Ok(output.lines().map(one_line).collect())
+            })
+        });
+        self.dispatcher.add(definition, run);
+        self
     }
 
     /// Changes the node's builder, after the options have been applied. The admin shell is not
@@ -231,22 +228,20 @@ impl App {
         self
     }
 
-    /// Adds shell commands with full definitions. The last argument of `execute` is whether the
-    /// shell is interactive.
+    /// Adds a shell command for each variant of `C`. The last argument of `run` is whether the shell
+    /// is interactive.
     #[doc(hidden)]
-    pub fn commands<F>(
-        mut self,
-        verbs: &[Verb],
-        execute: impl Fn(Node, ShellCommand, bool) -> F + Send + Sync + 'static,
-    ) -> Self
+    pub fn commands<C: clap::Subcommand + 'static, F>(mut self, run: fn(C, Node, bool) -> F) -> Self
     where
-        F: Future<Output = Answer> + Send + 'static,
+        F: Future<Output = Result<Vec<String>, AdminError>> + Send + 'static,
     {
-        let handler: OwnCommand = Arc::new(move |node, command, is_interactive| {
-            Box::pin(execute(node, command, is_interactive))
+        let run: OwnCommandFn = Arc::new(move |node, matches, is_interactive| {
+            let command = C::from_arg_matches(&matches).expect("the line has its definition");
+            Box::pin(run(command, node, is_interactive))
         });
-        let own = verbs.iter().map(|verb| (*verb, Arc::clone(&handler)));
-        self.interpreter.own.extend(own);
+        for definition in definitions::<C>() {
+            self.dispatcher.add(definition, Arc::clone(&run));
+        }
         self
     }
 
@@ -261,22 +256,19 @@ impl App {
     #[doc(hidden)]
     pub fn demo(mut self, demo: Demo) -> Self {
         self.demo = Some(demo);
+        self.dispatcher.translate = Some(demo.translate);
         self.erlang.clear();
         self.configure_http(Http::demo)
     }
 
     fn host<G: GenServer>(mut self, hosted: G, is_shared: bool) -> Self {
-        self.interpreter
-            .types
-            .insert(G::NAME, TypeOperations::of::<G>());
+        self.operations.add::<G>();
         self.registered.push((Box::new(hosted), is_shared));
         self
     }
 
     fn exposing<G: GenServer>(mut self, expose: fn(Http) -> Http) -> Self {
-        self.interpreter
-            .types
-            .insert(G::NAME, TypeOperations::of::<G>());
+        self.operations.add::<G>();
         self.configure_http(expose)
     }
 }
@@ -294,7 +286,7 @@ impl ActorRegistry for App {
 impl fmt::Debug for App {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("App")
-            .field("types", &self.interpreter.types.keys())
+            .field("types", &self.operations.types.keys())
             .finish_non_exhaustive()
     }
 }

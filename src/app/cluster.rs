@@ -13,19 +13,18 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use crate::admin::{Attached, Question};
+use crate::node::admin::{Attached, Question};
 use crate::{Node, NodeName, Status, ViewInfo};
 use anyhow::{Context, Result, bail};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::app::language::render;
-use crate::app::language::syntax::for_sh;
 use crate::app::log::Log;
 use crate::app::options::usage::program;
 use crate::app::process::executable;
 use crate::http::Switches;
+use crate::util::advice::for_sh;
 
 /// The timeout for a child to start listening.
 const LISTEN_MAX: Duration = Duration::from_secs(20);
@@ -159,7 +158,7 @@ impl Children {
                 );
             }
             if Instant::now() > deadline {
-                let view = render::lines(&view).join(", ");
+                let view = view.to_string().replace('\n', ", ");
                 bail!("the cluster does not serve after {SERVE_MAX:?}: {view}");
             }
         }

@@ -15,9 +15,11 @@ use crate::app::log::Log;
 use crate::app::options::node::GUARDIAN;
 use crate::app::options::parser::CommandLine;
 use crate::app::options::{Options, Task, usage};
-use crate::app::process::{allocator, init, job, limits};
-use crate::app::shell::{self, print_error};
+use crate::app::process::{allocator, init, limits};
+use crate::app::shell;
 use crate::app::{lifecycle, remote, status, subcommands};
+use crate::host::job;
+use crate::node::admin::text::output::print_error;
 use crate::util::advice::set_program;
 
 /// The application's setup function, type-erased. It fails with a `clap::Error` if a flag of the
@@ -78,8 +80,7 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 /// Your parser must use clap 4. If a later release adds a flag, a variable or a command whose name
 /// you use already, yours wins. The built-in flag then gets a prefix, as in
 /// `--statekeeper-http-streams`, and the built-in variable is not read. The built-in command still
-/// works in the shell. If `job list` would start a node because you have a positional argument, add
-/// `--node NODE_NAME`.
+/// works in the shell.
 ///
 /// The exit code is 0 after a graceful shutdown, 65 for bad arguments, and 1 after any other error,
 /// including one of `setup`.
@@ -108,13 +109,13 @@ fn run(line: &CommandLine, own_crate: &str, setup: Setup<'_>) -> ExitCode {
         Ok(parsed) => parsed,
         Err(error) => return refuse(error),
     };
+    set_program(usage::program());
     if !options.export_stores.is_empty() {
         return subcommands::export_stores(&options.export_stores);
     }
     if options.starts_node() {
         allocator::configure();
     }
-    set_program(usage::program());
     let is_init = options.starts_node() && !options.node.no_guardian && init::is_first_process();
     let has_shell = !options.no_shell && !shell::is_unattended();
     let log = Log::start(

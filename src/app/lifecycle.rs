@@ -4,7 +4,7 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use crate::admin::Attached;
+use crate::node::admin::Attached;
 use crate::{Failure, Node, NodeName, Status, Stopped};
 use anyhow::{Context, Result};
 use futures_util::FutureExt;
@@ -13,15 +13,16 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::app::builder::App;
 use crate::app::cluster::{self, Children};
 use crate::app::erlang;
-use crate::app::language::render;
 use crate::app::log::Log;
 use crate::app::options::parser::CommandLine;
-use crate::app::options::{Options, compat, usage};
-use crate::app::process::signals::Signals;
+use crate::app::options::{Options, usage};
 use crate::app::process::systemd;
 use crate::app::shell::{self, ShellExit};
 use crate::app::start::{RunningApp, start};
-use crate::app::target::ShellTarget;
+use crate::host::signals::Signals;
+use crate::node::admin::commands::node::left;
+use crate::node::admin::error::AdminError;
+use crate::node::admin::target::ShellTarget;
 
 /// How long the shell waits for the node to find its cluster.
 const FIND_MAX: Duration = Duration::from_secs(3);
@@ -51,16 +52,11 @@ enum LeaveMode {
 /// Runs one node: startup, shell, graceful shutdown. Returns whether it succeeded.
 pub(crate) async fn run(app: App, line: &CommandLine, log: &Log, has_shell: bool) -> Result<bool> {
     let options = &app.options.clone();
-    if let Some(name) = &options.name
-        && let Some(warning) =
-            compat::name_warning(&usage::program(), name, &app.interpreter.vocabulary())
-    {
-        log.line(&warning);
-    }
+    line.check_node_name(options, &app.dispatcher.vocabulary)?;
     let mut signals = Signals::new().context("cannot install signal handlers")?;
     let RunningApp {
         node,
-        responder,
+        dispatcher,
         children,
         erlang,
         http,
@@ -88,7 +84,7 @@ pub(crate) async fn run(app: App, line: &CommandLine, log: &Log, has_shell: bool
         };
         ShellExit::SILENT
     } else {
-        let here = ShellTarget::Local(node.clone(), responder);
+        let here = ShellTarget::Local(node.clone(), dispatcher);
         shell::run(&here, log, &mut signals, options.concurrent).await?
     };
     systemd::stopping();
@@ -235,22 +231,23 @@ async fn shut_down(
             },
         }
     };
-    let left = match timeout(leave_timeout, leaving).await {
-        _ if leave == LeaveMode::Together => render::left(Ok(())),
-        Ok(result) => render::left(result),
-        Err(_) => Err(render::error(&format!(
+    let result = match timeout(leave_timeout, leaving).await {
+        _ if leave == LeaveMode::Together => left(Ok(())),
+        Ok(result) => left(result),
+        Err(_) => Err(AdminError::new(format!(
             "not handed over within {leave_timeout:?}; the node exits anyway"
         ))),
     };
     // After a failure, its reason is printed later and is more specific.
     let stopped = node.departed().now_or_never();
     let has_failed = !matches!(stopped, None | Some(Stopped::Left(_)));
-    if ended.asked || left.is_err() && !has_failed {
+    let has_succeeded = result.is_ok();
+    if ended.asked || result.is_err() && !has_failed {
         // This fails if the reader is gone.
-        let _ = shell::print_answer(&left.clone().map(|line| vec![line]));
+        let _ = shell::print_answer(&shell::answer(result));
     }
     if let Some(children) = children {
         children.end(together, deadline).await;
     }
-    left.is_ok()
+    has_succeeded
 }

@@ -24,37 +24,29 @@
 // | file | job |
 // | --- | --- |
 // | `entry.rs` | `main`: decides what the process does |
-// | `builder.rs`, `actor_type.rs` | the description of an application, and its actor types |
+// | `builder.rs`, `hosted.rs` | the description of an application, and its actor types |
 // | `options/` | the command line |
 // | `start.rs`, `lifecycle.rs` | starts a node; runs it and shuts it down |
 // | `subcommands.rs` | `help`, `replay` and the like, which need no node |
 // | `remote.rs` | `--remsh` and the two-word commands, which ask a running node |
-// | `finder.rs` | finds that node |
 // | `status.rs` | `status`, which asks each node of this machine |
 // | `cluster.rs` | `--cluster`: more nodes, as child processes |
-// | `shell/`, `target.rs` | reads and executes commands, on this node or on another |
-// | `language/` | parses commands, and formats their results |
-// | `export/` | export and import |
-// | `backup/` | the `backup` commands |
+// | `shell/` | reads lines, and has this node or another run them |
 // | `web.rs`, `http_server/` | the node's HTTP listener, and the bounded server |
 // | `erlang.rs` | the options of the Erlang listener |
-// | `process/` | signals, job control, resource limits, systemd and containers |
+// | `process/` | resource limits, systemd and containers |
 // | `log/` | the log, as text or JSON |
-// | `node_functions.rs` | the pieces that are functions of `Node` |
+// | `leave_on_signal.rs` | a graceful shutdown for a `main` of your own |
 
-mod actor_type;
-mod backup;
 mod builder;
 mod cluster;
 mod entry;
 mod erlang;
-mod export;
-mod finder;
+mod hosted;
 mod http_server;
-mod language;
+mod leave_on_signal;
 mod lifecycle;
 mod log;
-mod node_functions;
 mod options;
 mod process;
 mod remote;
@@ -62,14 +54,15 @@ mod shell;
 mod start;
 mod status;
 mod subcommands;
-mod target;
+#[cfg(test)]
+mod tests;
 mod web;
 
+pub use crate::backup::node_functions::{ImportCounts, TransferError};
 pub use builder::App;
 pub use entry::main;
 pub use http_server::HttpServer;
 pub use http_server::handler::HttpService;
-pub use node_functions::{ImportCounts, TransferError};
 pub use options::Options;
 
 /// What the binary needs for its commands about players, and for its drill.
@@ -77,17 +70,14 @@ pub use options::Options;
 pub mod internal {
     pub use super::builder::Demo;
     pub use super::cluster::{ChildControl, child_control};
-    pub use super::language::builtin::{AFTER, COUNTERS};
-    pub use super::language::command::{ParseError, ShellCommand};
-    pub use super::language::complete::Candidates;
-    pub use super::language::render;
-    pub use super::language::syntax::{Word, for_sh, quoted};
-    pub use super::language::verb::{Argument, Verb};
-    pub use super::language::vocabulary::Vocabulary;
     pub use super::options::RestartMethod;
     pub use super::options::usage::program;
     pub use super::process::executable::file as executable;
-    pub use super::shell::execute::SHOWN_MAX;
     pub use super::web::HttpAccess;
     pub use crate::http::Switches;
+    pub use crate::node::admin::commands::actor::{SHOWN_MAX, request_id};
+    pub use crate::node::admin::error::AdminError;
+    pub use crate::node::admin::text::format::{NONE, names};
+    pub use crate::node::admin::words::quoted;
+    pub use crate::util::advice::for_sh;
 }

@@ -13,14 +13,14 @@ use crate::app::erlang;
 use crate::app::http_server::handler;
 use crate::app::log::Log;
 use crate::app::options::parser::CommandLine;
-use crate::app::target::Responder;
 use crate::app::web::{self, HttpListener};
+use crate::node::admin::dispatcher::Dispatcher;
 
 /// A started node, with everything that must be shut down with it.
 pub(crate) struct RunningApp {
     pub(crate) node: Node,
     /// Answers the node's own shell.
-    pub(crate) responder: Responder,
+    pub(crate) dispatcher: Arc<Dispatcher>,
     pub(crate) children: Option<Children>,
     pub(crate) erlang: Option<Door>,
     pub(crate) http: Option<HttpListener>,
@@ -46,12 +46,10 @@ pub(crate) async fn start(
     for (actors, is_shared) in app.registered.into_iter().filter(|_| !options.no_actors) {
         builder = actors.host(builder, is_shared || options.share_actors);
     }
-    let interpreter = Arc::new(app.interpreter);
-    let responder: Responder =
-        Arc::new(move |node, question| Box::pin(Arc::clone(&interpreter).answer(node, question)));
-    let answer = Arc::clone(&responder);
-    let builder =
-        configured(builder, app.node).commands(move |node, question| answer(node, question));
+    let mut builder = configured(builder, app.node);
+    builder.operations.types.extend(app.operations.types);
+    builder.operations.is_durable = app.operations.is_durable;
+    builder.dispatcher = app.dispatcher.clone();
     let node = builder.start().await?;
     // Count calls even without the HTTP API: another node's dashboard shows them, too.
     node.count_calls();
@@ -113,7 +111,7 @@ pub(crate) async fn start(
     }
     Ok(RunningApp {
         node,
-        responder,
+        dispatcher: Arc::new(app.dispatcher),
         children,
         erlang,
         http: listener,

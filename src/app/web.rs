@@ -18,9 +18,9 @@ use tokio::time::{Instant, timeout_at};
 use crate::app::http_server::HttpServer;
 use crate::app::http_server::handler::RequestHandler;
 use crate::app::http_server::node::HttpServerNode;
-use crate::app::language::syntax::for_sh;
 use crate::app::options::http::HttpOptions;
 use crate::http::{Body, Http, Token, starting};
+use crate::util::advice::for_sh;
 
 /// The HTTP port of `--cluster`, if it is free.
 const CLUSTER_PORT: u16 = 21580;

@@ -45,7 +45,6 @@ pub(crate) use failure::{REASON_MAX, of_handler_error};
 pub(crate) use handler::Handler;
 pub use id::CallId;
 pub(crate) use id::id_stamp;
-#[cfg(any(feature = "erlang", feature = "http"))]
 pub(crate) use outcome::json_in;
 pub(crate) use outcome::{
     answered, failed, failure, is_refusal, is_unit, name_of_refusal, read_history_slice,

@@ -64,7 +64,6 @@ pub(crate) fn with_json(outcome: &[u8], json: &[u8]) -> Option<Blob> {
 }
 
 /// Splits an answer of [`with_json`] into its JSON and its MessagePack, which may be empty.
-#[cfg(any(feature = "erlang", feature = "http"))]
 pub(crate) fn json_in(answer: &[u8]) -> Option<(&str, &[u8])> {
     let tail = answer.strip_prefix(&[JSON])?;
     // This is several times faster than `utf8_chunks`.

@@ -100,17 +100,16 @@ pub(crate) enum Conversions {
     All,
 }
 
-/// Like [`read`], with conversions. Without the features for values from outside, it makes none.
+/// Like [`read`], with conversions.
 pub(crate) fn convert<T: DeserializeOwned>(
     bytes: &[u8],
     conversions: Conversions,
 ) -> Result<T, String> {
     match conversions {
-        #[cfg(any(feature = "erlang", feature = "http"))]
         Conversions::Reversible | Conversions::All => {
             crate::lenient::convert_with(&read(bytes)?, conversions == Conversions::Reversible)
         }
-        _ => read(bytes),
+        Conversions::None => read(bytes),
     }
 }
 

@@ -15,7 +15,7 @@ use super::nodes::{names, waits_for};
 pub enum CallError {
     /// This node is in no cluster, so nothing could be replicated. Not carried out.
     #[error(
-        "this node is alone: start another one, or 'connect' it to one, since a backup needs two"
+        "this node is alone: start another one, or 'node connect' it to one, since a backup needs two"
     )]
     Alone,
     /// Too few members answer for a quorum, or the node still waits for these nodes or their
@@ -43,7 +43,7 @@ pub enum CallError {
     /// More nodes were lost at once than the backups cover, and no operator has accepted the loss
     /// yet. Not carried out. With disks, only the calls and lists that need the [missing
     /// nodes](crate::ViewInfo::missing_nodes) fail, and only until those nodes are back.
-    #[error("refused, something may be lost{}: nodes with disks bring it back when they start, so try again later; 'backup recover' restores it from a backup, and 'accept_loss' goes on without it", with_nodes(.0))]
+    #[error("refused, something may be lost{}: nodes with disks bring it back when they start, so try again later; 'backup recover' restores it from a backup, and 'cluster accept-loss' goes on without it", with_nodes(.0))]
     PossibleLoss(Vec<NodeName>),
     /// The actor is [damaged](crate::guide::disks#damage) on all disks, or one of its
     /// [tables](crate::guide::tables#unreadable-tables) has lost a page. Not carried out.

@@ -192,7 +192,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = match self {
             Self::Established => {
-                "the two nodes belong to different clusters, which share no history: to move a node, type 'leave' on it, and start it again with --connect and the name of a node of the other cluster"
+                "the two nodes belong to different clusters, which share no history: to move a node, type 'node leave' on it, and start it again with --connect and the name of a node of the other cluster"
             }
             Self::NameInUse => {
                 "a living member of that cluster already has this node's name; start this node under another name"
@@ -205,8 +205,8 @@ impl fmt::Display for Failure {
             Self::Ambiguous(name) => {
                 &format!("several nodes are called {name}; type the whole name, as 'view' shows it")
             }
-            Self::Myself => "a node cannot forget itself; use 'leave'",
-            Self::Alive(name) => &format!("{name} is alive: stop it first, or let it 'leave'"),
+            Self::Myself => "a node cannot forget itself; use 'node leave'",
+            Self::Alive(name) => &format!("{name} is alive: stop it first, or let it 'node leave'"),
             Self::NoLoss => "there is no possible loss that waits to be accepted",
             Self::NotMember => "this node is not in a cluster",
             Self::NotHandedOver => {
@@ -226,7 +226,7 @@ pub enum DiskError {
     #[error("there is no disk on {}; start all nodes with one (NodeBuilder::disk, or testing::solo; in the binary, without --no-disk)", names(.0))]
     NoDisk(Vec<NodeName>),
     /// The disks of these members accept no writes. Nothing was done.
-    #[error("the disk accepts no writes on {}; see the log there, and make room or stop that node first; if it is so on all nodes, only 'export' saves the actors", names(.0))]
+    #[error("the disk accepts no writes on {}; see the log there, and make room or stop that node first; if it is so on all nodes, only 'cluster export' saves the actors", names(.0))]
     GivenUp(Vec<NodeName>),
     /// The nodes have stopped, and this one could not write its last changes.
     #[error(

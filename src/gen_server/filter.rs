@@ -27,7 +27,6 @@ impl<C> CallFilter<C> {
     };
 
     /// Fails the build of a program that exposes this type, unless the type has chosen a filter.
-    #[cfg(any(feature = "erlang", feature = "http"))]
     pub(crate) const fn assert_stated(self) {
         assert!(
             self.is_stated,

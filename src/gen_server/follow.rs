@@ -122,7 +122,6 @@ impl<G: GenServer> Server<G> {
 
 impl RawHandle {
     /// Like [`follow`](Server::follow), with the call and the replies serialized.
-    #[cfg(any(feature = "erlang", feature = "http"))]
     pub(crate) fn follow_encoded(
         &self,
         call: Vec<u8>,

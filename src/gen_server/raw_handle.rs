@@ -210,7 +210,6 @@ impl RawHandle {
     }
 
     /// Like [`encode`](Self::encode), for a call that is serialized already. A job has none.
-    #[cfg(any(feature = "erlang", feature = "http"))]
     pub(super) fn request_of(
         &self,
         id: Option<RequestId>,
@@ -533,7 +532,6 @@ pub(crate) fn decode_reply<T: DeserializeOwned>(outcome: &[u8]) -> Result<T, Cal
 }
 
 /// The functions that `untyped` uses.
-#[cfg(any(feature = "erlang", feature = "http"))]
 impl RawHandle {
     /// Like [`call`](crate::Server::call), with the call and the reply serialized. A call whose
     /// reply is lost with a node is sent up to `resends` more times.

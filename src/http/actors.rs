@@ -25,10 +25,10 @@ use super::body::BodyReader;
 use super::events::{self, EventView};
 use super::exposed::{Address, Exposed, ExposedTypes, StateRead};
 use super::idempotency::id_of;
-use super::json;
 use super::live::{self, LiveValue};
 use super::problem::{Problem, answer, json_response};
 use super::shares::{ApiLimits, ShareHolder, SharePermit, SharedLimit};
+use crate::untyped::json;
 
 /// With this in place of the key in a path, the query parameter `key` has the key. Clients and
 /// gateways rewrite paths that have `.`, `..` or `%2F`, but leave queries alone.

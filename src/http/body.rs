@@ -13,8 +13,8 @@ use rmpv::Value;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-use super::json;
 use super::problem::Problem;
+use crate::untyped::json;
 use crate::util::text;
 
 /// The size limit of a request body, in bytes.

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::boxed::Body;
-use super::json;
 use super::problem::{self, Problem, answer};
+use crate::untyped::json;
 
 /// The default and the maximum number of events in a page.
 const EVENTS: usize = 100;

@@ -13,8 +13,8 @@ use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, TryFutureExt};
 use rmpv::Value;
 
-use super::json;
 use super::problem::Problem;
+use crate::untyped::json;
 
 type ApiFuture<'a, T> = BoxFuture<'a, Result<T, Problem>>;
 type ReplyStream = BoxStream<'static, Result<EncodedReply, CallError>>;

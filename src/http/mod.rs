@@ -34,7 +34,7 @@
 // | `live.rs` | the server-sent events of a followed state or read |
 // | `body.rs` | reads a request's body |
 // | `keep_alive.rs` | whether a connection stays open after a response |
-// | `exposed.rs`, `json.rs` | the exposed actor types, and their values as JSON |
+// | `exposed.rs` | the exposed actor types |
 // | `idempotency.rs` | the header `Idempotency-Key` |
 // | `problem.rs`, `retry_after.rs` | error responses, and when to retry |
 // | `log.rs` | the log lines about failed requests and reloaded secrets |
@@ -52,7 +52,6 @@ mod exposed;
 mod guard;
 mod health;
 mod idempotency;
-pub(crate) mod json;
 pub(crate) mod keep_alive;
 mod live;
 pub(crate) mod log;

@@ -16,7 +16,8 @@ use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::log::{LoggedRoute, log_failure, log_limit, without_handlers_text};
-use super::{json, retry_after};
+use super::retry_after;
+use crate::untyped::json;
 
 /// The length limit of a detail, in characters. A detail may echo the client's input.
 const DETAIL_MAX: usize = 2_000;

@@ -1,5 +1,7 @@
 //! A bounded list of the items of all nodes.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::types::NodeName;
@@ -26,8 +28,14 @@ pub struct UnansweredNode {
     pub reason: String,
 }
 
+impl fmt::Display for UnansweredNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} did not answer: {}", self.node, self.reason)
+    }
+}
+
 /// An item, and the node that has reported it.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct OnNode<T> {
     pub node: NodeName,
     #[serde(flatten)]

@@ -27,4 +27,4 @@ pub(crate) use self::listing::LISTED_MAX;
 pub use self::listing::{Listing, OnNode, UnansweredNode};
 pub use self::methods::{MethodFailure, MethodFigures, MethodStats, TopActor, TopOrder};
 pub use self::problems::{ClusterActivity, ClusterProblem, Diagnosis, ProblemKind};
-pub use self::status::{ClusterStatus, NodeFigures, NodeSummary, status_name};
+pub use self::status::{ClusterStatus, NodeFigures, NodeSummary};

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::log::{SECRET, one_line, replace_key};
 
@@ -32,7 +32,7 @@ const ALIKE_MAX: usize = 3;
 const ERROR_CHARS_MAX: usize = 160;
 
 /// The listings in which problems are found.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct ClusterActivity {
     pub types: Listing<TypeInfo>,
     pub methods: Listing<MethodStats>,
@@ -52,7 +52,7 @@ pub struct Diagnosis {
 }
 
 /// A problem or a notice.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ClusterProblem {
     pub kind: ProblemKind,
     pub actor_type: String,
@@ -64,7 +64,7 @@ pub struct ClusterProblem {
 }
 
 /// The rule that has found a problem or a notice.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemKind {
     HotActor,

@@ -1,9 +1,8 @@
 //! The health of the cluster and its nodes.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::info::ClusterDurability;
-use crate::protocol::membership::Status;
 use crate::protocol::types::NodeName;
 use crate::vitals::{Alarm, StoppedMember};
 
@@ -11,7 +10,7 @@ use super::listing::{OnNode, UnansweredNode};
 use super::problems::ClusterProblem;
 
 /// The cluster as a whole.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct ClusterStatus {
     /// The node that was asked.
     pub node: NodeName,
@@ -43,10 +42,10 @@ pub struct ClusterStatus {
 }
 
 /// One node of the cluster.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct NodeSummary {
     pub node: NodeName,
-    /// Its [`Status`] in lower case, `missing`, `stopped`, `stepped out` or `unreachable`. A node
+    /// Its [`Status`](crate::Status) in lower case, `missing`, `stopped`, `stepped out` or `unreachable`. A node
     /// that has reported only its vitals is `serving` or `not ready`.
     pub state: String,
     /// None if it has not answered.
@@ -55,7 +54,7 @@ pub struct NodeSummary {
 }
 
 /// The releases and the load of one node.
-#[derive(Clone, PartialEq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct NodeFigures {
     /// The release of this library. Empty if the node has reported only its vitals.
     pub release: String,
@@ -73,17 +72,4 @@ pub struct NodeFigures {
     pub disk_behind_ms: Option<u64>,
     /// How long an fsync of that disk takes.
     pub disk_sync_ms: Option<u64>,
-}
-
-/// The name of a status in JSON.
-pub fn status_name(status: Status) -> &'static str {
-    match status {
-        Status::Alone => "alone",
-        Status::Joining => "joining",
-        Status::Serving => "serving",
-        Status::Syncing => "syncing",
-        Status::Refusing => "refusing",
-        Status::Suspended => "suspended",
-        Status::Leaving => "leaving",
-    }
 }

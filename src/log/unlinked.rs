@@ -152,11 +152,11 @@ impl Why {
             }
             Self::StoreNeeded => format!("start {it}"),
             Self::OtherStore => format!("start {it} with the right data directory (an earlier copy works only if all nodes get theirs), or see in the log there whether records were set aside"),
-            Self::OldStore => format!("restart {it} with the right data directory (an earlier copy works only if all nodes get theirs), or see in the log there whether records were set aside; if no newer store exists, as with copies from different moments, type 'accept_loss' in a node's shell (--remsh) once all nodes run, to go on with the newest copy of each actor"),
-            Self::OtherCluster => "give each node its own directory, or type 'leave' on the one that is to change its cluster, and start it again".to_owned(),
+            Self::OldStore => format!("restart {it} with the right data directory (an earlier copy works only if all nodes get theirs), or see in the log there whether records were set aside; if no newer store exists, as with copies from different moments, type 'cluster accept-loss' in a node's shell (--remsh) once all nodes run, to go on with the newest copy of each actor"),
+            Self::OtherCluster => "give each node its own directory, or type 'node leave' on the one that is to change its cluster, and start it again".to_owned(),
             Self::ReadingStore => "wait a moment".to_owned(),
             Self::ClonedStore => "let one node keep it, and start each other one with a new, empty data directory (--data); delete nothing, since the nodes may share one directory, as on NFS with nolock".to_owned(),
-            Self::OutdatedStore | Self::DamagedStore => "run 'backup recover' if you have a backup, or else type 'accept_loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back, and to go back in time, copies must replace the data directories of all nodes".to_owned(),
+            Self::OutdatedStore | Self::DamagedStore => "run 'backup recover' if you have a backup, or else type 'cluster accept-loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back, and to go back in time, copies must replace the data directories of all nodes".to_owned(),
         }
     }
 
@@ -414,7 +414,7 @@ impl Group<'_> {
         };
         // A service has no interactive shell, so the text says how to open one.
         format!(
-            "{names}: {what}, or type 'forget {gone}' in a node's shell (--remsh) if {is} gone for good; that gives up any data that no other node has, which 'backup recover' restores from a backup{}",
+            "{names}: {what}, or type 'node forget {gone}' in a node's shell (--remsh) if {is} gone for good; that gives up any data that no other node has, which 'backup recover' restores from a backup{}",
             self.end()
         )
     }
@@ -481,7 +481,7 @@ mod tests {
         assert_eq!(
             waits_for(["b@unlinked", "d@unlinked", "c@unlinked"]),
             "waiting for b@unlinked, c@unlinked: nobody listens at h:1, h:2; start them there, or correct the address, \
-             or type 'forget b@unlinked c@unlinked' in a node's shell (--remsh) if they are gone for good; \
+             or type 'node forget b@unlinked c@unlinked' in a node's shell (--remsh) if they are gone for good; \
              that gives up any data that no other node has, which 'backup recover' restores from a backup; \
              and for d@unlinked: a living node has the same name, at h:3 or connected to it; start each node under a name of its own"
         );

@@ -9,9 +9,10 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use super::Node;
-use super::admin::CommandFn;
+use super::admin::dispatcher::Dispatcher;
+use super::admin::operations::Operations;
+use super::admin::{Answer, Question};
 use super::platform::{Platform, Rebalancing};
-use crate::admin::{Answer, Question};
 use crate::config::{Config, OnPossibleLoss};
 use crate::error::StartError;
 use crate::gen_server::GenServer;
@@ -32,7 +33,8 @@ pub struct NodeBuilder {
     is_solo: bool,
     begins_anew: bool,
     types: Vec<(ActorKind, Arc<dyn HostedType>)>,
-    commands: CommandFn,
+    pub(crate) operations: Operations,
+    pub(crate) dispatcher: Dispatcher,
     planted: Planted,
     /// The simulated network partitions of a test.
     partitions: Option<Arc<Partitions>>,
@@ -57,7 +59,8 @@ impl NodeBuilder {
     /// long no longer runs inline
     /// [after its first calls](crate::guide::overload#handlers-that-compute).
     #[must_use]
-    pub fn register<G: GenServer>(self, server: G) -> Self {
+    pub fn register<G: GenServer>(mut self, server: G) -> Self {
+        self.operations.add::<G>();
         self.host(Hosted::new(server, false))
     }
 
@@ -68,14 +71,15 @@ impl NodeBuilder {
     /// The guarantees are the same, but these actors are not visible in ractor. Nodes of one
     /// cluster may register the same type in different ways.
     #[must_use]
-    pub fn register_shared<G: GenServer>(self, server: G) -> Self {
+    pub fn register_shared<G: GenServer>(mut self, server: G) -> Self {
+        self.operations.add::<G>();
         self.host(Hosted::new(server, true))
     }
 
     /// Sets the function that answers the shells [attached](crate::admin) to the node's admin
-    /// socket. It can pass unknown commands to [`Node::reply`], which implements the built-in
-    /// commands and is the default. Shells can also connect through other nodes, so whoever has the
-    /// cookie can run these commands.
+    /// socket. It gets the line of each command, and can pass it on to [`Node::reply`], which has
+    /// the built-in commands and is the default. It does not get the requests of backups. Shells
+    /// can also connect through other nodes, so whoever has the cookie can run these commands.
     #[must_use]
     pub fn commands<F>(
         mut self,
@@ -84,7 +88,9 @@ impl NodeBuilder {
     where
         F: Future<Output = Answer> + Send + 'static,
     {
-        self.commands = Arc::new(move |node, question| Box::pin(answer(node, question)));
+        self.dispatcher.function = Some(Arc::new(move |node, question| {
+            Box::pin(answer(node, question))
+        }));
         self
     }
 
@@ -428,15 +434,16 @@ impl NodeBuilder {
 
     async fn run(self) -> Result<Node, StartError> {
         let with_pages = self
-            .register_shared(Pages::<true>)
-            .register_shared(Pages::<false>);
+            .host(Hosted::new(Pages::<true>, true))
+            .host(Hosted::new(Pages::<false>, true));
         let Self {
             config,
             platform,
             is_solo,
             begins_anew,
             types,
-            commands,
+            operations,
+            dispatcher,
             planted,
             partitions,
         } = with_pages;
@@ -455,8 +462,10 @@ impl NodeBuilder {
                 return Err(StartError::Registered(name));
             }
         }
+        let operations = Arc::new(operations);
         if is_solo {
-            return Node::start_solo(config, platform, known, planted).await;
+            let node = Node::start_solo(config, platform, known, planted).await?;
+            return Ok(Node { operations, ..node });
         }
         // The start runs in a task of its own: if the caller stops waiting, the node still finishes
         // starting, and then leaves.
@@ -468,7 +477,8 @@ impl NodeBuilder {
                 Err(_) => return Err(StartError::Other("the tokio runtime ends".to_owned())),
             },
         };
-        node.open_admin_socket(commands);
+        let node = Node { operations, ..node };
+        node.open_admin_socket(Arc::new(dispatcher));
         Ok(node)
     }
 }
@@ -502,9 +512,8 @@ impl Node {
             is_solo: false,
             begins_anew: false,
             types: Vec::new(),
-            commands: Arc::new(|node, question| {
-                Box::pin(async move { node.reply(question).await })
-            }),
+            operations: Operations::default(),
+            dispatcher: Dispatcher::default(),
             planted: Planted::NONE,
             partitions: None,
         }

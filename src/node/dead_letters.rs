@@ -8,9 +8,7 @@ use futures_util::{StreamExt, TryStreamExt};
 
 use crate::call::Maintenance;
 use crate::error::CallError;
-use crate::export::name_of;
 use crate::inspect::work::DeadLetter;
-use crate::inspect::{LISTED_MAX, Listing};
 use crate::log::warn;
 use crate::protocol::engine::{ListedBackup, Selection};
 use crate::protocol::snapshot::Snapshot;
@@ -18,21 +16,13 @@ use crate::protocol::types::{ActorKind, Key};
 use crate::runtime::actor::dead_letters::describe;
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shared::Shared;
+use crate::saved::name_of;
 
 use super::Node;
 use super::names::scan;
 
 /// How many actors retry or discard their dead letters at a time.
 const ASKED_MAX: usize = 64;
-
-/// The dead letters that a command names. The default names all.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct DeadLetterFilter<'a> {
-    pub(crate) actor_type: Option<&'a str>,
-    pub(crate) key: Option<&'a str>,
-    pub(crate) method: Option<&'a str>,
-    pub(crate) id: Option<&'a str>,
-}
 
 /// An actor, and its dead letters with their ids.
 type HeldLetters = (Key, Vec<(u64, DeadLetter)>);
@@ -78,75 +68,6 @@ impl Node {
         self.change_dead_letters(action, is_chosen).await
     }
 
-    /// The oldest dead letters that a filter names.
-    pub(crate) async fn list_dead_letters(
-        &self,
-        filter: DeadLetterFilter<'_>,
-    ) -> Result<Listing<DeadLetter>, CallError> {
-        let (mut letters, mut listing) = (self.dead_letters(), Listing::of(Vec::new()));
-        let oldest = |mut listing: Listing<DeadLetter>| {
-            listing.items.sort_by_key(|letter| letter.since);
-            listing.truncated(LISTED_MAX)
-        };
-        while let Some(letter) = letters.try_next().await? {
-            listing
-                .items
-                .extend(Some(letter).filter(|letter| filter.matches(letter)));
-            if listing.items.len() >= 2 * LISTED_MAX {
-                listing = oldest(listing);
-            }
-        }
-        Ok(oldest(listing))
-    }
-
-    /// Executes a command `dead-letter`.
-    pub(super) async fn dead_letter_command(
-        &self,
-        action: &str,
-        arguments: &[&str],
-    ) -> Result<Vec<String>, String> {
-        let usage = || {
-            "usage: dead-letter list|retry|discard [TYPE] [--key KEY] [--method METHOD] [--id ID]"
-                .to_owned()
-        };
-        let filter = DeadLetterFilter::parse(arguments).ok_or_else(usage)?;
-        let is_chosen = |letter: &DeadLetter| filter.matches(letter);
-        let (count, done) = match action {
-            "list" => {
-                let listing = self.list_dead_letters(filter).await;
-                let listing = listing.map_err(|error| error.to_string())?;
-                let omitted = listing.omitted;
-                let more = (omitted > 0).then(|| format!("({omitted} more are not shown)"));
-                return Ok(listing
-                    .items
-                    .iter()
-                    .map(ToString::to_string)
-                    .chain(more)
-                    .collect());
-            }
-            "retry" | "discard" if filter.actor_type.or(filter.id).is_none() => {
-                return Err(
-                    "nothing has changed; name a TYPE or an --id of 'dead-letter list'".into(),
-                );
-            }
-            "retry" => (self.retry_dead_letters(is_chosen).await, "retried"),
-            "discard" => (self.discard_dead_letters(is_chosen).await, "discarded"),
-            _ => return Err(usage()),
-        };
-        match count {
-            Ok(0) => Err(
-                "nothing has changed: there is no such dead letter; see 'dead-letter list'".into(),
-            ),
-            Ok(count) if action == "retry" => Ok(vec![format!(
-                "retried: {count}; a retried send arrives after later ones; what fails again returns to 'dead-letter list'"
-            )]),
-            Ok(count) => Ok(vec![format!("{done}: {count}")]),
-            Err(error) => Err(format!(
-                "some dead letters may not be {done}: {error}; fix that, and repeat this command"
-            )),
-        }
-    }
-
     /// Sends each actor a request with the ids of its chosen dead letters. One that fails holds up
     /// no other. `done` is for the log.
     async fn change_dead_letters(
@@ -179,33 +100,6 @@ impl Node {
             warn!(target: TARGET, node = %self.name(), count, "an operator has {done} dead letters");
         }
         first_error.map_or(Ok(count), Err)
-    }
-}
-
-impl<'a> DeadLetterFilter<'a> {
-    /// None unless the words are a type and options, each at most once.
-    fn parse(words: &[&'a str]) -> Option<Self> {
-        let (mut filter, mut words) = (Self::default(), words.iter().copied());
-        while let Some(word) = words.next() {
-            let (field, value) = match word {
-                "--key" => (&mut filter.key, words.next()?),
-                "--method" => (&mut filter.method, words.next()?),
-                "--id" => (&mut filter.id, words.next()?),
-                _ if word.starts_with("--") => return None,
-                _ => (&mut filter.actor_type, word),
-            };
-            if field.replace(value).is_some() {
-                return None;
-            }
-        }
-        Some(filter)
-    }
-
-    fn matches(&self, letter: &DeadLetter) -> bool {
-        self.actor_type.is_none_or(|name| name == letter.actor_type)
-            && self.key.is_none_or(|key| key == letter.key)
-            && self.method.is_none_or(|method| method == letter.method)
-            && self.id.is_none_or(|id| id == letter.id)
     }
 }
 

@@ -7,9 +7,7 @@
 //! | `start.rs`, `store.rs` | the startup, and the opening of the store |
 //! | `shutdown/`, `stop_schedule.rs` | the shutdown, graceful or after a failure, and its times |
 //! | `disks.rs` | disk status, safe rolling restarts, and the full shutdown |
-//! | `stop_check.rs` | checks whether a given member may stop |
-//! | `samples.rs` | reads a sample of the records, for that check |
-//! | `names.rs` | key scans |
+//! | `names.rs`, `each_actor.rs` | key scans, and a request to each actor that they find |
 //! | `rebalance.rs` | rebalancing on request |
 //! | `sends.rs` | the list of waiting sends, and the cause of their alarm |
 //! | `jobs.rs` | stops and lists the node's jobs |
@@ -20,34 +18,25 @@
 //! | `tables.rs` | rewrites the journals of tables |
 //! | `vitals.rs`, `alarms/` | metrics and alarms |
 //! | `top.rs` | ranks the actors of this node |
-//! | `inspect/` | the views of the whole cluster, for the shell and the dashboard |
-//! | `admin.rs`, `commands.rs` | the admin socket, and its built-in commands |
-//! | `export.rs`, `import.rs` | the node's side of `export` and `import` |
-//! | `restore_mode.rs` | begins and ends restore mode |
+//! | `admin/` | the commands, the admin socket, and all else that an operator asks of the cluster |
 //! | `faults.rs` | fault injection for tests |
 
-mod admin;
+#[doc(alias = "admin socket", alias = "remote shell")]
+pub mod admin;
 mod alarms;
-mod backup;
 pub(crate) mod builder;
-mod commands;
-pub(crate) mod dead_letters;
+mod dead_letters;
 mod disks;
-mod export;
+mod each_actor;
 mod faults;
-mod import;
-pub(crate) mod inspect;
 mod jobs;
 pub(crate) mod names;
 mod platform;
 pub(crate) mod rebalance;
-mod restore_mode;
-mod samples;
 mod sends;
 mod shutdown;
 mod slow_handlers;
 mod start;
-pub(crate) mod stop_check;
 mod stop_schedule;
 mod store;
 mod tables;
@@ -67,8 +56,10 @@ use std::sync::{Arc, OnceLock};
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
+use self::admin::operations::Operations;
+use self::admin::socket::listener::AdminSocket;
 use self::shutdown::ShutdownHandle;
-use crate::admin::AdminSocket;
+
 use crate::call::{self, CallTransport};
 use crate::encoding;
 use crate::error::Failure;
@@ -106,6 +97,8 @@ pub struct Node {
     registry: Option<Registry>,
     admin_socket: Arc<OnceLock<AdminSocket>>,
     /// Keeps the node running. Only handles hold it.
+    /// The actor types that the commands know.
+    operations: Arc<Operations>,
     shutdown: Arc<ShutdownHandle>,
 }
 

@@ -9,7 +9,6 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 
 use crate::error::CallError;
-use crate::export::kind_of;
 use crate::gen_server::GenServer;
 use crate::gen_server::actor_type::ActorType;
 use crate::log::{HASH_DIGITS, HASH_PREFIX, key_hash};
@@ -17,6 +16,7 @@ use crate::protocol::SHARDS;
 use crate::protocol::engine::{Page, Selection};
 use crate::protocol::types::{ActorKind, Key};
 use crate::runtime::shared::Shared;
+use crate::saved::kind_of;
 
 use super::Node;
 

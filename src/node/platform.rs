@@ -12,7 +12,7 @@ use crate::config::{Config, WAITING_BYTES_MIN};
 use crate::error::StartError;
 use crate::host::names;
 use crate::protocol::types::NodeName;
-use crate::runtime::erasure::state::ErasureSettings;
+use crate::runtime::erasure::ErasureSettings;
 use crate::runtime::load::budget::Budget;
 use crate::runtime::load::rebalancer::Rebalancer;
 use crate::runtime::shared::Shared;

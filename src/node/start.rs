@@ -254,6 +254,7 @@ impl Node {
         Self {
             shutdown: Arc::new(shutdown),
             admin_socket: socket,
+            operations: Arc::default(),
             transport: Arc::new(NodeTransport::Client(Arc::clone(&shared))),
             shared,
             addr,

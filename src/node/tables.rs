@@ -13,7 +13,7 @@ use crate::protocol::snapshot::Snapshot;
 use crate::protocol::types::{ActorKind, Key};
 
 use super::Node;
-use super::import::NotDone;
+use super::each_actor::NotDone;
 use super::names::scan;
 
 /// The tables of so many actors are rewritten at once.

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::key_privacy::Audience;
 use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
-use crate::export::{kind_of, name_of};
 use crate::log::{one_line, replace_key, warn};
 use crate::protocol::types::{ActorKind, Key};
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shared::Shared;
+use crate::saved::{kind_of, name_of};
 use crate::util::clock::{self, Utc};
 
 /// Something stored that the running release cannot read: see

@@ -372,7 +372,7 @@ mod tests {
         check(
             "vitals",
             &[
-                (crate::node::inspect::query::VITALS, vitals),
+                ("statekeeper:vitals", vitals),
                 ("with memory", with_memory),
                 ("with a certificate", with_certificate),
                 ("with sends", with_sends),

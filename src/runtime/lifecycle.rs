@@ -87,7 +87,7 @@ impl Lifecycle {
 
 impl LeaveSignal {
     /// Waits until the node has begun to leave.
-    pub(super) async fn wait(&self) {
+    pub(crate) async fn wait(&self) {
         // The channel cannot close, because this holds a sender.
         let _ = self.0.subscribe().wait_for(|it| *it).await;
     }

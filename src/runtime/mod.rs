@@ -11,12 +11,11 @@
 //! | `jobs/` | runs the jobs of the active actors |
 //! | `membership/` | drives the membership and the durability rules |
 //! | `disk_writer/` | the thread that reads, writes and fsyncs the store |
-//! | `erasure/` | removes deleted data from the stores of all members |
+//! | `erasure.rs` | the status of the erasures of this node |
 //! | `load/` | memory admission control, and rebalancing |
 //! | `report/` | the cluster log, and statistics |
 //! | `inbox/` | carries messages to the shards and the membership |
 //! | `network.rs` | sends the membership's messages, and instructs the guardian |
-//! | `remote_command.rs` | runs a command on another node |
 //! | `lifecycle.rs` | whether the node accepts requests, and how far its shutdown has come |
 //! | `ticker.rs` | the periodic work of the node |
 //! | `shared.rs`, `this_node.rs` | the state that all tasks share, and the subset that actors see |
@@ -36,7 +35,6 @@ pub(crate) mod lifecycle;
 pub(crate) mod load;
 pub(crate) mod membership;
 pub(crate) mod network;
-pub(crate) mod remote_command;
 pub(crate) mod report;
 pub(crate) mod sends;
 pub(crate) mod shard;

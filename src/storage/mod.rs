@@ -85,7 +85,7 @@ pub(crate) fn rescue_from_earlier_cluster() -> String {
 /// Such an export often lacks the store of some member, so the import must allow that.
 fn export_and_import(dirs: &str) -> String {
     format!(
-        "run '{} --export-stores DIR... > FILE' on {dirs}, or on copies while nodes run, and type 'import FILE --allow-incomplete' in a node's shell (--remsh)",
+        "run '{} --export-stores DIR... > FILE' on {dirs}, or on copies while nodes run, and type 'cluster import FILE --allow-incomplete' in a node's shell (--remsh)",
         crate::util::advice::program()
     )
 }

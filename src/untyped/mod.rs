@@ -7,10 +7,12 @@
 //! | `method.rs` | the arguments of a request to the typed API |
 //! | `query.rs` | the arguments in a query |
 //! | `names.rs` | finds the names that a type ignores |
+//! | `json.rs` | converts between MessagePack and JSON |
 //! | `hash.rs` | hashes a call, for an exact comparison with the first use of its id |
 
 mod decode;
 mod hash;
+pub(crate) mod json;
 mod method;
 mod names;
 mod query;

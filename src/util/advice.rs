@@ -31,6 +31,16 @@ pub(crate) fn shell_word(path: &Path) -> String {
     word
 }
 
+/// Quotes a word for the system's shell.
+#[cfg(feature = "app")]
+pub fn for_sh(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@,=+".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
 /// The command that renames a file or a directory to a free name beside it, which no node uses.
 pub(crate) fn move_aside(path: &Path) -> String {
     // An existing file would be overwritten, and an existing directory would be moved into.

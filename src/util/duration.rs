@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+/// Parses a duration of a command, where a bare number is seconds.
+pub(crate) fn parse_seconds(text: &str) -> Result<Duration, String> {
+    parse_duration(text, Duration::from_secs(1))
+}
+
 /// Parses a duration of whole milliseconds, such as `500ms`, `1.5s` or `1m30s`. A bare number
 /// counts in `bare_unit`.
 pub(crate) fn parse_duration(text: &str, bare_unit: Duration) -> Result<Duration, String> {

@@ -2,7 +2,7 @@
 
 use statekeeper::Node;
 use statekeeper::admin::Question;
-use statekeeper::export::{self, ExportCursor, TransferReply, TransferRequest};
+use statekeeper::admin::requests::transfer::{ExportCursor, TransferReply, TransferRequest};
 
 use super::Res;
 
@@ -20,8 +20,7 @@ pub(crate) async fn command(node: &Node, line: &str) -> Result<Vec<String>, Stri
 }
 
 pub(crate) async fn ask(node: &Node, request: &TransferRequest) -> Result<TransferReply, String> {
-    let line = format!("{} {}", export::REQUEST_PREFIX, export::encode(request));
-    export::decode(&command(node, &line).await?.concat())
+    node.transfer(request.clone()).await
 }
 
 /// Asks for one page, as a shell does.

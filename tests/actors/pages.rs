@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use statekeeper::export::PAGE_TYPES;
+use statekeeper::saved::PAGE_TYPES;
 use statekeeper::{Answer, Context, GenServer, Node};
 use statekeeper_harness::until;
 

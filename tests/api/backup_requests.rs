@@ -1,12 +1,14 @@
 //! A node's replies to the requests with which `backup create` reads a cluster.
 
 use statekeeper::Node;
-use statekeeper::export::backup::BackupReply::{Done, Lapsed};
-use statekeeper::export::backup::BackupRequest::{Changes, Fetch, Pause, Renew, Resume, Versions};
-use statekeeper::export::backup::{
+use statekeeper::admin::requests::backup::BackupReply::{Done, Lapsed};
+use statekeeper::admin::requests::backup::BackupRequest::{
+    Changes, Fetch, Pause, Renew, Resume, Versions,
+};
+use statekeeper::admin::requests::backup::{
     BackupReply, BackupRequest, Blob, VersionPage, key_of, shard_of_hash,
 };
-use statekeeper::export::{TransferReply, TransferRequest};
+use statekeeper::admin::requests::transfer::{TransferReply, TransferRequest};
 use statekeeper_harness::until;
 
 use crate::actors::account::{Account, add};

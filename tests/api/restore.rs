@@ -1,7 +1,7 @@
 //! A restore gives exactly the backup: nothing that an import brings runs before it has succeeded.
 
 use serde_json::{Value, json};
-use statekeeper::export::{TransferReply, TransferRequest};
+use statekeeper::admin::requests::transfer::{TransferReply, TransferRequest};
 use statekeeper::testing::Cluster;
 use statekeeper::{AlarmKind, Node};
 use statekeeper_harness::{WAIT_TIMEOUT, until};
@@ -110,7 +110,10 @@ async fn a_failed_import_raises_an_alarm_until_its_actors_are_resumed() -> Res {
     let round = json!({"name": "round", "due_ms": 1, "every_ms": 50, "call": {"Cast": "heir"}});
     let lines = line("ann", &[round]) + "bad\n";
     let error = importer.import(lines.as_bytes()).await.unwrap_err();
-    assert!(error.to_string().contains("'resume_imported'"), "{error}");
+    assert!(
+        error.to_string().contains("'cluster resume-import'"),
+        "{error}"
+    );
 
     // As long as requests of an import arrive at one node, no node raises the alarm.
     let goes_on = until("the other timer fires", async || {
@@ -171,7 +174,10 @@ async fn a_paused_actor_takes_calls_keeps_its_old_events_and_is_exported_with_it
 async fn send_waits_for_ann(node: &Node) -> Res {
     actor::<Account>(node, "bob").cast(Call::Send("ann".to_owned()))?;
     until("the send waits", async || {
-        let waiting = command(node, "sends").await.unwrap_or_default().concat();
+        let waiting = command(node, "send list")
+            .await
+            .unwrap_or_default()
+            .concat();
         waiting.contains("the import of its receiver has not ended")
     })
     .await;

@@ -165,10 +165,8 @@ async fn slow_timer() -> Res {
     );
     assert!((before..SystemTime::now()).contains(&slow.since));
     assert!(alarm().is_some_and(|it| it.text.contains(&line)));
-    assert_eq!(
-        node.run_command(&["slow_handlers"]).await,
-        Ok(vec![line.clone()])
-    );
+    let listed = crate::actors::exports::command(&node, "handler list").await?;
+    assert!(listed[1].contains("counter ann  Run"), "{listed:?}");
 
     // Meanwhile the timer fires again, and those calls time out too.
     let behind = ann.clone().timeout(3 * SECOND).state().await;

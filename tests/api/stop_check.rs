@@ -28,7 +28,6 @@ async fn after_the_loss_of_one_node_of_three_no_other_may_stop() -> Res {
     let cluster = cluster(3, &Account, steady).await?;
     let [a, b, c] = [0, 1, 2].map(|number| cluster.node(number));
     assert_eq!(command(&a, "node ok-to-stop --wait 1m").await?, ["ok"]);
-    assert!(command(&a, "stop_warning").await?.is_empty());
     let unknown = a.ok_to_stop("nobody", Duration::ZERO).await;
     assert!(matches!(
         unknown,
@@ -46,7 +45,6 @@ async fn after_the_loss_of_one_node_of_three_no_other_may_stop() -> Res {
     .await;
     assert_eq!(command(&a, "wait_safe").await?, ["ok"]);
     let advice = format!("would leave 1; first start {}", c.name());
-    assert!(command(&a, "stop_warning").await?[0].contains(&advice));
     refuses(&a, &b, &advice).await;
     may_stop(&a, &c).await?;
 

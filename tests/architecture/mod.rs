@@ -32,7 +32,7 @@ const LAYERS: [&str; 34] = [
     "stored",
     "call",
     "trace",
-    "export",
+    "saved",
     "crash_file",
     "gen_server",
     "untyped",
@@ -40,12 +40,12 @@ const LAYERS: [&str; 34] = [
     "wire",
     "host",
     "net",
-    "admin",
     "runtime",
     "node",
     "erlang",
     "http",
     "testing",
+    "backup",
     "app",
     "guide",
     "lib",
@@ -122,8 +122,9 @@ fn imports_point_down() {
     let mut wrong = Vec::new();
     for path in sources(&root) {
         let module = module_of(&root, &path);
-        if module == "bin" {
-            // The binary sees the public API only: it cannot name `crate::` of the library at all.
+        // The binary cannot name `crate::` of the library at all, and unit tests may use any layer.
+        let relative = path.strip_prefix(&root).expect("below src");
+        if module == "bin" || relative.iter().any(|name| name == "tests") {
             continue;
         }
         let own = rank(&module).unwrap_or_else(|| panic!("{module} has no layer: give it one"));

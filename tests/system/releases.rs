@@ -8,7 +8,7 @@ use std::path::Path;
 use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::load::{self, Load, Reward, failures};
 use statekeeper_harness::programs::{binary, previous_release, releases};
-use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::sandbox::{Sandbox, run};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 
@@ -77,6 +77,64 @@ fn nodes_of_two_releases_keep_backups_for_each_other() {
         "{export:?}"
     );
     sandbox.eval("a", "node leave").assert_stdout(0, "left\n");
+}
+
+/// An upgrade may replace the binary of a machine before its node, or after it.
+#[test]
+#[ignore = "builds the previous release"]
+fn the_tools_of_each_release_work_with_the_nodes_of_both() {
+    let programs = [previous_release(), Path::new(binary())];
+    let cluster = Cluster::empty(Sandbox::new());
+    let specs = NODES.map(|name| cluster.spec_among(name, &NODES));
+    cluster.add_all(
+        specs
+            .into_iter()
+            .zip(programs.iter().cycle())
+            .map(|(spec, program)| spec.program(program)),
+    );
+    cluster.wait_serving();
+    cluster
+        .node("a")
+        .create_players(&load::players("player", 20), 5);
+    for (number, program) in programs.into_iter().enumerate() {
+        let output = |line: &str| {
+            let mut command = cluster.sandbox.command(program);
+            command
+                .current_dir(cluster.sandbox.path(""))
+                .args(line.split(' '));
+            let ended = run(command, "");
+            assert_eq!(
+                ended.code,
+                Some(0),
+                "{}: {line}: {ended:?}",
+                program.display()
+            );
+            ended.stdout
+        };
+        assert_eq!(output("status").matches(": serving\n").count(), 3);
+        assert!(output("cluster status").starts_with("3 of 3 nodes serve; no problems"));
+        for node in ["a", "b"] {
+            let file = format!("{node}{number}");
+            for (line, part) in [
+                ("node ok-to-stop --wait 1m", "ok"),
+                ("cluster status --json", r#""unanswered":[]"#),
+                ("unreadable list", "(none)"),
+                ("actor read player player1", "5"),
+                (&format!("backup create {file}.repo"), "actors 20"),
+                (&format!("cluster export {file}"), "exported 20 actors"),
+                (&format!("cluster import {file} --replace"), "replaced 20"),
+            ] {
+                let output = output(&format!("{line} --node {node}"));
+                assert!(output.contains(part), "{line} on {node}: {output}");
+            }
+            assert_eq!(output(&format!("--remsh {node} --eval wait_safe")), "ok\n");
+        }
+    }
+    // The members of both releases answer the first request of an erasure.
+    for node in ["a", "b"] {
+        let begun = cluster.sandbox.eval(node, "cluster erase");
+        assert!(begun.stdout.starts_with("running since"), "{begun:?}");
+    }
 }
 
 #[test]

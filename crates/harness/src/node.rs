@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
+use serde_json::Value;
 
 use super::process::KillOnDrop;
 use super::programs::binary;
@@ -309,6 +310,21 @@ impl Node {
         let lines = self.lines(command);
         let value = lines.iter().find_map(|line| line.strip_prefix(key));
         value.map(str::to_owned)
+    }
+
+    /// The rows of a list that this node has reported, such as those of `unreadable list`.
+    pub fn own_rows(&self, list: &str) -> Vec<Value> {
+        let document: Value = self.ask(&format!("{list} --json")).parse().expect("JSON");
+        let rows = document["items"].as_array().expect("a list").iter();
+        let is_own = |row: &&Value| row["node"].as_str().map(short) == Some(self.name());
+        rows.filter(is_own).cloned().collect()
+    }
+
+    /// Each alarm of this node, as its kind and its text.
+    pub fn alarms(&self) -> Vec<String> {
+        let text = |row: &Value, field: &str| row[field].as_str().expect("a text").to_owned();
+        let line = |row| format!("{} {}", text(&row, "kind"), text(&row, "text"));
+        self.own_rows("alarm list").into_iter().map(line).collect()
     }
 
     pub fn counter(&self, name: &str) -> Option<u64> {

@@ -275,7 +275,10 @@ impl StoredJob {
             return wait(REPAIR_POLL_MS, "its node is installing a view");
         };
         if self.is_paused {
-            return wait(BLOCKED_POLL_MS, "its import has not ended; see 'alarms'");
+            return wait(
+                BLOCKED_POLL_MS,
+                "its import has not ended; see 'alarm list'",
+            );
         }
         // A longer wait means that the clock was set back.
         let longest_ms = policy

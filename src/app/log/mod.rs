@@ -18,7 +18,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry};
 
 use crate::app::options::{Level, LogFormat};
-use crate::http::json::escape_controls;
+use crate::untyped::json::escape_controls;
 
 /// The bound on lines queued for the line editor. Further lines are dropped, so that logging never
 /// blocks.

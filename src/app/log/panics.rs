@@ -7,7 +7,7 @@ use std::ptr;
 
 use tracing::Level;
 
-use crate::app::language::render::one_line;
+use crate::log::one_line;
 
 /// The log target of these lines, for filters.
 const TARGET: &str = "statekeeper::panic";

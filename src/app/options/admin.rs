@@ -1,111 +1,87 @@
-//! The shell's two-word commands as subcommands, such as `job list`. The shell defines and parses
-//! them. The command line adds only `--node` and `--data`, which select the node to ask.
+//! The shell's two-word commands as subcommands, such as `job list`. The command line adds only
+//! `--node` and `--data`, which select the node to ask.
 
 use std::ffi::OsString;
 
-use clap::{Arg, ArgAction, Command};
+use clap::error::ErrorKind;
+use clap::{Arg, ArgMatches, Command, FromArgMatches};
 
-use super::compat::{globals, has_flag};
-use crate::app::language::verb::Verb;
-use crate::app::language::vocabulary::Vocabulary;
+use super::compat::has_flag;
+use crate::node::admin::commands;
+use crate::node::admin::language::arguments::{check_dashes, line_of};
+use crate::node::admin::language::definition::{BUILT_IN, usage};
+
+/// The id of `--node`.
+const NODE: &str = "statekeeper-node";
 
 /// A command for a running node.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct AdminCommand {
-    /// Its two words. A request for help may have only the first.
-    pub(crate) name: String,
-    pub(crate) arguments: Vec<String>,
+    pub(crate) command: commands::Command,
+    /// The same command as a line of the shell.
+    pub(crate) line: String,
     /// The value of `--node`.
     pub(crate) node: Option<String>,
 }
 
-impl AdminCommand {
-    /// The command with which `words` begin. A noun alone is the name of a node.
-    pub(super) fn of(words: &[OsString], definition: &Command) -> Option<Self> {
-        let words = words.iter().map(|word| word.to_str().map(str::to_owned));
-        let mut words: Vec<String> = words.collect::<Option<_>>()?;
-        let length = match &words[..] {
-            [noun, ..] if !nouns(definition).contains(&noun.as_str()) => return None,
-            [_, next, ..] if is_help(next) => 1,
-            [_, next, ..] if !next.starts_with('-') => 2,
-            _ => return None,
-        };
-        let arguments = words.split_off(length);
-        Some(Self {
-            name: words.join(" "),
-            arguments,
-            node: None,
-        })
-    }
-
-    pub(crate) fn asks_for_help(&self) -> bool {
-        let mut options = self.arguments.iter().take_while(|word| *word != "--");
-        options.any(|word| is_help(word))
-    }
-}
-
-/// The read-only command with which `words` would begin, but for one typo in the noun.
-pub(super) fn misspelt_command(words: &[OsString], definition: &Command) -> Option<&'static str> {
-    let typed = words.first()?.to_str()?;
-    let action = words.get(1)?.to_str()?;
-    if definition.find_subcommand(typed).is_some() {
+/// Parses the arguments of a process with a two-word command. None if they have none.
+pub(super) fn parse(
+    definition: &Command,
+    words: &[OsString],
+) -> Option<Result<(AdminCommand, ArgMatches), clap::Error>> {
+    let mut parser = with_nouns(definition.clone());
+    let probe = parser.clone().ignore_errors(true).disable_help_flag(true);
+    let probed = probe.try_get_matches_from(words).ok()?;
+    let noun = nouns(definition).find(|noun| probed.subcommand_name() == Some(noun.get_name()))?;
+    // A noun alone, or after the name of a node, is no command.
+    if probed.contains_id("node-name")
+        || words.last().is_some_and(|last| last == noun.get_name()) && words.len() == 2
+    {
         return None;
     }
-    let is_close = |noun: &&str| strsim::damerau_levenshtein(typed, noun) == 1;
-    let noun = nouns(definition).into_iter().find(is_close)?;
-    let verb = Vocabulary::built_in().named(&format!("{noun} {action}"))?;
-    verb.is_read_only.then_some(verb.name)
-}
-
-/// Removes an option with its value from the words before `--`, and returns the value.
-pub(super) fn take_option(words: &mut Vec<OsString>, option: &str) -> Option<OsString> {
-    let end = words.iter().take_while(|word| *word != "--").count();
-    if let Some(at) = words[..end].windows(2).position(|pair| pair[0] == option) {
-        return words.drain(at..at + 2).next_back();
+    let arguments = words.iter().skip_while(|word| *word != noun.get_name());
+    let arguments = arguments.take_while(|word| *word != "--");
+    if let Err(why) = arguments
+        .filter_map(|word| word.to_str())
+        .try_for_each(check_dashes)
+    {
+        return Some(Err(parser.error(ErrorKind::UnknownArgument, why)));
     }
-    let (at, value) = words[..end].iter().enumerate().find_map(|(at, word)| {
-        let value = word.to_str()?.strip_prefix(option)?.strip_prefix('=')?;
-        Some((at, value.into()))
-    })?;
-    words.remove(at);
-    Some(value)
-}
-
-/// The first words of the commands, sorted. A subcommand of the application replaces all of ours
-/// that begin with its name.
-pub(super) fn nouns(definition: &Command) -> Vec<&'static str> {
-    let mut nouns = Vec::from_iter(Vocabulary::built_in().subcommands().filter_map(Verb::noun));
-    nouns.retain(|noun| definition.find_subcommand(noun).is_none());
-    nouns.sort_unstable();
-    nouns.dedup();
-    nouns
-}
-
-/// Adds the commands and their options to clap's definition, for a completion script.
-pub(crate) fn with_completions(definition: Command) -> Command {
-    let globals = globals(&definition);
-    let option = |(name, value): (&'static str, Option<&'static str>)| {
-        let flag = name.trim_start_matches('-');
-        let arg = match value {
-            Some(value) => Arg::new(name).value_name(value),
-            None => Arg::new(name).action(ArgAction::SetTrue),
+    Some(parser.try_get_matches_from(words).and_then(|matches| {
+        let own = matches.subcommand_matches(noun.get_name());
+        let command = AdminCommand {
+            command: commands::Command::from_arg_matches(&matches)?,
+            line: line_of(noun, own.expect("the probe has found it")),
+            node: matches.get_one(NODE).cloned(),
         };
-        let is_taken = globals.iter().any(|global| has_flag(global, flag));
-        (!is_taken).then(|| arg.long(flag))
-    };
-    let action = |verb: &Verb| {
-        let mut options = verb.signature().options;
-        options.push(("--node", Some("NODE_NAME")));
-        let options = options.into_iter().filter_map(option);
-        Command::new(verb.action()).about(verb.about).args(options)
-    };
-    let nouns = nouns(&definition).into_iter().map(|noun| {
-        let verbs = Vocabulary::built_in().of_noun(noun);
-        Command::new(noun).subcommands(verbs.into_iter().map(action))
-    });
-    definition.subcommands(nouns)
+        Ok((command, matches))
+    }))
 }
 
-fn is_help(word: &str) -> bool {
-    matches!(word, "-h" | "--help")
+/// The first words of the commands. A subcommand of the application replaces all of ours that begin
+/// with its name.
+pub(super) fn nouns(definition: &Command) -> impl Iterator<Item = &'static Command> {
+    let nouns = BUILT_IN.iter().filter(|command| command.has_subcommands());
+    nouns.filter(|noun| definition.find_subcommand(noun.get_name()).is_none())
+}
+
+/// Adds the commands to the application's definition. Its own flags then reach no subcommand, where
+/// they could collide with ours.
+pub(crate) fn with_nouns(definition: Command) -> Command {
+    let program = definition.get_bin_name().unwrap_or_default().to_owned();
+    let with_program = |command: Command| {
+        let usage = format!("{program} {}", usage(&command));
+        command.override_usage(usage)
+    };
+    let nouns =
+        nouns(&definition).map(|noun| with_program(noun.clone()).mut_subcommands(with_program));
+    let nouns: Vec<Command> = nouns.collect();
+    let node = Arg::new(NODE).long("node").value_name("NODE_NAME");
+    let node = node.help("The member to ask [default: a node that runs on this machine]");
+    let definition = definition.mut_args(|arg| match arg.get_id().as_str() {
+        "data" => arg,
+        _ if has_flag(&arg, "node") => arg.long("own-node").alias(None).global(false),
+        _ => arg.global(false),
+    });
+    definition.arg(node.global(true)).subcommands(nouns)
 }

@@ -1,13 +1,9 @@
 //! Guards command lines against a silent change of meaning. A new flag or variable of ours yields
-//! to one that the application has, a retired variable is refused, and a node whose name looks like
-//! a command gets a warning.
+//! to one that the application has, and a retired variable is refused.
 
 use std::ffi::OsStr;
 
 use clap::{Arg, Command};
-
-use crate::app::language::verb::Verb;
-use crate::app::language::vocabulary::Vocabulary;
 
 /// An argument of ours yields to the application if its id is its flag with this prefix. Each new
 /// one needs such an id. If the application has a flag of that name, ours is called by its id.
@@ -60,31 +56,6 @@ pub(super) fn yield_to(mut arg: Arg, own: &[Arg]) -> Arg {
         arg = arg.long(id.clone());
     }
     arg
-}
-
-/// The warning for a node whose name looks like a command.
-pub(crate) fn name_warning(program: &str, name: &str, vocabulary: &Vocabulary) -> Option<String> {
-    let mut verbs = vocabulary.subcommands().chain(vocabulary.documented());
-    let is_meant = |verb: &&Verb| {
-        verb.dispatch_name() == name
-            || verb.supersedes.contains(&name)
-            || verb.synonyms.contains(&name)
-    };
-    let meant = match name {
-        "version" => "--version".to_owned(),
-        "serve" | "start" | "run" => "NODE_NAME".to_owned(),
-        "dev" => "--cluster 3".to_owned(),
-        "shell" | "attach" | "remsh" => "--remsh NODE_NAME".to_owned(),
-        noun if !vocabulary.of_noun(noun).is_empty() => format!("{noun} --help"),
-        _ => match verbs.find(is_meant)? {
-            verb if verb.noun().is_some() => verb.name.to_owned(),
-            verb => format!("--remsh NODE_NAME --eval {}", verb.name),
-        },
-    };
-    Some(format!(
-        "warning: this starts a node called '{name}'; did you mean '{program} {meant}'? \
-         The name {name}@HOST avoids this warning"
-    ))
 }
 
 /// The arguments that clap copies into each subcommand.

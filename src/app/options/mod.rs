@@ -8,11 +8,13 @@
 //! | `parser.rs` | parses the command line, together with the application's own flags |
 //! | `compat.rs` | retired variables, and names that the application has taken |
 //! | `admin.rs` | the shell's two-word commands, as subcommands |
+//! | `near_miss.rs` | the names of nodes that are mistyped commands |
 //! | `usage.rs` | the usage lines, and the texts of `-h` and `--help` |
 
 pub(crate) mod admin;
-pub(crate) mod compat;
+mod compat;
 pub(crate) mod http;
+mod near_miss;
 pub(crate) mod node;
 pub(crate) mod parser;
 #[cfg(test)]
@@ -175,7 +177,7 @@ pub struct Options {
 struct EndOfOptions {}
 
 // Subcommands that start no node. A doc comment would replace the description of the application.
-#[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
+#[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Task {
     /// Explain the options, or a command of the shell
     Help {
@@ -206,9 +208,9 @@ pub(crate) enum Task {
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
-    // clap must not know these commands, since their first word alone is the name of a node.
+    // `admin.rs` adds these to the definition, as far as the application has left their names.
     #[command(skip)]
-    Admin(AdminCommand),
+    Admin(Box<AdminCommand>),
 }
 
 /// The log level.

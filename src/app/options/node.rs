@@ -12,7 +12,6 @@ use clap::ValueEnum;
 
 use super::usage::{DISKS, FAILURES, LOAD, PROCESS};
 use super::values::{Delay, address, bytes, milliseconds, number};
-use crate::app::language::pasted::is_blank;
 use crate::app::process::executable;
 
 /// The only argument of a guardian process. Nodes spawn their guardians themselves.
@@ -110,7 +109,7 @@ pub(crate) struct NodeOptions {
 
     /// What to do when more nodes fail at once than the backups cover: continue with the remaining
     /// data (with disks, the actors of the missing nodes wait for them), or refuse all requests
-    /// until 'accept_loss'; takes effect once all nodes were started with it
+    /// until 'cluster accept-loss'; takes effect once all nodes were started with it
     #[arg(help_heading = FAILURES,
         long,
         value_name = "POLICY",
@@ -121,7 +120,7 @@ pub(crate) struct NodeOptions {
     pub(crate) on_possible_loss: LossPolicy,
 
     /// Give up on the disks of missing nodes after this time, so that actors stored only there
-    /// start afresh; for caches and sessions [default: wait for the nodes, or for 'forget']
+    /// start afresh; for caches and sessions [default: wait for the nodes, or for 'node forget']
     #[arg(help_heading = DISKS, long, value_name = "DURATION", env = "STATEKEEPER_GIVE_UP_AFTER", hide_env_values = true,
         value_parser = |text: &str| milliseconds(text, 0..=u64::MAX))]
     pub(crate) give_up_after: Option<u64>,
@@ -218,7 +217,7 @@ pub(crate) struct NodeOptions {
     pub(crate) reserve_for_failover: bool,
 
     /// How long the membership must be stable before busy actors move, to their callers or to nodes
-    /// with less load; never: they move only on the command 'rebalance', and this takes effect if
+    /// with less load; never: they move only on the command 'cluster rebalance', and this takes effect if
     /// any node was started with it. A bare number is seconds [default: 30s]
     #[arg(help_heading = LOAD,
         long,
@@ -303,7 +302,7 @@ impl NodeOptions {
     pub(super) fn config(&self, name: &str, release: &str) -> Config {
         let mut config = Config::new(name);
         config.listen = self.listen;
-        let list = self.connect.iter().map(|peer| peer.trim_matches(is_blank));
+        let list = self.connect.iter().map(|peer| peer.trim());
         let list = list.filter(|peer| !peer.is_empty());
         config.connect = list.map(str::to_owned).collect();
         config.data.clone_from(&self.data);

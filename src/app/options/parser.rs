@@ -1,15 +1,17 @@
 //! Parses the command line of an application: our options, and its own flags.
 
 use std::ffi::{OsStr, OsString};
+use std::fmt::Display;
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches};
 
-use super::admin::{AdminCommand, misspelt_command, take_option};
+use super::admin;
 use super::compat::{globals, retired_variable_error, yield_to};
-use super::usage::{TASK_USAGES, short_program, usage, with_after_help};
+use super::near_miss::{meant_arguments, meant_noun};
+use super::usage::{TASK_USAGES, program, short_program, usage, with_after_help};
 use super::{Options, Task};
-use crate::app::language::pasted;
+use crate::node::admin::language::vocabulary::Vocabulary;
 
 /// The version of this crate, for an application that names none of its own.
 const VERSION: &str = concat!("with statekeeper ", env!("CARGO_PKG_VERSION"));
@@ -20,8 +22,6 @@ pub(crate) struct CommandLine {
     pub(crate) definition: Command,
     /// The first word is the binary's name.
     words: Vec<OsString>,
-    /// The words with their typographic dashes and quotes, which a key may have.
-    raw_words: Vec<OsString>,
     /// Why the environment allows no node to start.
     environment_error: Option<String>,
 }
@@ -29,22 +29,10 @@ pub(crate) struct CommandLine {
 impl CommandLine {
     /// `command` is the application's definition, which contains [`Options`].
     pub(crate) fn new(command: Command, words: impl IntoIterator<Item = OsString>) -> Self {
-        let shorts = Vec::from_iter(command.get_arguments().filter_map(Arg::get_short));
-        // `-p80` and `-vv` are short flags of the application, not long ones with a single dash.
-        let is_short = |word: &OsString| {
-            let flags = word.to_str().and_then(|word| word.strip_prefix('-'));
-            flags.is_some_and(|flags| flags.starts_with(&shorts[..]))
-        };
-        let raw_words = Vec::from_iter(words);
-        let words = raw_words.iter().cloned().map(|word| match is_short(&word) {
-            true => word,
-            false => pasted::argument(word),
-        });
         let definition = definition(command);
         let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         Self {
-            words: words.collect(),
-            raw_words,
+            words: words.into_iter().collect(),
             environment_error: retired_variable_error(&definition, is_set),
             definition: definition.mut_args(without_empty_variable),
         }
@@ -67,58 +55,82 @@ impl CommandLine {
     /// # Errors
     /// clap's error. A request for help is an error, too.
     pub(crate) fn parse(&self) -> Result<(Options, ArgMatches), clap::Error> {
-        // clap comes first, so that the application's own positional arguments win.
-        let (options, matches) = self
-            .parse_words(&self.words)
-            .or_else(|error| self.parse_admin_command().unwrap_or(Err(error)))
-            .map_err(|error| self.with_suggestion(error))?;
-        if let Some(why) = &self.environment_error
-            && options.starts_node()
+        if !self.names_peers()
+            && let Some(parsed) = admin::parse(&self.definition, &self.words)
         {
-            let kind = ErrorKind::UnknownArgument;
-            return Err(self.definition.clone().error(kind, why));
+            let (command, matches) = parsed?;
+            let mut options = Options::from_arg_matches(&matches)?;
+            options.task = Some(Task::Admin(Box::new(command)));
+            return self.check(&options).map(|()| (options, matches));
         }
-        Ok((options, matches))
+        let parsed = self.parse_words(&self.words);
+        parsed.map_err(|error| self.with_suggestion(error))
     }
 
-    /// Adds the two-word command that was probably meant to the first line of `error`.
-    fn with_suggestion(&self, error: clap::Error) -> clap::Error {
-        let meant = misspelt_command(self.arguments(), &self.definition);
-        let text = error.to_string();
-        let why = text
-            .lines()
-            .next()
-            .and_then(|line| line.strip_prefix("error: "));
-        let Some((why, meant)) = why.zip(meant) else {
-            return error;
+    /// Refuses to start a node whose name is probably a mistyped command.
+    pub(crate) fn check_node_name(
+        &self,
+        options: &Options,
+        vocabulary: &Vocabulary,
+    ) -> Result<(), clap::Error> {
+        let Some(name) = options.name.as_ref().filter(|_| !self.names_peers()) else {
+            return Ok(());
         };
-        let why = format!("{why}; did you mean '{meant}'?");
-        self.definition.clone().error(error.kind(), why)
+        let Some(meant) = meant_arguments(name, &self.definition, vocabulary) else {
+            return Ok(());
+        };
+        let why = format!(
+            "no node was started: did you mean '{} {meant}'? To start a node called {name}, type {name}@HOST",
+            program()
+        );
+        Err(self.error(ErrorKind::InvalidValue, why))
     }
 
-    /// Parses a line with a two-word command. None if the line has none.
-    fn parse_admin_command(&self) -> Option<Result<(Options, ArgMatches), clap::Error>> {
-        let mut words = self.raw_words.clone();
-        let node = take_option(&mut words, "--node");
-        let data = take_option(&mut words, "--data");
-        (1..words.len()).find_map(|at| {
-            let mut command = AdminCommand::of(&words[at..], &self.definition)?;
-            command.node = node.as_ref().map(|node| node.display().to_string());
-            // clap does not know these commands. Parse the line with `status` in their place, and
-            // then swap the task.
-            let mut line = words[..at].to_vec();
-            line.push("status".into());
-            line.extend(data.iter().flat_map(|dir| ["--data".into(), dir.clone()]));
-            match self.parse_words(&line) {
-                Ok((mut options, matches)) => {
-                    let replaced = options.task.replace(Task::Admin(command));
-                    matches!(replaced, Some(Task::Status { node: None, .. }))
-                        .then_some(Ok((options, matches)))
-                }
-                // A later word may be the value of an option, and no command.
-                Err(error) => (at == 1).then_some(Err(error)),
-            }
-        })
+    /// Whether the arguments have a flag that only a node needs. Its name may then be any word.
+    fn names_peers(&self) -> bool {
+        let words = self.arguments().iter().take_while(|word| *word != "--");
+        let mut flags = words.filter_map(|word| word.to_str()?.split('=').next());
+        flags.any(|flag| matches!(flag, "--listen" | "--connect"))
+    }
+
+    /// Names the command that was probably meant, if the first word is nearly a noun.
+    fn with_suggestion(&self, error: clap::Error) -> clap::Error {
+        let words: Vec<_> = self
+            .arguments()
+            .iter()
+            .map(|word| word.to_string_lossy())
+            .collect();
+        if let [first, action, ..] = &words[..]
+            && let Some(noun) = meant_noun(first, &self.definition)
+            && Vocabulary::default()
+                .help(&format!("{noun} {action}"))
+                .is_ok()
+            && !action.starts_with('-')
+            && noun != first
+        {
+            let why = format!("'{first}' is not a command; did you mean '{noun} {action}'?");
+            return self.error(error.kind(), why);
+        }
+        error
+    }
+
+    /// Checks the rules that clap cannot express.
+    fn check(&self, options: &Options) -> Result<(), clap::Error> {
+        if let Some((kind, why)) = contradiction(options) {
+            return Err(self.error(kind, why));
+        }
+        match self
+            .environment_error
+            .as_ref()
+            .filter(|_| options.starts_node())
+        {
+            Some(why) => Err(self.error(ErrorKind::UnknownArgument, why)),
+            None => self.check_node_name(options, &Vocabulary::default()),
+        }
+    }
+
+    fn error(&self, kind: ErrorKind, why: impl Display) -> clap::Error {
+        self.definition.clone().error(kind, why)
     }
 
     fn parse_words(&self, words: &[OsString]) -> Result<(Options, ArgMatches), clap::Error> {
@@ -133,9 +145,7 @@ impl CommandLine {
             _ => Err(error),
         })?;
         let options = Options::from_arg_matches(&matches)?;
-        if let Some((kind, why)) = contradiction(&options) {
-            return Err(self.definition.clone().error(kind, why));
-        }
+        self.check(&options)?;
         if options.starts_node() {
             self.definition.clone().try_get_matches_from(words)?;
         }
@@ -143,7 +153,7 @@ impl CommandLine {
     }
 }
 
-/// Checks the rules between options that clap cannot express.
+/// The rule between options that these break, if any.
 fn contradiction(options: &Options) -> Option<(ErrorKind, &'static str)> {
     let has_other_job = options.starts_node()
         || options.remsh.is_some()

@@ -1,11 +1,12 @@
 //! Command lines, with and without the flags of an application.
 
 use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
 
 use crate::config::{Config, Millis};
 use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches, Parser};
 
-use super::admin::{AdminCommand, with_completions};
+use super::admin::with_nouns;
 use super::compat::{NEW_FLAG_PREFIX, retired_variable_error};
 use super::parser::CommandLine;
 use super::usage::error_text;
@@ -40,21 +41,20 @@ fn the_definition_is_consistent() {
 
 #[test]
 fn a_command_in_the_place_of_a_name_starts_no_node() {
-    let status = |node: Option<&str>| Task::Status {
-        node: node.map(Into::into),
-        is_json: false,
-    };
     let task = |line| parse(line).unwrap().task;
-    assert_eq!(task("status"), Some(status(None)));
-    assert_eq!(task("status a"), Some(status(Some("a"))));
-    assert_eq!(task("status help"), Some(status(Some("help"))));
-    assert_eq!(task("help"), Some(Task::Help { command: vec![] }));
+    let asked = |line| match task(line) {
+        Some(Task::Status { node, .. }) => node,
+        other => panic!("{line}: {other:?}"),
+    };
+    assert_eq!(asked("status"), None);
+    assert_eq!(asked("status help").unwrap(), "help");
+    assert!(matches!(task("help"), Some(Task::Help { .. })));
     let data_dir = |line| parse(line).unwrap().node.data;
     assert_eq!(data_dir("status --data /x"), Some("/x".into()));
     assert_eq!(data_dir("--data /x status a"), Some("/x".into()));
     assert!(error_text(parse("replay").unwrap_err()).contains("FILE"));
-    assert_eq!(task("help@host"), None);
-    assert_eq!(task("a --connect help,status"), None);
+    assert!(task("help@host").is_none());
+    assert!(task("a --connect help,status").is_none());
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn a_required_flag_of_the_application_is_required_only_to_start_a_node() {
 
 #[test]
 fn the_flags_of_the_application_are_separate_from_ours() {
-    let (options, matches) = read::<Own>("a --key k -nann -connect b").unwrap();
+    let (options, matches) = read::<Own>("a --key k -nann --connect b").unwrap();
     let own = Own::from_arg_matches(&matches).unwrap();
     assert_eq!((&*own.key, own.name.as_deref()), ("k", Some("ann")));
     assert_eq!(
@@ -217,26 +217,81 @@ fn a_duration_with_a_unit_equals_the_bare_number() {
 
 #[test]
 fn a_two_word_command_takes_its_node_and_data_anywhere() {
-    let wanted = Task::Admin(AdminCommand {
-        name: "job list".into(),
-        arguments: vec!["--json".into()],
-        node: Some("node".into()),
-    });
     for line in [
         "job list --json --node node --data job",
         "--data job --node=node job list --json",
         "--zone node job --data=job list --node node --json",
     ] {
         let (options, _) = read::<Own>(line).unwrap();
-        assert_eq!(options.task.as_ref(), Some(&wanted), "{line}");
+        let Some(Task::Admin(given)) = options.task else {
+            panic!("{line}");
+        };
+        assert_eq!(
+            (&*given.line, given.node.as_deref()),
+            ("job list --json", Some("node"))
+        );
         assert_eq!(options.node.data, Some("job".into()));
-    }
-    for line in ["job", "job --connect list", "--zone node job"] {
-        assert_eq!(parse(line).unwrap().name.unwrap(), "job");
     }
     for line in ["a job list", "--remsh a job list", "status job list"] {
         assert!(parse(line).is_err(), "{line}");
     }
+}
+
+#[test]
+fn a_near_miss_of_a_command_starts_no_node() {
+    for (line, meant) in [
+        ("stauts", " status'"),
+        ("Status --no-disk", " status'"),
+        ("hlep", " help'"),
+        ("version", " --version'"),
+        ("job", " job --help'"),
+        ("--zone a node", " node --help'"),
+        ("alarms", " alarm --help'"),
+        ("bakup", " backup --help'"),
+        ("top", " actor top'"),
+        ("restore", " backup restore'"),
+        ("wait_safe", " --eval wait_safe'"),
+        ("clsuter status", "did you mean 'cluster status'?"),
+        ("jobs list", "did you mean 'job list'?"),
+    ] {
+        let text = error_text(parse(line).unwrap_err());
+        assert!(text.contains(meant), "{line}: {text}");
+    }
+    for line in [
+        "node1",
+        "bob",
+        "counter",
+        "job@host",
+        "node --connect a",
+        "relay --listen=0.0.0.0:1",
+    ] {
+        assert!(parse(line).unwrap().starts_node(), "{line}");
+    }
+}
+
+#[test]
+fn a_mistyped_option_is_no_argument() {
+    for line in [
+        "actor list note -json",
+        "actor list note —json",
+        "backup create -full",
+    ] {
+        let text = error_text(parse(line).unwrap_err());
+        assert!(text.contains("is no option; type '--"), "{text}");
+    }
+    assert!(parse("actor list note -- -json").is_ok() && parse("actor read note -5").is_ok());
+    let latin1 = OsString::from_vec(b"caf\xe9".into());
+    let words = [
+        "start.sh".into(),
+        "actor".into(),
+        "read".into(),
+        "note".into(),
+        latin1,
+    ];
+    let error = CommandLine::new(Options::command(), words)
+        .parse()
+        .unwrap_err();
+    assert!(error_text(error).contains("UTF-8"));
 }
 
 #[test]
@@ -252,7 +307,7 @@ fn the_names_of_the_application_win_over_new_ones() {
         .subcommand(Command::new("job").subcommand(Command::new("list")));
     let line = |words: &str| CommandLine::new(command.clone(), words.split(' ').map(Into::into));
     let definition = line("app").definition;
-    with_completions(definition.clone()).debug_assert();
+    with_nouns(definition.clone()).debug_assert();
     let variable = |id: &str| {
         let mut args = definition.get_arguments();
         args.find(|arg| arg.get_id() == id).unwrap().get_env()
@@ -264,7 +319,11 @@ fn the_names_of_the_application_win_over_new_ones() {
     let (options, own) = parse("app a --http-requests x --statekeeper-http-requests 7");
     assert_eq!(own.get_one::<String>("http-requests").unwrap(), "x");
     assert_eq!(options.http.requests_max, Some(7));
-    assert_eq!(parse("app actor top").0.name.unwrap(), "actor");
+    assert!(matches!(
+        parse("app actor top --json --node a").0.task,
+        Some(Task::Admin(_))
+    ));
+    assert_eq!(parse("app a actor").0.name.unwrap(), "a");
     assert_eq!(parse("app job list").1.subcommand_name(), Some("job"));
     assert!(line("app job run a b c").parse().is_err());
 }

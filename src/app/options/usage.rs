@@ -5,9 +5,7 @@ use clap::Command;
 use clap::error::{ContextKind, ErrorKind};
 
 use super::admin::nouns;
-use crate::app::language::render;
-use crate::app::language::verb::Verb;
-use crate::app::language::vocabulary::Vocabulary;
+use crate::node::admin::language::definition::{actions, listing};
 
 /// The exit code for bad arguments, as in the Erlang original (EX_DATAERR of sysexits.h).
 pub(crate) const BAD_ARGUMENTS: u8 = 65;
@@ -49,7 +47,7 @@ Common options of a node ('--help' explains all):
   --data DIR             The data directory";
 
 /// The options that each two-word command has on the command line.
-pub(crate) const ADMIN_OPTIONS: &str = "\
+const ADMIN_OPTIONS: &str = "\
 The node to ask:
   --node NODE_NAME  any member [default: a node that runs on this machine]
   --data DIR        the data directory of the nodes on this machine";
@@ -102,7 +100,7 @@ const EXAMPLES: [(&str, &str); 11] = [
 const AFTER_HELP: &str = "\
 The shell's commands: type 'help' in it. Without --log, RUST_LOG filters the log, for example RUST_LOG=statekeeper=debug.
 A DURATION has a unit, as in 500ms, 3s, 2m or 1h. A bare number is milliseconds, unless noted.
-A single word names a node, except for help, status, completions and replay. NAME@HOST always does.
+A single word names a node, unless it is a command or nearly one. NAME@HOST always names a node.
 Exit codes: 0 done; 1 the node could not start or hand over, does not serve, or a command failed; 65 bad arguments.";
 
 /// The binary's name as the user invoked it.
@@ -117,15 +115,6 @@ pub(crate) fn short_program() -> String {
     let program = program();
     let name = program.rsplit('/').next();
     name.unwrap_or_default().to_owned()
-}
-
-/// A shell's answer to a command that only the command line has.
-pub(crate) fn not_in_shell(command: &str) -> String {
-    let program = program();
-    render::error(&format!(
-        "nothing was done: this command runs in a process of its own; in another terminal, see \
-         '{program} {command} --help'"
-    ))
 }
 
 /// The name of `start.sh`, if that started the binary.
@@ -149,12 +138,9 @@ pub(super) fn with_after_help(command: Command) -> Command {
     let long = command.get_after_long_help().or(short);
     let [short, long] =
         [short, long].map(|own| own.map_or_else(String::new, |own| format!("{own}\n\n")));
-    let nouns = nouns(&command);
-    let verbs = Vocabulary::built_in().subcommands();
-    let verbs = verbs.filter(|verb| verb.noun().is_some_and(|noun| nouns.contains(&noun)));
-    let commands = render::grouped(verbs).join("\n");
+    let commands = listing(nouns(&command)).join("\n");
     let title = "Commands for a running cluster (begin with 'cluster status'; each has --help):";
-    let summary = summary(&nouns);
+    let summary = summary(&command);
     let examples = examples();
     command
         .after_help(format!("{short}{COMMON_OPTIONS}\n\n{title}\n{summary}"))
@@ -164,12 +150,10 @@ pub(super) fn with_after_help(command: Command) -> Command {
 }
 
 /// The names of the commands in few lines, as in `job list|run`.
-fn summary(nouns: &[&str]) -> String {
+fn summary(definition: &Command) -> String {
     let mut lines: Vec<String> = Vec::new();
-    for noun in nouns {
-        let verbs = Vocabulary::built_in().of_noun(noun);
-        let actions = Vec::from_iter(verbs.into_iter().map(Verb::action));
-        let entry = format!("{noun} {}", actions.join("|"));
+    for noun in nouns(definition) {
+        let entry = format!("{} {}", noun.get_name(), actions(noun));
         match lines.last_mut() {
             Some(line) if line.len() + entry.len() + 2 <= COLUMNS => *line += &format!(", {entry}"),
             _ => lines.push(format!("  {entry}")),

@@ -11,7 +11,8 @@ use std::{env, fs};
 
 use nix::sys::signal::Signal;
 
-use super::{executable, job};
+use super::executable;
+use crate::host::job;
 
 /// The options of glibc and of mimalloc. A variable that is already set stays.
 const OPTIONS: [(&str, &str); 2] = [

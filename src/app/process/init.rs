@@ -22,8 +22,9 @@ use rustix::process::{WaitOptions, wait};
 use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::time::timeout;
 
-use super::signals::KILLED;
-use super::{executable, job};
+use super::executable;
+use crate::host::job;
+use crate::host::signals::KILLED;
 
 /// The variable that tells a node that its parent is this init process.
 const IS_CHILD: &str = "STATEKEEPER_HAS_INIT";

@@ -85,7 +85,7 @@ fn send_notice(notice: SystemdNotice) {
 
 /// The view in one line, without the cluster id and the epoch.
 fn status(view: &ViewInfo) -> String {
-    let mut text = String::new();
-    view.write_state(&mut text).expect("a string takes all");
-    text.replace('\n', "; ")
+    [view.member_lines(), view.state_lines()]
+        .concat()
+        .join("; ")
 }

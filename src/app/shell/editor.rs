@@ -11,7 +11,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use crate::admin::Question;
 use anyhow::{Context as _, Result};
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::{ReadlineError, Signal};
@@ -27,12 +26,13 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::app::language::complete::last_word;
 use crate::app::log::Log;
-use crate::app::process::job;
 use crate::app::shell::input::Input;
 use crate::app::shell::screen::Screen;
-use crate::app::target::ShellTarget;
+use crate::host::job;
+use crate::node::admin::language::complete::last_word;
+use crate::node::admin::requests::{Reply, Request};
+use crate::node::admin::target::ShellTarget;
 
 /// How many lines the history keeps.
 const HISTORY_MAX: usize = 1_000;
@@ -260,16 +260,13 @@ impl Completer for EditorHooks {
         _: &Context<'_>,
     ) -> rustyline::Result<(usize, Vec<Pair>)> {
         let line = &line[..position];
-        let question = Question::Complete {
-            line: line.to_owned(),
-        };
-        let found = async { timeout(TAB_MAX, self.target.ask(question)).await };
+        let request = Request::Complete(line.to_owned());
+        let response = async { timeout(TAB_MAX, self.target.ask(request)).await };
         // Without an answer there are no completions. The command itself will show the error.
-        let found = self.runtime.block_on(found).unwrap_or(Ok(Vec::new()));
-        let mut found = found.unwrap_or_default();
-        if let [only] = found.as_mut_slice()
-            && !only.ends_with(['(', '\'', '"'])
-        {
+        let Ok(Ok(Reply::Complete(mut found))) = self.runtime.block_on(response) else {
+            return Ok((position, Vec::new()));
+        };
+        if let [only] = found.as_mut_slice() {
             only.push(' ');
         }
         let pair = |text: String| Pair {

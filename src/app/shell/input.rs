@@ -7,7 +7,6 @@ use std::thread;
 
 use tokio::sync::mpsc;
 
-use crate::app::language::pasted::is_blank;
 use crate::util::text::TextDecoder;
 
 /// The line length limit, in bytes: longer than any sensible command, and short enough to buffer.
@@ -57,7 +56,8 @@ pub(crate) fn lines() -> mpsc::Receiver<Input> {
 fn separate(input: Input) -> Vec<Input> {
     match input {
         Input::Line(text) => {
-            let lines = text.trim_end_matches(['\r', '\n']).split('\r');
+            // Some editors of Windows end a file with Ctrl-Z.
+            let lines = text.trim_end_matches(['\r', '\n', '\u{1a}']).split('\r');
             lines.map(|line| Input::Line(line.to_owned())).collect()
         }
         other => vec![other],
@@ -112,7 +112,7 @@ fn read_line(input: &mut impl BufRead) -> Input {
     }
     match String::from_utf8(line) {
         // UTF-16 without a byte-order mark looks like this.
-        Ok(line) if line.trim_matches(is_blank).contains('\0') => {
+        Ok(line) if line.trim_matches(char::is_control).contains('\0') => {
             Input::Bad("the line has zero bytes; save the script as UTF-8".to_owned())
         }
         Ok(line) => Input::Line(line),

@@ -10,53 +10,40 @@
 //! | --- | --- |
 //! | `editor.rs` | line editing in a terminal |
 //! | `input.rs` | reads a script from standard input |
-//! | `execute.rs` | executes a command, on the node's side |
-//! | `compat.rs` | falls back to the alias of a command |
-//! | `output.rs` | prints results, errors and warnings |
-//! | `views/` | the commands that show the whole cluster |
-//! | `files.rs` | `export` and `import`, whose file is on the shell's side |
+//! | `screen.rs` | prints the log above the line that is being edited |
+//! | `execute.rs` | executes one line |
 
-mod compat;
 pub(crate) mod editor;
-pub(crate) mod execute;
-mod files;
+mod execute;
 mod input;
-mod output;
 mod screen;
-pub(crate) mod views;
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 
-use crate::admin::{Answer, Question};
-use crate::export::FOR_THE_SHELL;
 use anyhow::Result;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::RwLock;
 
-pub(crate) use self::output::{print, print_answer, print_error, warn};
-use crate::app::language::builtin::STOP_WARNING;
-use crate::app::language::command::{ParseError, ShellCommand};
-use crate::app::language::pasted::is_blank;
-use crate::app::language::render;
-use crate::app::language::vocabulary::Vocabulary;
+use self::editor::Editor;
+pub(crate) use self::execute::answer;
+use self::execute::{ExitCommand, LineOutcome, LineSource, outcome, stopped};
+use self::input::{Input, lines};
 use crate::app::log::Log;
-use crate::app::process::job;
-use crate::app::process::signals::{Received, Signals};
-use crate::app::shell::editor::Editor;
-use crate::app::shell::input::{Input, lines};
-use crate::app::target::ShellTarget;
+use crate::host::job;
+use crate::host::signals::{Received, Signals};
+use crate::node::admin::Answer;
+use crate::node::admin::commands::Command;
+use crate::node::admin::error::AdminError;
+use crate::node::admin::target::ShellTarget;
+use crate::node::admin::text::output::{print, print_error, unless_closed};
 
 /// The text for a user who has stopped waiting for an answer.
 const INTERRUPTED: &str = "no longer waited for: the outcome is unknown; 'actor show' tells more";
 /// The concurrency limit of `--concurrent`.
 const IN_FLIGHT_MAX: usize = 64;
-
-/// Each `stop_all` holds this until it has its answer. A process has one shell.
-static STOP_ALL: RwLock<()> = RwLock::const_new(());
 
 /// How the shell ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -85,28 +72,6 @@ impl ShellExit {
             failed: self.failed,
         }
     }
-}
-
-/// The result of a line.
-struct LineOutcome {
-    answer: Answer,
-    /// Set if the shell ends with this line.
-    last: Option<ExitCommand>,
-}
-
-/// Where a line comes from.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum LineSource {
-    ByPerson,
-    InScript,
-    AsArgument,
-}
-
-/// A command that ends the shell.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum ExitCommand {
-    Quit,
-    Leave,
 }
 
 /// Whether the process has no interactive input: standard input is /dev/null, which Rust also opens
@@ -165,43 +130,30 @@ pub(crate) async fn run(
     Ok(ended)
 }
 
-/// Waits until the node has stopped, and no `stop_all` lacks its answer. Both wait for the same
-/// event, and either may learn of it first.
-async fn stopped(target: &ShellTarget) {
-    target.stopped().await;
-    drop(STOP_ALL.write().await);
+/// Executes the one line of a process. `command` is its meaning, if that is known already. Returns
+/// whether it has succeeded.
+pub(crate) async fn run_one(target: &ShellTarget, line: &str, command: Option<Command>) -> bool {
+    let outcome = match command {
+        Some(_) => execute::run(target, line, command, LineSource::AsArgument).await,
+        None => outcome(target, line, LineSource::AsArgument).await,
+    };
+    let is_lost = print_answer(&outcome.answer).is_err_and(is_failure);
+    outcome.answer.is_ok() && !outcome.shows_outage && !is_lost
 }
 
-/// Executes one line, as in a script. Returns whether it failed.
-pub(crate) async fn run_one(target: &ShellTarget, line: &str) -> bool {
-    let name = dispatch_name(&parse(line));
-    // An export must remove its partial file. Any other command just ends with the process.
-    let is_export = name == "export";
-    let signal = async {
-        match is_export.then(Signals::new) {
-            Some(Ok(mut signals)) => signals.any().await,
-            _ => std::future::pending().await,
-        }
-    };
-    let answer = tokio::select! {
-        biased;
-        signal = signal => std::process::exit(signal.code()),
-        outcome = outcome(target, line, LineSource::AsArgument) => outcome.answer,
-    };
-    let written = print_answer(&answer);
-    let is_outage = name == "cluster status" && answer.as_deref().is_ok_and(views::shows_outage);
-    answer.is_err() || is_outage || written.is_err_and(|error| is_failure(&error))
-}
-
-/// Whether a write error is a failure of the shell, and if so reports it. A pipe closed by the
-/// reader, as by `head`, is not a failure.
-fn is_failure(error: &io::Error) -> bool {
-    let missed = error.kind() != io::ErrorKind::BrokenPipe;
-    if missed {
-        let why = format!("an answer could not be written: {error}");
-        let _ = print_answer(&Err(render::error(&why)));
+/// Writes a result for a script: output to standard output, errors to standard error.
+pub(crate) fn print_answer(answer: &Answer) -> io::Result<()> {
+    match answer {
+        Ok(lines) => return print(lines),
+        Err(line) => print_error(line),
     }
-    missed
+    Ok(())
+}
+
+/// Whether a write error is a failure of the shell, and if so reports it.
+fn is_failure(error: io::Error) -> bool {
+    let reported = unless_closed(error).map_err(|why| print_error(&AdminError::new(why).line()));
+    reported.is_err()
 }
 
 /// Executes the lines of a script sequentially. An error names the line that failed.
@@ -215,15 +167,12 @@ async fn run_lines(target: &ShellTarget, signals: &mut Signals) -> ShellExit {
             _ = signals.any() => return ended,
         };
         number += 1;
-        let LineOutcome { answer, last } = match input {
+        let LineOutcome { answer, last, .. } = match input {
             Input::Line(line) => tokio::select! {
                 outcome = outcome(target, &line, LineSource::InScript) => outcome,
                 _ = signals.any() => return ended,
             },
-            Input::Bad(why) => LineOutcome {
-                answer: Err(render::error(&why)),
-                last: None,
-            },
+            Input::Bad(why) => LineOutcome::from(Err(why.into())),
             Input::Cancelled { .. } => continue,
             Input::End => return ended,
         };
@@ -231,7 +180,7 @@ async fn run_lines(target: &ShellTarget, signals: &mut Signals) -> ShellExit {
         let answer = answer.map_err(|error| format!("{error} (line {number})"));
         ended.failed |= answer.is_err();
         if let Err(error) = print_answer(&answer) {
-            ended.failed |= is_failure(&error);
+            ended.failed |= is_failure(error);
             return ended;
         }
         if let Some(last) = last {
@@ -252,10 +201,10 @@ async fn run_concurrently(target: &ShellTarget, signals: &mut Signals) -> ShellE
             return ending;
         }
         let input = tokio::select! {
-            Some((number, LineOutcome { answer, last })) = in_flight.next() => {
+            Some((number, LineOutcome { answer, last, .. })) = in_flight.next() => {
                 if let Some(last) = last {
                     ending = Some(ShellExit::SILENT.after(last));
-                } else if print(&render::numbered(number, &answer)).is_err() {
+                } else if print(&numbered(number, &answer)).is_err() {
                     return ShellExit::SILENT;
                 }
                 continue;
@@ -271,8 +220,8 @@ async fn run_concurrently(target: &ShellTarget, signals: &mut Signals) -> ShellE
                 });
             }
             Input::Bad(why) => {
-                let answer = Err(render::error(&why));
-                if print(&render::numbered(number, &answer)).is_err() {
+                let answer = Err(AdminError::new(why).line());
+                if print(&numbered(number, &answer)).is_err() {
                     return ShellExit::SILENT;
                 }
             }
@@ -297,7 +246,7 @@ async fn run_editor(target: &ShellTarget, editor: &mut Editor, signals: &mut Sig
         let text = match input {
             Input::Line(text) => text,
             Input::Bad(why) => {
-                if print(&[render::error(&why)]).is_err() {
+                if print(&[AdminError::new(why).line()]).is_err() {
                     return ShellExit::SILENT;
                 }
                 continue;
@@ -339,94 +288,33 @@ async fn run_editor(target: &ShellTarget, editor: &mut Editor, signals: &mut Sig
 /// Reports that the shell has stopped waiting for the result. Starts a new line first, since the
 /// terminal has printed `^C`.
 fn report_interrupt() -> io::Result<()> {
-    print(&[String::new(), render::error(&INTERRUPTED)])
+    print(&[String::new(), AdminError::new(INTERRUPTED).line()])
 }
 
-/// Executes a line. The node leaves an export or an import to the shell, which has the file.
-async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOutcome {
-    let LineOutcome { answer, last } = outcome_on_node(target, line, typed).await;
-    if !answer.as_ref().is_err_and(|error| error == FOR_THE_SHELL) {
-        return LineOutcome { answer, last };
-    }
-    let answer = match parse(line) {
-        Ok(Some(command)) if command.dispatch_name == "import" => {
-            files::import(target, &command, typed == LineSource::AsArgument).await
-        }
-        Ok(Some(command)) if command.dispatch_name == "export" => {
-            files::export(target, &command).await
-        }
-        Err(failure) => Err(render::error(&failure)),
-        Ok(_) => answer,
+/// Formats the result of input line `number`, for results that arrive out of order. There is always
+/// a last line, and it has a different separator.
+fn numbered(number: u64, answer: &Answer) -> Vec<String> {
+    let lines = match answer {
+        Ok(lines) if lines.is_empty() => vec![""],
+        Ok(lines) => lines.iter().map(String::as_str).collect(),
+        Err(text) => text.split('\n').collect(),
     };
-    LineOutcome { answer, last }
+    let mark = |at| if at + 1 == lines.len() { ':' } else { '-' };
+    let marked = lines.iter().enumerate();
+    marked
+        .map(|(at, line)| format!("{number}{} {line}", mark(at)))
+        .collect()
 }
 
-/// Executes a line on the node. `quit` and `leave` also end the shell; the node of this process
-/// leaves after that.
-async fn outcome_on_node(target: &ShellTarget, line: &str, typed: LineSource) -> LineOutcome {
-    let person = typed == LineSource::ByPerson;
-    let command = parse(line);
-    // Match `name`, since `node leave` may be the application's command. Ours comes back here as
-    // `leave`.
-    let last = match &command {
-        Ok(Some(command)) if command.name == "quit" => Some(ExitCommand::Quit),
-        Ok(Some(command)) if command.name == "leave" => Some(ExitCommand::Leave),
-        _ => None,
-    };
-    if let (ShellTarget::Local(node, _), Ok(Some(command))) = (target, &command)
-        && last == Some(ExitCommand::Leave)
-        && let Err(refusal) = execute::check_leave(node, command)
-    {
-        let answer = Err(refusal);
-        return LineOutcome { answer, last: None };
-    }
-    if last == Some(ExitCommand::Quit) || last.is_some() && matches!(target, ShellTarget::Local(..))
-    {
-        let answer = Ok(Vec::new());
-        return LineOutcome { answer, last };
-    }
-    let unanswered = match dispatch_name(&command) {
-        "stop_all" => Some(STOP_ALL.read().await),
-        _ => None,
-    };
-    // The node may belong to another application, whose parser does not skip a byte-order mark.
-    let line = line.trim_matches(is_blank);
-    let ask = |line: &str| {
-        let line = line.to_owned();
-        target.ask(Question::Run { line, person })
-    };
-    let answer = ask(line).await;
-    drop(unanswered);
-    if let (Ok(Some(command)), Err(error)) = (&command, &answer)
-        && let Some(verb) = Vocabulary::built_in().named(command.name)
-        && compat::needs_alias(verb, error)
-    {
-        if let Some(line) = compat::with_alias(verb, line) {
-            return Box::pin(outcome_on_node(target, &line, typed)).await;
-        }
-        let answer = Err(compat::lacks(target.name(), verb));
-        return LineOutcome { answer, last };
-    }
-    // The node logs this warning, and its own shell shares standard error with that log.
-    let is_attached = matches!(target, ShellTarget::Remote(_));
-    if is_attached && dispatch_name(&command) == "wait_safe" && answer.is_ok() {
-        for warning in ask(STOP_WARNING).await.unwrap_or_default() {
-            warn(&warning);
-        }
-    }
-    let last = last.filter(|_| answer.is_ok());
-    LineOutcome { answer, last }
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Parses a line as far as the shell itself acts on it. Only the node knows all its commands.
-fn parse(line: &str) -> Result<Option<ShellCommand>, ParseError> {
-    Vocabulary::built_in().parse(line)
-}
-
-fn dispatch_name(command: &Result<Option<ShellCommand>, ParseError>) -> &'static str {
-    command
-        .iter()
-        .flatten()
-        .next()
-        .map_or("", |command| command.dispatch_name)
+    #[test]
+    fn a_numbered_answer_shows_its_end() {
+        let lines = ["a", "b"].map(String::from).to_vec();
+        assert_eq!(numbered(7, &Ok(lines)), ["7- a", "7: b"]);
+        assert_eq!(numbered(7, &Err("error: c".into())), ["7: error: c"]);
+        assert_eq!(numbered(7, &Ok(Vec::new())), ["7: "]);
+    }
 }

@@ -42,6 +42,7 @@ const DEMO: Demo = Demo {
         format!("rpc:call('{node}', interface, reward_player, [<<\"player1\">>, 5])")
     },
     create_command: |player| format!("reward_player {} 0", quoted(player)),
+    translate: shell::erlang_lines::translate,
 };
 
 fn main() -> ExitCode {
@@ -54,7 +55,7 @@ fn main() -> ExitCode {
             .crash_files()
             .demo(DEMO)
             .configure_erlang(erlang::expose)
-            .commands(shell::VERBS, shell::execute);
+            .commands(shell::PlayerCommand::run);
         #[cfg(debug_assertions)]
         let app = with_faults(app)?;
         Ok(app)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::inspect::status_name;
+use crate::info::status_name;
 use crate::vitals::StoppedMember;
 use crate::{CallCounts, Node, NodeName, Vitals};
 use axum::extract::rejection::PathRejection;

@@ -12,8 +12,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use super::super::json;
 use super::super::problem::Problem;
+use crate::untyped::json;
 
 /// The reply type of a method, type-erased.
 #[derive(Clone)]

@@ -220,7 +220,7 @@ fn import_paused(shared: &Shared) -> Option<String> {
     let paused = shared.paused_actors();
     (paused > 0 && !shared.stats.imports.is_any_running(shared.lease.now())).then(|| {
         format!(
-            "an import has not ended, so the timers, sends and jobs of {paused} actors whose home is this node are paused; repeat the import if lines are missing, or else type 'resume_imported' to go on with the actors that it has brought"
+            "an import has not ended, so the timers, sends and jobs of {paused} actors whose home is this node are paused; repeat the import if lines are missing, or else type 'cluster resume-import' to go on with the actors that it has brought"
         )
     })
 }
@@ -232,12 +232,12 @@ fn possible_loss(view: &ViewInfo) -> Option<String> {
     match view.status {
         _ if !missing.is_empty() => Some(info::outage(&missing)),
         Status::Refusing => Some(
-            "this node answers nobody, since something may be lost; start the lost nodes if they have disks, run 'backup recover', or type 'accept_loss'".to_owned(),
+            "this node answers nobody, since something may be lost; start the lost nodes if they have disks, run 'backup recover', or type 'cluster accept-loss'".to_owned(),
         ),
         _ if view.possible_loss.is_empty() => None,
         Status::Joining => Some(format!("{vanished}; {}", info::STILL_AWAITED)),
         _ => Some(format!(
-            "{vanished}, and what only they held is lost; 'backup recover' restores it from a backup, or 'accept_loss' ends this alarm"
+            "{vanished}, and what only they held is lost; 'backup recover' restores it from a backup, or 'cluster accept-loss' ends this alarm"
         )),
     }
 }

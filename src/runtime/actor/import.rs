@@ -7,7 +7,6 @@
 use crate::encoding;
 use crate::encoding::origin::ValueOrigin;
 use crate::error::CallError;
-use crate::export::{SavedContent, SavedDeadLetter, SavedJob, SavedTimer, SavedWork};
 use crate::gen_server::send_result;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
@@ -19,6 +18,7 @@ use crate::protocol::sends::{QueuedSend, SendChange, SendState};
 use crate::protocol::shard::{Backup, StateChange, TimerChange};
 use crate::protocol::timer::StoredTimer;
 use crate::protocol::types::{Epoch, Key, is_page};
+use crate::saved::{SavedContent, SavedDeadLetter, SavedJob, SavedTimer, SavedWork};
 use crate::util::discard::discard;
 
 use super::activation::Instance;

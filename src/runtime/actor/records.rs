@@ -3,10 +3,10 @@
 
 use crate::call::unreadable::UnreadableKind;
 use crate::encoding;
-use crate::export::SavedState;
 use crate::protocol::blob::Blob;
 use crate::protocol::history::{EXPIRY_TIMER, HistoryPage};
 use crate::protocol::snapshot::{Snapshot, SnapshotContent};
+use crate::saved::SavedState;
 use crate::util::discard::discard;
 use crate::util::panics::caught;
 

@@ -294,7 +294,7 @@ fn log_unhosted(shared: &Shared, view: &View, loaded: &Loaded) {
         if *count > 0 && !view.members.iter().any(|member| member.hosts.has(*kind)) {
             let hash = format!("#{:08x}", kind.0);
             let name = one_line(names.get(kind).copied().unwrap_or(&hash));
-            warn!(target: TARGET, node = %shared.name, "no member hosts the type '{name}': this node keeps {count} actors of it, and 'export' writes them");
+            warn!(target: TARGET, node = %shared.name, "no member hosts the type '{name}': this node keeps {count} actors of it, and 'cluster export' writes them");
         }
     }
 }

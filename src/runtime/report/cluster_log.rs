@@ -160,7 +160,7 @@ fn change(before: &ViewInfo, now: &ViewInfo) -> Option<LogLine> {
             "it has no majority, and waits for {}",
             names(&now.waiting_for)
         ),
-        Status::Refusing => "something may be lost; 'accept_loss' goes on without it; nodes with disks bring it back when they start, and 'backup recover' restores it from a backup".to_owned(),
+        Status::Refusing => "something may be lost; 'cluster accept-loss' goes on without it; nodes with disks bring it back when they start, and 'backup recover' restores it from a backup".to_owned(),
         Status::Alone if answers(before) => {
             "it is alone, and a backup needs another one".to_owned()
         }

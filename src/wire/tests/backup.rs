@@ -2,15 +2,16 @@
 
 use super::recorded::{check_all_variants, check_codec};
 use crate::call::Version;
-use crate::export::backup::{
+use crate::node::admin::requests::backup::{
     ActorVersion, BackupReply, BackupRequest, ClusterDescription, VersionPage,
 };
-use crate::export::{Saved, SavedContent, TransferReply, TransferRequest};
+use crate::node::admin::requests::transfer::{TransferReply, TransferRequest};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{
     Capture, CapturePage, ChangeCursor, ListedVersion, Msg, Page, Selection,
 };
 use crate::protocol::types::{ActorKind, ClusterId, Epoch, Key, NodeId, ViewId};
+use crate::saved::{Saved, SavedContent};
 
 const HASHES: [u64; 2] = [1 << 60, 1 << 61];
 
@@ -74,6 +75,7 @@ fn backup_replies_are_read_and_written_as_recorded() {
         has_possible_loss: true,
         missing: vec!["a@h".to_owned()],
         restoring_since: Some(250),
+        restore_taken_at: 0,
     });
     let versions = BackupReply::Versions(VersionPage {
         actors: vec![ActorVersion {

@@ -5,14 +5,18 @@ use super::recorded::{check, check_all_variants, check_codec, written};
 use crate::call::failure::{self, StoredKind, Transient};
 use crate::call::{self, DeadlockProbe};
 use crate::error::{CallError, Crash};
-use crate::export::{
-    self, ExportCursor, Imported, Saved, SavedTimer, TransferReply, TransferRequest,
+use crate::node::admin::previous_release;
+use crate::node::admin::requests::transfer::{
+    ExportCursor, Imported, TransferReply, TransferRequest,
 };
+use crate::node::admin::text::FOR_THE_SHELL;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::engine::{Request, RequestKind};
 use crate::protocol::shard::requests;
 use crate::protocol::types::{NodeName, RequestId};
+use crate::saved;
+use crate::saved::{Saved, SavedTimer};
 use crate::trace::Trace;
 
 #[test]
@@ -167,11 +171,11 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
             generation: 3,
             number: 300,
         },
-        content: export::SavedContent {
+        content: saved::SavedContent {
             state_version: 2,
             state: Blob::from(b"state"),
             timers: vec![timer],
-            ..export::SavedContent::default()
+            ..saved::SavedContent::default()
         },
     }];
     let next = Some(ExportCursor {
@@ -217,9 +221,9 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
         ("Later", TransferReply::Later(why())),
     ];
     let words = [
-        ("ORDER", export::REQUEST_PREFIX.to_owned()),
-        ("FOR_THE_SHELL", export::FOR_THE_SHELL.to_owned()),
-        ("NOT_UNDERSTOOD", export::NOT_UNDERSTOOD.to_owned()),
+        ("ORDER", previous_release::TRANSFER.to_owned()),
+        ("FOR_THE_SHELL", FOR_THE_SHELL.to_owned()),
+        ("NOT_UNDERSTOOD", previous_release::UNREADABLE.to_owned()),
     ];
     check_codec("transfer_orders", &orders);
     check_codec("transfer_replies", &replies);
@@ -229,11 +233,11 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
 #[test]
 fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
     let (actor_type, key) = ("account".to_owned(), "b".to_owned());
-    let send_state = export::SavedSendState {
+    let send_state = saved::SavedSendState {
         is_deleted: true,
         stream: 1 << 62,
         last: 9,
-        sends: vec![export::SavedSend {
+        sends: vec![saved::SavedSend {
             actor_type: actor_type.clone(),
             key: key.clone(),
             number: 8,
@@ -244,7 +248,7 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
             ignores_failure: false,
             options: None,
         }],
-        marks: vec![export::SavedHighWaterMark {
+        marks: vec![saved::SavedHighWaterMark {
             actor_type: actor_type.clone(),
             key: key.clone(),
             stream: 7,
@@ -257,9 +261,9 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
         actor_type: actor_type.clone(),
         key: "a".to_owned(),
         version: call::Version::default(),
-        content: export::SavedContent {
+        content: saved::SavedContent {
             send_state: Some(Box::new(send_state)),
-            ..export::SavedContent::default()
+            ..saved::SavedContent::default()
         },
     };
     let export = TransferRequest::Export {
@@ -290,9 +294,9 @@ fn the_requests_around_a_paused_import_are_read_and_written_as_recorded() {
         actor_type: "account".to_owned(),
         key: "a".to_owned(),
         version: call::Version::default(),
-        content: export::SavedContent {
+        content: saved::SavedContent {
             is_paused: true,
-            ..export::SavedContent::default()
+            ..saved::SavedContent::default()
         },
     }];
     let replaces = false;
@@ -307,18 +311,18 @@ fn the_requests_around_a_paused_import_are_read_and_written_as_recorded() {
 
 #[test]
 fn the_requests_of_a_guarded_import_are_read_and_written_as_recorded() {
-    let content = export::SavedContent {
+    let content = saved::SavedContent {
         allows_unreadable: true,
         restore_epoch: Some(300),
-        ..export::SavedContent::default()
+        ..saved::SavedContent::default()
     };
     check_codec("import_flags", &[("Content", content)]);
-    let edited = export::SavedContent {
+    let edited = saved::SavedContent {
         is_edited: true,
-        ..export::SavedContent::default()
+        ..saved::SavedContent::default()
     };
     check_codec("import_edited", &[("Content", edited)]);
-    let request = TransferRequest::CheckStates(vec![export::SavedState {
+    let request = TransferRequest::CheckStates(vec![saved::SavedState {
         actor_type: "account".to_owned(),
         state_version: 2,
         state: Blob::from(b"state"),

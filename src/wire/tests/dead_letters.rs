@@ -2,8 +2,8 @@
 
 use super::recorded::check_codec;
 use crate::call::{Maintenance, Version};
-use crate::export::backup::BackupRequest;
-use crate::export::{self, Saved, TransferRequest};
+use crate::node::admin::requests::backup::BackupRequest;
+use crate::node::admin::requests::transfer::TransferRequest;
 use crate::protocol::blob::Blob;
 use crate::protocol::dead_letters::{DeadLetters, FailedWork, StoredDeadLetter};
 use crate::protocol::engine::Selection;
@@ -12,6 +12,8 @@ use crate::protocol::sends::QueuedSend;
 use crate::protocol::snapshot::{self, Snapshot, SnapshotContent};
 use crate::protocol::timer::StoredTimer;
 use crate::protocol::types::{ActorKind, Epoch, Key};
+use crate::saved;
+use crate::saved::Saved;
 
 #[test]
 fn what_stores_dead_letters_is_read_and_written_as_recorded() {
@@ -53,7 +55,7 @@ fn what_stores_dead_letters_is_read_and_written_as_recorded() {
         dead_letters: DeadLetters(letters.into()),
         ..Snapshot::default()
     };
-    let bytes = export::serialize(&backup);
+    let bytes = saved::serialize(&backup);
     assert_eq!(snapshot::dead_letter_count(&bytes), 3);
     check_codec("dead_letter_backups", &[("one of each kind", backup)]);
 

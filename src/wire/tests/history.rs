@@ -2,7 +2,7 @@
 
 use super::recorded::{check, check_all_variants, check_codec};
 use crate::call::{self, Operation};
-use crate::export::{self, Saved, SavedContent, SavedHistory, TransferRequest};
+use crate::node::admin::requests::transfer::TransferRequest;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::engine::Request;
@@ -12,6 +12,8 @@ use crate::protocol::history::{
 };
 use crate::protocol::snapshot::{self, Snapshot, SnapshotContent};
 use crate::protocol::types::{ActorKind, Key};
+use crate::saved;
+use crate::saved::{Saved, SavedContent, SavedHistory};
 
 const SEGMENT: SegmentId = SegmentId {
     nonce: 0xabcd,
@@ -63,8 +65,8 @@ fn what_stores_events_is_read_and_written_as_recorded() {
         })),
         ..Snapshot::default()
     });
-    let bytes = export::serialize(&backup);
-    let of_tagged = snapshot::read_history(&export::serialize(&tagged), HistoryQuery::Recent);
+    let bytes = saved::serialize(&backup);
+    let of_tagged = snapshot::read_history(&saved::serialize(&tagged), HistoryQuery::Recent);
     let backups = [("a history", backup), ("a tagged history", tagged)];
     check_codec("history_backups", &backups);
 

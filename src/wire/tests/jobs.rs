@@ -4,11 +4,13 @@ use super::flagless;
 use super::recorded::{check, check_all_variants, check_codec};
 use crate::call::{self, Operation};
 use crate::encoding;
-use crate::export::{self, Saved, SavedContent, SavedJob, TransferRequest};
+use crate::node::admin::requests::transfer::TransferRequest;
 use crate::protocol::blob::Blob;
 use crate::protocol::jobs::{JobId, JobReply, JobRequest, JobTable, StoredJob};
 use crate::protocol::snapshot::{self, Snapshot, SnapshotContent};
 use crate::protocol::types::{Epoch, Member, NodeId};
+use crate::saved;
+use crate::saved::{Saved, SavedContent, SavedJob};
 
 fn job() -> StoredJob {
     StoredJob {
@@ -46,7 +48,7 @@ fn what_stores_jobs_is_read_and_written_as_recorded() {
         ("a job and a mailbox", with_send_state),
         ("a retried job", with_retry),
     ];
-    for bytes in samples.iter().map(|(_, it)| export::serialize(it)) {
+    for bytes in samples.iter().map(|(_, it)| saved::serialize(it)) {
         assert_eq!(
             (
                 snapshot::job_count(&bytes),

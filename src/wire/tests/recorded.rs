@@ -177,11 +177,9 @@ mod tests {
     use std::ffi::OsString;
     use std::fs::DirEntry;
 
-    use base64::Engine;
-    use base64::prelude::BASE64_STANDARD;
-
     use super::*;
-    use crate::export::{self, TransferRequest};
+    use crate::node::admin::previous_release;
+    use crate::node::admin::requests::transfer::TransferRequest;
 
     #[test]
     fn a_compatibility_break_is_explained() {
@@ -252,7 +250,7 @@ mod tests {
     }
 
     fn request_of_0_2_19(file: &str, name: &str) -> Result<TransferRequest, String> {
-        export::decode_request(&BASE64_STANDARD.encode(recorded("0.2.19", file, name)))
+        previous_release::transfer_request(recorded("0.2.19", file, name))
     }
 
     #[test]
@@ -279,7 +277,7 @@ mod tests {
         };
         assert_eq!(request_of_0_2_19(file, "Export"), Ok(of_old_shell));
         let refusal = request_of_0_2_19("transfer_events.txt", "Export");
-        assert_eq!(refusal, Err(export::NOT_UNDERSTOOD.to_owned()));
+        assert_eq!(refusal, Err(previous_release::UNREADABLE.to_owned()));
     }
 
     /// Reads the recordings of a release: none, if it has no directory.

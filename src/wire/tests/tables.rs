@@ -3,12 +3,14 @@
 use super::recorded::check_codec;
 use crate::call::unreadable::UnreadableKind;
 use crate::call::{Maintenance, Version};
-use crate::export::{self, Saved, TransferRequest};
+use crate::node::admin::requests::transfer::TransferRequest;
 use crate::protocol::blob::Blob;
 use crate::protocol::history::{HistoryPage, Position, StoredEvent, StoredHistory};
 use crate::protocol::snapshot::{Snapshot, SnapshotContent};
 use crate::protocol::tables::{StoredTable, TableSize};
 use crate::protocol::types::{ActorKind, Key};
+use crate::saved;
+use crate::saved::Saved;
 
 #[test]
 fn what_stores_tables_is_read_and_written_as_recorded() {
@@ -31,12 +33,7 @@ fn what_stores_tables_is_read_and_written_as_recorded() {
     };
     let key = Key::new(ActorKind::of("project"), "7");
     let types = [(key.kind(), "project".to_owned())].into();
-    let saved = Saved::of_backup(
-        &key,
-        Version::default(),
-        &export::serialize(&backup),
-        &types,
-    );
+    let saved = Saved::of_backup(&key, Version::default(), &saved::serialize(&backup), &types);
     let mut marked = backup.clone();
     marked.tables[0].is_marked = true;
     check_codec("table_backups", &[("a table", backup)]);

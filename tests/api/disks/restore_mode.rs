@@ -4,10 +4,11 @@ use std::convert::Infallible;
 
 use futures_util::StreamExt;
 use futures_util::future::join_all;
-use statekeeper::export::backup::{
+use statekeeper::admin::requests::backup::{
     BackupReply, BackupRequest, ClusterDescription, SHARDS, VersionPage,
 };
-use statekeeper::export::{Imported, Saved, SavedContent, TransferReply, TransferRequest};
+use statekeeper::admin::requests::transfer::{Imported, TransferReply, TransferRequest};
+use statekeeper::saved::{Saved, SavedContent};
 use statekeeper::{AlarmKind, Outcome};
 
 use super::*;

@@ -1,6 +1,6 @@
 //! Events in exports and imports.
 
-use statekeeper::export::PAGE_TYPES;
+use statekeeper::saved::PAGE_TYPES;
 
 use super::*;
 use crate::actors::pages::Page;

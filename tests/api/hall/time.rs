@@ -133,9 +133,15 @@ async fn an_operator_lists_the_timers() -> Res {
     let node = solo(Hall::default()).await?;
     let far = SystemTime::UNIX_EPOCH + Duration::from_secs(4_102_444_800);
     set(&opera(&node), [("closing", At(far)), ("bell", FullHours)]).await?;
-    let lines = command(&node, "timers hall opera").await?;
+    let timers = opera(&node).timers().await?;
+    let lines: Vec<String> = timers.iter().map(ToString::to_string).collect();
     assert!(lines[0].ends_with(":00:00Z bell, every 3600s"), "{lines:?}");
     assert_eq!(lines[1..], ["2100-01-01T00:00:00Z closing"]);
-    assert!(command(&node, "timers hall other").await.is_err());
+    let shown = command(&node, "actor show hall opera").await?.join("\n");
+    assert!(
+        shown.contains("bell") && shown.contains("closing"),
+        "{shown}"
+    );
+    assert!(command(&node, "actor show hall other").await.is_err());
     Ok(())
 }

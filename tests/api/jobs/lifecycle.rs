@@ -16,7 +16,8 @@ async fn a_job_runs_beside_the_handlers_is_listed_and_keeps_its_actor_active() -
     outside.has(1, 1).await;
     assert!(ann.call(Call::Exists).await?);
 
-    let listed = node.run_command(&["jobs"]).await?;
+    let listed = node.jobs();
+    let listed: Vec<String> = listed.iter().map(ToString::to_string).collect();
     assert!(
         listed[0].starts_with("worker 'ann', job 'job' (work): since 2"),
         "{listed:?}"

@@ -1,7 +1,7 @@
 //! Tables in exports and imports, and the loss of a page.
 
 use statekeeper::UnreadableKind;
-use statekeeper::export::PAGE_TYPES;
+use statekeeper::saved::PAGE_TYPES;
 
 use super::*;
 use crate::actors::pages::{Page, until_settled};

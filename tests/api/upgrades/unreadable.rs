@@ -83,10 +83,12 @@ async fn an_unreadable_timer_send_and_job_are_reported_and_can_be_discarded() ->
         let (node, item) = reported(&cluster, key, kind).await;
         assert_eq!((&*item.actor_type, &*item.name), ("wallet", name));
         assert!(item.error.contains(error), "{item}");
+        let listed = command(&node, "unreadable list").await?;
         assert!(
-            command(&node, "unreadable")
-                .await?
-                .contains(&item.to_string())
+            listed
+                .iter()
+                .any(|row| row.contains(name) && row.contains(error)),
+            "{listed:?}"
         );
         assert!(node.vitals().unreadable > 0);
         assert_eq!(read(&node, "bob").await.0, 0, "the later send waits");
@@ -99,7 +101,8 @@ async fn an_unreadable_timer_send_and_job_are_reported_and_can_be_discarded() ->
     has(&node, "bob", |cents, _| cents == 100).await;
     has(&node, "payer", |_, counts| counts.refunded == 2).await;
     alarms_end(&cluster).await;
-    assert_eq!(command(&node, "timers wallet ann").await?, [""; 0]);
+    let shown = command(&node, "actor show wallet ann").await?;
+    assert!(!shown.contains(&"timers:".to_owned()), "{shown:?}");
     assert!(!export(&node).await?.contains("mail1"));
     assert_eq!(read(&node, "bob").await.1.reminded, 0);
     Ok(())

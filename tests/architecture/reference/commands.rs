@@ -1,54 +1,15 @@
-//! `docs/reference/commands.md` against the binary, the shell's commands and a node's admin socket.
+//! `docs/reference/commands.md` against the binary and its shell.
 
-use statekeeper::Node;
-use statekeeper::admin::Question;
-use syn::visit::Visit;
-use syn::{Expr, Lit, Member};
+use statekeeper_harness::sandbox::Sandbox;
 
-use super::{Facts, Row, assert_same, help, names, parse, plain, read, rows_under, run, spans};
+use super::{Facts, assert_same, help, names, plain, rows_under, run, spans};
 
 const PAGE: &str = "docs/reference/commands.md";
-
-/// The commands that `help` lists, each with its arguments and its alias.
-#[derive(Default)]
-struct Verbs(Facts);
-
-impl Visit<'_> for Verbs {
-    fn visit_expr_struct(&mut self, verb: &syn::ExprStruct) {
-        let text = |wanted: &str| {
-            let mut fields = verb.fields.iter();
-            fields.find_map(|field| match (&field.member, &field.expr) {
-                (Member::Named(name), Expr::Lit(it)) if name == wanted => match &it.lit {
-                    Lit::Str(text) => Some(text.value()),
-                    _ => None,
-                },
-                _ => None,
-            })
-        };
-        if let Some((name, _)) = text("name").zip(text("about")) {
-            let facts = ["arguments", "alias"].map(|field| text(field).unwrap_or_default());
-            self.0.insert(name, facts.join(" "));
-        }
-    }
-}
 
 /// The one or two words with which a usage begins.
 fn name_in(usage: &str) -> String {
     let words = usage.split(' ');
     Vec::from_iter(words.take_while(|word| word.starts_with(char::is_lowercase))).join(" ")
-}
-
-/// The alias in a row, which follows the usage. It is empty if there is none.
-fn alias(row: &Row) -> String {
-    spans(&row[0]).nth(1).unwrap_or_default().to_owned()
-}
-
-/// The name in a row, with the arguments and the alias.
-fn usage(row: &Row) -> (String, String) {
-    let usage = spans(&row[0]).next().expect("a usage");
-    let name = name_in(usage);
-    let facts = format!("{} {}", usage[name.len()..].trim(), alias(row));
-    (name, facts)
 }
 
 #[test]
@@ -69,42 +30,43 @@ fn each_usage_in_the_help_of_the_binary_has_a_row() {
 }
 
 #[test]
-fn each_command_of_the_shell_has_a_row_with_its_arguments() {
-    let mut all = Vec::new();
-    for (heading, file) in [
-        ("The admin shell", "src/app/language/builtin.rs"),
-        ("Commands of the demo", "src/bin/statekeeper/shell/verbs.rs"),
-    ] {
-        let mut code = Verbs::default();
-        code.visit_file(&parse(file));
-        let rows = rows_under(PAGE, heading);
-        all.extend(rows.iter().map(alias).filter(|alias| !alias.is_empty()));
-        let table = rows.iter().map(usage).collect();
-        assert_same(PAGE, &table, &code.0);
-        all.extend(table.into_keys());
+fn each_command_of_the_shell_has_a_row_with_its_arguments_and_its_alias() {
+    let listed = Sandbox::new().run(&["a", "--no-disk"], "help\n").stdout;
+    let listed = listed
+        .lines()
+        .map(|line| name_in(line.trim().split("  ").next().expect("a usage")));
+    let code: Facts = listed.map(|name| (name, String::new())).collect();
+    let mut table = Facts::new();
+    for heading in ["The admin shell", "Commands of the demo"] {
+        for row in rows_under(PAGE, heading) {
+            let mut spans = spans(&row[0]);
+            let usage = spans.next().expect("a usage");
+            let name = name_in(usage);
+            table.insert(name.clone(), String::new());
+            // The demo replaces this command.
+            if usage == "whereis TYPE KEY" {
+                continue;
+            }
+            let topic: Vec<&str> = ["help"].into_iter().chain(name.split(' ')).collect();
+            let help = String::from_utf8(run(&topic).stdout).expect("text");
+            let mut lines = help.lines();
+            let whole = lines
+                .find_map(|line| line.strip_prefix("Usage: "))
+                .expect(usage);
+            // A row may leave out rare options.
+            let mut shown = usage.split(" [--");
+            let mut all = whole.split(" [--");
+            assert_eq!(shown.next(), all.next());
+            assert!(
+                shown.all(|option| all.any(|known| known == option)),
+                "{usage} is not {whole}"
+            );
+            let alias =
+                lines.find_map(|line| line.strip_prefix("In the shell, '")?.split('\'').next());
+            assert_eq!(spans.next(), alias, "the alias of {name}");
+        }
     }
-    let error = String::from_utf8(run(&["help", "nothing"]).stderr).expect("text");
-    let (_, listed) = error.split_once("there are: ").expect("the commands");
-    assert_same(PAGE, &names(all), &names(listed.trim().split(", ")));
-}
-
-#[tokio::test]
-async fn the_commands_that_are_built_into_the_library_are_listed() {
-    let node = Node::builder("a")
-        .no_disk()
-        .solo()
-        .start()
-        .await
-        .expect("a node");
-    let (line, person) = ("help".to_owned(), false);
-    let help = node.reply(Question::Run { line, person }).await;
-    let help = help.expect("the commands");
-    let commands = help.iter().filter(|it| it.starts_with(char::is_lowercase));
-    let code = names(commands.map(|line| name_in(line)));
-    let page = read(PAGE);
-    let (_, listed) = page.split_once("only these commands:").expect("the list");
-    let (listed, _) = listed.split_once('.').expect("the end of the list");
-    assert_same(PAGE, &names(spans(listed)), &code);
+    assert_same(PAGE, &table, &code);
 }
 
 #[test]

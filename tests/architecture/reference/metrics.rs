@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use serde::{Deserialize, Serialize};
+use statekeeper::admin::requests::backup::BackupRequest;
+use statekeeper::admin::requests::transfer::TransferRequest;
 use statekeeper::config::Config;
-use statekeeper::export::backup::BackupRequest;
-use statekeeper::export::{self, TransferRequest};
 use statekeeper::http::{Http, Token};
 use statekeeper::http_stats::CertificateValidity;
 use statekeeper::testing::Cluster;
@@ -102,12 +102,11 @@ async fn each_metric_has_a_row_with_its_type_and_labels() -> Result<(), BoxError
             not_before_s: 0,
             not_after_s: 1,
         }));
-    let report = export::encode(&TransferRequest::Backup(BackupRequest::Report {
+    let report = BackupRequest::Report {
         cluster: nodes[0].view().cluster.0,
         time_ms: 1,
-    }));
-    let words = [export::REQUEST_PREFIX, &report];
-    nodes[0].run_command(&words).await?;
+    };
+    nodes[0].transfer(TransferRequest::Backup(report)).await?;
     // Some metrics appear only after the first checkpoint, or the first measurement.
     let (mut code, deadline) = (Facts::new(), Instant::now() + Duration::from_secs(20));
     while table.keys().any(|name| !code.contains_key(name)) && Instant::now() < deadline {

@@ -82,10 +82,6 @@ fn sends_to_an_unhosted_type_are_listed_until_a_node_hosts_it() {
         "{line}"
     );
     assert!(line.ends_with("no member hosts its type"), "{line}");
-    assert_eq!(
-        runtime.block_on(node.run_command(&["sends"])),
-        Ok(vec![line])
-    );
     let api = Api::open(&runtime, &node, |it| it);
     assert_eq!(of_sends(&api, "waiting"), 2.0);
     wait_until("they age", || of_sends(&api, "oldest_seconds") > 0.0);

@@ -80,7 +80,7 @@ fn with_one_full_volume_all_pods_return_to_the_service() {
     let rewards = (0..7_000).map(|number| format!("reward_player {name}{number} 1\n"));
     let shell = pods.beside("app-1", &["--remsh", "app", "--concurrent"]);
     run(shell.expect("it runs"), &String::from_iter(rewards));
-    let is_full = || answer(&pods, "app-0", "alarms").contains("disk_full");
+    let is_full = || answer(&pods, "app-0", "alarm list").contains("disk_full");
     wait_until("the volume is full", is_full);
 
     for node in pods.names() {

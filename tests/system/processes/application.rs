@@ -59,7 +59,6 @@ fn the_shell_calls_and_reads_any_type_as_json_and_has_the_commands_of_the_applic
             "whereis account nobody",
             "error: there is no account 'nobody'",
         ),
-        ("accounts a b", "error: usage: accounts [PREFIX]"),
         (r#"delete account "ann b""#, "deleted"),
         ("read account nobody", "error: there is no account 'nobody'"),
         (
@@ -73,7 +72,12 @@ fn the_shell_calls_and_reads_any_type_as_json_and_has_the_commands_of_the_applic
     // An operator may make a call that is not public.
     assert_eq!(b.ask("call account bob pay_interest"), "null");
     assert_eq!(b.ask("read account bob"), "202");
-    assert!(b.ask("timers account bob").contains(" interest, every "));
+    assert!(
+        b.lines("actor show account bob")
+            .concat()
+            .contains("timers:")
+    );
+    assert!(b.ask("accounts a b").contains("Usage: accounts [PREFIX]"));
     assert!(b.ask("whereis account bob").starts_with("node a@"));
     assert!(
         b.ask(r#"call account bob {"deposit": "#)
@@ -247,7 +251,7 @@ fn a_node_of_any_program_leaves_on_a_signal() {
 }
 
 #[test]
-fn an_own_command_replaces_only_the_later_built_in_ones() {
+fn an_own_command_replaces_any_built_in_one_but_those_of_the_shell() {
     let add = |usage: &'static str| {
         let parser = || Options::command().disable_help_subcommand(true);
         let options = || Options::from_arg_matches(&parser().get_matches_from(["app", "a"]));
@@ -255,6 +259,10 @@ fn an_own_command_replaces_only_the_later_built_in_ones() {
         let add = || drop(app().command(usage, "", async |_, _| Ok(String::new())));
         catch_unwind(add).is_ok()
     };
-    assert!(["actors", "migrate TYPE", "versions"].into_iter().all(add));
-    assert!(!add("leave"));
+    assert!(["leave", "migrate TYPE", "job"].into_iter().all(add));
+    assert!(
+        !["help", "quit", "exit", "greet [--all]"]
+            .into_iter()
+            .any(add)
+    );
 }

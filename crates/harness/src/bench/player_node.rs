@@ -21,9 +21,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Request;
-use statekeeper::admin::Question;
-use statekeeper::export::backup::{BackupRequest, SHARDS};
-use statekeeper::export::{self, TransferRequest};
+use statekeeper::admin::requests::backup::{BackupRequest, SHARDS};
+use statekeeper::admin::requests::transfer::TransferRequest;
 use statekeeper::http::{Http, Service, Token};
 use statekeeper::{Node, ReplyTo, Status};
 use tower::ServiceExt;
@@ -224,9 +223,7 @@ async fn poll_changes(node: Node) {
                 from: 0,
                 since: None,
             });
-            let line = format!("{} {}", export::REQUEST_PREFIX, export::encode(&request));
-            let person = false;
-            let reply = node.reply(Question::Run { line, person }).await;
+            let reply = node.transfer(request).await;
             reply.expect("the request is valid");
         }
         tokio::time::sleep(Duration::from_millis(500)).await;

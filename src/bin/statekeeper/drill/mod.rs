@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout};
 use self::load::{DrillCounts, DrillLoad};
 use self::victim::Victim;
 use crate::players;
-use statekeeper::app::internal::{RestartMethod, Switches, child_control, render};
+use statekeeper::app::internal::{RestartMethod, Switches, child_control};
 
 /// The timeout for the cluster to be safe before the drill, and for a member to report its vitals.
 const READY_MAX: Duration = Duration::from_secs(5);
@@ -36,8 +36,7 @@ pub(crate) async fn run(node: &Node, victim: Option<String>) -> Result<Vec<Strin
     let node = node.clone();
     let drill =
         tokio::spawn(async move { Box::pin(run_exclusively(&node, victim.as_deref())).await });
-    let report = drill.await.unwrap_or_else(|error| Err(error.to_string()));
-    report.map_err(|why| render::error(&why))
+    drill.await.unwrap_or_else(|error| Err(error.to_string()))
 }
 
 /// Runs the drill under mutual exclusion, because two drills at once would kill two nodes. The lock

@@ -137,20 +137,20 @@ pub(crate) fn record_start(restart: RestartMethod) {
 
 /// Executes [`COMMAND`]. Without an epoch, reports how this node is restarted. With an epoch, kills
 /// the process if that epoch is current.
-pub(crate) fn answer(node: &Node, epoch: Option<&str>) -> Answer {
+pub(crate) fn answer(node: &Node, epoch: Option<u64>) -> Vec<String> {
     let Some(epoch) = epoch else {
         let words = [program()].into_iter().chain(std::env::args().skip(1));
         let line = Vec::from_iter(words.map(|word| for_sh(&word))).join(" ");
         let dir = std::env::current_dir().unwrap_or_default();
         let restart = WORDS.iter().find(|it| Some(&it.0) == RESTART.get());
         let restart = restart.map_or("", |it| it.1);
-        return Ok(vec![
+        return vec![
             restart.to_owned(),
             format!("cd {} && {line}", for_sh(&dir.to_string_lossy())),
-        ]);
+        ];
     };
-    if epoch.parse() != Ok(node.view().epoch.0) {
-        return Ok(vec!["the view has changed meanwhile; try again".to_owned()]);
+    if epoch != node.view().epoch.0 {
+        return vec!["the view has changed meanwhile; try again".to_owned()];
     }
     if RESTART.get() != Some(&RestartMethod::ByParent) {
         tracing::warn!(node = %node.name(), "a drill kills this node");

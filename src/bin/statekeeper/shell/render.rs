@@ -1,43 +1,30 @@
 //! Formats the results of the commands about players. The functions are pure.
 
-use statekeeper::admin::Answer;
-use statekeeper::{CallError, LocalServer, NodeName, Whereis};
+use statekeeper::app::internal::{AdminError, NONE, names, quoted};
+use statekeeper::{CallError, LocalServer, NodeName};
 
 use crate::players::{PlayerNames, State};
-use statekeeper::app::internal::quoted;
-use statekeeper::app::internal::render::{self, NONE, error, one_line};
 
 /// The maximum width of the column of player names.
 const NAME_WIDTH: usize = 24;
 
-/// Why a call has no reply, in one line.
-pub(crate) fn call_error(failure: &CallError) -> String {
+/// Why a call has no reply.
+pub(crate) fn call_error(failure: CallError) -> AdminError {
     match failure {
-        CallError::Full => error(
-            &"no room for a new player, a larger state or a missing backup: delete some with 'delete_player', start lost or further nodes, or start all with a larger --memory-max or --actors-max; 'alarm list' tells which limit is near",
+        CallError::Full => AdminError::new(
+            "no room for a new player, a larger state or a missing backup: delete some with 'delete_player', start lost or further nodes, or start all with a larger --memory-max or --actors-max; 'alarm list' tells which limit is near",
         ),
-        other => render::call_error(other),
+        other => other.into(),
     }
 }
 
-/// Why a reward has no reply, in one line. With an id, the line says how to retry.
-pub(crate) fn reward_error(
-    failure: &CallError,
+/// Why the change of this `line` has no reply. With an id, the error says how to retry.
+pub(crate) fn change_error(
+    failure: CallError,
     player: &str,
-    amount: &str,
+    line: &str,
     id: Option<u128>,
-) -> String {
-    let line = format!("reward_player {} {amount}", quoted(player));
-    change_error(failure, player, &line, id)
-}
-
-/// The same for a deletion.
-pub(crate) fn delete_error(failure: &CallError, player: &str, id: Option<u128>) -> String {
-    let line = format!("delete_player {}", quoted(player));
-    change_error(failure, player, &line, id)
-}
-
-fn change_error(failure: &CallError, player: &str, line: &str, id: Option<u128>) -> String {
+) -> AdminError {
     let what = match failure {
         CallError::Unknown { timeout_ms } => format!("no answer within {timeout_ms} ms"),
         CallError::Lost => "the answer got lost".to_owned(),
@@ -47,7 +34,7 @@ fn change_error(failure: &CallError, player: &str, line: &str, id: Option<u128>)
         Some(id) => format!("'{line} --id {id}' asks again, and counts once however often"),
         None => format!("'points {}' tells the points", quoted(player)),
     };
-    error(&format!("{what}: the outcome is unknown; {next}"))
+    format!("{what}: the outcome is unknown; {next}").into()
 }
 
 /// `NAME POINTS` per player, with the name as it must be typed. With `columns`, aligned and with
@@ -59,32 +46,33 @@ pub(crate) fn local_players(players: &[LocalServer<State>], columns: bool) -> Ve
     if !columns {
         return players
             .iter()
-            .map(|p| one_line(&format!("{} {}", quoted(&p.key), p.state.points)))
+            .map(|p| format!("{} {}", quoted(&p.key), p.state.points))
             .collect();
     }
     let cells: Vec<(String, String)> = players
         .iter()
-        .map(|p| (one_line(&quoted(&p.key)), p.state.points.to_string()))
+        .map(|p| (quoted(&p.key), p.state.points.to_string()))
         .collect();
     let width =
         |of: fn(&(String, String)) -> &str| cells.iter().map(|c| of(c).chars().count()).max();
     // A longer name misaligns only its own line.
-    let names = width(|c| &c.0).unwrap_or(0).min(NAME_WIDTH);
+    let name_width = width(|c| &c.0).unwrap_or(0).min(NAME_WIDTH);
     let points = width(|c| &c.1).unwrap_or(0);
     cells
         .iter()
         .zip(players)
         .map(|((name, total), player)| {
             let (keepers, version) = (keepers(&player.keepers), player.version);
-            format!("{name:<names$} {total:>points$}   keeper {keepers}  version {version}")
+            format!("{name:<name_width$} {total:>points$}   keeper {keepers}  version {version}")
         })
         .collect()
 }
 
 /// One name per line, as it must be typed. If more follow, the last line has the command for the
-/// next page.
-pub(crate) fn players(found: &PlayerNames, prefix: &str) -> Vec<String> {
-    let mut lines = render::names(&found.first);
+/// next page. If nodes are missing, an error precedes the lines, so that no script takes the list as
+/// complete.
+pub(crate) fn players(found: &PlayerNames, prefix: &str) -> Result<Vec<String>, AdminError> {
+    let mut lines = names(&found.first);
     if let Some(last) = found.first.last().filter(|_| found.more > 0) {
         let prefix = match prefix {
             "" => String::new(),
@@ -95,72 +83,14 @@ pub(crate) fn players(found: &PlayerNames, prefix: &str) -> Vec<String> {
             "({more} more: 'players {prefix}--after {last}' goes on)"
         ));
     }
-    lines
-}
-
-/// The lines of a list. If nodes are `missing`, an error precedes the lines, so that no script
-/// takes the list as complete.
-pub(crate) fn listed(lines: Vec<String>, missing: Option<&[NodeName]>) -> Answer {
-    let Some(missing) = missing else {
+    let Some(missing) = &found.missing else {
         return Ok(lines);
     };
-    let nodes = Vec::from_iter(missing.iter().map(NodeName::as_str)).join(", ");
+    let nodes = list(missing);
     let why =
         format!("this list is incomplete: it lacks the players that wait for {nodes}; see 'view'");
-    Err([vec![error(&why)], lines].concat().join("\n"))
-}
-
-/// The points of a player.
-pub(crate) fn points(player: &str, points: Option<i64>) -> Result<String, String> {
-    points
-        .map(|points| points.to_string())
-        .ok_or_else(|| missing(player))
-}
-
-/// Where a player is, in one line.
-pub(crate) fn whereis(player: &str, found: Option<&Whereis>) -> Result<String, String> {
-    match found {
-        None => {
-            let typed = quoted(player);
-            Err(error(&format!(
-                "no player called '{player}' yet; 'reward_player {typed} 1' creates it"
-            )))
-        }
-        Some(found) => Ok(one_line(&found.to_string())),
-    }
-}
-
-/// The result of `kill`.
-pub(crate) fn killed(player: &str, killed: bool) -> Result<String, String> {
-    if killed {
-        return Ok("killed".to_owned());
-    }
-    let typed = quoted(player);
-    Err(error(&format!(
-        "player '{player}' is not on this node; 'whereis {typed}' tells where it is"
-    )))
-}
-
-/// The result of `delete_player`.
-pub(crate) fn deleted(player: &str, deleted: bool) -> Result<String, String> {
-    if deleted {
-        return Ok("deleted".to_owned());
-    }
-    Err(missing(player))
-}
-
-fn missing(player: &str) -> String {
-    error(&format!("there is no player '{player}'"))
-}
-
-/// The counters that every node has, one `name: value` per line, with `actors` renamed to
-/// `players`.
-pub(crate) fn counters(of_node: Vec<String>) -> Vec<String> {
-    let renamed = |line: String| match line.strip_prefix("actors: ") {
-        Some(count) => format!("players: {count}"),
-        None => line,
-    };
-    of_node.into_iter().map(renamed).collect()
+    lines.insert(0, AdminError::new(why).line());
+    Err(AdminError::Verbatim(lines.join("\n")))
 }
 
 fn keepers(nodes: &[NodeName]) -> String {
@@ -233,7 +163,7 @@ mod tests {
             more: 3,
         };
         assert_eq!(
-            players(&found, "a"),
+            players(&found, "a").unwrap(),
             [
                 "a",
                 "\"a b\"",
@@ -243,47 +173,16 @@ mod tests {
     }
 
     #[test]
-    fn whereis_tells_node_keeper_and_version_or_what_to_do() {
-        let at = |node: Option<&str>| {
-            let mut place = Whereis::default();
-            place.node = node.map(NodeName::new);
-            place.keepers = names(&["b@h"]);
-            place.version = 7;
-            place
-        };
-        assert_eq!(
-            whereis("x", Some(&at(Some("a@h")))).unwrap(),
-            "node a@h keeper b@h version 7"
-        );
-        assert_eq!(
-            whereis("x", Some(&at(None))).unwrap(),
-            "node (at rest) keeper b@h version 7"
-        );
-        assert_eq!(
-            whereis("x", None).unwrap_err(),
-            "error: no player called 'x' yet; 'reward_player x 1' creates it"
-        );
-        let error = whereis("x y", None).unwrap_err();
-        assert!(error.contains("'reward_player \"x y\" 1'"), "{error}");
-    }
-
-    #[test]
     fn an_unknown_outcome_names_the_line_that_makes_it_known() {
         let unknown = CallError::Unknown { timeout_ms: 7 };
         assert_eq!(
-            reward_error(&unknown, "x y", "5", Some(8213)),
+            change_error(unknown, "x y", "reward_player \"x y\" 5", Some(8213)).line(),
             "error: no answer within 7 ms: the outcome is unknown; 'reward_player \"x y\" 5 --id 8213' asks again, and counts once however often"
         );
-        let without = reward_error(&CallError::Lost, "p", "5", None);
+        let without = change_error(CallError::Lost, "p", "reward_player p 5", None).line();
         assert!(
             without.ends_with("unknown; 'points p' tells the points"),
             "{without}"
         );
-    }
-
-    #[test]
-    fn counters_have_their_names() {
-        let lines = counters(["actors: 5", "waiting_bytes: 7"].map(str::to_owned).into());
-        assert_eq!(lines, ["players: 5", "waiting_bytes: 7"]);
     }
 }

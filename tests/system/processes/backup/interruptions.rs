@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use statekeeper::Node;
-use statekeeper::admin::{Answer, Question};
-use statekeeper::export::backup::{BackupReply, BackupRequest, ClusterDescription};
-use statekeeper::export::{self, TransferReply, TransferRequest};
+use statekeeper::admin::requests::backup::{BackupReply, BackupRequest, ClusterDescription};
+use statekeeper::admin::requests::transfer::{TransferReply, TransferRequest};
 use statekeeper_harness::process::KillOnDrop;
 use statekeeper_harness::programs::binary;
 use statekeeper_harness::sandbox::Sandbox;
@@ -17,7 +16,7 @@ use statekeeper_harness::{WAIT_TIMEOUT, wait_for, wait_until};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
-use crate::system::processes::export::{actors, program};
+use crate::system::processes::export::{actors, program, proxy};
 
 /// A request that a node has executed. The command gets the reply when this is dropped.
 struct Exchange {
@@ -32,24 +31,21 @@ impl Drop for Exchange {
     }
 }
 
-async fn intercept(node: Node, question: Question, test: Sender<Exchange>) -> Answer {
-    let word = match &question {
-        Question::Run { line, .. } => line.strip_prefix(export::REQUEST_PREFIX),
-        Question::Complete { .. } => None,
-    };
-    let request = word.map(|word| export::decode(word.trim()));
-    let answer = node.reply(question).await?;
-    let Some(Ok(TransferRequest::Backup(request))) = request else {
-        return Ok(answer);
+fn ask_test(
+    test: &Sender<Exchange>,
+    request: TransferRequest,
+    reply: TransferReply,
+) -> TransferReply {
+    let TransferRequest::Backup(request) = request else {
+        return reply;
     };
     let (to, changed) = oneshot::channel();
-    let reply = export::decode(&answer[0])?;
     let _ = test.send(Exchange {
         request,
         reply,
         to: Some(to),
     });
-    Ok(vec![export::encode(&changed.await.expect("a reply"))])
+    changed.blocking_recv().expect("a reply")
 }
 
 struct InterceptedNodes {
@@ -64,13 +60,13 @@ impl InterceptedNodes {
         let sandbox = Sandbox::new();
         let runtime = Runtime::new().expect("a runtime");
         let (test, exchanges) = channel();
-        let nodes = runtime.block_on(program(&sandbox, ["a", "b"], |_, builder| {
-            let test = test.clone();
-            let commands = move |node, question| intercept(node, question, test.clone());
-            builder.register(Wallet).commands(commands)
-        }));
+        let nodes = program(&sandbox, ["a", "b"], |_, builder| builder.register(Wallet));
+        let nodes = runtime.block_on(nodes).expect("two nodes");
+        proxy::intercept(&nodes[0], move |request, reply| {
+            ask_test(&test, request, reply)
+        });
         Self {
-            nodes: nodes.expect("two nodes"),
+            nodes,
             exchanges,
             runtime,
             sandbox,

@@ -5,8 +5,8 @@ use std::fs;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use statekeeper::export::backup::BackupRequest;
-use statekeeper::export::{self, TransferReply, TransferRequest};
+use statekeeper::admin::requests::backup::BackupRequest;
+use statekeeper::admin::requests::transfer::{TransferReply, TransferRequest};
 use statekeeper_harness::accounts::{Accounts, ActorLines, balance, total};
 use statekeeper_harness::clients::ClientLoop;
 use statekeeper_harness::node::Spec;
@@ -342,14 +342,16 @@ fn the_repetition_of_a_needless_and_interrupted_recovery_ends_restore_mode() {
     bank.output("backup create repo");
     bank.call("ann", json!({"Deposit": 1}));
     // This is all that the interrupted command has done.
-    let begin = export::encode(&TransferRequest::Backup(BackupRequest::BeginRestore {
+    let begin = TransferRequest::Backup(BackupRequest::BeginRestore {
         command: 1,
         abandons: true,
-    }));
+    });
+    let data = bank.cluster.data("a");
+    let node = statekeeper::admin::Attached::to("a", Some(&data)).expect("it runs");
+    let socket = data.join(format!("{}.sock", node.name()));
     wait_until("restore mode has begun", || {
-        let line = format!("{} {begin}", export::REQUEST_PREFIX);
-        let reply = export::decode(&bank.cluster.node("a").lines(&line)[0]);
-        matches!(reply, Ok(TransferReply::Backup(_)))
+        let reply = crate::system::processes::export::proxy::transfer(&socket, &begin);
+        matches!(reply, Some(TransferReply::Backup(_)))
     });
     assert!(bank.try_call("a", "ann", &json!("Read")).is_err());
     bank.run("backup recover repo --whole")

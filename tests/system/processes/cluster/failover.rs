@@ -25,7 +25,7 @@ fn a_node_alone_refuses_and_says_what_to_do() {
         assert!(refused.contains("connect"), "{refused}");
     }
     assert_eq!(a.ask("local_players"), "(none)");
-    assert_eq!(a.ask("nodes"), "(none)");
+    assert_eq!(a.view().members, ["a"]);
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn nodes_can_refuse_to_go_on_after_a_loss() {
     );
     cluster.kill_at_once(&["a", "b"]);
     for name in ["c", "d", "e"] {
-        cluster.wait_state(name, "refusing, 'accept_loss' goes on");
+        cluster.wait_state(name, "refusing, 'cluster accept-loss' goes on");
         let refused = cluster.node(name).reward(&kept, 1);
         assert!(
             refused.starts_with("error: refused, something may be lost with a@")

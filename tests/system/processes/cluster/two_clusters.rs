@@ -55,8 +55,7 @@ fn after_a_mistyped_connect_two_clusters_stay_two_through_all_restarts() {
     let d = format!("d@{}", cluster.node("d").addr());
     let refused = cluster.node("a").ask(&format!("connect {d}"));
     assert!(refused.contains("different clusters"), "{refused}");
-    assert!(refused.contains("type 'leave'"), "{refused}");
-    assert_eq!(cluster.node("b").ask(&format!("ping {d}")), "pang");
+    assert!(refused.contains("type 'node leave'"), "{refused}");
     for name in OURS {
         restart(&cluster, name, &without(&OURS, name));
         all_have(&cluster, &OURS, 100);

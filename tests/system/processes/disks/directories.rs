@@ -82,7 +82,7 @@ fn the_log_names_a_store_that_was_emptied_and_the_command_that_goes_on_without_i
     fs::remove_dir_all(stage.data("a")).expect("its data");
     stage.start(&ABC);
     let line = stage.wait_logged("b", "the data directory is empty");
-    assert!(line.contains("'forget a"), "{line}");
+    assert!(line.contains("'node forget a"), "{line}");
     stage.forget("a");
     stage.check_all();
 }
@@ -156,14 +156,14 @@ fn a_later_format_is_refused_and_stays_untouched() {
 #[ignore = "slow"]
 fn a_node_whose_store_cannot_be_used_does_not_start_and_says_what_to_do() {
     let sandbox = Sandbox::new();
-    assert_eq!(sandbox.run(&["a"], "nodes\n").code, Some(0));
+    assert_eq!(sandbox.run(&["a"], "view\n").code, Some(0));
     let records = sandbox.path("run/a.disk/records");
     if records.exists() {
         fs::remove_dir_all(&records).expect("a directory");
     }
     // File permissions would not stop root.
     fs::write(&records, "in the way").expect("a file");
-    let ended = sandbox.run(&["a"], "nodes\n");
+    let ended = sandbox.run(&["a"], "view\n");
     assert_eq!(ended.code, Some(1), "{ended:?}");
     for text in ["a.disk/records", "move away what is in the way"] {
         assert!(ended.stderr.contains(text), "{ended:?}");

@@ -149,7 +149,7 @@ fn lose_stores_beside_a_spare_one(survivors: usize) {
     nodes.extend(replacements.into_iter().map(|spec| start(spec).0));
 
     let has_warning = |kind: &str| {
-        let mut alarms = nodes[0].lines("alarms").into_iter();
+        let mut alarms = nodes[0].alarms().into_iter();
         alarms.any(|alarm| alarm.contains(kind) && alarm.contains(&warning))
     };
     wait_until("the wait names the store", || has_warning("no_majority"));

@@ -83,7 +83,7 @@ fn only_the_nodes_that_the_alarm_asks_for_replace_a_host() {
     let wait_alarm = |size: &str, advice: &str| {
         let text =
             format!("has {size} nodes; start it again, add {advice}, or type 'node forget d@");
-        wait_until(&text, || a.lines("alarms").concat().contains(&text));
+        wait_until(&text, || a.alarms().concat().contains(&text));
         let status = a.lines("cluster status").join("\n");
         assert!(status.contains(&format!("{size} nodes serve")), "{status}");
     };
@@ -133,7 +133,7 @@ fn the_previous_release_rejoins_from_a_node_file_with_lost_members() {
 fn slow_fsyncs_raise_an_alarm_on_their_node() {
     let stage = Stage::new();
     let has_alarm = |name| {
-        let alarms = stage.cluster.node(name).lines("alarms");
+        let alarms = stage.cluster.node(name).alarms();
         alarms.iter().any(|line| line.starts_with("disk_slow"))
     };
     stage.break_disk("b", "slow fsync");

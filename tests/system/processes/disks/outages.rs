@@ -56,9 +56,9 @@ fn unavailable(stage: &Stage) -> Vec<String> {
 
 fn all_report(stage: &Stage) -> bool {
     let nodes = stage.cluster.nodes();
-    nodes.iter().all(|node| {
-        node.view().possible_loss && node.lines("alarms").concat().contains("possible_loss")
-    })
+    nodes
+        .iter()
+        .all(|node| node.view().possible_loss && node.alarms().concat().contains("possible_loss"))
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn while_two_nodes_are_silent_only_their_players_wait_and_then_all_are_back() {
         let lines = fs::read_to_string(&file).expect("it is written");
         assert!(lines.lines().count() > 100 && !lines.contains(&format!("\"{waiting}\"")));
         wait_until("the alarm names both", || {
-            let alarms = a.lines("alarms").concat();
+            let alarms = a.alarms().concat();
             alarms.contains("possible_loss") && alarms.contains("d@") && alarms.contains("e@")
         });
 

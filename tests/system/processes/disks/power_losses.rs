@@ -92,7 +92,7 @@ fn players_that_have_moved_to_a_new_node_stay_on_the_old_disks_until_its_disk_ha
     // before.
     stage.work();
     stage.work();
-    assert!(stage.cluster.node("d").counter("players") > Some(0));
+    assert!(stage.cluster.node("d").counter("actors") > Some(0));
     stage.lose_power_now();
     stage.fix_disk("d");
 
@@ -272,7 +272,7 @@ fn a_script_gets_an_error_with_the_command_that_ends_the_wait() {
         assert_eq!(failed.code, Some(1), "{failed:?}");
         let mut quoted = failed.stderr.split('\'');
         quoted
-            .find(|text| text.starts_with("forget a"))
+            .find(|text| text.starts_with("node forget a"))
             .map(str::to_owned)
     });
     wait_until("the error says that the wait ends", || {

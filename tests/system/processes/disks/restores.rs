@@ -66,7 +66,7 @@ fn accept(stage: &Stage, cause: &str) {
         view.members.len() == nodes.len() && last.lines("view").concat().contains(cause)
     });
     wait_until("the advice is given", || {
-        last.reward("kept1", 0).contains("'accept_loss'")
+        last.reward("kept1", 0).contains("'cluster accept-loss'")
     });
     assert_eq!(last.ask("accept_loss"), "ok");
 }
@@ -119,9 +119,10 @@ fn snapshots_of_one_view_ask_for_accept_loss_and_not_for_forget() {
         stage.start(&ABC);
         for node in stage.cluster.nodes() {
             wait_until("the error and the alarm give the advice", || {
-                let texts = [node.reward("kept1", 0), node.lines("alarms").concat()];
-                let is_right =
-                    |it: &String| it.contains("'accept_loss'") && !it.contains("'forget");
+                let texts = [node.reward("kept1", 0), node.alarms().concat()];
+                let is_right = |it: &String| {
+                    it.contains("'cluster accept-loss'") && !it.contains("'node forget")
+                };
                 texts.iter().all(is_right)
             });
         }
@@ -283,7 +284,7 @@ fn nodes_that_begin_by_number_do_not_abandon_the_disks_of_replaced_ones() {
         let a = stage.cluster.node("a");
         // The alarm comes later than the nodes would stop waiting for a store that is not needed.
         let alarms = wait_for("the alarm is raised", || {
-            Some(a.lines("alarms").concat()).filter(|it| it.contains("forget b@"))
+            Some(a.alarms().concat()).filter(|it| it.contains("forget b@"))
         });
         assert!(!alarms.contains("by itself"), "{alarms}");
         stage.start(&["b", "c"]);

@@ -298,7 +298,7 @@ fn diagnose_outages(kind: Kind) {
         error.contains("this node is alone")
     });
     cluster.add_as(spec("d", &["a"]));
-    explains("accept_loss");
+    explains("cluster accept-loss");
 }
 
 /// No node listens, or each closes its connections without a response.

@@ -104,9 +104,9 @@ fn a_service_logs_only_the_file_of_its_token() {
     );
     write_token(&file);
     fs::write(&file, "AAAA+BBBB/CCCC+DDDD=").expect("a file");
-    let shown = sandbox.run(&["--cluster=2", "--http", &addr], "nodes\n");
+    let shown = sandbox.run(&["--cluster=2", "--http", &addr], "view\n");
     shown.assert_stderr(0, "/?token=AAAA%2BBBBB%2FCCCC%2BDDDD%3D\n");
-    let piped = sandbox.run(&["a", "--http", &addr], "nodes\n");
+    let piped = sandbox.run(&["a", "--http", &addr], "view\n");
     assert!(piped.stderr.contains("?token=TOKEN") && !piped.stderr.contains("AAAA"));
 
     let mut service = sandbox.command(binary());
@@ -245,7 +245,7 @@ fn an_expired_certificate_is_reported_and_a_renewed_one_is_used_without_a_restar
         ))
     };
     let left_s = |trust: &str| sample(&scrape(trust), "statekeeper_certificate_expiry_seconds");
-    let has_alarm = || a.lines("alarms").concat().contains("certificate_expiry");
+    let has_alarm = || a.alarms().concat().contains("certificate_expiry");
     logged(sandbox, "a", "statekeeper.pem has expired");
     wait_until("the alarm begins", has_alarm);
     assert!(left_s("--insecure").is_some_and(|it| it < 0.0));
@@ -345,11 +345,11 @@ fn alarms_begin_and_end_in_the_shell_and_in_a_log_of_json() {
     let cluster = pair(|_, spec| spec.option("--log-format", "json"));
     let (a, sandbox) = (cluster.node("a"), &cluster.sandbox);
     let kinds = || {
-        let lines = a.lines("alarms");
+        let lines = a.alarms();
         Vec::from_iter(
             lines
                 .iter()
-                .filter_map(|line| Some(line.split_once(" since ")?.0.to_owned())),
+                .filter_map(|line| Some(line.split_once(' ')?.0.to_owned())),
         )
     };
     // A newcomer is admitted only when the disks have all copies, or are marked failed.

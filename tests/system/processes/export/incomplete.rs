@@ -3,9 +3,8 @@
 
 use std::fs;
 
-use statekeeper::admin::Question;
-use statekeeper::export::{self, TransferReply, TransferRequest};
-use statekeeper::{BoxError, Node};
+use statekeeper::BoxError;
+use statekeeper::admin::requests::transfer::{TransferReply, TransferRequest};
 use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::sandbox::Sandbox;
 
@@ -77,31 +76,21 @@ fn a_truncated_export_is_an_error_unless_the_option_accepts_it() -> Res {
 }
 
 /// Answers like a node whose first export page lacks the actors of two missing nodes.
-async fn with_missing_nodes(node: Node, question: Question) -> statekeeper::admin::Answer {
-    let order = match &question {
-        Question::Run { line, .. } => line.strip_prefix(export::REQUEST_PREFIX),
-        Question::Complete { .. } => None,
-    };
-    let order = order.map(|word| export::decode(word.trim()));
-    let answer = node.reply(question).await?;
-    let Some(Ok(TransferRequest::Export { from: None, .. })) = order else {
-        return Ok(answer);
-    };
-    let mut reply: TransferReply = export::decode(&answer[0])?;
-    if let TransferReply::Exported { missing, .. } = &mut reply {
+fn with_missing_nodes(request: TransferRequest, mut reply: TransferReply) -> TransferReply {
+    if let (TransferRequest::Export { from: None, .. }, TransferReply::Exported { missing, .. }) =
+        (request, &mut reply)
+    {
         *missing = vec!["app@h2".to_owned(), "app@h3".to_owned()];
     }
-    Ok(vec![export::encode(&reply)])
+    reply
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn an_export_without_some_nodes_is_written_and_fails_and_so_does_its_import() -> Res {
     let sandbox = Sandbox::new();
-    let _nodes = program(&sandbox, ["a", "b"], |_, node| {
-        node.register(Safe).commands(with_missing_nodes)
-    })
-    .await?;
+    let nodes = program(&sandbox, ["a", "b"], |_, node| node.register(Safe)).await?;
+    super::proxy::intercept(&nodes[0], with_missing_nodes);
     import(&sandbox, "a", RECORDED, "")?;
     for (file, to) in [("-", "standard output"), ("all.jsonl", "all.jsonl")] {
         let error = eval(&sandbox, "a", &format!("export {file}")).expect_err("it is incomplete");

@@ -3,6 +3,7 @@
 
 mod incomplete;
 mod other_tools;
+pub(super) mod proxy;
 mod stopped_stores;
 
 use std::collections::BTreeMap;
@@ -238,7 +239,9 @@ fn an_import_reads_standard_input_unless_that_has_the_commands() {
     let cluster = Cluster::start(2);
     let script = cluster.sandbox.run(&["--remsh", "a"], "import -\n");
     assert!(
-        script.stderr.contains("use --eval 'import -'"),
+        script
+            .stderr
+            .contains("run 'cluster import -' on the command line"),
         "{script:?}"
     );
     let piped = cluster

@@ -56,7 +56,7 @@ fn the_name_of_a_living_node_is_in_use() {
     );
     assert_eq!(ended.stdout, "");
     a.kill9();
-    let ended = cluster.sandbox.run(&["a"], "nodes");
+    let ended = cluster.sandbox.run(&["a"], "view");
     assert_eq!(
         (ended.code, ended.stdout.as_str()),
         (Some(0), "(none)\n"),

@@ -60,7 +60,7 @@ fn each_reason_has_its_own_advice() {
             assert!(refused.contains(piece), "no '{piece}' in {refused}");
         }
         let may_be_gone = !advice.starts_with("start each");
-        assert_eq!(refused.contains("'forget "), may_be_gone, "{refused}");
+        assert_eq!(refused.contains("'node forget "), may_be_gone, "{refused}");
         let view = node.lines("view");
         let reason = view.iter().find(|line| line.starts_with("no link to "));
         assert!(reason.is_some_and(|line| line.contains(fact)), "{view:?}");

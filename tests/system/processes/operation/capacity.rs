@@ -79,10 +79,7 @@ fn one_node_makes_the_cluster_refuse_growth_that_leaves_no_headroom_for_a_failov
     let alarm = wait_for("there is no room for a failover", || {
         let names = load::players(&format!("large{}-", batches.next()?), 20);
         import_large(&cluster, &names, 100_000);
-        let mut alarms = cluster
-            .nodes()
-            .into_iter()
-            .flat_map(|it| it.lines("alarms"));
+        let mut alarms = cluster.nodes().into_iter().flat_map(|it| it.alarms());
         alarms.find(|line| line.starts_with("no_failover_room"))
     });
     assert!(alarm.contains("are refused"), "{alarm}");
@@ -95,9 +92,7 @@ fn a_state_near_its_limit_is_an_alarm_that_forbids_no_drill() {
     let a = cluster.node("a");
     import_large(&cluster, &["large".to_owned()], 3_500_000);
     let is_raised = |line: &String| line.starts_with("state_near_limit");
-    wait_until("the alarm begins", || {
-        a.lines("alarms").iter().any(is_raised)
-    });
+    wait_until("the alarm begins", || a.alarms().iter().any(is_raised));
     wait_until("a drill runs", || {
         let report = a.lines("drill c");
         assert!(!report[0].contains("state_near_limit"), "{report:?}");

@@ -110,7 +110,7 @@ fn a_node_with_much_data_says_why_its_handover_is_cut_short_and_its_return_waits
     std::fs::remove_file(&faults[0]).expect("a file");
     let node = cluster.add_as(node.spec.clone());
     wait_until("its alarm names the repair", || {
-        let alarms = node.lines("alarms").concat();
+        let alarms = node.alarms().concat();
         alarms.contains("waiting to be admitted")
     });
     for fault in &faults[1..] {

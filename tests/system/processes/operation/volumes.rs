@@ -23,7 +23,7 @@ fn mount(dir: &Path) {
 fn a_node_starts_again_after_its_cookie_and_its_data_were_mounted_anew() {
     let sandbox = Sandbox::new();
     for start in 1..=3 {
-        let ended = sandbox.run(&["a"], "nodes\n");
+        let ended = sandbox.run(&["a"], "view\n");
         assert_eq!(ended.code, Some(0), "start {start}: {ended:?}");
         let reported = ended.stderr.matches("has taken that right away").count();
         // One message for the cookie, and one for the data directory.
@@ -57,7 +57,7 @@ fn a_secret_that_everybody_in_a_container_can_read_is_taken_and_any_other_such_f
         let mut command = sandbox.with_mounts(&mounts(rights));
         command.args([binary(), "a", "--cookie-file"]);
         command.arg(secret.join("cookie"));
-        run(command, "nodes\n")
+        run(command, "view\n")
     };
     let taken = node("ro");
     assert_eq!(taken.code, Some(0), "{taken:?}");

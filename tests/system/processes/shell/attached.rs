@@ -37,7 +37,7 @@ fn one_command_prints_its_answer_and_ends_with_its_status() {
     // A script can be piped in as well.
     let script = cluster
         .sandbox
-        .run(&["--remsh", "b"], "nodes\nreward_player player1 1\nquit\n");
+        .run(&["--remsh", "b"], "view\nreward_player player1 1\nquit\n");
     assert_eq!(script.code, Some(0), "{script:?}");
     assert!(script.stdout.ends_with("\n6\n"), "{script:?}");
     cluster.wait_serving();
@@ -92,8 +92,6 @@ fn a_suspended_node_can_be_asked_what_it_waits_for() {
         view.code == Some(0) && view.stdout.contains("waiting for: "),
         "{view:?}"
     );
-    let nodes = cluster.sandbox.eval("c", "nodes");
-    assert_eq!(nodes.stdout, "(none)\n", "it is connected to nobody");
     let refused = cluster.sandbox.eval("c", "reward_player player1 5");
     assert!(
         refused.code == Some(1) && refused.stderr.starts_with("error: suspended"),
@@ -157,6 +155,9 @@ async fn commands(node: Node, question: Question) -> Answer {
             .map(|total| vec![total.to_string()])
             .map_err(|e| format!("error: {e}"));
     }
+    if matches!(&question, Question::Run { line, .. } if line == "top") {
+        return Ok(vec!["our own top".to_owned()]);
+    }
     node.reply(question).await
 }
 
@@ -189,22 +190,31 @@ fn a_program_built_on_the_library_answers_with_its_own_commands_and_those_of_eve
     let total = sandbox.eval("own", "add 5");
     total.assert_stdout(0, "5\n");
     assert_eq!(sandbox.eval("own", "add x").code, Some(1));
-    let servers = sandbox.eval("own", "actors counter");
-    assert_eq!(
-        sandbox.eval("own", "servers counter").stdout,
-        servers.stdout
-    );
-    assert!(
-        servers.stdout.starts_with("visits node own@"),
-        "{servers:?}"
-    );
+    for (line, answer) in [
+        ("actor list counter", "visits\n"),
+        ("actor call counter visits [0]", "5\n"),
+        ("actor read counter visits", "5\n"),
+        ("job list", "(none)\n"),
+    ] {
+        sandbox.eval("own", line).assert_stdout(0, answer);
+    }
     let found = sandbox.eval("own", "whereis counter visits");
-    assert!(found.stdout.contains("version 1"), "{found:?}");
+    assert!(found.stdout.starts_with("node own@"), "{found:?}");
     let checked = sandbox.eval("own", "node ok-to-stop nobody --wait 1ms");
     checked.assert_stderr(1, "nobody");
-    let lacking = sandbox.eval("own", "job list");
-    lacking.assert_stderr(1, "lacks the command 'job list'");
+    let status = sandbox.run(&["cluster", "status", "--node", "own"], "");
+    assert!(
+        status.stdout.starts_with("3 of 3 nodes serve"),
+        "{status:?}"
+    );
+    sandbox.eval("own", "top").assert_stdout(0, "our own top\n");
+    assert!(
+        sandbox
+            .eval("own", "actor top")
+            .stdout
+            .contains("counter visits")
+    );
     let left = sandbox.eval("own", "node leave");
-    left.assert_stdout(0, "ok\n");
+    left.assert_stdout(0, "left\n");
     assert!(program.wait_for_end().success());
 }

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::Value;
 use statekeeper_harness::cluster::Cluster;
-use statekeeper_harness::programs::bank;
+use statekeeper_harness::programs::{bank, binary};
 use statekeeper_harness::sandbox::{Ended, Sandbox, run};
 
 fn command(sandbox: &Sandbox, line: &str) -> Command {
@@ -28,7 +28,7 @@ fn json(ended: &Ended) -> Value {
 fn a_command_chooses_a_node_unless_the_choice_matters() {
     let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| spec.program(bank()));
     let sandbox = &cluster.sandbox;
-    let typed = |line| typed(sandbox, line);
+    let typed = |line: &str| typed(sandbox, line);
     assert!(json(&typed("cluster status --json")).is_object());
     assert_eq!(
         json(&typed("status --json"))["items"][2]["status"],
@@ -43,6 +43,7 @@ fn a_command_chooses_a_node_unless_the_choice_matters() {
     typed("actor read account “ann” --node c").assert_stdout(0, "5\n");
     typed("actor read account -- --node").assert_stderr(1, "no account '--node'");
     typed("actor call account ann {deposit:[5]}").assert_stderr(1, "single quotes");
+    typed(r#"actor call account ann {"deposit":[0]} --fail"#).assert_stdout(0, "0\n");
     typed("node leave").assert_stderr(1, "add --node with one of: a@");
     typed("node ok-to-stop").assert_stderr(1, "add --node");
     typed("node ok-to-stop b --wait 1m").assert_stdout(0, "ok\n");
@@ -70,6 +71,22 @@ fn a_command_chooses_a_node_unless_the_choice_matters() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_script_can_tell_that_a_call_was_refused() {
+    let cluster = Cluster::start(2);
+    let reward = |options: &[&str]| {
+        let mut command = cluster.sandbox.command(binary());
+        let call = format!(r#"{{"Reward": [{}]}}"#, i64::MAX);
+        command.args(["actor", "call", "player", "p", &call]);
+        command.args(options);
+        run(command, "")
+    };
+    assert_eq!(json(&reward(&["--fail"]))["Ok"], i64::MAX);
+    assert!(json(&reward(&[])).get("Err").is_some());
+    reward(&["--fail"]).assert_stderr(1, "has refused the call: {\"Err\":");
+}
+
+#[test]
 fn bad_arguments_of_a_command_exit_with_65_before_a_node_is_asked() {
     let sandbox = Sandbox::new();
     for line in [
@@ -87,7 +104,7 @@ fn bad_arguments_of_a_command_exit_with_65_before_a_node_is_asked() {
     typed(&sandbox, "status").assert_stderr(1, "may have stopped");
     typed(&sandbox, "clsuter status").assert_stderr(65, "did you mean 'cluster status'?");
     typed(&sandbox, "jobs list").assert_stderr(65, "did you mean 'job list'?");
-    typed(&sandbox, "node list").assert_stderr(65, "'cluster status' lists the nodes");
+    typed(&sandbox, "node list").assert_stderr(65, "node connect|ok-to-stop|leave|forget");
 }
 
 #[test]
@@ -115,30 +132,76 @@ fn the_help_is_short_or_grouped_and_shows_nothing_of_the_demo() {
     for text in [short, long, help("completions zsh")] {
         assert!(!text.to_lowercase().contains("player"), "{text}");
     }
-    assert!(help("job --help").contains("job run TYPE KEY NAME"));
+    assert!(help("help job").contains("job run TYPE KEY NAME"));
     assert!(help("job list --help").contains("--node NODE_NAME"));
-    assert_eq!(help("help job"), help("job -h"));
-    assert_eq!(help("help job list"), help("job list -h"));
+    for line in ["help job list", "job list -h"] {
+        assert!(help(line).contains("job list [--json]"), "{line}");
+    }
 }
 
 #[test]
-fn a_single_word_starts_a_node_and_first_names_the_command_that_it_resembles() {
+fn a_near_miss_of_a_command_starts_no_node() {
     let sandbox = Sandbox::new();
     for (name, meant) in [
-        ("version", "--version"),
+        ("stauts", "status"),
         ("top", "actor top"),
-        ("slow_handlers", "handler list"),
         ("cluster", "cluster --help"),
         ("accounts", "--remsh NODE_NAME --eval accounts"),
     ] {
         let ended = run(command(&sandbox, &format!("{name} --no-disk")), "view\n");
-        assert!(
-            ended.stdout.contains(&format!("members: {name}@")),
-            "{ended:?}"
+        ended.assert_stderr(
+            65,
+            &format!(" {meant}'? To start a node called {name}, type {name}@HOST"),
         );
-        let first = ended.stderr.lines().next().unwrap_or_default();
-        assert!(first.contains(&format!(" {meant}'?")), "{ended:?}");
+        assert_eq!(
+            sandbox.path("run").read_dir().expect("a directory").count(),
+            0
+        );
     }
+    let ended = run(command(&sandbox, "top@host --no-disk"), "view\n");
+    assert!(ended.stdout.contains("members: top@host"), "{ended:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_closed_pipe_is_no_error() {
+    let cluster = Cluster::start_with(Sandbox::new(), 2, |spec| spec.program(bank()));
+    let sandbox = &cluster.sandbox;
+    cluster
+        .node("a")
+        .ask(r#"call account ann {"deposit": [5]}"#);
+    let repository = sandbox.path("repo").display().to_string();
+    let mut lines = vec![
+        format!("backup create {repository}"),
+        "actor delete account ann".to_owned(),
+    ];
+    for action in ["list", "verify", "restore --dry-run", "restore --prefix a"] {
+        lines.push(format!("backup {action} {repository}"));
+    }
+    let others = [
+        "backup abort",
+        "status",
+        "cluster status",
+        "help",
+        "help job",
+        "completions bash",
+        "--help",
+    ];
+    lines.extend(others.map(String::from));
+    for line in lines {
+        let (reader, writer) = std::io::pipe().expect("a pipe");
+        drop(reader);
+        let ended = command(sandbox, &line)
+            .stdout(writer)
+            .output()
+            .expect("it runs");
+        let stderr = String::from_utf8_lossy(&ended.stderr);
+        assert!(
+            ended.status.success() && !stderr.contains("error"),
+            "{line}: {ended:?}"
+        );
+    }
+    assert_eq!(cluster.node("a").ask("read account ann"), "5");
 }
 
 #[test]

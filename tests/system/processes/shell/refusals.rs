@@ -21,7 +21,7 @@ fn a_bad_name_is_refused() {
         &"x".repeat(256),
         &"é".repeat(128),
         r#""a\nb""#,
-        r#""\e[2J""#,
+        r#""\x{1b}[2J""#,
         "\"tab\tbed\"",
         "\u{85}",
     ] {
@@ -81,17 +81,20 @@ fn a_command_that_cannot_be_understood_is_explained() {
     let cluster = Cluster::empty(Sandbox::new());
     let a = cluster.add("a");
     for (line, expected) in [
-        ("rewrd_player player1 5", "'help' lists all"),
+        ("rewrd_player player1 5", "did you mean 'reward_player'?"),
         ("local_player", "did you mean 'local_players'?"),
         ("xyzzy", "'help'"),
         (
             "reward_player player1",
-            "usage: reward_player PLAYER AMOUNT",
+            "Usage: reward_player PLAYER AMOUNT",
         ),
-        ("connect", "usage: connect"),
-        ("interface:reward_player(<<\"player1\">>, 5", "')'"),
+        ("connect", "Usage: node connect"),
+        (
+            "interface:reward_player(<<\"player1\">>, 5",
+            "unknown command",
+        ),
         ("reward_player \"player1 5", "quote"),
-        ("connect a b", "usage: connect"),
+        ("connect a b", "Usage: node connect"),
         ("connect @", "not a node"),
         ("connect b@host:port", "not a node"),
     ] {
@@ -109,7 +112,7 @@ fn a_command_that_cannot_be_understood_is_explained() {
     }
     // A line that is far too long gets one answer, like any other command.
     assert!(a.ask(&"x".repeat(2 << 20)).starts_with("error: "));
-    assert_eq!(a.ask("nodes"), "(none)");
+    assert_eq!(a.ask("local_players"), "(none)");
 }
 
 #[test]
@@ -191,7 +194,7 @@ fn a_node_whose_reader_has_gone_leaves() {
     let mut child = KillOnDrop::spawn(&mut command);
     drop(child.0.stdout.take());
     let mut stdin = child.0.stdin.take().expect("a pipe");
-    stdin.write_all(b"nodes\n").expect("a command");
+    stdin.write_all(b"view\n").expect("a command");
     let status = child.wait_for_end();
     assert!(status.success(), "{status}");
     wait_until("it has left", || {

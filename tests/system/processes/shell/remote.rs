@@ -56,7 +56,7 @@ fn a_shell_reaches_a_node_of_another_machine_and_its_answers_come_whole() {
         "{status:?}"
     );
     // Without its options, each of these commands would begin an erasure.
-    eval(&cluster, "b", "erase --status --delete-old").assert_stderr(1, "usage: erase");
+    eval(&cluster, "b", "erase --status --delete-old").assert_stderr(1, "cannot be used with");
     eval(&cluster, "b", "erase --wait --status").assert_stderr(1, "no erasure has begun");
     let left = eval(&cluster, "b", "leave --force");
     left.assert_stdout(0, "left\n");

@@ -47,11 +47,11 @@ fn an_error_names_its_line_and_side_by_side_it_has_the_same_number() {
         "{errors:?}"
     );
     assert!(
-        errors[1].starts_with("error: usage: ") && errors[1].ends_with(" (line 5)"),
+        errors[1].contains("Usage: reward_player") && errors[1].ends_with(" (line 5)"),
         "{errors:?}"
     );
     let ended = script(&["--concurrent"]);
-    for begin in ["4: error: no player", "5: error: usage: "] {
+    for begin in ["4: error: no player", "5: error: the following required"] {
         let mut answers = ended.stdout.lines();
         assert!(answers.any(|line| line.starts_with(begin)), "{ended:?}");
     }
@@ -72,7 +72,7 @@ fn stop_all_is_answered_before_the_shell_ends() {
 fn an_answer_that_does_not_fit_on_the_disk_is_a_failure() {
     let sandbox = Sandbox::new();
     let input = sandbox.path("input");
-    std::fs::write(&input, "nodes\n").expect("an input");
+    std::fs::write(&input, "view\n").expect("an input");
     let full = OpenOptions::new()
         .write(true)
         .open("/dev/full")

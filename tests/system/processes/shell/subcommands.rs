@@ -74,7 +74,7 @@ fn help_replay_and_completions_explain_and_start_no_node() {
     );
     let command = sandbox.run(&["help", "points"], "");
     assert!(
-        command.code == Some(0) && command.stdout.contains("usage:   points PLAYER"),
+        command.code == Some(0) && command.stdout.contains("Usage: points PLAYER"),
         "{command:?}"
     );
     assert_eq!(sandbox.run(&["help", "xyzzy"], "").code, Some(65));
@@ -183,18 +183,17 @@ fn variables_that_are_set_but_empty_count_as_unset() {
     ] {
         node.env(format!("STATEKEEPER_{name}"), "");
     }
-    let ended = run(node, "nodes\n");
+    let ended = run(node, "local_players\n");
     ended.assert_stdout(0, "(none)\n");
 }
 
 #[test]
-#[ignore = "slow"]
-fn a_pasted_command_line_is_understood() {
-    let cluster = Cluster::start(2);
-    let ended = cluster
-        .sandbox
-        .run(&["“c”", "—connect", "\u{200b}a"], "view\n");
-    assert!(ended.stdout.contains(" c@"), "{ended:?}");
+fn a_pasted_command_line_starts_no_node() {
+    let sandbox = Sandbox::new();
+    sandbox.run(&["“c”"], "").assert_stderr(65, "“c”");
+    sandbox
+        .run(&["c", "—connect", "a"], "")
+        .assert_stderr(65, "—connect");
 }
 
 #[test]
@@ -203,7 +202,7 @@ fn a_node_whose_list_is_misspelt_tells_which_nodes_run() {
     let cluster = Cluster::start(2);
     let mut node = cluster.sandbox.command(binary());
     node.args(["c", "--connect", "aa"]);
-    let ended = run(node, "nodes\n");
+    let ended = run(node, "local_players\n");
     assert_eq!(ended.stdout, "(none)\n", "{ended:?}");
     let reported = ended
         .stderr

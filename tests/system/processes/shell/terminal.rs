@@ -159,7 +159,7 @@ fn ctrl_c_cancels_a_line_and_the_shell_goes_on() {
     // Wait for the end of the line before the new prompt, because every key redraws the old prompt.
     terminal.expect("\r\n");
     terminal.prompt(1);
-    terminal.line("nodes");
+    terminal.line("local_players");
     let shown = terminal.expect("(none)");
     assert!(
         !shown.contains("error"),
@@ -197,13 +197,13 @@ fn the_history_lasts_across_starts() {
     terminal.prompt(1);
     terminal.line("help forget");
     terminal.prompt(2);
-    terminal.line("nodes");
+    terminal.line("view");
     terminal.prompt(3);
     // Arrow up twice: the line before the last.
     terminal.keys("\u{1b}[A\u{1b}[A");
     terminal.expect("help forget");
     terminal.line("");
-    terminal.expect("usage:   forget");
+    terminal.expect("Usage: node forget");
     terminal.prompt(4);
     terminal.line("quit");
     assert_eq!(terminal.end(), 0);
@@ -213,7 +213,7 @@ fn the_history_lasts_across_starts() {
     terminal.keys("\u{1b}[A\u{1b}[A");
     terminal.expect("help forget");
     terminal.line("");
-    terminal.expect("usage:   forget");
+    terminal.expect("Usage: node forget");
     terminal.prompt(2);
     terminal.control('d');
     assert_eq!(terminal.end(), 0);
@@ -301,19 +301,19 @@ fn a_shell_that_is_attached_to_a_service_works_as_its_own_would_and_detaches() {
 #[ignore = "slow"]
 fn after_leave_a_node_does_not_look_for_its_cluster_and_after_quit_it_does() {
     let cluster = Cluster::start(2);
-    let start = |options: &[&str], nodes: &str, end: &str| {
+    let start = |options: &[&str], members: &str, end: &str| {
         let mut terminal = Terminal::start(&cluster.sandbox, "t", options);
         terminal.prompt(1);
-        terminal.line("nodes");
-        terminal.expect(nodes);
+        terminal.line("view");
+        terminal.expect(members);
         terminal.prompt(2);
         terminal.line(end);
         terminal.expect("left");
         assert_eq!(terminal.end(), 0);
     };
-    start(&["--connect", "a"], "a@", "quit");
-    start(&[], "a@", "leave");
-    start(&[], "(none)", "quit");
+    start(&["--connect", "a"], "members: a@", "quit");
+    start(&[], "members: a@", "leave");
+    start(&[], "members: t@", "quit");
 }
 
 #[test]

@@ -9,32 +9,27 @@ use statekeeper_harness::sandbox::Sandbox;
 fn a_pasted_line_rewards_no_player_that_nobody_meant() {
     let cluster = Cluster::start(2);
     let node = cluster.node("a");
-    let mut total = 100;
-    assert_eq!(node.reward("player1", total), "100");
-    for (line, is_understood) in [
-        ("interface:reward_player(<<“player1”>>, 5).", true),
-        ("interface:reward_player(“player1”, 5).", true),
-        ("interface:reward_player(‘player1’, 5).", true),
-        ("reward_player “player1” 5", true),
-        ("reward_player «player1» 5", true),
-        ("reward_player player1\u{200b} 5", true),
-        ("reward_player \u{feff}player1 5", true),
-        ("reward_player player1 5 —id 77", true),
-        ("reward_player ‘player1’ 5", false),
-        ("reward_player player1” 5", false),
-        ("interface:reward_player(player1”, 5).", false),
+    assert_eq!(node.reward("player1", 100), "100");
+    for line in [
+        "interface:reward_player(<<“player1”>>, 5).",
+        "interface:reward_player(player1”, 5).",
+        "reward_player “player1” 5",
+        "reward_player «player1» 5",
+        "reward_player player1\u{200b} 5",
+        "reward_player \u{feff}player1 5",
+        "reward_player player1 5 —id 77",
+        "reward_player <<\"player1\">>, 5",
+        "reward_player player1 5.",
     ] {
         let answer = node.ask(line);
-        if is_understood {
-            total += 5;
-            assert_eq!(answer, total.to_string(), "{line}");
-        } else {
-            assert!(answer.starts_with("error: "), "{line}: {answer}");
-        }
+        assert!(answer.starts_with("error: "), "{line}: {answer}");
     }
     assert_eq!(node.lines("players"), ["player1"]);
-    assert_eq!(node.ask("delete_player “player1”"), "deleted");
-    assert_eq!(node.ask("connect “b”"), "true");
+    assert_eq!(node.ask("(a@host)7> reward_player player1 5"), "105");
+    assert_eq!(
+        node.ask("7> interface:reward_player(<<\"player1\">>, -5)."),
+        "100"
+    );
 }
 
 #[test]

@@ -31,6 +31,23 @@ fn document(node: &Node, command: &str) -> Value {
     serde_json::from_str(&line).unwrap_or_else(|_| panic!("{command}: {line}"))
 }
 
+/// The names of the fields, and those of the first item of each list.
+fn shape(value: &Value) -> Value {
+    match value {
+        Value::Object(fields) => fields
+            .iter()
+            .map(|(name, field)| (name, shape(field)))
+            .collect(),
+        Value::Array(items) => items
+            .iter()
+            .take(1)
+            .filter_map(Value::as_object)
+            .flat_map(|item| item.keys().cloned())
+            .collect(),
+        _ => Value::Null,
+    }
+}
+
 /// Waits until one line of a view has all `parts`.
 fn wait_for_line(node: &Node, command: &str, parts: &[&str]) {
     wait_until(&format!("'{command}' shows {parts:?}"), || {
@@ -123,6 +140,13 @@ fn the_status_leads_to_a_failing_method_a_stuck_job_and_a_busy_actor() {
         });
     }
     assert!(b.ask("job fail account eve other").contains("no such job"));
+
+    // The replies have the same text after their way through the socket.
+    for view in VIEWS.map(|view| view.replace("account ann", ann)) {
+        let attached = cluster.sandbox.eval("b", &format!("{view} --json"));
+        let attached: Value = attached.stdout.parse().expect(&view);
+        assert_eq!(shape(&attached), shape(&document(&b, &view)), "{view}");
+    }
 }
 
 #[test]
@@ -159,6 +183,7 @@ fn each_view_names_a_paused_node_and_no_other_node_may_stop_once_it_is_dead() {
     let safe = eval("wait_safe");
     safe.assert_stdout(0, "ok\n");
     assert_eq!(safe.stderr.matches("warning: ").count(), 1, "{safe:?}");
+    safe.assert_stderr(0, "would leave 1; first start c@");
 
     cluster.kill9("b");
     wait_for_line(a, "cluster status", &["0 of 3 nodes serve"]);
@@ -213,16 +238,16 @@ fn the_commands_on_the_side_of_the_shell_have_two_names_and_yield_to_the_applica
     );
 
     let help = a.lines("help").join("\n");
-    assert!(
-        help.contains("Find what is wrong:\n  cluster status "),
-        "{help}"
-    );
+    assert!(help.starts_with("  cluster status "), "{help}");
     for old in ["servers", "slow_handlers", "stop_all", "player"] {
         assert!(!help.contains(old), "{help}");
     }
     assert!(a.lines("help wait_safe").concat().contains("ok-to-stop"));
     assert!(a.lines("help job").concat().contains("job run TYPE KEY"));
-    assert_eq!(a.lines("help job list")[0], "usage:   job list [--json]");
+    assert!(
+        a.lines("help job list")
+            .contains(&"Usage: job list [--json]".to_owned())
+    );
 
     let spec = cluster.spec("own").program(troubles());
     let own = Node::start(sandbox, spec.env("TROUBLES_OWN_COMMAND", "1"));

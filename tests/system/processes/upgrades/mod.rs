@@ -78,7 +78,7 @@ impl Deployment {
             self.wait_for_state(&format!("client{number}"), "/counts/mailed", rounds);
         }
         self.wait_for_state("sink", field, euro * rounds.iter().sum::<u64>());
-        wait_until("no alarm is left", || self.listed("alarms").is_empty());
+        wait_until("no alarm is left", || self.listed("alarm list").is_empty());
     }
 
     fn client(&self, number: usize) {
@@ -148,17 +148,22 @@ impl Deployment {
         });
     }
 
-    /// The answers of all nodes to a command.
-    fn listed(&self, command: &str) -> String {
+    /// The rows that all nodes have in a list.
+    fn listed(&self, list: &str) -> Vec<Value> {
         let nodes = self.cluster.nodes();
-        Vec::from_iter(nodes.iter().flat_map(|it| it.lines(command))).join("\n")
+        nodes.iter().flat_map(|node| node.own_rows(list)).collect()
     }
 
-    fn wait_until_reported(&self, item: &str) {
-        self.clients.wait_until(&format!("{item} is reported"), || {
-            self.listed("unreadable").contains(item)
-                && self.listed("alarms").contains("unreadable since")
-        });
+    fn wait_until_reported(&self, key: &str, kind: &str) {
+        self.clients
+            .wait_until(&format!("the {kind} of {key} is reported"), || {
+                let is_item = |row: &Value| row["key"] == key && row["kind"] == kind;
+                self.listed("unreadable list").iter().any(is_item)
+                    && self
+                        .listed("alarm list")
+                        .iter()
+                        .any(|row| row["kind"] == "unreadable")
+            });
     }
 }
 
@@ -174,7 +179,7 @@ fn an_upgrade_with_a_migration_a_new_call_and_a_renamed_job_fails_no_call() {
         it.deploy(&["a"], 2);
         it.has_bonus.store(true, Relaxed);
         it.deploy(&["b", "c"], 2);
-        it.wait_until_reported("wallet 'ann', job 'mail1': since ");
+        it.wait_until_reported("ann", "job");
         let metric = |name| {
             let response = Request::new("GET /metrics").send(http_addr(&it.cluster.sandbox, name));
             let metrics = response.and_then(|mut it| it.text()).expect("metrics");
@@ -212,7 +217,7 @@ fn after_a_rollback_halfway_the_migrated_actors_wait_for_a_further_upgrade() {
         it.may_wait.store(true, Relaxed);
         it.deploy(&["b", "a"], 1);
 
-        it.wait_until_reported("wallet 'new', state: since ");
+        it.wait_until_reported("new", "state");
         assert_eq!(it.call("old", json!({"Deposit": {"euros": 1}})), 2);
         let waiting = it.balancer.send(&Request::new("GET /servers/wallet/new"));
         assert_eq!(waiting.status, 503);
@@ -332,10 +337,7 @@ fn a_stream_goes_past_an_unreadable_event_and_the_shell_handles_a_removed_type()
             "{frames:?}"
         );
     }
-    assert!(
-        node.ask("unreadable")
-            .starts_with("wallet 'ann', event: since ")
-    );
+    assert_eq!(node.own_rows("unreadable list")[0]["kind"], "event");
 
     stop();
     let node = start(0);

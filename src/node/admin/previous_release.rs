@@ -1,0 +1,158 @@
+//! The requests and the replies in the form of 0.2.19, for as long as that release is a peer.
+//!
+//! There each request is a [`Question`], and each reply an [`Answer`]. Queries, transfers and
+//! erasures are Base64 within them. This is the only file that reads the text of a reply: that of
+//! 0.2.19 no longer changes.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::commands::Command;
+use super::commands::cluster::ClusterCommand;
+use super::commands::node::NodeCommand;
+use super::commands::reply::CommandReply;
+use super::error::AdminError;
+use super::question::{Answer, Question};
+use super::requests::peers::NodeQuery;
+use super::requests::transfer::TransferRequest;
+use super::requests::{NodeStatus, Reply, Request, Response};
+use super::socket::protocol::NOT_UNDERSTOOD;
+use super::text::FOR_THE_SHELL;
+use crate::protocol::codec;
+use crate::untyped::packed;
+use crate::{encoding, saved};
+
+const VITALS: &str = "statekeeper:vitals";
+const QUERY: &str = "statekeeper:inspect";
+const ERASURE: &str = "statekeeper:erasure";
+pub(crate) const TRANSFER: &str = "statekeeper:transfer";
+
+/// The error for Base64 that cannot be read.
+pub(crate) const UNREADABLE: &str =
+    "node and shell do not understand each other; run the same release on both sides";
+
+/// Whether this is how such a node refuses a typed request. It has then done nothing.
+pub(super) fn is_refusal(answer: &Answer) -> bool {
+    answer.as_ref().is_err_and(|error| error == NOT_UNDERSTOOD)
+}
+
+/// A request, for such a node.
+pub(super) fn question(request: &Request) -> Question {
+    let mut person = false;
+    let line = match request {
+        Request::Command(invocation) => {
+            person = invocation.is_interactive;
+            match invocation.command {
+                // It has no `--force`, and leaves `node leave` to its own shell.
+                Some(Command::Node(NodeCommand::Leave { .. })) => "leave".to_owned(),
+                _ => invocation.line.clone(),
+            }
+        }
+        Request::Complete(line) => return Question::Complete { line: line.clone() },
+        Request::Status => "view".to_owned(),
+        Request::Query(NodeQuery::Vitals) => VITALS.to_owned(),
+        Request::Query(query) => {
+            let bytes = packed(query).expect("a query is serializable");
+            format!("{QUERY} {}", BASE64_STANDARD.encode(bytes))
+        }
+        Request::Transfer(request) => format!("{TRANSFER} {}", encode(request)),
+        Request::Erasure(request) => format!("{ERASURE} {}", encode(request)),
+    };
+    Question::Run { line, person }
+}
+
+/// The meaning of its answer to that request.
+pub(super) fn response(request: &Request, answer: Answer) -> Response {
+    let lines = match answer {
+        Ok(lines) => lines,
+        Err(error) if error == FOR_THE_SHELL => return Ok(Reply::Command(CommandReply::ForShell)),
+        Err(error) => return Err(AdminError::Verbatim(error)),
+    };
+    Ok(match request {
+        Request::Command(invocation) => Reply::Command(match invocation.command {
+            Some(Command::Node(NodeCommand::Leave { .. })) => CommandReply::Left,
+            Some(Command::Cluster(ClusterCommand::Status(_))) if shows_outage(&lines) => {
+                return Err(AdminError::Verbatim(lines.join("\n")));
+            }
+            _ => CommandReply::Lines(lines),
+        }),
+        Request::Complete(_) => Reply::Complete(lines),
+        Request::Status => Reply::Status(status(&lines).ok_or("it does not tell its state")?),
+        Request::Query(_) => Reply::Query(bytes_of(&lines.concat()).into()),
+        Request::Transfer(_) => Reply::Transfer(decode(&bytes_of(&lines.concat()))?),
+        Request::Erasure(_) => Reply::Erasure(lines),
+    })
+}
+
+/// The request of such a node or tool. None for the line of a shell.
+pub(super) fn request(question: &Question) -> Option<Result<Request, AdminError>> {
+    let Question::Run { line, .. } = question else {
+        return None;
+    };
+    let (name, word) = line.split_once(' ').unwrap_or((line, ""));
+    let request = match name {
+        VITALS => Ok(Request::Query(NodeQuery::Vitals)),
+        QUERY => encoding::read(&bytes_of(word)).map(Request::Query),
+        TRANSFER => transfer_request(bytes_of(word)).map(Request::Transfer),
+        ERASURE => decode(&bytes_of(word)).map(Request::Erasure),
+        _ => return None,
+    };
+    Some(request.map_err(AdminError::Reason))
+}
+
+/// The answer to such a request.
+pub(super) fn answer(response: Response) -> Answer {
+    match response.map_err(|error| error.to_string())? {
+        Reply::Query(bytes) => Ok(vec![BASE64_STANDARD.encode(&*bytes)]),
+        Reply::Transfer(reply) => Ok(vec![encode(&reply)]),
+        Reply::Erasure(lines) => Ok(lines),
+        Reply::Command(_) | Reply::Complete(_) | Reply::Status(_) => Err(UNREADABLE.to_owned()),
+    }
+}
+
+/// Such a tool also sends an import in the positions that are retired now.
+pub(crate) fn transfer_request(mut bytes: Vec<u8>) -> Result<TransferRequest, String> {
+    const IMPORT: u8 = 1;
+    if let Some(position @ (2 | 4 | 5 | 10)) = bytes.first_mut() {
+        *position = IMPORT;
+    }
+    decode(&bytes)
+}
+
+/// Reads the lines of `view`.
+fn status(lines: &[String]) -> Option<NodeStatus> {
+    let cluster = lines.first()?.strip_prefix("cluster: ")?;
+    let at = lines.iter().position(|line| line.starts_with("state: "))?;
+    let state = lines[at].strip_prefix("state: ")?.split(',').next()?;
+    let details = lines[at + 1..].to_vec();
+    let has_possible_loss = details.iter().any(|line| line.starts_with("POSSIBLE LOSS"));
+    Some(NodeStatus {
+        cluster: u64::from_str_radix(cluster, 16).ok()?,
+        serves: state == "serving" && (details.is_empty() || has_possible_loss),
+        is_joining: state == "joining",
+        has_lost_members: state == "suspended" || has_possible_loss,
+        state: state.to_owned(),
+        details,
+    })
+}
+
+/// Whether the text or the JSON of `cluster status` says that no node serves.
+fn shows_outage(lines: &[String]) -> bool {
+    let first = lines.first().map_or("", String::as_str);
+    let document = first.parse::<serde_json::Value>();
+    first.starts_with("0 of ") || document.is_ok_and(|status| status["serving"] == 0)
+}
+
+fn encode(message: &impl Serialize) -> String {
+    BASE64_STANDARD.encode(saved::serialize(message))
+}
+
+fn bytes_of(word: &str) -> Vec<u8> {
+    BASE64_STANDARD.decode(word).unwrap_or_default()
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    codec::read(bytes).map_err(|_| UNREADABLE.to_owned())
+}
