@@ -228,8 +228,8 @@ impl App {
         self
     }
 
-    /// Adds a shell command for each variant of `C`. The last argument of `run` is whether the shell
-    /// is interactive.
+    /// Adds a shell command for each variant of `C`. The last argument of `run` is whether the
+    /// shell is interactive.
     #[doc(hidden)]
     pub fn commands<C: clap::Subcommand + 'static, F>(mut self, run: fn(C, Node, bool) -> F) -> Self
     where

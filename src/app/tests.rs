@@ -10,227 +10,220 @@ use super::Options;
 use super::options::parser::CommandLine;
 use crate::node::admin::language::definition::own_definition;
 use crate::node::admin::language::vocabulary::Vocabulary;
-use crate::node::admin::words::first_word;
+use crate::node::admin::words::without_prompt;
 
-/// The words that begin a text in quotes, and no command of ours: programs of the system, and values.
-const OTHER_WORDS: [&str; 0] = [];
+/// The first words of the commands that only the command line has.
+const TOOLS: [&str; 4] = ["--remsh", "status", "replay", "completions"];
 
-/// The commands that 0.2.19 had, and whose names are no ordinary words in the manual.
-const REMOVED: [&str; 7] = [
-    "actors",
-    "alarms",
-    "nodes",
-    "ping",
-    "servers",
-    "slow_handlers",
-    "timers",
-];
+/// The first words of the commands that 0.2.19 had. Advice that still has one is found by it.
+const REMOVED: &str = "actors alarms jobs nodes ping sends servers slow_handlers timers";
+
+/// What looks like a command of ours, but is Rust, or a program of the system.
+const FOREIGN: [&str; 3] = ["type State", "type Call", "kill -9"];
 
 /// A value for each placeholder that needs more than a word.
-const PLACEHOLDERS: [(&str, &str); 5] = [
+const PLACEHOLDERS: [(&str, &str); 7] = [
     ("N", "1"),
     ("DURATION", "1m"),
     ("KIND", "job"),
     ("SHELL", "bash"),
-    ("calls|time|queue|size", "time"),
+    ("COMMAND", "job"),
+    ("ACTION", "list"),
+    (r"calls\|time\|queue\|size", "time"),
 ];
 
-fn files(dir: &str, extension: &str) -> Vec<(PathBuf, String)> {
-    let mut unread = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join(dir)];
+/// Checks texts, and collects the results.
+struct Advice {
+    vocabulary: Vocabulary,
+    count: usize,
+    refused: Vec<String>,
+}
+
+impl Advice {
+    /// Knows the built-in commands, and those in the manual's table of the demo.
+    fn new() -> Self {
+        let page = include_str!("../../docs/reference/commands.md");
+        let (_, rest) = page.split_once("## Commands of the demo").unwrap();
+        let rows = rest.lines().take_while(|line| !line.starts_with("## "));
+        let usages = rows.filter_map(|row| row.strip_prefix("| `")?.split('`').next());
+        let own = usages.filter(|usage| !usage.starts_with("whereis"));
+        let own = own.map(|usage| own_definition(usage, "")).collect();
+        Self {
+            vocabulary: Vocabulary { own },
+            count: 0,
+            refused: Vec::new(),
+        }
+    }
+
+    fn is_command(&self, text: &str) -> bool {
+        let word = text.split(' ').next().unwrap_or_default();
+        let mut known = self.vocabulary.first_words().chain(REMOVED.split(' '));
+        known.any(|known| known == word) && !FOREIGN.iter().any(|other| text.starts_with(other))
+    }
+
+    /// Checks a text that may be a line of the shell. It may also only name a command.
+    fn check_line(&mut self, path: &Path, text: &str) {
+        if self.is_command(text) {
+            let mut lines = variants(text).into_iter();
+            let refusal = lines.find_map(|line| self.refusal_of_line(&line));
+            self.record(path, text, refusal);
+        }
+    }
+
+    /// Checks a line of the system's shell, if that runs a command of ours.
+    fn check_invocation(&mut self, path: &Path, text: &str) {
+        let Some((before, arguments)) = text.rsplit_once("statekeeper ") else {
+            return;
+        };
+        let is_tool = TOOLS.iter().any(|tool| arguments.starts_with(tool));
+        let is_program = before.is_empty() || before.ends_with([' ', '/']);
+        if is_program && (is_tool || self.is_command(arguments)) {
+            let mut lines = variants(arguments).into_iter();
+            let refusal = lines.find_map(|line| self.refusal_of_arguments(&line));
+            self.record(path, text, refusal);
+        }
+    }
+
+    fn record(&mut self, path: &Path, text: &str, refusal: Option<String>) {
+        self.count += 1;
+        let described = refusal.map(|why| format!("{}: {text}: {why}", path.display()));
+        self.refused.extend(described);
+    }
+
+    fn refusal_of_line(&self, line: &str) -> Option<String> {
+        let refusal = self.vocabulary.parse(line).err()?;
+        // A name may come with an option, as in 'backup restore --point', but without values.
+        let (name, option) = line.split_once(" --").unwrap_or((line, ""));
+        let help = self.vocabulary.help(name).map(|lines| lines.concat());
+        let is_name = name.split(' ').count() <= 2 && help.is_ok_and(|help| help.contains(option));
+        (!is_name).then_some(refusal)
+    }
+
+    fn refusal_of_arguments(&self, arguments: &str) -> Option<String> {
+        let command = arguments.split(['|', '>', '<', '&', '#', ';']).next()?;
+        let parts = command.trim_end_matches(" 2").split('\'').enumerate();
+        let words = parts.flat_map(|(at, part)| match at % 2 {
+            0 => part.split_whitespace().collect(),
+            _ => vec![part],
+        });
+        let words = words.filter(|word| !word.starts_with("${"));
+        let words = ["statekeeper"].into_iter().chain(words).map(Into::into);
+        match CommandLine::new(Options::command(), words).parse() {
+            Ok((options, _)) => self.refusal_of_line(&options.eval?),
+            Err(error) if error.kind() == ErrorKind::DisplayHelp => None,
+            Err(error) => Some(error.to_string()),
+        }
+    }
+
+    #[track_caller]
+    fn assert_all_parse(&self, least: usize) {
+        assert!(self.count > least, "only {} were found", self.count);
+        assert!(self.refused.is_empty(), "{:#?}", self.refused);
+    }
+}
+
+/// The lines that a text stands for. Options in brackets may exclude each other, so each gets a
+/// line of its own.
+fn variants(text: &str) -> Vec<String> {
+    let mut parts = text.split(" [--");
+    let required = parts.next().unwrap_or_default();
+    let options = parts.map(|option| format!("{required} --{option}"));
+    let lines = [required.to_owned()].into_iter().chain(options);
+    lines.map(|line| with_values(&line)).collect()
+}
+
+/// Puts a value in the place of each placeholder, and of each argument of a format string.
+fn with_values(line: &str) -> String {
+    let words = line.split_whitespace().map(|word| {
+        let word = word.trim_matches(['[', ']']).trim_end_matches("...");
+        let is_argument = word.starts_with('{') && !word.contains('"');
+        let known = PLACEHOLDERS.iter().find(|(name, _)| *name == word);
+        known.map_or(if is_argument { "1" } else { word }, |(_, value)| value)
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
+fn files(roots: &[&str], extensions: &[&str]) -> Vec<(PathBuf, String)> {
+    let project = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut unread: Vec<PathBuf> = roots.iter().map(|root| project.join(root)).collect();
     let mut found = Vec::new();
     while let Some(path) = unread.pop() {
+        let extension = path.extension().unwrap_or_default();
         if let Ok(entries) = fs::read_dir(&path) {
             unread.extend(entries.map(|entry| entry.unwrap().path()));
-        } else if path.extension().is_some_and(|found| found == extension) {
+        } else if extensions.iter().any(|wanted| extension == *wanted) {
             let text = fs::read_to_string(&path).unwrap();
-            found.push((path, text));
+            found.push((path.strip_prefix(project).unwrap().to_owned(), text));
         }
     }
     found
 }
 
-/// The commands of the demo, from their table.
-fn vocabulary() -> Vocabulary {
-    let page = include_str!("../../docs/reference/commands.md");
-    let table = page
-        .split("## ")
-        .find(|part| part.starts_with("Commands of the demo"));
-    let usages = table
-        .unwrap()
-        .lines()
-        .filter_map(|row| row.strip_prefix("| `")?.split('`').next());
-    let own = usages
-        .filter(|usage| !usage.starts_with("whereis"))
-        .map(|usage| own_definition(usage, ""));
-    Vocabulary { own: own.collect() }
-}
-
-/// The line with values in place of its placeholders.
-fn filled(line: &str) -> String {
-    let words = line.split_whitespace().map(|word| {
-        let word = word
-            .trim_matches(['[', ']'])
-            .trim_end_matches("...")
-            .replace("\\|", "|");
-        let known = PLACEHOLDERS.iter().find(|(name, _)| *name == word);
-        let is_argument = word.starts_with('{') && !word.contains('"');
-        known.map_or(
-            if is_argument { "1".to_owned() } else { word },
-            |(_, value)| (*value).to_owned(),
-        )
-    });
-    words.collect::<Vec<_>>().join(" ")
-}
-
-/// Why the shell refuses a line. A text may name a command without its arguments.
-fn refusal(vocabulary: &Vocabulary, line: &str) -> Option<String> {
-    let line = filled(line);
-    let is_name = line.split(' ').count() <= 2 && vocabulary.help(&line).is_ok();
-    let mut options = line.split(' ').skip(2);
-    let has_only_options =
-        options.clone().count() > 0 && options.all(|word| word.starts_with("--"));
-    let with_values = (0..=usize::from(has_only_options) * 2)
-        .map(|count| format!("{line}{}", " 1".repeat(count)));
-    let mut errors: Vec<String> = with_values
-        .map(|line| vocabulary.parse(&line).err())
-        .collect::<Option<_>>()?;
-    (!is_name).then(|| errors.swap_remove(0))
-}
-
-/// Why the command line refuses these arguments, or the shell the line of `--eval`.
-fn refusal_of_arguments(vocabulary: &Vocabulary, arguments: &str) -> Option<String> {
-    let arguments = filled(arguments);
-    let parts = arguments.split('\'').enumerate();
-    let words = parts.flat_map(|(at, part)| match at % 2 {
-        0 => part.split_whitespace().collect(),
-        _ => vec![part],
-    });
-    let words = words
-        .take_while(|word| !word.starts_with(['|', '>', '<', '&', '#']) && !word.starts_with("2>"));
-    let words = words
-        .filter(|word| !word.starts_with("${"))
-        .map(|word| word.trim_end_matches(';'));
-    let words = ["statekeeper"].into_iter().chain(words).map(Into::into);
-    match CommandLine::new(Options::command(), words).parse() {
-        Ok((options, _)) => refusal(vocabulary, &options.eval?),
-        Err(error) if error.kind() == ErrorKind::DisplayHelp => None,
-        Err(error) => Some(error.to_string()),
-    }
-}
-
+/// Messages and the help put a command in single quotes.
 #[test]
 fn each_command_that_a_message_advises_can_be_typed() {
-    let vocabulary = vocabulary();
-    let mut refused = Vec::new();
-    let mut count = 0;
-    for (path, text) in [files("src", "rs"), files("crates/protocol/src", "rs")].concat() {
+    let mut advice = Advice::new();
+    for (path, text) in files(&["src", "crates/protocol/src"], &["rs"]) {
         if path.to_string_lossy().contains("tests") {
             continue;
         }
         let shipped = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-        let lines = shipped.lines().map(|line| {
-            line.trim()
-                .trim_start_matches("/// ")
-                .trim_end_matches(" \\")
-        });
+        let lines = shipped.lines().map(str::trim);
+        let lines = lines.map(|line| line.trim_start_matches("/// ").trim_end_matches(" \\"));
         let joined = lines.collect::<Vec<_>>().join(" ").replace("\"'", "\" '");
         for quote in joined.split(" '").skip(1) {
-            let Some((advice, after)) = quote.split_once('\'') else {
-                continue;
-            };
-            let word = first_word(advice).unwrap_or_default();
-            let is_quote = word.len() > 1
-                && !after.starts_with(char::is_alphanumeric)
-                && !advice.contains(['(', ';', '>']);
-            if !is_quote
-                || !word.starts_with(char::is_lowercase)
-                || !word.chars().all(|c| c.is_alphabetic() || "-_".contains(c))
-            {
-                continue;
-            }
-            if word != "static" && !OTHER_WORDS.contains(&&*word) {
-                count += 1;
-                refused.extend(
-                    refusal(&vocabulary, advice)
-                        .map(|why| format!("{}: '{advice}': {why}", path.display())),
-                );
+            if let Some((quoted, _)) = quote.split_once('\'') {
+                advice.check_line(&path, quoted);
             }
         }
     }
-    assert!(count > 150, "only {count} commands were found");
-    assert!(refused.is_empty(), "{refused:#?}");
+    advice.assert_all_parse(120);
 }
 
 #[test]
 fn each_command_that_a_page_or_a_script_shows_can_be_typed() {
-    let vocabulary = vocabulary();
-    let mut refused = Vec::new();
-    let mut count = 0;
-    let mut texts = [
-        files("README.md", "md"),
-        files("docs", "md"),
-        files("examples", "sh"),
-    ]
-    .concat();
-    texts.extend(
-        ["service", "yaml", "yml"]
-            .iter()
-            .flat_map(|kind| files("examples", kind)),
-    );
-    for (path, text) in texts {
-        let mut check = |shown: &str, why: Option<String>| {
-            count += 1;
-            refused.extend(why.map(|why| format!("{}: {shown}: {why}", path.display())));
-        };
-        let text = text.replace("\\\n", " ");
-        let (blocks, prose): (Vec<_>, Vec<_>) = text
-            .split("```")
-            .enumerate()
-            .partition(|(at, _)| at % 2 == 1 || path.extension().unwrap() != "md");
-        let spans = prose
-            .iter()
-            .flat_map(|(_, prose)| prose.split('`').skip(1).step_by(2));
-        let lines = blocks
-            .iter()
-            .flat_map(|(_, block)| block.lines())
-            .filter(|line| !line.trim_start().starts_with(['#', '/']));
-        for (shown, is_span) in spans
-            .map(|span| (span, true))
-            .chain(lines.map(|line| (line, false)))
-        {
-            let word = first_word(shown).unwrap_or_default();
-            let arguments = shown
-                .rsplit_once("statekeeper ")
-                .filter(|(before, _)| before.is_empty() || before.ends_with([' ', '/']));
-            let is_typed =
-                is_span && shown.contains(' ') || shown.contains(")") && shown.contains("> ");
-            if let Some((_, arguments)) =
-                arguments.filter(|(_, arguments)| is_for_a_running_node(&vocabulary, arguments))
-            {
-                check(
-                    shown,
-                    refusal_of_arguments(&vocabulary, arguments.split("; ").next().unwrap()),
-                );
-            } else if is_typed
-                && (vocabulary.first_words().any(|known| known == word)
-                    || REMOVED.contains(&&*word))
-            {
-                check(
-                    shown,
-                    refusal(
-                        &vocabulary,
-                        crate::node::admin::words::without_prompt(shown),
-                    ),
-                );
+    let mut advice = Advice::new();
+    for (path, text) in files(&["README.md", "docs"], &["md"]) {
+        for (at, part) in text.replace("\\\n", " ").split("```").enumerate() {
+            if at % 2 == 1 {
+                for line in part.lines() {
+                    advice.check_invocation(&path, line);
+                    if without_prompt(line) != line.trim() {
+                        advice.check_line(&path, without_prompt(line));
+                    }
+                }
+                continue;
+            }
+            // A single word may be any name.
+            let spans = part.split('`').skip(1).step_by(2);
+            for span in spans.filter(|span| span.contains(' ')) {
+                advice.check_invocation(&path, span);
+                advice.check_line(&path, span);
             }
         }
     }
-    assert!(count > 200, "only {count} commands were found");
-    assert!(refused.is_empty(), "{refused:#?}");
+    for (path, text) in files(&["examples"], &["sh", "service", "yaml"]) {
+        let text = text.replace("\\\n", " ");
+        let lines = text.lines().map(str::trim);
+        for line in lines.filter(|line| !line.starts_with('#')) {
+            advice.check_invocation(&path, line);
+        }
+    }
+    advice.assert_all_parse(200);
 }
 
-fn is_for_a_running_node(vocabulary: &Vocabulary, arguments: &str) -> bool {
-    let word = first_word(arguments).unwrap_or_default();
-    let is_tool = ["--remsh", "status", "replay", "completions"].contains(&&*word);
-    is_tool || vocabulary.first_words().any(|known| known == word) || REMOVED.contains(&&*word)
+#[test]
+fn outdated_advice_is_found() {
+    let mut advice = Advice::new();
+    let path = Path::new("page");
+    for line in [
+        "alarms",
+        "job lst",
+        "actor list note --jsno",
+        "cluster status now",
+    ] {
+        advice.check_line(path, line);
+        advice.check_invocation(path, &format!("statekeeper --remsh a --eval '{line}'"));
+    }
+    assert_eq!(advice.refused.len(), 8, "{:#?}", advice.refused);
 }

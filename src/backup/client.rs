@@ -12,7 +12,7 @@ use crate::node::admin::requests::backup::{
 };
 use crate::node::admin::requests::peers::NodeQuery;
 use crate::node::admin::requests::transfer::{TransferReply, TransferRequest};
-use crate::node::admin::requests::{Reply, Request, UNEXPECTED};
+use crate::node::admin::requests::{AdminReply, AdminRequest, UNEXPECTED};
 use crate::node::admin::target::ShellTarget;
 use crate::vitals::Vitals;
 
@@ -43,21 +43,22 @@ impl<'a> TransferClient<'a> {
 
     /// Sends one request.
     pub(crate) async fn send(&self, request: &TransferRequest) -> Result<TransferReply, String> {
-        match self.ask(Request::Transfer(request.clone())).await? {
-            Reply::Transfer(reply) => Ok(reply),
+        match self.ask(AdminRequest::Transfer(request.clone())).await? {
+            AdminReply::Transfer(reply) => Ok(reply),
             _ => Err(unexpected()),
         }
     }
 
     /// The memory budget of the node. None if it has no limit, or does not tell.
     pub(crate) async fn memory_max(&self) -> Option<usize> {
-        let Ok(Reply::Query(vitals)) = self.ask(Request::Query(NodeQuery::Vitals)).await else {
+        let Ok(AdminReply::Query(vitals)) = self.ask(AdminRequest::Query(NodeQuery::Vitals)).await
+        else {
             return None;
         };
         Some(encoding::read::<Vitals>(&vitals).ok()?.memory_max? as usize)
     }
 
-    async fn ask(&self, request: Request) -> Result<Reply, String> {
+    async fn ask(&self, request: AdminRequest) -> Result<AdminReply, String> {
         let response = timeout(REPLY_TIMEOUT, self.place.ask(request)).await;
         let name = self.place.name();
         let response =

@@ -1,4 +1,5 @@
-//! The commands `cluster export` and `cluster import`. The shell runs them itself, because it has the file.
+//! The commands `cluster export` and `cluster import`. The shell runs them itself, because it has
+//! the file.
 //!
 //! A regular file is checked for completeness and for unreadable states before anything is
 //! imported. A pipe can only be checked meanwhile.

@@ -49,7 +49,7 @@ impl Progress {
     pub(crate) fn add_bytes(&mut self, bytes: usize) {
         match self.line_after(bytes, self.began.elapsed()) {
             Some(line) if self.is_logged => {
-                tracing::info!(target: "statekeeper::journal", "{line}")
+                crate::log::info!(target: "statekeeper::journal", "{line}")
             }
             Some(line) => _ = writeln!(io::stderr(), "{line}"),
             None => {}

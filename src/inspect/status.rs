@@ -45,8 +45,8 @@ pub struct ClusterStatus {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct NodeSummary {
     pub node: NodeName,
-    /// Its [`Status`](crate::Status) in lower case, `missing`, `stopped`, `stepped out` or `unreachable`. A node
-    /// that has reported only its vitals is `serving` or `not ready`.
+    /// Its [`Status`](crate::Status) in lower case, `missing`, `stopped`, `stepped out` or
+    /// `unreachable`. A node that has reported only its vitals is `serving` or `not ready`.
     pub state: String,
     /// None if it has not answered.
     #[serde(flatten)]

@@ -290,7 +290,8 @@ fn between_siblings(files: &Imports) -> Imports {
 fn assert_acyclic(mut left: Imports) {
     while !left.is_empty() {
         let names: BTreeSet<Vec<String>> = left.keys().cloned().collect();
-        left.retain(|_, used| !used.is_disjoint(&names));
+        let all_used: BTreeSet<Vec<String>> = left.values().flatten().cloned().collect();
+        left.retain(|own, used| all_used.contains(own) && !used.is_disjoint(&names));
         let cycle = left
             .iter()
             .map(|(own, used)| (own.join("/"), used & &names));

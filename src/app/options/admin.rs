@@ -33,13 +33,11 @@ pub(super) fn parse(
     let probe = parser.clone().ignore_errors(true).disable_help_flag(true);
     let probed = probe.try_get_matches_from(words).ok()?;
     let noun = nouns(definition).find(|noun| probed.subcommand_name() == Some(noun.get_name()))?;
+    let arguments = words.iter().skip_while(|word| *word != noun.get_name());
     // A noun alone, or after the name of a node, is no command.
-    if probed.contains_id("node-name")
-        || words.last().is_some_and(|last| last == noun.get_name()) && words.len() == 2
-    {
+    if probed.contains_id("node-name") || arguments.clone().count() == 1 {
         return None;
     }
-    let arguments = words.iter().skip_while(|word| *word != noun.get_name());
     let arguments = arguments.take_while(|word| *word != "--");
     if let Err(why) = arguments
         .filter_map(|word| word.to_str())

@@ -217,8 +217,8 @@ pub(crate) struct NodeOptions {
     pub(crate) reserve_for_failover: bool,
 
     /// How long the membership must be stable before busy actors move, to their callers or to nodes
-    /// with less load; never: they move only on the command 'cluster rebalance', and this takes effect if
-    /// any node was started with it. A bare number is seconds [default: 30s]
+    /// with less load; never: they move only on the command 'cluster rebalance', and this takes
+    /// effect if any node was started with it. A bare number is seconds [default: 30s]
     #[arg(help_heading = LOAD,
         long,
         value_name = "DURATION|never",

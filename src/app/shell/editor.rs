@@ -31,7 +31,7 @@ use crate::app::shell::input::Input;
 use crate::app::shell::screen::Screen;
 use crate::host::job;
 use crate::node::admin::language::complete::last_word;
-use crate::node::admin::requests::{Reply, Request};
+use crate::node::admin::requests::{AdminReply, AdminRequest};
 use crate::node::admin::target::ShellTarget;
 
 /// How many lines the history keeps.
@@ -260,10 +260,10 @@ impl Completer for EditorHooks {
         _: &Context<'_>,
     ) -> rustyline::Result<(usize, Vec<Pair>)> {
         let line = &line[..position];
-        let request = Request::Complete(line.to_owned());
+        let request = AdminRequest::Complete(line.to_owned());
         let response = async { timeout(TAB_MAX, self.target.ask(request)).await };
         // Without an answer there are no completions. The command itself will show the error.
-        let Ok(Ok(Reply::Complete(mut found))) = self.runtime.block_on(response) else {
+        let Ok(Ok(AdminReply::Complete(mut found))) = self.runtime.block_on(response) else {
             return Ok((position, Vec::new()));
         };
         if let [only] = found.as_mut_slice() {

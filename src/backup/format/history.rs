@@ -19,7 +19,7 @@ pub(super) struct ExportEvents {
     after: Position,
     /// The limits `count`, `bytes` and `age_ms`. Each is null if there is none.
     retention: Retention,
-    /// The archived pages, oldest first. `src/export/history.rs` has their fields.
+    /// The archived pages, oldest first. `src/saved/history.rs` has their fields.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     segments: Vec<SavedSegment>,
     /// The events after those.

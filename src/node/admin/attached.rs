@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::exchange::exchange;
 use super::question::{Answer, Question};
-use super::requests::{Request, Response};
+use super::requests::{AdminRequest, AdminResponse};
 use super::socket::protocol::{ProxyRequest, encode, with_socket_path};
 use crate::error::AttachError;
 use crate::host::names::PeerSpec;
@@ -158,7 +158,10 @@ impl Attached {
     }
 
     /// Like [`ask`](Self::ask), for any request.
-    pub(crate) async fn request(&self, request: &Request) -> Result<Response, AttachError> {
+    pub(crate) async fn request(
+        &self,
+        request: &AdminRequest,
+    ) -> Result<AdminResponse, AttachError> {
         let response = exchange(request, |bytes| self.send(bytes)).await?;
         Ok(response.unwrap_or_else(|| Err(self.unreadable_response().into())))
     }

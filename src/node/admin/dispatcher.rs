@@ -14,7 +14,7 @@ use super::language::complete::complete;
 use super::language::vocabulary::{ParsedLine, Vocabulary};
 use super::previous_release;
 use super::question::{Answer, Question};
-use super::requests::{self, Invocation, NodeStatus, Reply, Request, Response};
+use super::requests::{self, AdminReply, AdminRequest, AdminResponse, Invocation, NodeStatus};
 use super::socket::listener::AdminSocket;
 use super::socket::protocol::{NOT_UNDERSTOOD, encode};
 use super::words::without_prompt;
@@ -132,20 +132,24 @@ impl Dispatcher {
     pub(super) fn respond<'a>(
         &'a self,
         node: &'a Node,
-        request: Request,
-    ) -> BoxFuture<'a, Response> {
+        request: AdminRequest,
+    ) -> BoxFuture<'a, AdminResponse> {
         Box::pin(async move {
             Ok(match request {
-                Request::Command(invocation) => Reply::Command(self.run(node, invocation).await?),
-                Request::Complete(line) => {
-                    let words = self.answer(node, Question::Complete { line }).await;
-                    Reply::Complete(words.map_err(AdminError::Verbatim)?)
+                AdminRequest::Command(invocation) => {
+                    AdminReply::Command(self.run(node, invocation).await?)
                 }
-                Request::Status => Reply::Status(NodeStatus::from(&node.view())),
-                Request::Query(query) => Reply::Query(query.answer(node).await?),
-                Request::Transfer(request) => Reply::Transfer(node.transfer(request).await?),
-                Request::Erasure(request) => {
-                    Reply::Erasure(member::serve(&node.shared, request).await?)
+                AdminRequest::Complete(line) => {
+                    let words = self.answer(node, Question::Complete { line }).await;
+                    AdminReply::Complete(words.map_err(AdminError::Verbatim)?)
+                }
+                AdminRequest::Status => AdminReply::Status(NodeStatus::from(&node.view())),
+                AdminRequest::Query(query) => AdminReply::Query(query.answer(node).await?),
+                AdminRequest::Transfer(request) => {
+                    AdminReply::Transfer(node.transfer(request).await?)
+                }
+                AdminRequest::Erasure(request) => {
+                    AdminReply::Erasure(member::serve(&node.shared, request).await?)
                 }
             })
         })

@@ -3,15 +3,15 @@
 use super::error::AdminError;
 use super::previous_release;
 use super::question::Answer;
-use super::requests::{self, Request, Response};
+use super::requests::{self, AdminRequest, AdminResponse};
 use super::socket::protocol::encode;
 
 /// `send` carries the bytes of one request to the node, and returns those of its response. The
 /// result is None if they are cut short.
 pub(super) async fn exchange<F, E>(
-    request: &Request,
+    request: &AdminRequest,
     send: impl Fn(Vec<u8>) -> F,
-) -> Result<Option<Response>, E>
+) -> Result<Option<AdminResponse>, E>
 where
     F: Future<Output = Result<Vec<u8>, E>>,
 {

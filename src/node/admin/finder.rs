@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::attached::Attached;
 use super::commands::Reach;
 use super::error::AdminError;
-use super::requests::{NodeStatus, Reply, Request, UNEXPECTED};
+use super::requests::{AdminReply, AdminRequest, NodeStatus, UNEXPECTED};
 use super::text::output::print_error;
 use crate::error::AttachError;
 
@@ -96,7 +96,8 @@ impl NodeFinder<'_> {
             return Err(FindError::SeveralClusters(names));
         }
         let have_all_answered = reports.len() == nodes.len();
-        // The replacements of lost nodes cannot join before a recovery, so only the survivors count.
+        // The replacements of lost nodes cannot join before a recovery, so only the survivors
+        // count.
         let has_survivor = reports.iter().any(|(_, status)| status.has_lost_members);
         if self.reach == Reach::Recovers && has_survivor {
             reports.retain(|(_, status)| status.has_lost_members || !status.is_joining);
@@ -153,10 +154,10 @@ pub(crate) fn local_nodes(data: Option<&Path>) -> Result<Vec<Attached>, FindErro
 }
 
 pub(crate) async fn status_of(node: &Attached) -> Result<NodeStatus, AdminError> {
-    let response = timeout(STATUS_MAX, node.request(&Request::Status)).await;
+    let response = timeout(STATUS_MAX, node.request(&AdminRequest::Status)).await;
     let response = response.map_err(|_| format!("no answer within {STATUS_MAX:?}"))?;
     match response.map_err(AdminError::new)?? {
-        Reply::Status(status) => Ok(status),
+        AdminReply::Status(status) => Ok(status),
         _ => Err(UNEXPECTED.into()),
     }
 }

@@ -2,7 +2,7 @@
 //! needs a link but no quorum.
 
 use super::exchange::exchange;
-use super::requests::{Request, Response};
+use super::requests::{AdminRequest, AdminResponse};
 use crate::net::AskError;
 use crate::protocol::types::NodeName;
 use crate::runtime::shared::Shared;
@@ -14,8 +14,8 @@ use crate::runtime::shared::Shared;
 pub(super) async fn ask(
     shared: &Shared,
     node: &NodeName,
-    request: &Request,
-) -> Result<Response, String> {
+    request: &AdminRequest,
+) -> Result<AdminResponse, String> {
     let net = shared.net().ok_or("this node has no network")?;
     let send = |request: Vec<u8>| async move {
         let mut response = Vec::new();

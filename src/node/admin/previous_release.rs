@@ -17,7 +17,7 @@ use super::error::AdminError;
 use super::question::{Answer, Question};
 use super::requests::peers::NodeQuery;
 use super::requests::transfer::TransferRequest;
-use super::requests::{NodeStatus, Reply, Request, Response};
+use super::requests::{AdminReply, AdminRequest, AdminResponse, NodeStatus};
 use super::socket::protocol::NOT_UNDERSTOOD;
 use super::text::FOR_THE_SHELL;
 use crate::protocol::codec;
@@ -39,10 +39,10 @@ pub(super) fn is_refusal(answer: &Answer) -> bool {
 }
 
 /// A request, for such a node.
-pub(super) fn question(request: &Request) -> Question {
+pub(super) fn question(request: &AdminRequest) -> Question {
     let mut person = false;
     let line = match request {
-        Request::Command(invocation) => {
+        AdminRequest::Command(invocation) => {
             person = invocation.is_interactive;
             match invocation.command {
                 // It has no `--force`, and leaves `node leave` to its own shell.
@@ -50,65 +50,71 @@ pub(super) fn question(request: &Request) -> Question {
                 _ => invocation.line.clone(),
             }
         }
-        Request::Complete(line) => return Question::Complete { line: line.clone() },
-        Request::Status => "view".to_owned(),
-        Request::Query(NodeQuery::Vitals) => VITALS.to_owned(),
-        Request::Query(query) => {
+        AdminRequest::Complete(line) => return Question::Complete { line: line.clone() },
+        AdminRequest::Status => "view".to_owned(),
+        AdminRequest::Query(NodeQuery::Vitals) => VITALS.to_owned(),
+        AdminRequest::Query(query) => {
             let bytes = packed(query).expect("a query is serializable");
             format!("{QUERY} {}", BASE64_STANDARD.encode(bytes))
         }
-        Request::Transfer(request) => format!("{TRANSFER} {}", encode(request)),
-        Request::Erasure(request) => format!("{ERASURE} {}", encode(request)),
+        AdminRequest::Transfer(request) => format!("{TRANSFER} {}", encode(request)),
+        AdminRequest::Erasure(request) => format!("{ERASURE} {}", encode(request)),
     };
     Question::Run { line, person }
 }
 
 /// The meaning of its answer to that request.
-pub(super) fn response(request: &Request, answer: Answer) -> Response {
+pub(super) fn response(request: &AdminRequest, answer: Answer) -> AdminResponse {
     let lines = match answer {
         Ok(lines) => lines,
-        Err(error) if error == FOR_THE_SHELL => return Ok(Reply::Command(CommandReply::ForShell)),
+        Err(error) if error == FOR_THE_SHELL => {
+            return Ok(AdminReply::Command(CommandReply::ForShell));
+        }
         Err(error) => return Err(AdminError::Verbatim(error)),
     };
     Ok(match request {
-        Request::Command(invocation) => Reply::Command(match invocation.command {
+        AdminRequest::Command(invocation) => AdminReply::Command(match invocation.command {
             Some(Command::Node(NodeCommand::Leave { .. })) => CommandReply::Left,
             Some(Command::Cluster(ClusterCommand::Status(_))) if shows_outage(&lines) => {
                 return Err(AdminError::Verbatim(lines.join("\n")));
             }
             _ => CommandReply::Lines(lines),
         }),
-        Request::Complete(_) => Reply::Complete(lines),
-        Request::Status => Reply::Status(status(&lines).ok_or("it does not tell its state")?),
-        Request::Query(_) => Reply::Query(bytes_of(&lines.concat()).into()),
-        Request::Transfer(_) => Reply::Transfer(decode(&bytes_of(&lines.concat()))?),
-        Request::Erasure(_) => Reply::Erasure(lines),
+        AdminRequest::Complete(_) => AdminReply::Complete(lines),
+        AdminRequest::Status => {
+            AdminReply::Status(status(&lines).ok_or("it does not tell its state")?)
+        }
+        AdminRequest::Query(_) => AdminReply::Query(bytes_of(&lines.concat()).into()),
+        AdminRequest::Transfer(_) => AdminReply::Transfer(decode(&bytes_of(&lines.concat()))?),
+        AdminRequest::Erasure(_) => AdminReply::Erasure(lines),
     })
 }
 
 /// The request of such a node or tool. None for the line of a shell.
-pub(super) fn request(question: &Question) -> Option<Result<Request, AdminError>> {
+pub(super) fn request(question: &Question) -> Option<Result<AdminRequest, AdminError>> {
     let Question::Run { line, .. } = question else {
         return None;
     };
     let (name, word) = line.split_once(' ').unwrap_or((line, ""));
     let request = match name {
-        VITALS => Ok(Request::Query(NodeQuery::Vitals)),
-        QUERY => encoding::read(&bytes_of(word)).map(Request::Query),
-        TRANSFER => transfer_request(bytes_of(word)).map(Request::Transfer),
-        ERASURE => decode(&bytes_of(word)).map(Request::Erasure),
+        VITALS => Ok(AdminRequest::Query(NodeQuery::Vitals)),
+        QUERY => encoding::read(&bytes_of(word)).map(AdminRequest::Query),
+        TRANSFER => transfer_request(bytes_of(word)).map(AdminRequest::Transfer),
+        ERASURE => decode(&bytes_of(word)).map(AdminRequest::Erasure),
         _ => return None,
     };
     Some(request.map_err(AdminError::Reason))
 }
 
 /// The answer to such a request.
-pub(super) fn answer(response: Response) -> Answer {
+pub(super) fn answer(response: AdminResponse) -> Answer {
     match response.map_err(|error| error.to_string())? {
-        Reply::Query(bytes) => Ok(vec![BASE64_STANDARD.encode(&*bytes)]),
-        Reply::Transfer(reply) => Ok(vec![encode(&reply)]),
-        Reply::Erasure(lines) => Ok(lines),
-        Reply::Command(_) | Reply::Complete(_) | Reply::Status(_) => Err(UNREADABLE.to_owned()),
+        AdminReply::Query(bytes) => Ok(vec![BASE64_STANDARD.encode(&*bytes)]),
+        AdminReply::Transfer(reply) => Ok(vec![encode(&reply)]),
+        AdminReply::Erasure(lines) => Ok(lines),
+        AdminReply::Command(_) | AdminReply::Complete(_) | AdminReply::Status(_) => {
+            Err(UNREADABLE.to_owned())
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use super::attached::Attached;
 use super::commands::reply::CommandResult;
 use super::dispatcher::Dispatcher;
 use super::error::AdminError;
-use super::requests::{Invocation, Reply, Request, Response, UNEXPECTED};
+use super::requests::{AdminReply, AdminRequest, AdminResponse, Invocation, UNEXPECTED};
 use crate::node::Node;
 use crate::protocol::types::NodeName;
 
@@ -28,7 +28,7 @@ impl ShellTarget {
         }
     }
 
-    pub(crate) async fn ask(&self, request: Request) -> Response {
+    pub(crate) async fn ask(&self, request: AdminRequest) -> AdminResponse {
         match self {
             Self::Local(node, dispatcher) => dispatcher.respond(node, request).await,
             Self::Remote(node) => node.request(&request).await.map_err(AdminError::new)?,
@@ -36,8 +36,8 @@ impl ShellTarget {
     }
 
     pub(crate) async fn run(&self, invocation: Invocation) -> CommandResult {
-        match self.ask(Request::Command(invocation)).await? {
-            Reply::Command(reply) => Ok(reply),
+        match self.ask(AdminRequest::Command(invocation)).await? {
+            AdminReply::Command(reply) => Ok(reply),
             _ => Err(UNEXPECTED.into()),
         }
     }

@@ -20,7 +20,7 @@ use super::commands::reply::CommandReply;
 use super::error::AdminError;
 use super::requests::peers::{ErasureRequest, NodeQuery};
 use super::requests::transfer::{TransferReply, TransferRequest};
-use super::requests::{Invocation, NodeStatus, Reply, Request, Response};
+use super::requests::{AdminReply, AdminRequest, AdminResponse, Invocation, NodeStatus};
 use super::socket::listener::{AdminSocket, RequestFn};
 use super::socket::protocol::{NOT_UNDERSTOOD, ProxyRequest, encode, with_socket_path};
 use super::*;
@@ -170,7 +170,11 @@ async fn what_is_no_request_is_refused() {
     config.data = Some(dir.path().join("x".repeat(120)));
     config.cookie_file = Some(dir.path().join("cookie"));
     config.listen = Some(loopback(0));
-    fs::write(dir.path().join("cookie"), "the secret of this one test").unwrap();
+    fs::write(
+        dir.path().join("cookie"),
+        "the secret of this one test, and of no other",
+    )
+    .unwrap();
     fs::set_permissions(dir.path().join("cookie"), fs::Permissions::from_mode(0o600)).unwrap();
     let node = Node::builder(config).no_disk().start().await.unwrap();
     for bytes in [&[0xff; 64][..], &[0x7e, 0xc1], &[0x7f, 9], &[]] {
@@ -359,8 +363,8 @@ fn questions_and_answers_serialize_as_recorded() {
     }
 }
 
-fn invocation(line: &str) -> Request {
-    Request::Command(Invocation {
+fn invocation(line: &str) -> AdminRequest {
+    AdminRequest::Command(Invocation {
         command: Some(Command::View),
         line: line.to_owned(),
         is_interactive: true,
@@ -386,7 +390,7 @@ async fn a_node_of_the_previous_release_gets_the_line_once_and_a_lost_one_never_
     let mut there = Machine::start("b@two", old).await;
     here.link(&there).await;
     let shell = here.attach("b").await.unwrap();
-    let Ok(Ok(Reply::Status(status))) = shell.request(&Request::Status).await else {
+    let Ok(Ok(AdminReply::Status(status))) = shell.request(&AdminRequest::Status).await else {
         panic!("no status");
     };
     assert_eq!(
@@ -408,7 +412,7 @@ async fn a_node_of_the_previous_release_gets_the_line_once_and_a_lost_one_never_
 #[test]
 fn a_node_of_another_release_parses_the_line_itself() {
     let command_in = |bytes: &[u8]| match requests::decode(bytes) {
-        Some(Request::Command(invocation)) => invocation.command,
+        Some(AdminRequest::Command(invocation)) => invocation.command,
         other => panic!("{other:?}"),
     };
     let mut bytes = requests::encode(&invocation("view"));
@@ -432,11 +436,11 @@ fn typed_requests_and_replies_serialize_as_recorded() {
         check(file, &encoded.collect::<Vec<_>>(), Vec::clone, read);
     }
     let asked = vec![
-        ("Complete", Request::Complete("job l".to_owned())),
-        ("Status", Request::Status),
-        ("Query", Request::Query(NodeQuery::Vitals)),
-        ("Transfer", Request::Transfer(TransferRequest::Sync(7))),
-        ("Erasure", Request::Erasure(ErasureRequest::Progress)),
+        ("Complete", AdminRequest::Complete("job l".to_owned())),
+        ("Status", AdminRequest::Status),
+        ("Query", AdminRequest::Query(NodeQuery::Vitals)),
+        ("Transfer", AdminRequest::Transfer(TransferRequest::Sync(7))),
+        ("Erasure", AdminRequest::Erasure(ErasureRequest::Progress)),
     ];
     check_typed("admin_requests", asked);
     let status = NodeStatus {
@@ -448,18 +452,21 @@ fn typed_requests_and_replies_serialize_as_recorded() {
         details: vec!["waiting for: b@h".to_owned()],
     };
     let lines = || vec!["a".to_owned()];
-    let command = |reply| Ok(Reply::Command(reply));
-    let responses: Vec<(&str, Response)> = vec![
+    let command = |reply| Ok(AdminReply::Command(reply));
+    let responses: Vec<(&str, AdminResponse)> = vec![
         ("Done", command(CommandReply::Done)),
         ("Left", command(CommandReply::Left)),
         ("Safe", command(CommandReply::Safe(Some("why".to_owned())))),
         ("Lines", command(CommandReply::Lines(lines()))),
         ("ForShell", command(CommandReply::ForShell)),
-        ("Complete", Ok(Reply::Complete(lines()))),
-        ("Status", Ok(Reply::Status(status))),
-        ("Query", Ok(Reply::Query(vec![7].into()))),
-        ("Transfer", Ok(Reply::Transfer(TransferReply::Synced(7)))),
-        ("Erasure", Ok(Reply::Erasure(lines()))),
+        ("Complete", Ok(AdminReply::Complete(lines()))),
+        ("Status", Ok(AdminReply::Status(status))),
+        ("Query", Ok(AdminReply::Query(vec![7].into()))),
+        (
+            "Transfer",
+            Ok(AdminReply::Transfer(TransferReply::Synced(7))),
+        ),
+        ("Erasure", Ok(AdminReply::Erasure(lines()))),
         ("Reason", Err(AdminError::new("why"))),
         ("Verbatim", Err(AdminError::Verbatim("why".to_owned()))),
     ];

@@ -1,7 +1,8 @@
 //! The words of a line: reads them, and quotes them. The functions are pure.
 //!
 //! Whitespace separates words, and `#` or `%` begins a comment. A word in double quotes may hold
-//! anything. Nothing is repaired: a bare word that is probably not what its author meant is refused.
+//! anything. Nothing is repaired: a bare word that is probably not what its author meant is
+//! refused.
 
 use std::str::Chars;
 

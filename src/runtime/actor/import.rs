@@ -203,7 +203,8 @@ fn changes(
 ) -> Result<Done, CallError> {
     let is_deleted = content.is_deleted();
     let mut saved = content.send_state.take().unwrap_or_default();
-    // The calls of the sends belong to the types of their receivers: see `node/import.rs`.
+    // The calls of the sends belong to the types of their receivers: see
+    // `node/admin/transfer/import.rs`.
     for call in saved.sends.iter_mut().flat_map(|it| &mut it.or_else) {
         values.fit(
             || "an 'or_else' call".to_owned(),

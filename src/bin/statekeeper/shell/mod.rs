@@ -74,9 +74,10 @@ pub(crate) enum PlayerCommand {
     },
     /// Kills a node under load, and reports
     ///
-    /// Kills another node while a few players are rewarded. It reports how long they waited, whether
-    /// a reward was lost or counted twice, and when all copies were back. It refuses if the cluster
-    /// could not bear the loss. At the end the node runs again, or the report says how to start it.
+    /// Kills another node while a few players are rewarded. It reports how long they waited,
+    /// whether a reward was lost or counted twice, and when all copies were back. It refuses if the
+    /// cluster could not bear the loss. At the end the node runs again, or the report says how to
+    /// start it.
     Drill {
         /// The node to kill [default: any suitable one]
         node: Option<String>,

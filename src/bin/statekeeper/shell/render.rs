@@ -69,8 +69,8 @@ pub(crate) fn local_players(players: &[LocalServer<State>], columns: bool) -> Ve
 }
 
 /// One name per line, as it must be typed. If more follow, the last line has the command for the
-/// next page. If nodes are missing, an error precedes the lines, so that no script takes the list as
-/// complete.
+/// next page. If nodes are missing, an error precedes the lines, so that no script takes the list
+/// as complete.
 pub(crate) fn players(found: &PlayerNames, prefix: &str) -> Result<Vec<String>, AdminError> {
     let mut lines = names(&found.first);
     if let Some(last) = found.first.last().filter(|_| found.more > 0) {

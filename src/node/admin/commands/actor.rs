@@ -7,7 +7,9 @@ use rmpv::Value;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::reply::{CommandReply, CommandResult, Format, KeyPage, LatestEvent, Report, WholeActor};
+use super::reply::{
+    CommandReply, CommandReport, CommandResult, Format, LatestEvent, ListedKeys, WholeActor,
+};
 use crate::call;
 use crate::call::unreadable::{UnreadableItem, UnreadableKind};
 use crate::error::{AnswerError, CallError, Outcome};
@@ -39,7 +41,8 @@ pub(crate) enum ActorCommand {
     List(ListArguments),
     /// Lists the busiest or the largest actors
     ///
-    /// Calls and handler time are those of about the last minute. METHOD has taken most of the time.
+    /// Calls and handler time are those of about the last minute. METHOD has taken most of the
+    /// time.
     Top {
         /// The figure to rank by
         #[arg(long, value_name = "calls|time|queue|size", default_value = "time")]
@@ -125,9 +128,11 @@ impl ActorCommand {
         match self {
             Self::List(arguments) => list(node, arguments, is_interactive).await,
             Self::Top { by, limit, format } => {
-                format.reply(Report::Top(node.inspect().top(by, limit).await))
+                format.reply(CommandReport::Top(node.inspect().top(by, limit).await))
             }
-            Self::Show { actor, format } => format.reply(Report::Actor(show(node, &actor).await?)),
+            Self::Show { actor, format } => {
+                format.reply(CommandReport::Actor(show(node, &actor).await?))
+            }
             Self::Read(actor) => {
                 let read = node.operations.of_type(&actor.actor_type)?.state;
                 let state = read(actor.address(node)).await?;
@@ -201,7 +206,7 @@ async fn list(node: &Node, arguments: ListArguments, is_interactive: bool) -> Co
     }
     let has_more = keys.len() > most;
     keys.truncate(most);
-    arguments.format.reply(Report::Keys(KeyPage {
+    arguments.format.reply(CommandReport::Keys(ListedKeys {
         actor_type: arguments.actor_type,
         prefix,
         keys: Listing::of(keys),

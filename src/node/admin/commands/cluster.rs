@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::reply::{CommandReply, CommandResult, Format, Report};
+use super::reply::{CommandReply, CommandReport, CommandResult, Format};
 use crate::error::DiskError;
 use crate::node::Node;
 use crate::node::admin::error::AdminError;
@@ -94,7 +94,9 @@ pub(crate) struct EraseArguments {
 impl ClusterCommand {
     pub(super) async fn run(self, node: &Node) -> CommandResult {
         match self {
-            Self::Status(format) => format.reply(Report::Status(node.inspect().status().await)),
+            Self::Status(format) => {
+                format.reply(CommandReport::Status(node.inspect().status().await))
+            }
             Self::Rebalance => {
                 let rebalanced = node.rebalance().await.map_err(AdminError::new)?;
                 Ok(CommandReply::counts([("moved", rebalanced.moved)]))

@@ -4,7 +4,7 @@ use clap::Subcommand;
 use serde::{Deserialize, Serialize};
 
 use super::actor::check_type;
-use super::reply::{CommandResult, Format, Report};
+use super::reply::{CommandReport, CommandResult, Format};
 use crate::node::Node;
 
 #[derive(Clone, Debug, Subcommand, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub(crate) enum AlarmCommand {
 impl AlarmCommand {
     pub(super) async fn run(self, node: &Node) -> CommandResult {
         let Self::List(format) = self;
-        format.reply(Report::Alarms(node.inspect().alarms().await))
+        format.reply(CommandReport::Alarms(node.inspect().alarms().await))
     }
 }
 
@@ -50,7 +50,7 @@ impl MethodCommand {
                 check_type(node, &name)?;
             }
         }
-        format.reply(Report::Methods(methods))
+        format.reply(CommandReport::Methods(methods))
     }
 }
 
@@ -65,7 +65,9 @@ pub(crate) enum HandlerCommand {
 impl HandlerCommand {
     pub(super) async fn run(self, node: &Node) -> CommandResult {
         let Self::List(format) = self;
-        format.reply(Report::Handlers(node.inspect().slow_handlers().await))
+        format.reply(CommandReport::Handlers(
+            node.inspect().slow_handlers().await,
+        ))
     }
 }
 
@@ -80,6 +82,6 @@ pub(crate) enum SendCommand {
 impl SendCommand {
     pub(super) async fn run(self, node: &Node) -> CommandResult {
         let Self::List(format) = self;
-        format.reply(Report::Sends(node.inspect().sends().await))
+        format.reply(CommandReport::Sends(node.inspect().sends().await))
     }
 }

@@ -38,7 +38,7 @@ pub(crate) enum CommandReply {
     /// A state or a reply.
     Value(Value),
     Whereis(Whereis),
-    Report(Box<Report>, Format),
+    Report(Box<CommandReport>, Format),
     /// Text for people: the help, the progress of an erasure, or an application's answer.
     Lines(Vec<String>),
     /// The shell must run the command itself, since it has the file.
@@ -47,10 +47,10 @@ pub(crate) enum CommandReply {
 
 /// The data of a command that has `--json`.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Report {
+pub(crate) enum CommandReport {
     Status(ClusterStatus),
     Alarms(Listing<OnNode<Alarm>>),
-    Keys(KeyPage),
+    Keys(ListedKeys),
     Top(Listing<TopActor>),
     Actor(Box<WholeActor>),
     Methods(Listing<MethodStats>),
@@ -72,7 +72,7 @@ pub(crate) struct Format {
 }
 
 impl Format {
-    pub(super) fn reply(self, report: Report) -> CommandResult {
+    pub(super) fn reply(self, report: CommandReport) -> CommandResult {
         Ok(CommandReply::Report(Box::new(report), self))
     }
 }
@@ -86,7 +86,7 @@ impl CommandReply {
 
 /// The keys of a type that begin with a prefix.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct KeyPage {
+pub(crate) struct ListedKeys {
     pub(crate) actor_type: String,
     pub(crate) prefix: String,
     /// It is complete up to its last key.

@@ -7,7 +7,9 @@ use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
 use super::actor::ActorName;
-use super::reply::{CommandReply, CommandResult, Format, Report, VersionCount, VersionCounts};
+use super::reply::{
+    CommandReply, CommandReport, CommandResult, Format, VersionCount, VersionCounts,
+};
 use crate::call::Maintenance;
 use crate::call::unreadable::{UnreadableItem, UnreadableKind};
 use crate::error::CallError;
@@ -46,8 +48,8 @@ pub(crate) enum TypeCommand {
 impl TypeCommand {
     pub(super) async fn run(self, node: &Node) -> CommandResult {
         match self {
-            Self::List(format) => format.reply(Report::Types(node.inspect().types().await)),
-            Self::Versions(format) => format.reply(Report::Versions(versions(node).await?)),
+            Self::List(format) => format.reply(CommandReport::Types(node.inspect().types().await)),
+            Self::Versions(format) => format.reply(CommandReport::Versions(versions(node).await?)),
             Self::Migrate { actor_type } => migrate(node, &actor_type).await,
         }
     }
@@ -84,7 +86,7 @@ impl UnreadableCommand {
     pub(super) async fn run(self, node: &Node) -> CommandResult {
         match self {
             Self::List(format) => {
-                format.reply(Report::Unreadable(node.inspect().unreadable().await))
+                format.reply(CommandReport::Unreadable(node.inspect().unreadable().await))
             }
             Self::Discard { actor, kind, name } => {
                 discard(node, &actor, kind, &name.unwrap_or_default()).await?;

@@ -5,7 +5,7 @@ use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
 use super::actor::ActorName;
-use super::reply::{CommandReply, CommandResult, Format, Report};
+use super::reply::{CommandReply, CommandReport, CommandResult, Format};
 use super::upgrades::discard;
 use crate::call::unreadable::UnreadableKind;
 use crate::error::CallError;
@@ -43,7 +43,7 @@ pub(crate) struct JobName {
 impl JobCommand {
     pub(super) async fn run(self, node: &Node) -> CommandResult {
         match self {
-            Self::List(format) => format.reply(Report::Jobs(node.inspect().jobs().await)),
+            Self::List(format) => format.reply(CommandReport::Jobs(node.inspect().jobs().await)),
             Self::Run(JobName { actor, name }) => {
                 node.run_job(&actor.actor_type, &actor.key, &name).await?;
                 Ok(CommandReply::Done)
@@ -101,7 +101,7 @@ impl DeadLetterCommand {
     pub(super) async fn run(self, node: &Node) -> CommandResult {
         match self {
             Self::List { filter, format } => {
-                format.reply(Report::DeadLetters(filter.oldest(node).await?))
+                format.reply(CommandReport::DeadLetters(filter.oldest(node).await?))
             }
             Self::Retry(filter) | Self::Discard(filter)
                 if filter.actor_type.is_none() && filter.id.is_none() =>

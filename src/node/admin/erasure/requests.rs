@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use crate::node::admin::peer;
 use crate::node::admin::question::Answer;
 use crate::node::admin::requests::peers::ErasureRequest;
-use crate::node::admin::requests::{Reply, Request, UNEXPECTED};
+use crate::node::admin::requests::{AdminReply, AdminRequest, UNEXPECTED};
 use crate::protocol::types::NodeName;
 use crate::runtime::shared::Shared;
 
@@ -19,11 +19,11 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Sends a request to another member, and waits for its answer.
 pub(super) async fn send(shared: &Shared, member: &NodeName, request: ErasureRequest) -> Answer {
-    let request = Request::Erasure(request);
+    let request = AdminRequest::Erasure(request);
     let mut retries = 0..RETRIES_MAX;
     loop {
         let reason = match peer::ask(shared, member, &request).await {
-            Ok(Ok(Reply::Erasure(lines))) => return Ok(lines),
+            Ok(Ok(AdminReply::Erasure(lines))) => return Ok(lines),
             Ok(Ok(_)) => return Err(UNEXPECTED.to_owned()),
             Ok(Err(error)) => return Err(error.to_string()),
             Err(reason) => reason,

@@ -7,7 +7,7 @@ use crate::encoding;
 use crate::inspect::{LISTED_MAX, Listing};
 use crate::node::admin::peer;
 use crate::node::admin::requests::peers::NodeQuery;
-use crate::node::admin::requests::{Reply, Request, UNEXPECTED};
+use crate::node::admin::requests::{AdminReply, AdminRequest, UNEXPECTED};
 use crate::node::top::top_actors;
 use crate::node::{Node, jobs, sends, slow_handlers};
 use crate::protocol::blob::Blob;
@@ -26,8 +26,8 @@ impl NodeQuery {
         let answer = if to == from.name() {
             self.answer(from).await?
         } else {
-            match peer::ask(&from.shared, to, &Request::Query(self.clone())).await? {
-                Ok(Reply::Query(answer)) => answer,
+            match peer::ask(&from.shared, to, &AdminRequest::Query(self.clone())).await? {
+                Ok(AdminReply::Query(answer)) => answer,
                 Ok(_) => return Err(UNEXPECTED.to_owned()),
                 Err(error) => return Err(error.to_string()),
             }

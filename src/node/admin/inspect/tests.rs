@@ -12,7 +12,7 @@ use crate::call::unreadable::UnreadableKind;
 use crate::encoding;
 use crate::inspect::work::{DeadLetter, DeadLetterKind};
 use crate::inspect::{ActorTimer, MethodInfo, RunningHandler};
-use crate::node::admin::requests::Request;
+use crate::node::admin::requests::AdminRequest;
 use crate::node::admin::{Question, previous_release};
 use crate::util::clock;
 use crate::wire::tests::recorded::check;
@@ -48,14 +48,14 @@ fn queries_are_written_as_recorded() {
         let line = String::from_utf8(bytes.to_vec()).ok()?;
         let person = false;
         match previous_release::request(&Question::Run { line, person })? {
-            Ok(Request::Query(query)) => Some(query),
+            Ok(AdminRequest::Query(query)) => Some(query),
             _ => None,
         }
     };
-    let write = |query: &NodeQuery| match previous_release::question(&Request::Query(query.clone()))
-    {
-        Question::Run { line, .. } | Question::Complete { line } => line.into(),
-    };
+    let write =
+        |query: &NodeQuery| match previous_release::question(&AdminRequest::Query(query.clone())) {
+            Question::Run { line, .. } | Question::Complete { line } => line.into(),
+        };
     check("inspect_queries", &queries, write, read);
 }
 

@@ -7,6 +7,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches};
 use serde::de::IgnoredAny;
 
+use super::definition::valued_option;
 use crate::node::admin::commands::actor::JSON;
 use crate::node::admin::words::{
     Word, has_pasted_marks, has_stray_punctuation, meant_option, next_word, quoted,
@@ -50,16 +51,14 @@ pub(super) fn arguments(command: &clap::Command, mut rest: &str) -> Result<Vec<S
             has_options = false;
         } else if may_be_option && meant_option(&word.text).is_some() {
             check_dashes(&word.text)?;
-            let mut known = command.get_opts().filter_map(Arg::get_long);
-            let takes_value = known.any(|name| word.text.strip_prefix("--") == Some(name));
             if takes_any_word && word.text != "--help" {
                 return Err(format!("this command has no option {:.40}", word.text));
             }
-            match takes_value
-                .then(|| next_word(&mut rest))
-                .transpose()?
-                .flatten()
-            {
+            let value = match valued_option(command, &word.text) {
+                Some(_) => next_word(&mut rest)?,
+                None => None,
+            };
+            match value {
                 Some(value) if value.is_quoted => options.push(word.text + "=" + &value.text),
                 value => {
                     options.push(word.text);

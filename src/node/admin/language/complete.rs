@@ -2,6 +2,7 @@
 
 use clap::{Arg, ArgAction};
 
+use super::definition::valued_option;
 use super::vocabulary::Vocabulary;
 use crate::node::Node;
 use crate::node::admin::words::{next_word, quoted};
@@ -72,8 +73,7 @@ pub(super) fn candidates(vocabulary: &Vocabulary, before: &str) -> Candidates {
     let words = std::iter::from_fn(|| next_word(&mut rest).ok().flatten());
     let words: Vec<String> = words.map(|word| word.text).collect();
     let option = |arg: &Arg| arg.get_long().map(|name| format!("--{name}"));
-    let mut options = command.get_opts();
-    let open = options.find(|arg| option(arg).as_ref() == words.last());
+    let open = words.last().and_then(|last| valued_option(command, last));
     let next = command.get_positionals().nth(words.len());
     let mut positionals = command.get_positionals();
     let repeated = positionals.find(|arg| matches!(arg.get_action(), ArgAction::Append));

@@ -24,12 +24,16 @@ pub(crate) fn definitions<C: Subcommand>() -> Vec<clap::Command> {
 pub(crate) fn own_definition(usage: &'static str, about: &'static str) -> clap::Command {
     let mut words = usage.split_whitespace();
     let command = clap::Command::new(words.next().unwrap_or_default());
-    let least = words.clone().filter(|word| !word.starts_with('[')).count();
+    let is_required = |word: &&str| !word.starts_with('[') && !word.ends_with(']');
+    let least = words.clone().filter(is_required).count();
     let is_open = usage.contains("...");
     let most = if is_open { usize::MAX } else { words.count() };
     let words = (most > 0).then(|| {
-        let words = Arg::new("words").num_args(least..=most).hide(true);
-        words.required(least > 0).allow_hyphen_values(true)
+        let words = Arg::new("words").value_name("WORD").num_args(least..=most);
+        words
+            .required(least > 0)
+            .allow_hyphen_values(true)
+            .hide(true)
     });
     command.args(words).about(about).override_usage(usage)
 }
@@ -40,6 +44,13 @@ pub(crate) fn own_words(matches: &ArgMatches) -> Vec<String> {
         .subcommand()
         .and_then(|(_, own)| own.try_get_many("words").ok()?);
     words.into_iter().flatten().cloned().collect()
+}
+
+/// The option that this word names, if it takes a value.
+pub(super) fn valued_option<'a>(command: &'a clap::Command, word: &str) -> Option<&'a Arg> {
+    let name = word.strip_prefix("--")?;
+    let mut arguments = command.get_arguments();
+    arguments.find(|arg| arg.get_long() == Some(name) && arg.get_action().takes_values())
 }
 
 /// The usage line of a command.

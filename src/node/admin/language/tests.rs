@@ -238,6 +238,22 @@ fn an_own_command_takes_any_words_in_the_number_of_its_usage() {
 }
 
 #[test]
+fn an_option_may_stand_between_the_arguments() {
+    let parsed = |line| format!("{:?}", vocabulary().parse(line).unwrap());
+    let usual = parsed("actor list note a --after ab --json");
+    assert_eq!(parsed("actor list note --json a --after ab"), usual);
+    assert_eq!(parsed("actor list --after ab --json note a"), usual);
+}
+
+#[test]
+fn the_optional_words_of_an_own_command_may_be_several_in_one_bracket() {
+    let own = vec![super::definition::own_definition("pay WHO [--id N]", "")];
+    let is_parsed = |line| Vocabulary { own: own.clone() }.parse(line).is_ok();
+    assert!(is_parsed("pay ann") && is_parsed("pay ann --id 5"));
+    assert!(!is_parsed("pay") && !is_parsed("pay ann --id 5 6"));
+}
+
+#[test]
 fn each_word_of_a_line_has_its_completions() {
     let offered = |line: &str| candidates(&Vocabulary::default(), &line[..last_word(line)]);
     let words =

@@ -38,7 +38,7 @@ pub(crate) const UNEXPECTED: &str =
 
 /// A request to one node. Its reply is the variant of the same name.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Request {
+pub(crate) enum AdminRequest {
     Command(Invocation),
     /// List the completions of the last word of this line.
     Complete(String),
@@ -49,7 +49,7 @@ pub(crate) enum Request {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Reply {
+pub(crate) enum AdminReply {
     Command(CommandReply),
     Complete(Vec<String>),
     Status(NodeStatus),
@@ -59,7 +59,7 @@ pub(crate) enum Reply {
     Erasure(Vec<String>),
 }
 
-pub(crate) type Response = Result<Reply, AdminError>;
+pub(crate) type AdminResponse = Result<AdminReply, AdminError>;
 
 /// A command to run.
 #[derive(Debug, Serialize, Deserialize)]
@@ -144,7 +144,9 @@ mod positional {
 mod of_same_release {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use super::{Blob, Command, decode, encode};
+    use crate::node::admin::commands::Command;
+    use crate::node::admin::requests::{decode, encode};
+    use crate::protocol::blob::Blob;
 
     const RELEASE: &str = env!("CARGO_PKG_VERSION");
 

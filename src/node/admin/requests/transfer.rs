@@ -68,8 +68,8 @@ pub enum TransferRequest {
     CheckStates(Vec<SavedState>),
     /// Keeps a later variant out of this position.
     Retired10(RetiredRequest),
-    /// Like `Import`, for actors [with failed work](crate::saved::SavedContent::has_failed_work). A node of
-    /// 0.2.19 does not understand it, and so drops nothing.
+    /// Like `Import`, for actors [with failed work](crate::saved::SavedContent::has_failed_work). A
+    /// node of 0.2.19 does not understand it, and so drops nothing.
     ImportFailedWork {
         /// As in `Import`.
         actors: Vec<Saved>,

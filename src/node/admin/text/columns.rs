@@ -1,7 +1,9 @@
 //! The columns of each list. Keys and names are quoted as they must be typed. Free text comes last.
 
+use crate::inspect::work::{DeadLetter, JobInfo, SlowHandler, WaitingSends};
 use crate::inspect::{MethodStats, TopActor, TypeInfo};
-use crate::{Alarm, DeadLetter, JobInfo, SlowHandler, Unreadable, WaitingSends};
+use crate::node::unreadable::Unreadable;
+use crate::vitals::Alarm;
 
 use super::table::{Column, joined};
 use super::units::{age, bytes, micros, relative};

@@ -20,7 +20,7 @@ pub(crate) mod table;
 pub(crate) mod units;
 
 use self::format::{json, names};
-use super::commands::reply::{CommandReply, Format, KeyPage, Report, VersionCounts};
+use super::commands::reply::{CommandReply, CommandReport, Format, ListedKeys, VersionCounts};
 use super::question::Answer;
 use super::words::quoted;
 use crate::error::waits_for;
@@ -63,29 +63,29 @@ impl CommandReply {
         let Self::Report(report, _) = self else {
             return false;
         };
-        matches!(&**report, Report::Status(status) if status.serving == 0)
+        matches!(&**report, CommandReport::Status(status) if status.serving == 0)
     }
 }
 
-fn lines_of(report: &Report, format: Format) -> Vec<String> {
+fn lines_of(report: &CommandReport, format: Format) -> Vec<String> {
     match report {
-        Report::Status(status) => format.render(status, status::text),
-        Report::Alarms(alarms) => format.list_with_nodes(alarms, columns::ALARMS),
-        Report::Keys(page) => format.render(&page.keys, |_| keys(page)),
-        Report::Top(actors) => format.list(actors, columns::TOP),
-        Report::Actor(actor) => format.render(&**actor, actor::text),
-        Report::Methods(methods) => format.list(methods, columns::METHODS),
-        Report::Handlers(handlers) => format.list_with_nodes(handlers, columns::HANDLERS),
-        Report::Sends(sends) => format.list_with_nodes(sends, columns::SENDS),
-        Report::Jobs(jobs) => format.list_with_nodes(jobs, columns::JOBS),
-        Report::DeadLetters(letters) => format.list(letters, columns::DEAD_LETTERS),
-        Report::Types(types) => format.list(types, columns::TYPES),
-        Report::Versions(counts) => format.render(counts, versions),
-        Report::Unreadable(items) => format.list_with_nodes(items, columns::UNREADABLE),
+        CommandReport::Status(status) => format.render(status, status::text),
+        CommandReport::Alarms(alarms) => format.list_with_nodes(alarms, columns::ALARMS),
+        CommandReport::Keys(page) => format.render(&page.keys, |_| keys(page)),
+        CommandReport::Top(actors) => format.list(actors, columns::TOP),
+        CommandReport::Actor(actor) => format.render(&**actor, actor::text),
+        CommandReport::Methods(methods) => format.list(methods, columns::METHODS),
+        CommandReport::Handlers(handlers) => format.list_with_nodes(handlers, columns::HANDLERS),
+        CommandReport::Sends(sends) => format.list_with_nodes(sends, columns::SENDS),
+        CommandReport::Jobs(jobs) => format.list_with_nodes(jobs, columns::JOBS),
+        CommandReport::DeadLetters(letters) => format.list(letters, columns::DEAD_LETTERS),
+        CommandReport::Types(types) => format.list(types, columns::TYPES),
+        CommandReport::Versions(counts) => format.render(counts, versions),
+        CommandReport::Unreadable(items) => format.list_with_nodes(items, columns::UNREADABLE),
     }
 }
 
-fn keys(page: &KeyPage) -> Vec<String> {
+fn keys(page: &ListedKeys) -> Vec<String> {
     let mut lines = names(&page.keys.items);
     if let Some(last) = page.keys.items.last().filter(|_| page.has_more) {
         let [actor_type, prefix, last] =
