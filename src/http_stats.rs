@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::log::throttle::Throttle;
 use crate::log::{info, warn};
+use crate::util::advice::Finding;
 use crate::util::sync::lock;
 
 /// The log target of the lines about HTTP, for filters.
@@ -170,7 +171,7 @@ impl CloseReason {
 impl CertificateValidity {
     /// Why the certificate needs attention at this time, if it does. Renewal is usually due with a
     /// third of the lifetime left, so a short-lived certificate gets a sixth as notice.
-    pub(crate) fn warning(&self, now_s: u64) -> Option<String> {
+    pub(crate) fn warning(&self, now_s: u64) -> Option<Finding> {
         let lifetime_s = self.not_after_s.saturating_sub(self.not_before_s);
         let state = match self.not_after_s.checked_sub(now_s) {
             None => "has expired, so clients refuse it".to_owned(),
@@ -179,8 +180,9 @@ impl CertificateValidity {
             Some(left_s) => format!("expires in {} days", left_s / DAY_S),
         };
         let file = &self.file;
-        Some(format!(
-            "the certificate in {file} {state}; replace that file and its key, which needs no restart"
+        Some(Finding::new(
+            format!("the certificate in {file} {state}"),
+            "replace that file and its key, which needs no restart",
         ))
     }
 }
@@ -197,7 +199,9 @@ mod tests {
                 not_before_s: 0,
                 not_after_s: days * DAY_S,
             };
-            validity.warning(hour * 3_600).unwrap_or_default()
+            validity
+                .warning(hour * 3_600)
+                .map_or_default(|finding| finding.to_string())
         };
         assert_eq!([warning(90, 76 * 24), warning(6, 5 * 24)], ["", ""]);
         assert!(warning(90, 77 * 24).contains("a.pem expires in 13 days"));

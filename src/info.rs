@@ -6,11 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::names;
+use crate::error::{as_strs, names};
 use crate::log::{missing_links, one_line, unlinked};
 use crate::protocol::membership::Status;
 use crate::protocol::types::{ClusterId, Epoch, Member, NodeId, NodeName, PAGE_TYPES};
 use crate::protocol::view::View;
+use crate::util::advice::{Finding, RECOVER, RECOVER_OR_ACCEPT, short_list};
 use crate::util::clock::{self, Utc};
 
 /// The state of a node that has stepped out, in all reports.
@@ -129,15 +130,39 @@ impl ViewInfo {
     }
 
     /// What a joining or suspended node waits for, and what to do about it.
-    pub(crate) fn describe_wait(&self) -> String {
+    pub(crate) fn describe_wait(&self) -> Finding {
+        if self.status == Status::Joining && self.has_stepped_out {
+            Finding::new(
+                "it has stepped out, since its disk accepted no writes",
+                "it returns by itself once the disk works",
+            )
+        } else if self.awaits_admission() {
+            Finding::new(
+                "waiting to be admitted, once the members have repaired their replicas",
+                "stop no node, and run 'cluster status' on a member",
+            )
+        } else {
+            unlinked::waits_for(&as_strs(&self.waiting_for))
+        }
+    }
+
+    /// Whether this node lacks no other one, and has yet to be admitted.
+    pub(crate) fn awaits_admission(&self) -> bool {
+        self.status == Status::Joining && self.waiting_for.is_empty()
+    }
+
+    /// What follows from the loss of these nodes, outside an outage, and what to do.
+    pub(crate) fn describe_loss(&self, nodes: &[NodeName]) -> Finding {
+        let vanished = vanished(nodes);
         match self.status {
-            Status::Joining if self.has_stepped_out => {
-                "it has stepped out, since its disk accepted no writes; it returns by itself once the disk works".to_owned()
-            }
-            Status::Joining if self.waiting_for.is_empty() => {
-                "waiting to be admitted, perhaps until a repair of replicas ends; run 'cluster status' on a member".to_owned()
-            }
-            _ => unlinked::waits_for(self.waiting_for.iter().map(NodeName::as_str)),
+            Status::Joining => Finding::new(
+                vanished,
+                format!("start all nodes with their data directories; {RECOVER}"),
+            ),
+            _ => Finding::new(
+                format!("{vanished}, and what only they held is lost"),
+                RECOVER_OR_ACCEPT,
+            ),
         }
     }
 
@@ -271,7 +296,7 @@ impl ViewInfo {
     /// The state of this node, and its details.
     pub(crate) fn state_lines(&self) -> Vec<String> {
         let advice = match self.status {
-            Status::Refusing => ", 'cluster accept-loss' goes on",
+            Status::Refusing => ", since data may be lost",
             _ => "",
         };
         let state = format!("state: {}{advice}", self.state_name());
@@ -311,24 +336,15 @@ impl ViewInfo {
         }
         let is_over = |nodes: &[NodeName]| !nodes.iter().any(|it| missing.contains(it));
         for (epoch, nodes) in self.possible_loss.iter().filter(|(_, it)| is_over(it)) {
-            let (epoch, nodes) = (epoch.0, vanished(nodes, ","));
-            let result = match self.status {
-                Status::Joining => STILL_AWAITED,
-                _ => {
-                    "what only they held is lost; 'backup recover' restores it from a backup, or 'cluster accept-loss' ends this notice"
-                }
-            };
-            lines.push(format!(
-                "POSSIBLE LOSS: since epoch {epoch}: {nodes}; {result}"
-            ));
+            let loss = self.describe_loss(nodes);
+            lines.push(format!("POSSIBLE LOSS: since epoch {}: {loss}", epoch.0));
         }
         lines
     }
 
     /// How a node that does not serve stops waiting.
-    pub(crate) fn forget_advice(&self) -> Option<String> {
-        let awaited = self.waiting_for.iter().map(NodeName::as_str);
-        unlinked::forget_advice(awaited).filter(|_| !self.status.answers())
+    pub(crate) fn advice(&self) -> Option<String> {
+        unlinked::advice(&as_strs(&self.waiting_for)).filter(|_| !self.status.answers())
     }
 }
 
@@ -367,16 +383,14 @@ impl fmt::Display for TimerInfo {
     }
 }
 
-/// The advice for a possible loss while the whole cluster waits for disks.
-pub(crate) const STILL_AWAITED: &str = "start all nodes with their data directories; 'backup recover' restores lost actors from a backup, or 'cluster accept-loss' gives up what only the missing ones have";
-
 /// Describes the consequences of these nodes being missing, and what to do.
-pub(crate) fn outage(missing: &[NodeName]) -> String {
-    let names = Vec::from_iter(missing.iter().map(NodeName::as_str));
-    format!(
-        "some actors are unavailable, since their latest state may be only on the disks of {}; start these nodes with their data directories, and the actors come back; if they are gone for good, run 'backup recover'; without a backup, 'node forget {}' or 'cluster accept-loss' gives their data up",
-        names.join(", "),
-        names.join(" ")
+pub(crate) fn outage(missing: &[NodeName]) -> Finding {
+    let names = short_list(&as_strs(missing));
+    Finding::new(
+        format!(
+            "some actors are unavailable, since their latest state may be only on the disks of {names}"
+        ),
+        format!("start these nodes with their data directories; {RECOVER}"),
     )
 }
 
@@ -394,13 +408,12 @@ pub(crate) fn status_name(status: Status) -> &'static str {
 }
 
 /// Says who vanished in a possible loss. Nodes with empty stores do not know that.
-pub(crate) fn vanished(nodes: &[NodeName], separator: &str) -> String {
-    let names = Vec::from_iter(nodes.iter().map(NodeName::as_str));
+pub(crate) fn vanished(nodes: &[NodeName]) -> String {
     match nodes {
         [] => "unknown nodes vanished at once".to_owned(),
         _ => format!(
             "{} vanished at once or had unusable stores",
-            names.join(separator)
+            short_list(&as_strs(nodes))
         ),
     }
 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::info::STEPPED_OUT;
 use crate::protocol::load::StoppedNode;
 use crate::protocol::types::NodeName;
+use crate::util::advice::Finding;
 use crate::util::clock::{self, Utc};
 
 /// The metrics of one node at one moment: see [`Node::vitals`](crate::Node::vitals). Counters start
@@ -217,15 +218,17 @@ impl StoppedMember {
     }
 
     /// What has happened, and what to do.
-    pub(crate) fn advice(&self) -> String {
+    pub(crate) fn finding(&self) -> Finding {
         let (node, since) = (&self.node, Utc(self.since_ms));
         if self.has_stepped_out {
-            format!(
-                "{node} stepped out at {since}, since its disk accepted no writes; it returns by itself once the disk works, and its log says what is wrong"
+            Finding::new(
+                format!("{node} stepped out at {since}, since its disk accepted no writes"),
+                "follow its own alarm, and it returns by itself",
             )
         } else {
-            format!(
-                "{node} stopped at {since}; start it again, or type 'node forget {node}' to go on without it"
+            Finding::new(
+                format!("{node} stopped at {since}"),
+                format!("start it again; if it is gone for good, run 'node forget {node}'"),
             )
         }
     }

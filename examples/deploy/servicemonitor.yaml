@@ -28,20 +28,19 @@ spec:
   groups:
     - name: statekeeper
       rules:
-        # This includes 'member_missing', which the other nodes raise for a lost one.
-        - alert: StatekeeperAlarm
-          expr: statekeeper_alarm == 1
-        - alert: StatekeeperNodeDown
-          expr: up{job="statekeeper"} == 0
-          for: 1m
-        # A node that has stopped gracefully raises no alarm, and a pending pod is no target. 3 is
-        # your number of nodes.
-        - alert: StatekeeperNodeMissing
-          expr: (count(up{job="statekeeper"}) or vector(0)) < 3
-          for: 1m
-        # The limit must exceed the interval of the backup, plus the time that a full point takes.
-        - alert: StatekeeperBackupOld
+        # Calls fail, or no node runs. A restarted node needs less than this time to find its cluster.
+        - alert: StatekeeperPage
           expr: >-
-            min by (job) (statekeeper_restore_point_age_seconds{job="statekeeper"}) > 900
+            statekeeper_alarm{alarm=~"no_majority|possible_loss|restore_mode|memory_full|disk_full"} == 1
+            or absent(up{job="statekeeper"} == 1)
+          for: 2m
+          labels: {severity: page}
+        # The limit of 900 s must exceed the interval of the backup, plus the time of a full point.
+        - alert: StatekeeperTicket
+          expr: >-
+            statekeeper_alarm == 1
+            or up{job="statekeeper"} == 0
+            or min by (job) (statekeeper_restore_point_age_seconds{job="statekeeper"}) > 900
             or absent(statekeeper_restore_point_age_seconds{job="statekeeper"})
-          for: 5m
+          for: 10m
+          labels: {severity: ticket}

@@ -15,7 +15,7 @@ use super::nodes::{names, waits_for};
 pub enum CallError {
     /// This node is in no cluster, so nothing could be replicated. Not carried out.
     #[error(
-        "this node is alone: start another one, or 'node connect' it to one, since a backup needs two"
+        "this node is alone: start another one, or 'node connect' it to one, since replicas need two"
     )]
     Alone,
     /// Too few members answer for a quorum, or the node still waits for these nodes or their

@@ -7,11 +7,13 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
+use crate::log::unlinked;
 use crate::protocol::membership::CommandFailure;
 use crate::protocol::types::NodeName;
+use crate::util::advice::RECOVER;
 
 pub use call::{AnswerError, CallError, Crash, Outcome};
-pub(crate) use nodes::{names, waits_for};
+pub(crate) use nodes::{as_strs, names, waits_for};
 
 /// Why a node could not start. Nothing was left behind.
 #[derive(Debug, thiserror::Error)]
@@ -154,6 +156,8 @@ pub enum Failure {
     Myself,
     /// The named node is alive.
     Alive(NodeName),
+    /// The stores of these nodes may have the only copy of some actors, so nobody was forgotten.
+    NeededStores(Vec<NodeName>),
     /// There is no possible loss to accept.
     NoLoss,
     /// This node is alone already, or is leaving.
@@ -207,10 +211,15 @@ impl fmt::Display for Failure {
             }
             Self::Myself => "a node cannot forget itself; use 'node leave'",
             Self::Alive(name) => &format!("{name} is alive: stop it first, or let it 'node leave'"),
+            Self::NeededStores(nodes) => &format!(
+                "nothing was done, since only the stores of {} may have some actors; start these nodes with their data directories; {RECOVER}; without a backup, add --accept-loss, and those actors start anew{}",
+                names(nodes),
+                unlinked::old_stores_suffix(&as_strs(nodes))
+            ),
             Self::NoLoss => "there is no possible loss that waits to be accepted",
             Self::NotMember => "this node is not in a cluster",
             Self::NotHandedOver => {
-                "left without handing over, since the time ran out or too few members answered or had the memory: the others have all that was acknowledged, unless they are lost too"
+                "left without handing over, since the time ran out or too few members answered or had the memory; keep its data directory until 'cluster status' shows no problem"
             }
             Self::Overtaken => "the view changed meanwhile; look at 'view' and try again",
         };

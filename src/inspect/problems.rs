@@ -136,13 +136,13 @@ impl ClusterActivity {
     }
 
     /// The nodes whose problems may be absent, once for each listing.
-    pub(crate) fn into_unanswered(self) -> impl Iterator<Item = UnansweredNode> {
+    pub(crate) fn unanswered(&self) -> impl Iterator<Item = &UnansweredNode> {
         let lists = [
-            self.methods.unanswered,
-            self.top.unanswered,
-            self.handlers.unanswered,
-            self.jobs.unanswered,
-            self.sends.unanswered,
+            &self.methods.unanswered,
+            &self.top.unanswered,
+            &self.handlers.unanswered,
+            &self.jobs.unanswered,
+            &self.sends.unanswered,
         ];
         lists.into_iter().flatten()
     }

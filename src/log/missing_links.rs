@@ -5,9 +5,9 @@
 //! records are global to the process.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Mutex;
 
+use crate::util::advice::Finding;
 use crate::util::sync::lock;
 
 /// The links that each node of this process knows to be missing. The join queue and the view bound
@@ -23,15 +23,14 @@ pub(crate) struct MissingLink {
     pub(crate) member_addr: String,
 }
 
-impl fmt::Display for MissingLink {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} cannot join without a link to the member {}: it dials {}, and the member dials {}; \
-             if both run, restart one of the two with --advertise HOST:PORT, an address that the \
-             other can reach",
+impl MissingLink {
+    pub(crate) fn finding(&self) -> Finding {
+        let cause = format!(
+            "{} cannot join without a link to the member {}: it dials {}, and the member dials {}",
             self.newcomer, self.member, self.member_addr, self.newcomer_addr
-        )
+        );
+        let step = "if both run, restart one with a reachable --advertise HOST:PORT";
+        Finding::new(cause, step)
     }
 }
 
@@ -53,5 +52,5 @@ pub(super) fn of(member: &str) -> Option<MissingLink> {
 /// Explains the missing links of these members.
 pub(crate) fn lines<'a>(members: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let links = members.into_iter().filter_map(of);
-    links.map(|link| link.to_string()).collect()
+    links.map(|link| link.finding().to_string()).collect()
 }

@@ -11,6 +11,7 @@ use std::fmt;
 use std::sync::Mutex;
 
 use super::missing_links::{self, MissingLink};
+use crate::util::advice::{Finding, RECOVER, RECOVER_OR_ACCEPT, short_list};
 use crate::util::sync::lock;
 
 /// How many peers can have a reason. At this limit all reasons are dropped, and the next dials
@@ -20,8 +21,8 @@ const NODES_MAX: usize = 1024;
 /// The reasons, keyed by the dialled peer and then by the dialling node.
 static REASONS: Mutex<Reasons> = Mutex::new(BTreeMap::new());
 
-/// For each node of this process, the peers for which its wait times out within a minute.
-static BRIEF_WAITS: Mutex<BTreeMap<String, Vec<String>>> = Mutex::new(BTreeMap::new());
+/// For each node of this process, how its wait for each peer ends if that does not return.
+static WAYS_OUT: Mutex<BTreeMap<String, BTreeMap<String, WayOut>>> = Mutex::new(BTreeMap::new());
 
 /// For each node of this process, the warning about old stores that ending its wait would use.
 static OLD_STORES: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
@@ -34,6 +35,17 @@ pub(crate) struct Reason {
     pub(crate) why: Why,
     /// The address that was dialled.
     pub(crate) addr: String,
+}
+
+/// How the wait for a node ends if that does not return. Of several, the last one counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum WayOut {
+    /// It times out within a minute.
+    Timeout,
+    /// An operator can forget the node, since no store is needed.
+    Forget,
+    /// Its store is needed, so only a backup replaces it.
+    Recover,
 }
 
 /// The reason why a node is missing: a finding at its address, or a fault of its store.
@@ -117,14 +129,9 @@ impl Why {
             Self::DamagedStore => {
                 "the store is damaged, and has actors that the others may lack".to_owned()
             }
-            Self::OtherCluster => {
-                "the data directory there is of another cluster than the one here".to_owned()
-            }
+            Self::OtherCluster => "the data directory there is of another cluster".to_owned(),
             Self::ReadingStore => "the store is still being read".to_owned(),
-            Self::ClonedStore => {
-                "that node has a copy of this node's data directory, as on a cloned machine"
-                    .to_owned()
-            }
+            Self::ClonedStore => "that node has a copy of this node's data directory".to_owned(),
         }
     }
 
@@ -148,15 +155,21 @@ impl Why {
             Self::SameName => "start each node under a name of its own".to_owned(),
             Self::Clock => "set both clocks, and start the two nodes again".to_owned(),
             Self::TooFew { .. } => {
-                "start the others, or start all with --bootstrap-expect and the number of all".to_owned()
+                "start the others, or start all with --bootstrap-expect and the number of all"
+                    .to_owned()
             }
             Self::StoreNeeded => format!("start {it}"),
-            Self::OtherStore => format!("start {it} with the right data directory (an earlier copy works only if all nodes get theirs), or see in the log there whether records were set aside"),
-            Self::OldStore => format!("restart {it} with the right data directory (an earlier copy works only if all nodes get theirs), or see in the log there whether records were set aside; if no newer store exists, as with copies from different moments, type 'cluster accept-loss' in a node's shell (--remsh) once all nodes run, to go on with the newest copy of each actor"),
-            Self::OtherCluster => "give each node its own directory, or type 'node leave' on the one that is to change its cluster, and start it again".to_owned(),
+            Self::OtherStore => format!("start {it} with the right data directory"),
+            Self::OldStore => format!(
+                "restart {it} with the latest data directory; if that is gone, {RECOVER_OR_ACCEPT}"
+            ),
+            Self::OtherCluster => "give each node its own data directory".to_owned(),
             Self::ReadingStore => "wait a moment".to_owned(),
-            Self::ClonedStore => "let one node keep it, and start each other one with a new, empty data directory (--data); delete nothing, since the nodes may share one directory, as on NFS with nolock".to_owned(),
-            Self::OutdatedStore | Self::DamagedStore => "run 'backup recover' if you have a backup, or else type 'cluster accept-loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back, and to go back in time, copies must replace the data directories of all nodes".to_owned(),
+            Self::ClonedStore => {
+                "let one node keep it, start the other with a new --data, and delete nothing"
+                    .to_owned()
+            }
+            Self::OutdatedStore | Self::DamagedStore => RECOVER_OR_ACCEPT.to_owned(),
         }
     }
 
@@ -257,12 +270,14 @@ pub(crate) fn record_wait(node: &str, peer: &str, why: Why) {
     }
 }
 
-/// Records the peers for which the wait of `node` times out within a minute.
-pub(crate) fn record_brief_wait(node: &str, peers: Vec<String>) {
-    match peers.is_empty() {
-        true => lock(&BRIEF_WAITS).remove(node),
-        false => lock(&BRIEF_WAITS).insert(node.to_owned(), peers),
-    };
+/// Records how the waits of `node` end if the peers do not return. A node that has never been in
+/// a cluster records nothing, since its peers have yet to start.
+pub(crate) fn record_ways_out(node: &str, peers: BTreeMap<String, WayOut>) {
+    if peers.is_empty() {
+        lock(&WAYS_OUT).remove(node);
+    } else {
+        lock(&WAYS_OUT).insert(node.to_owned(), peers);
+    }
 }
 
 /// Records the warning about the old stores that `node` would use without the awaited ones.
@@ -292,7 +307,7 @@ pub(crate) fn clear(node: &str, peer: &str) {
 
 /// Clears all reasons of a node that has stopped.
 pub(crate) fn forget(node: &str) {
-    record_brief_wait(node, Vec::new());
+    record_ways_out(node, BTreeMap::new());
     record_old_stores(node, None);
     missing_links::record(node, Vec::new());
     lock(&REASONS).retain(|_, of_peer| {
@@ -332,45 +347,66 @@ pub(crate) fn lines<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String>
     let known = groups.filter_map(|group| Some((group.why.clone()?, group)));
     let line = |(why, group): (Why, Group<'_>)| {
         format!(
-            "{}{}: {}{}",
+            "{}{}: {}",
             if why.is_linked() { "" } else { "no link to " },
             group.names.join(", "),
             why.fact(&group.addrs.join(", ")),
-            group.end()
         )
     };
     known.map(line).collect()
 }
 
-/// Explains which peers a node waits for, why, and what to do about it.
-pub(crate) fn waits_for<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    let groups = groups(names);
-    let texts: Vec<String> = groups.iter().map(Group::text).collect();
-    let warning = old_stores_suffix(&groups);
-    match &texts[..] {
-        [] => "waiting for a majority to answer; try again".to_owned(),
-        texts => format!("waiting for {}{warning}", texts.join("; and for ")),
+/// Explains which peers a node waits for, and gives one reason and its remedy. A mistake goes first.
+/// [`lines`] has the other reasons.
+pub(crate) fn waits_for(names: &[&str]) -> Finding {
+    let groups = groups(names.iter().copied());
+    let Some(group) = groups.iter().min_by_key(|group| group.may_be_gone()) else {
+        return Finding::new("waiting for a majority to answer", "try again");
+    };
+    let Finding { cause, mut step } = group.finding();
+    if let Some(way_out) = way_out(&groups).filter(|_| group.may_be_gone()) {
+        step += &format!("; {way_out}");
     }
+    let which = match groups.len() {
+        1 => String::new(),
+        _ => format!("; {}", short_list(&group.names)),
+    };
+    let names = short_list(names);
+    Finding::new(format!("waiting for {names}{which}: {cause}"), step)
 }
 
-/// One `forget` command for all of these nodes that may be gone for good.
-pub(crate) fn forget_advice<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<String> {
-    let groups = groups(names);
-    let warning = old_stores_suffix(&groups);
-    let gone = groups.into_iter().filter(Group::may_be_gone);
-    let gone = Vec::from_iter(gone.flat_map(|group| group.names)).join(" ");
-    (!gone.is_empty()).then(|| {
-        format!("advice: start the awaited nodes with their data directories; if they are gone for good, 'backup recover' restores lost actors from a backup, or 'node forget {gone}' goes on without what only they had{warning}")
-    })
+/// The advice for these nodes, with the warning about old stores.
+pub(crate) fn advice(names: &[&str]) -> Option<String> {
+    let way_out = way_out(&groups(names.iter().copied()))?;
+    let warning = old_stores_suffix(names);
+    Some(format!(
+        "advice: start the awaited nodes with their data directories; {way_out}{warning}"
+    ))
 }
 
 /// The warning about old stores of a node that waits for these peers, as the end of a message.
-fn old_stores_suffix(groups: &[Group<'_>]) -> String {
-    let peers = || groups.iter().flat_map(|group| &group.names);
+pub(crate) fn old_stores_suffix(peers: &[&str]) -> String {
     let mut warnings = lock(&OLD_STORES).clone().into_iter();
-    let found = warnings.find(|(node, _)| peers().any(|peer| reason(node, peer).is_some()));
+    let found = warnings.find(|(node, _)| peers.iter().any(|peer| reason(node, peer).is_some()));
     let suffix = found.map(|(_, warning)| format!("; if the cluster goes on now, {warning}"));
     suffix.unwrap_or_default()
+}
+
+/// What ends the wait for those of these nodes that may be gone for good.
+fn way_out(groups: &[Group<'_>]) -> Option<String> {
+    let gone = groups.iter().filter(|group| group.may_be_gone());
+    let gone: Vec<&str> = gone.flat_map(|group| group.names.clone()).collect();
+    let ways = lock(&WAYS_OUT);
+    let recorded = |name: &&str| ways.values().find_map(|peers| peers.get(*name));
+    Some(match (gone.iter().filter_map(recorded).max()?, &gone[..]) {
+        (WayOut::Timeout, _) => "this wait ends by itself within a minute".to_owned(),
+        (WayOut::Recover, _) => RECOVER.to_owned(),
+        (WayOut::Forget, [name]) => format!("if it is gone for good, run 'node forget {name}'"),
+        (WayOut::Forget, names) => {
+            let names = names.join(" ");
+            format!("if they are gone for good, run 'node forget {names}'")
+        }
+    })
 }
 
 /// Nodes that are not linked for the same reason.
@@ -389,43 +425,16 @@ impl Group<'_> {
         why.map_or(self.missing_link.is_none(), Why::may_be_gone)
     }
 
-    fn text(&self) -> String {
-        let names = self.names.join(", ");
-        let (it, runs, is) = match self.names.len() {
-            1 => ("it", "it runs", "it is"),
-            _ => ("them", "they run", "they are"),
-        };
-        let at = self.addrs.join(", ");
-        let what = match (&self.why, &self.missing_link) {
-            (Some(why), None) => format!("{}; {}", why.fact(&at), why.advice(it)),
-            (Some(why), Some(link)) => {
-                format!("{}; {link}; if the member is down, start it", why.fact(&at))
+    fn finding(&self) -> Finding {
+        let it = if self.names.len() == 1 { "it" } else { "them" };
+        let at = short_list(&self.addrs);
+        match (&self.why, &self.missing_link) {
+            (Some(why), None) => Finding::new(why.fact(&at), why.advice(it)),
+            (Some(why), Some(_)) => {
+                Finding::new(why.fact(&at), "start it there, or correct its --advertise")
             }
-            (None, Some(link)) => link.to_string(),
-            (None, None) => format!("see whether {runs} and can be reached"),
-        };
-        if !self.may_be_gone() {
-            return format!("{names}: {what}");
-        }
-        let gone = self.names.join(" ");
-        let is = match self.why.as_ref().is_some_and(Why::is_linked) {
-            true => "that is",
-            false => is,
-        };
-        // A service has no interactive shell, so the text says how to open one.
-        format!(
-            "{names}: {what}, or type 'node forget {gone}' in a node's shell (--remsh) if {is} gone for good; that gives up any data that no other node has, which 'backup recover' restores from a backup{}",
-            self.end()
-        )
-    }
-
-    /// The suffix of a message about these nodes, which says whether the wait times out by itself.
-    fn end(&self) -> &'static str {
-        let brief = lock(&BRIEF_WAITS);
-        let is_brief = |name: &&str| brief.values().flatten().any(|peer| peer == name);
-        match self.names.iter().all(is_brief) {
-            true => "; this wait ends by itself within a minute",
-            false => "",
+            (None, Some(link)) => link.finding(),
+            (None, None) => Finding::new("no answer", format!("start {it}, or check the network")),
         }
     }
 }
@@ -472,26 +481,41 @@ mod tests {
     }
 
     #[test]
-    fn the_advice_fits_the_reason() {
-        record_all(
-            &Why::NobodyListens,
-            &[("b@unlinked", "h:1"), ("c@unlinked", "h:2")],
-        );
-        record_all(&Why::SameName, &[("d@unlinked", "h:3")]);
+    fn a_wait_has_one_reason_and_a_mistake_goes_first() {
+        let [b, c, d] = ["b@unlinked", "c@unlinked", "d@unlinked"];
+        record_all(&Why::NobodyListens, &[(b, "h:1"), (c, "h:2")]);
+        record_all(&Why::SameName, &[(d, "h:3")]);
         assert_eq!(
-            waits_for(["b@unlinked", "d@unlinked", "c@unlinked"]),
-            "waiting for b@unlinked, c@unlinked: nobody listens at h:1, h:2; start them there, or correct the address, \
-             or type 'node forget b@unlinked c@unlinked' in a node's shell (--remsh) if they are gone for good; \
-             that gives up any data that no other node has, which 'backup recover' restores from a backup; \
-             and for d@unlinked: a living node has the same name, at h:3 or connected to it; start each node under a name of its own"
+            waits_for(&[b, d, c]).to_string(),
+            "waiting for b@unlinked, d@unlinked, c@unlinked; d@unlinked: a living node has the same name, \
+             at h:3 or connected to it; start each node under a name of its own"
         );
-        clear("a@unlinked", "b@unlinked");
+        clear("a@unlinked", b);
         assert_eq!(
-            lines(["b@unlinked", "c@unlinked"]),
+            lines([b, c]),
             ["no link to c@unlinked: nobody listens at h:2"]
         );
-        assert!(
-            waits_for(["b@unlinked"]).starts_with("waiting for b@unlinked: see whether it runs")
+        assert_eq!(waits_for(&[b]).cause, "waiting for b@unlinked: no answer");
+    }
+
+    #[test]
+    fn forget_is_advised_only_for_former_members_whose_stores_are_not_needed() {
+        let [e, f] = ["e@unlinked", "f@unlinked"];
+        record_all(&Why::NobodyListens, &[(e, "h:1"), (f, "h:2")]);
+        let step = |ways: &[WayOut]| {
+            let peers = [e, f].map(str::to_owned).into_iter();
+            record_ways_out("a@unlinked", peers.zip(ways.iter().copied()).collect());
+            let step = waits_for(&[e, f]).step;
+            step.replace("start them there, or correct the address", "start")
+        };
+        assert_eq!(step(&[]), "start");
+        assert_eq!(
+            step(&[WayOut::Timeout, WayOut::Forget]),
+            "start; if they are gone for good, run 'node forget e@unlinked f@unlinked'"
+        );
+        assert_eq!(
+            step(&[WayOut::Recover, WayOut::Forget]),
+            "start; if that data is gone, run 'backup recover'"
         );
     }
 }

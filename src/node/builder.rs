@@ -176,7 +176,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Abandons the [disks](Self::disk) of missing nodes after `limit`, as [`Node::forget`] does.
+    /// Abandons the [disks](Self::disk) of missing nodes after `limit`, as [`Node::abandon`] does.
     /// The actors that only those nodes had then start from scratch, and the alarm stays until
     /// [`Node::accept_loss`]. This suits caches and sessions. By default these actors stay
     /// unavailable until the nodes return or an operator acts, however long that takes.

@@ -144,7 +144,7 @@ impl Node {
         };
         let missing = view.missing_nodes();
         Some(match view.status {
-            _ if !missing.is_empty() => info::outage(&missing),
+            _ if !missing.is_empty() => info::outage(&missing).to_string(),
             Status::Serving if !disks.is_empty() && epoch != view.epoch => {
                 "the view changes".to_owned()
             }
@@ -156,7 +156,7 @@ impl Node {
             Status::Alone => "this node is alone".to_owned(),
             Status::Leaving => "this node leaves".to_owned(),
             Status::Refusing => "this node refuses, since something may be lost".to_owned(),
-            Status::Joining | Status::Suspended => view.describe_wait(),
+            Status::Joining | Status::Suspended => view.describe_wait().to_string(),
         })
     }
 }

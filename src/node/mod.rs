@@ -385,19 +385,37 @@ impl Node {
 
     /// Vouches that the processes of `names` (short or full) are gone for good, so that the cluster
     /// stops waiting for them and for their stores. A node that runs without its store can be
-    /// forgotten, too: it continues as a newcomer. When all [missing
-    /// nodes](ViewInfo::missing_nodes) are forgotten, the actors that only they had start from
-    /// scratch. No member reports a forgotten node as [missing](Self::missing_members).
+    /// forgotten, too: it continues as a newcomer. No member reports a forgotten node as
+    /// [missing](Self::missing_members).
     ///
     /// # Errors
-    /// See [`Failure`]. `names` are forgotten even if [`Failure::Waits`] lists other nodes.
+    /// [`Failure::NeededStores`] if more stores are absent than the backups cover: see
+    /// [recovery](crate::guide::recovery), or [`abandon`](Self::abandon) them. `names` are
+    /// forgotten even if [`Failure::Waits`] lists other nodes.
     #[doc(alias = "evict", alias = "down")]
     pub async fn forget(&self, names: &[&str]) -> Result<(), Failure> {
+        self.vouch_for(names, false).await
+    }
+
+    /// [Forgets](Self::forget) `names`, even if only their stores have some actors. When all
+    /// [missing nodes](ViewInfo::missing_nodes) are forgotten, those actors start from scratch.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    pub async fn abandon(&self, names: &[&str]) -> Result<(), Failure> {
+        self.vouch_for(names, true).await
+    }
+
+    async fn vouch_for(&self, names: &[&str], accepts_loss: bool) -> Result<(), Failure> {
         // A node that has lost its store may be back on another host.
         let awaited = self.view().waiting_for;
         let names = names.iter().map(|name| self.full_name(name, &awaited));
         let names = names.collect::<Result<_, _>>()?;
-        let forget = |reply_tx| ToMembers::Forget { names, reply_tx };
+        let forget = |reply_tx| ToMembers::Forget {
+            names,
+            accepts_loss,
+            reply_tx,
+        };
         let answer = self.shared.members.ask(forget);
         answer.await.unwrap_or(Err(Failure::NotMember))
     }

@@ -12,6 +12,7 @@ use crate::protocol::sends::{CourierReport, WaitingPair};
 use crate::protocol::types::{Key, NodeName};
 use crate::runtime::client::durable;
 use crate::runtime::shared::Shared;
+use crate::util::advice::Finding;
 use crate::util::clock;
 
 /// The alarm threshold for the age of a send.
@@ -44,7 +45,7 @@ pub(super) fn oldest_ms(report: &CourierReport, now_ms: u64) -> u64 {
 }
 
 /// The description and the advice for the alarm, if a send has waited too long.
-pub(super) fn stuck(shared: &Shared, audience: Audience) -> Option<String> {
+pub(super) fn stuck(shared: &Shared, audience: Audience) -> Option<Finding> {
     stuck_in(&report(shared, 1), clock::now_ms(), |pair| WaitingSends {
         sender: shared.key_for(audience, &pair.from).into_owned(),
         receiver: shared.key_for(audience, &pair.to).into_owned(),
@@ -56,31 +57,29 @@ fn stuck_in(
     report: &CourierReport,
     now_ms: u64,
     describe: impl FnOnce(&WaitingPair) -> WaitingSends,
-) -> Option<String> {
+) -> Option<Finding> {
     let is_stuck = oldest_ms(report, now_ms) >= clock::ms_of(STUCK_AFTER);
     let oldest = describe(report.pairs.first().filter(|_| is_stuck)?);
-    let advice = match oldest.reason {
-        Some(_) => "they continue by themselves when that cause ends",
-        None => {
-            "if the number of waiting sends does not fall, look for a slow handler in these two actors"
-        }
+    let step = match oldest.reason {
+        Some(_) => "they continue once the cause in 'send list' ends",
+        None => "look for a slow handler in these two actors",
     };
-    Some(format!(
-        "sends have waited for {STUCK_AFTER:?} or more, the oldest from {oldest}; {advice}; 'send list' lists all"
-    ))
+    let cause = format!("sends have waited for {STUCK_AFTER:?} or more, the oldest from {oldest}");
+    Some(Finding::new(cause, step))
 }
 
-/// The description and the advice for an alarm, if too many pages wait.
-pub(super) fn pages_overload(shared: &Shared) -> Option<String> {
+/// The finding, if too many pages wait.
+pub(super) fn pages_overload(shared: &Shared) -> Option<Finding> {
     shared.memory().waiting_pages.is_overloaded().then(|| {
         let is_exporting = *shared.sends.watch_paused().borrow();
         let pause = pause(&shared.members.conditions(), &shared.disk.failed(), is_exporting);
-        let cause = match (pause, shared.disk.slowest()) {
+        let step = match (pause, shared.disk.slowest()) {
             (Some(pause), _) => format!("they are {pause}"),
-            (None, Some(node)) => format!("the slowest disk is that of {node}; check its FSYNC in 'cluster status', and give its volume more operations and bytes a second, or reduce the load"),
-            (None, None) => "see 'send list' and FSYNC in 'cluster status', and reduce the load or add a node".to_owned(),
+            (None, Some(node)) => format!("the slowest disk is that of {node}: give its volume more operations and bytes a second"),
+            (None, None) => "reduce the load, or add a node".to_owned(),
         };
-        format!("this node refuses calls that edit tables or emit events, since too many pages wait to be archived; {cause}")
+        let cause = "this node refuses calls that edit tables or emit events, since too many pages wait to be archived";
+        Finding::new(cause, step)
     })
 }
 
@@ -154,6 +153,7 @@ mod tests {
                 since: clock::from_ms(pair.since_ms),
                 reason: reason.map(str::to_owned),
             })
+            .map(|finding| finding.to_string())
         };
         let empty = CourierReport::default();
         assert_eq!(alarm(&empty, 31_000, None), None);
@@ -162,9 +162,7 @@ mod tests {
         let slow = alarm(&report, 31_000, None).unwrap();
         assert!(slow.contains(r"account 'ann' to actor 'bob\n': 2 since 1970-"));
         assert!(
-            slow.contains(
-                "under way; if the number of waiting sends does not fall, look for a slow handler"
-            ),
+            slow.contains("under way; look for a slow handler"),
             "{slow}"
         );
         let failed = alarm(&report, 31_000, Some("no room")).unwrap();

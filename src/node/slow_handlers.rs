@@ -9,6 +9,7 @@ use crate::inspect::{LISTED_MAX, Listing};
 use crate::log::warn;
 use crate::runtime::actor::suspensions::Suspension;
 use crate::runtime::shared::Shared;
+use crate::util::advice::Finding;
 use crate::util::clock;
 
 /// A handler is listed when it has run for this long.
@@ -52,11 +53,12 @@ pub(super) fn list(shared: &Shared) -> Listing<SlowHandler> {
 }
 
 /// The description and the advice for the alarm, if a handler has outlasted the call timeout.
-pub(super) fn overdue(shared: &Shared, audience: Audience) -> Option<String> {
+pub(super) fn overdue(shared: &Shared, audience: Audience) -> Option<Finding> {
     let threshold = threshold(shared);
     let oldest = shown_to(audience, shared, older_than(shared, threshold).first()?);
-    Some(format!(
-        "handlers have run for {threshold:?} or more, the oldest: {oldest}; put a timeout on what it awaits; 'handler list' lists all"
+    Some(Finding::new(
+        format!("handlers have run for {threshold:?} or more, the oldest: {oldest}"),
+        "put a timeout on what it awaits",
     ))
 }
 

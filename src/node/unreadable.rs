@@ -13,6 +13,7 @@ use crate::protocol::types::{ActorKind, Key};
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shared::Shared;
 use crate::saved::{kind_of, name_of};
+use crate::util::advice::Finding;
 use crate::util::clock::{self, Utc};
 
 /// Something stored that the running release cannot read: see
@@ -109,16 +110,18 @@ fn list_for(audience: Audience, shared: &Shared) -> Vec<Unreadable> {
 }
 
 /// The description and the advice for the alarm, if something is unreadable.
-pub(super) fn cause(shared: &Shared, audience: Audience) -> Option<String> {
+pub(super) fn cause(shared: &Shared, audience: Audience) -> Option<Finding> {
     let list = list_for(audience, shared);
     let (oldest, count) = (list.first()?, list.len());
     if oldest.is_damaged {
-        return Some(format!(
-            "stored actors are damaged on all disks; {oldest}; 'unreadable list' shows {count} items"
+        return Some(Finding::new(
+            format!("stored actors are damaged on all disks, {count} in all; the oldest: {oldest}"),
+            "restore those of 'unreadable list' with 'backup restore'",
         ));
     }
-    Some(format!(
-        "this release cannot read what is stored, {count} in all; the oldest: {oldest}; it is kept until a release can read it; 'unreadable list' shows all, and 'unreadable discard' discards one"
+    Some(Finding::new(
+        format!("this release cannot read what is stored, {count} in all; the oldest: {oldest}"),
+        "deploy a release that reads what 'unreadable list' shows",
     ))
 }
 

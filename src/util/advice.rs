@@ -1,11 +1,59 @@
-//! Builds the advice in messages about files. No advice deletes data, and each command in it can be
-//! pasted into a shell.
+//! Builds the advice in alarms, and in messages about files. No advice deletes data, and each
+//! command in it can be pasted into a shell.
 
+use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::OnceLock;
 
+/// The most words of a [`Finding`].
+const WORDS_MAX: usize = 40;
+
 static PROGRAM: OnceLock<String> = OnceLock::new();
+
+/// One cause, and the next step. A step that keeps all data comes before any that gives some up.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Finding {
+    /// Its end is cut off if the text is too long, so a quoted error comes last.
+    pub(crate) cause: String,
+    pub(crate) step: String,
+}
+
+impl Finding {
+    pub(crate) fn new(cause: impl Into<String>, step: impl Into<String>) -> Self {
+        Self {
+            cause: cause.into(),
+            step: step.into(),
+        }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { cause, step } = self;
+        let cause_words = WORDS_MAX.saturating_sub(step.split(' ').count());
+        match cause.match_indices(' ').nth(cause_words.saturating_sub(1)) {
+            Some((end, _)) => write!(f, "{}…; {step}", &cause[..end]),
+            None => write!(f, "{cause}; {step}"),
+        }
+    }
+}
+
+/// A list of at most five words.
+pub(crate) fn short_list<S: AsRef<str>>(items: &[S]) -> String {
+    let items: Vec<&str> = items.iter().map(AsRef::as_ref).collect();
+    match items[..] {
+        [first, second, _, _, ..] => format!("{first}, {second} and {} more", items.len() - 2),
+        _ => items.join(", "),
+    }
+}
+
+/// The step after the loss of stores. It keeps clients away until their actors are back.
+pub(crate) const RECOVER: &str = "if that data is gone, run 'backup recover'";
+
+/// The step for a loss that is certain.
+pub(crate) const RECOVER_OR_ACCEPT: &str =
+    "run 'backup recover'; without a backup, run 'cluster accept-loss'";
 
 /// Records that this binary has the flags of `app::main`, and the name by which it was invoked.
 pub(crate) fn set_program(name: String) {
@@ -56,7 +104,7 @@ pub(crate) fn move_aside(path: &Path) -> String {
 pub(crate) fn for_io_error(error: &io::Error) -> &'static str {
     match error.kind() {
         ErrorKind::PermissionDenied => {
-            "let the user of this node own and write the data directory and all that is in it (chown -R, chmod -R u+rwX)"
+            "let the user of this node own and write the whole data directory (chown -R, chmod -R u+rwX)"
         }
         ErrorKind::ReadOnlyFilesystem => "mount its volume writable",
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => FREE_DISK_SPACE,
@@ -64,7 +112,7 @@ pub(crate) fn for_io_error(error: &io::Error) -> &'static str {
             "move away what is in the way there"
         }
         _ => {
-            "check that disk; to use another one, stop this node, copy the whole data directory there, and name the copy with --data"
+            "check that disk, or stop this node and copy the whole data directory to another (--data)"
         }
     }
 }
@@ -78,6 +126,15 @@ mod tests {
     use std::process::Command;
 
     use super::*;
+
+    #[test]
+    fn a_long_finding_loses_the_end_of_its_cause_and_keeps_its_step() {
+        let text = |words: usize| Finding::new(vec!["x"; words].join(" "), "do this").to_string();
+        assert!(text(38).ends_with("x x; do this"));
+        for words in [39, 500] {
+            assert_eq!(text(words), text(38).replace(';', "…;"));
+        }
+    }
 
     #[test]
     fn moving_aside_overwrites_nothing_whatever_the_name() {

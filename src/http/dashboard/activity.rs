@@ -1,11 +1,14 @@
 //! The read-only routes below `/cluster`: problems, methods, top actors, jobs, sends, and one
 //! actor. Only the redacted state needs a quorum. No route has the arguments of a call.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crate::Inspector;
-use crate::inspect::{ClusterActivity, Diagnosis, Listing, TopActor, TopOrder, TypeInfo};
+use crate::inspect::{
+    ClusterActivity, ClusterStatus, Diagnosis, Listing, TopActor, TopOrder, TypeInfo,
+};
+use crate::{Inspector, NodeName};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::Response;
@@ -36,7 +39,7 @@ struct ActivityApi {
     /// Redacts each state.
     actors: Arc<ActorsApi>,
     types: TtlCache<Listing<TypeInfo>>,
-    activity: TtlCache<ClusterActivity>,
+    activity: TtlCache<(ClusterStatus, ClusterActivity)>,
     /// One for each order.
     tops: [TtlCache<Listing<TopActor>>; TopOrder::ALL.len()],
     inspections: Semaphore,
@@ -44,6 +47,10 @@ struct ActivityApi {
 
 #[derive(Serialize)]
 struct DiagnosedActivity {
+    /// As `cluster status` counts them.
+    problem_count: usize,
+    /// The state of each node in `cluster status`.
+    states: BTreeMap<NodeName, String>,
     #[serde(flatten)]
     diagnosis: Diagnosis,
     #[serde(flatten)]
@@ -83,8 +90,8 @@ async fn activity(
     State(api): State<Arc<ActivityApi>>,
     Extension(scope): Extension<TokenScope>,
 ) -> Response {
-    let refresh = Box::pin(api.inspector().activity());
-    let mut activity = api.activity.get(refresh).await;
+    let refresh = Box::pin(api.inspector().status_with_activity());
+    let (status, mut activity) = api.activity.get(refresh).await;
     let visibility = KeyVisibility::new(scope, &api.actors.types, &activity.types.items);
     // The texts of the problems quote the lists, so the lists are masked first.
     visibility.mask_activity(&mut activity);
@@ -93,7 +100,10 @@ async fn activity(
     activity.handlers = activity.handlers.truncated(0);
     activity.jobs = activity.jobs.truncated(ROWS_MAX);
     activity.sends = activity.sends.truncated(ROWS_MAX);
+    let states = status.nodes.into_iter().map(|row| (row.node, row.state));
     answer(&DiagnosedActivity {
+        problem_count: status.problem_count,
+        states: states.collect(),
         diagnosis,
         activity,
     })

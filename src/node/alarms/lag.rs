@@ -3,6 +3,7 @@
 use crate::node::sends::{oldest_ms, report};
 use crate::protocol::shard::TICK_MS;
 use crate::runtime::shared::Shared;
+use crate::util::advice::Finding;
 use crate::util::clock;
 use crate::util::sync::lock;
 
@@ -18,20 +19,20 @@ pub(crate) fn behind_ms(shared: &Shared) -> u64 {
         .unwrap_or(0)
 }
 
-/// The description and the advice, if work is far behind while some waits for memory.
-pub(super) fn work_behind(shared: &Shared) -> Option<String> {
+/// The finding, if work is far behind while some waits for memory.
+pub(super) fn work_behind(shared: &Shared) -> Option<Finding> {
     let mut shards = shared.shards.iter();
     if !shards.any(|shard| lock(&shard.actors).lag.lacks_memory) {
         return None;
     }
-    let long = delays_ms(shared)
-        .into_iter()
-        .filter(|(_, ms)| *ms > BEHIND_MS_MAX);
-    let named = Vec::from_iter(long.map(|(work, ms)| format!("{work} by {} s", ms / 1_000)));
-    (!named.is_empty()).then(|| {
-        format!(
-            "background work waits for memory, and is behind: {}; nothing is lost; if the delay keeps growing, look for a slow disk, add a node, or give the nodes more memory (--memory-max)",
-            named.join(", ")
+    let (work, ms) = delays_ms(shared).into_iter().max_by_key(|(_, ms)| *ms)?;
+    (ms > BEHIND_MS_MAX).then(|| {
+        Finding::new(
+            format!(
+                "background work waits for memory, and is behind: {work} by {} s",
+                ms / 1_000
+            ),
+            "if the delay keeps growing, give the nodes more memory (--memory-max)",
         )
     })
 }

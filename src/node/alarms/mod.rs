@@ -2,7 +2,14 @@
 //!
 //! Each alarm has a cause that can be polled at any moment. Some causes are normal for a short
 //! time, as when a node joins. Their alarms are debounced: they are raised only when the cause
-//! persists. `limits.rs` has the causes that concern memory and the other limits.
+//! persists. The text of each alarm is a [`Finding`]: one cause and one next step.
+//!
+//! | file | the causes that concern |
+//! | --- | --- |
+//! | `members.rs` | the quorum, lost nodes and replicas |
+//! | `disk.rs` | this node's disk |
+//! | `limits.rs` | memory and the other limits |
+//! | `overload.rs`, `lag.rs` | calls that wait, and background work that is behind |
 
 mod disk;
 pub(super) mod lag;
@@ -11,7 +18,6 @@ pub(super) mod members;
 mod overload;
 
 use std::convert::Infallible;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
@@ -19,11 +25,11 @@ use tokio::time::{Instant, timeout};
 use super::slow_handlers::{self, SlowHandlerLog};
 use super::unreadable::{self, UnreadableLog};
 use crate::call::key_privacy::Audience;
-use crate::error::CallError;
-use crate::info::{self, ViewInfo};
+use crate::info::ViewInfo;
 use crate::log::{info, warn};
 use crate::protocol::membership::Status;
 use crate::runtime::shared::Shared;
+use crate::util::advice::Finding;
 use crate::util::clock;
 use crate::util::sync::lock;
 use crate::vitals::{Alarm, AlarmKind};
@@ -58,8 +64,8 @@ pub(super) async fn watch(shared: &Shared) -> Infallible {
         let view = views.borrow_and_update().clone();
         should_serve |= view.status == Status::Serving || start.elapsed() > ALONE_MAX;
         let seen = AlarmKind::ALL.iter().filter_map(|kind| {
-            let text = cause(*kind, shared, &view, should_serve, Audience::Operator)?;
-            Some(Alarm::new(*kind, text))
+            let finding = cause(*kind, shared, &view, should_serve, Audience::Operator)?;
+            Some(Alarm::new(*kind, finding.to_string()))
         });
         let now = causes.take(seen.collect(), Instant::now());
         let before = std::mem::replace(&mut *lock(&shared.stats.alarms), now.clone());
@@ -67,7 +73,8 @@ pub(super) async fn watch(shared: &Shared) -> Infallible {
             info!(target: TARGET, node = %shared.name, "alarm {} has ended", alarm.kind.name());
         }
         for Alarm { kind, .. } in only_in(&now, &before) {
-            let text = cause(*kind, shared, &view, should_serve, Audience::Log);
+            let finding = cause(*kind, shared, &view, should_serve, Audience::Log);
+            let text = finding.as_ref().map(Finding::to_string);
             let text = text.as_deref().unwrap_or("its cause has just ended");
             warn!(target: TARGET, node = %shared.name, "alarm {}: {text}", kind.name());
         }
@@ -138,24 +145,11 @@ fn cause(
     view: &ViewInfo,
     should_serve: bool,
     audience: Audience,
-) -> Option<String> {
+) -> Option<Finding> {
     match kind {
-        AlarmKind::NoMajority if view.has_stepped_out => None,
-        AlarmKind::NoMajority => match view.status {
-            Status::Suspended | Status::Joining => Some(format!(
-                "this node answers nobody: {}{}",
-                view.describe_wait(),
-                recovery_advice(shared, view)
-            )),
-            Status::Alone => should_serve.then(|| CallError::Alone.to_string()),
-            Status::Serving | Status::Syncing | Status::Refusing | Status::Leaving => None,
-        },
-        AlarmKind::PossibleLoss => Some(possible_loss(view)? + &old_stores(shared, view).unwrap_or_default()),
-        AlarmKind::CopyMissing => {
-            let is_syncing = view.status == Status::Syncing;
-            let no_headroom = is_syncing.then(|| limits::no_headroom_for_copies(shared));
-            no_headroom.flatten().or_else(|| copy_missing(view, shared.stats.backups.load(Relaxed)))
-        }
+        AlarmKind::NoMajority => members::no_quorum(view, should_serve),
+        AlarmKind::PossibleLoss => members::possible_loss(shared, view),
+        AlarmKind::CopyMissing => members::copy_missing(shared, view),
         AlarmKind::MemoryHigh => limits::memory_high(shared),
         AlarmKind::MemoryFull => limits::memory_full(shared),
         AlarmKind::NoFailoverRoom => limits::no_failover_headroom(shared)
@@ -163,8 +157,10 @@ fn cause(
             .or_else(|| limits::no_failover_log_space(shared, view.members.len())),
         AlarmKind::ActorsNearLimit => limits::actors_near_limit(shared),
         AlarmKind::DiskNearLimit => limits::disk_near_limit(shared),
-        AlarmKind::StateNearLimit => limits::state_near_limit(shared).or_else(|| limits::tables_near_limit(shared, audience)),
-        AlarmKind::DiskFull => disk::refuses_writes(shared, view),
+        AlarmKind::StateNearLimit => {
+            limits::state_near_limit(shared).or_else(|| limits::tables_near_limit(shared, audience))
+        }
+        AlarmKind::DiskFull => disk::refuses_writes(shared),
         AlarmKind::DiskBehind => disk::lags(shared, view),
         AlarmKind::TooMuchWaits => overload::too_much_waits(shared, audience),
         AlarmKind::OptionsDiffer => lock(&shared.stats.config_mismatch).clone(),
@@ -175,11 +171,14 @@ fn cause(
         AlarmKind::SendsStuck => super::sends::stuck(shared, audience),
         AlarmKind::SlowHandler => slow_handlers::overdue(shared, audience),
         AlarmKind::PoisonMessage => {
-            let (at, text) = lock(&shared.this_node.attempts.last_dropped).clone()?;
-            (at.elapsed() < POISON_ALARM).then_some(text)
+            let (at, finding) = lock(&shared.this_node.attempts.last_dropped).clone()?;
+            (at.elapsed() < POISON_ALARM).then_some(finding)
         }
         AlarmKind::RestoreMode => shared.members.conditions().is_restoring().then(|| {
-            "the cluster is in restore mode, and refuses all calls; if 'backup restore' or 'backup recover' no longer runs, repeat it, or run 'backup abort' to serve the actors as they are".to_owned()
+            Finding::new(
+                "the cluster is in restore mode, and refuses all calls",
+                "if 'backup restore' or 'backup recover' no longer runs, repeat it",
+            )
         }),
         AlarmKind::ImportPaused if shared.members.conditions().is_restoring() => None,
         AlarmKind::ImportPaused => import_paused(shared),
@@ -197,70 +196,25 @@ fn cause(
     }
 }
 
-/// The addition to the advice to forget nodes, if that can lose actors.
-fn recovery_advice(shared: &Shared, view: &ViewInfo) -> &'static str {
-    let are_many = view.waiting_for.len() as u64 > shared.stats.backups.load(Relaxed);
-    match are_many && shared.disk.writer().is_some() {
-        true => "; if their stores are lost and you have a backup, run 'backup recover' instead",
-        false => "",
-    }
-}
-
-/// The description and the advice, if this node is the home of dead letters.
-fn dead_letters(shared: &Shared) -> Option<String> {
+/// The finding, if this node is the home of dead letters.
+fn dead_letters(shared: &Shared) -> Option<Finding> {
     let count = shared.dead_letters();
     (count > 0).then(|| {
-        format!(
-            "timers, sends or jobs have failed, and are kept as dead letters, {count} on this node; 'dead-letter list' shows their errors; fix the cause, and run 'dead-letter retry TYPE'"
+        Finding::new(
+            format!("timers, sends or jobs have failed, and are kept as dead letters, {count} on this node"),
+            "fix the error that 'dead-letter list' shows, and run 'dead-letter retry TYPE'",
         )
     })
 }
 
-fn import_paused(shared: &Shared) -> Option<String> {
+fn import_paused(shared: &Shared) -> Option<Finding> {
     let paused = shared.paused_actors();
     (paused > 0 && !shared.stats.imports.is_any_running(shared.lease.now())).then(|| {
-        format!(
-            "an import has not ended, so the timers, sends and jobs of {paused} actors whose home is this node are paused; repeat the import if lines are missing, or else type 'cluster resume-import' to go on with the actors that it has brought"
+        Finding::new(
+            format!("an import has not ended, so the timers, sends and jobs of {paused} actors on this node are paused"),
+            "repeat the import; if you cannot, run 'cluster resume-import'",
         )
     })
-}
-
-fn possible_loss(view: &ViewInfo) -> Option<String> {
-    let vanished = view.possible_loss.iter().flat_map(|(_, nodes)| nodes);
-    let vanished = info::vanished(&Vec::from_iter(vanished.cloned()), ", ");
-    let missing = view.missing_nodes();
-    match view.status {
-        _ if !missing.is_empty() => Some(info::outage(&missing)),
-        Status::Refusing => Some(
-            "this node answers nobody, since something may be lost; start the lost nodes if they have disks, run 'backup recover', or type 'cluster accept-loss'".to_owned(),
-        ),
-        _ if view.possible_loss.is_empty() => None,
-        Status::Joining => Some(format!("{vanished}; {}", info::STILL_AWAITED)),
-        _ => Some(format!(
-            "{vanished}, and what only they held is lost; 'backup recover' restores it from a backup, or 'cluster accept-loss' ends this alarm"
-        )),
-    }
-}
-
-/// The end of the alarm about a loss after which old stores were used.
-fn old_stores(shared: &Shared, view: &ViewInfo) -> Option<String> {
-    let (used_in, warning) = lock(&shared.stats.old_stores).clone()?;
-    let mut losses = view.possible_loss.iter();
-    let is_reported = losses.any(|(epoch, _)| *epoch == used_in);
-    is_reported.then(|| format!("; {warning}"))
-}
-
-fn copy_missing(view: &ViewInfo, backups: u64) -> Option<String> {
-    let members = view.members.len() as u64;
-    match view.status {
-        Status::Serving | Status::Syncing if members <= backups => Some(format!(
-            "{members} nodes have no room for an actor and {backups} backups; start another one"
-        )),
-        Status::Syncing => Some(
-            "copies are still being made, and one more lost node may cost actors; stop no node until 'node ok-to-stop' allows it".to_owned(),
-        ),
-        _ => None,
-    }
 }
 
 /// The alarms of `these` whose kinds are not among `those`.

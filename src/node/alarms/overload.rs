@@ -6,33 +6,40 @@ use crate::inspect::TopOrder;
 use crate::node::sends::pages_overload;
 use crate::node::top::top_figures;
 use crate::runtime::shared::Shared;
+use crate::util::advice::Finding;
 use crate::util::sync::lock;
 
-pub(super) fn overloaded(shared: &Shared, audience: Audience) -> Option<String> {
+pub(super) fn overloaded(shared: &Shared, audience: Audience) -> Option<Finding> {
     pages_overload(shared)
         .or_else(|| processor_overload(shared, audience))
         .or_else(|| mailbox_overload(shared, audience))
         .or_else(|| http_overload(shared, audience))
 }
 
-pub(super) fn too_much_waits(shared: &Shared, audience: Audience) -> Option<String> {
+pub(super) fn too_much_waits(shared: &Shared, audience: Audience) -> Option<Finding> {
     let is_crowded = shared.shards.iter().any(|shard| shard.load.is_half_full());
     is_crowded.then(|| {
         let longest = longest_queue(shared, audience);
-        format!("the queues of this node are more than half full, and when they are full calls are refused{longest}; look for a slow actor with 'actor top --by queue' or for a slow node, or reduce the load")
+        Finding::new(
+            format!("the queues of this node are more than half full{longest}"),
+            "look for a slow actor with 'actor top --by queue'",
+        )
     })
 }
 
-fn processor_overload(shared: &Shared, audience: Audience) -> Option<String> {
+fn processor_overload(shared: &Shared, audience: Audience) -> Option<Finding> {
     let pool = &shared.this_node.compute;
     let (key, method) = lock(&pool.last_refused).clone()?;
     pool.is_overloaded().then(|| {
         let actor = shared.label_for(audience, &key);
-        format!("handlers need more processor time than this node has, so it refuses the calls that would time out, such as {method} of {actor}; see 'method list', and add processors or nodes, or reduce the load")
+        Finding::new(
+            format!("handlers need more processor time than this node has, so it refuses the calls that would time out, such as {method} of {actor}"),
+            "add processors or nodes",
+        )
     })
 }
 
-fn mailbox_overload(shared: &Shared, audience: Audience) -> Option<String> {
+fn mailbox_overload(shared: &Shared, audience: Audience) -> Option<Finding> {
     let mut overloaded = Vec::new();
     for shard in &shared.shards {
         let keys = lock(&shard.actors).overloaded.clone();
@@ -50,22 +57,28 @@ fn mailbox_overload(shared: &Shared, audience: Audience) -> Option<String> {
     };
     let actor = shared.label_for(audience, key);
     let method = busy_with(lock(&shard.top).method_of(key, &shard.residents));
-    Some(format!(
-        "{actor} gets more calls than it can handle, and refuses the excess{others}{method}; make its handlers faster, split the actor, or reduce the load"
+    Some(Finding::new(
+        format!(
+            "{actor} gets more calls than it can handle, and refuses the excess{others}{method}"
+        ),
+        "make its handlers faster, or split the actor",
     ))
 }
 
-fn http_overload(shared: &Shared, audience: Audience) -> Option<String> {
+fn http_overload(shared: &Shared, audience: Audience) -> Option<Finding> {
     shared.stats.http.get()?.is_overloaded().then(|| {
         let longest = longest_queue(shared, audience);
-        format!("an HTTP API of this node refuses requests, since too many wait in all, for one actor or of one caller{longest}; look for a hot actor with 'actor top --by queue', or raise --http-requests")
+        Finding::new(
+            format!("an HTTP API of this node refuses requests, since too many wait{longest}"),
+            "check 'actor top --by queue', or raise --http-requests",
+        )
     })
 }
 
 fn longest_queue(shared: &Shared, audience: Audience) -> String {
     match top_figures(shared, TopOrder::Queue, 1).first() {
         Some((key, actor)) if actor.queue > 0 => format!(
-            "; {} has the longest queue on this node, with {} requests{}",
+            "; {} has the longest queue, with {} requests{}",
             shared.label_for(audience, key),
             actor.queue,
             busy_with(actor.method.as_deref())

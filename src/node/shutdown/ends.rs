@@ -14,6 +14,10 @@ use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::report::config_log::options;
 use crate::runtime::shared::Shared;
 
+/// The advice after a handover that has not ended. The other replicas of this node's actors may be
+/// on a node that stops at the same time.
+const KEEP: &str = "keep its data directory, and stop no other node, until 'node ok-to-stop' allows it; if the alarm possible_loss comes on, start this node again";
+
 /// Logs the release, the address and the options. A second line reports if the node's previous
 /// process ended without leaving.
 pub(super) fn log_start(shared: &Shared, platform: &Platform, claim: &NameClaim) {
@@ -56,16 +60,16 @@ pub(super) fn log_end(shared: &Shared, why: &Stopped, silent: &[NodeName]) {
         }
         Stopped::Left(Err(_)) if !refusing.is_empty() && silent.is_empty() => {
             warn!(target: TARGET, %node,
-                "this node has left without handing over: there is no memory for all copies on {refusing}; what was acknowledged is on other nodes, but some of it without a backup; start this node again, and stop no other one");
+                "this node has left without handing over: there is no memory for all copies on {refusing}; start this node again, and stop no other one");
         }
         Stopped::Left(Err(_)) if silent.is_empty() => {
             warn!(target: TARGET, %node,
-                "this node has left without handing over all its records in time, since it has many or a disk is slow; what was acknowledged is on {others}, which now make the missing copies; stop no other node until 'node ok-to-stop' allows it");
+                "this node has left without handing over all its records in time, since it has many or a disk is slow; {KEEP}");
         }
         Stopped::Left(Err(_)) => {
             let whom = names(silent);
             warn!(target: TARGET, %node,
-                "this node has left without handing over: no answer in time from {whom}; what was acknowledged is on other nodes, unless they are lost too");
+                "this node has left without handing over: no answer in time from {whom}; {KEEP}");
         }
     }
 }

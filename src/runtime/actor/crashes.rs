@@ -16,6 +16,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::shard::FailureKind;
 use crate::protocol::types::DurabilityMode;
+use crate::util::advice::Finding;
 use crate::util::blocking::spawn_blocking;
 use crate::util::clock;
 use crate::util::sync::lock;
@@ -132,10 +133,11 @@ impl ActiveActor {
                     return;
                 }
                 let reason = one_line(&it.reason);
-                let text = format!(
-                    "a poison message is dropped: {reason}; {saved}; fix its handler, and repeat the call"
+                let finding = Finding::new(
+                    format!("a poison message is dropped: {reason}"),
+                    format!("{saved}; fix its handler, and repeat the call"),
                 );
-                *lock(&attempts.last_dropped) = Some((Instant::now(), text));
+                *lock(&attempts.last_dropped) = Some((Instant::now(), finding));
             };
             let Some(dir) = dir else {
                 return raise("this node writes no crash files".to_owned());

@@ -734,15 +734,13 @@ impl WriterThread {
                 "run '{}', and this node writes its own again; to restore a backup, stop all nodes first",
                 move_aside(dir)
             ),
-            Error::Locked(_) => "locks do not work there, as on NFS with nolock: stop the node that its file 'folder' names, give that one a new data directory (--data), and restart this one".into(),
+            Error::Locked(_) => "locks do not work there: stop the node that its file 'folder' names, give that one a new --data, and restart this one".into(),
             _ if !old.is_empty() => format!(
-                "the disk catches up when it has room; old stores take room in {}: move them to another disk, since they may have the only copy of some actors",
+                "move the old stores in {} to another disk, since they may have the only copy of some actors",
                 listed(&old)
             ),
-            Error::LowSpace(_) => format!("{FREE_DISK_SPACE}; then the disk catches up"),
-            Error::Io { source, .. } => {
-                format!("{}; then the disk catches up", for_io_error(source))
-            }
+            Error::LowSpace(_) => FREE_DISK_SPACE.into(),
+            Error::Io { source, .. } => for_io_error(source).into(),
             _ => "the disk catches up when it can".into(),
         }
     }

@@ -215,6 +215,8 @@ pub(crate) enum ToMembers {
     /// The operator forgets names.
     Forget {
         names: Vec<NodeName>,
+        /// Whether needed stores may be given up.
+        accepts_loss: bool,
         reply_tx: CommandReplySender,
     },
     /// The operator accepts a possible loss.

@@ -315,7 +315,16 @@ impl MembersActor {
                     self.effects(s, Input::Connect { peer, token })
                 });
             }
-            ToMembers::Forget { names, reply_tx } => {
+            ToMembers::Forget {
+                names,
+                accepts_loss,
+                reply_tx,
+            } => {
+                if !accepts_loss && let Some(needed) = s.machine.stores_at_stake(&names) {
+                    let needed = needed.into_iter().collect();
+                    let _ = reply_tx.send(Err(crate::error::Failure::NeededStores(needed)));
+                    return;
+                }
                 let whom = crate::error::names(&names);
                 let message = format!("an operator says that {whom} will not come back");
                 self.command(s, reply_tx, Some(message), |s, token| {

@@ -1,11 +1,13 @@
 //! Publishes the status of the node, and logs what it waits for.
 
+use std::collections::BTreeMap;
+
 use crate::error::waits_for;
 use crate::info::ViewInfo;
-use crate::log::unlinked::{self, Why};
+use crate::log::unlinked::{self, WayOut, Why};
 use crate::log::{info, warn};
 use crate::protocol::durability::Absence;
-use crate::protocol::membership::{Status, StoreWait};
+use crate::protocol::membership::{Members, Status, StoreWait};
 use crate::protocol::types::{Millis, NodeName};
 
 use super::{MembersActor, MembersState, info_of, storage_driver};
@@ -62,7 +64,7 @@ impl MembersActor {
         let disk_progress = s.machine.disk_progress(self.shared.lease.now());
         storage_driver::publish(&self.shared, now.epoch, disk_progress);
         self.publish_missing(s, status);
-        self.record_waits(s, status);
+        self.record_waits(s, status, &now.waiting_for);
         let (time, timings) = (self.shared.lease.now(), &self.shared.config.timings);
         s.blocked_joins.update(&s.machine, time, timings.heartbeat);
         if let Some((wanted, there)) = s.machine.begins_later() {
@@ -110,14 +112,14 @@ impl MembersActor {
 
     /// Records why this node waits for the stores of other nodes, for all messages that name those
     /// nodes.
-    fn record_waits(&self, s: &mut MembersState, status: Status) {
+    fn record_waits(&self, s: &mut MembersState, status: Status, awaited: &[NodeName]) {
         let (me, mut waits) = (self.shared.name.as_str(), s.machine.waits());
         // A node that has just started takes no store for missing: its peers may be serving.
         if status == Status::Joining && !s.machine.view().waits() && !self.refuses(s, status) {
             waits.retain(|(_, wait)| !matches!(wait, StoreWait::Absent(Absence::NotThere)));
         }
         for name in &s.seen.info.waiting_for {
-            if waits.iter().all(|(awaited, _)| awaited != name) {
+            if waits.iter().all(|(other, _)| other != name) {
                 unlinked::end_wait(me, name.as_str());
             }
         }
@@ -126,8 +128,7 @@ impl MembersActor {
         if !stores.is_empty() {
             s.storage.old_stores = stores;
         }
-        let brief = waits.iter().filter(|_| s.machine.waits_run_out());
-        unlinked::record_brief_wait(me, brief.map(|(name, _)| name.to_string()).collect());
+        unlinked::record_ways_out(me, ways_out(&s.machine, awaited));
         for (name, wait) in waits {
             unlinked::record_wait(me, name.as_str(), why_of(wait));
         }
@@ -150,6 +151,25 @@ impl MembersActor {
             info!(target: cluster_log::TARGET, node = %self.shared.name, "{text}");
         }
     }
+}
+
+/// How the wait for each of these nodes ends if that does not return.
+fn ways_out(machine: &Members, awaited: &[NodeName]) -> BTreeMap<String, WayOut> {
+    if awaited.is_empty() {
+        return BTreeMap::new();
+    }
+    let needed = machine.needed_stores();
+    let way_out = |name| {
+        if needed.contains(name) {
+            Some(WayOut::Recover)
+        } else if machine.waits_run_out() {
+            Some(WayOut::Timeout)
+        } else {
+            (!machine.is_new()).then_some(WayOut::Forget)
+        }
+    };
+    let with_name = |name| Some((NodeName::to_string(name), way_out(name)?));
+    awaited.iter().filter_map(with_name).collect()
 }
 
 fn why_of(wait: StoreWait) -> Why {

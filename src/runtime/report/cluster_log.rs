@@ -90,13 +90,13 @@ fn losses(before: &ClusterState, now: &ClusterState) -> Vec<LogLine> {
     for loss @ (epoch, nodes) in &now.info.possible_loss {
         let (is_new, list) = (!before.info.possible_loss.contains(loss), names(nodes));
         let text = match (is_outage(before, *epoch), is_outage(now, *epoch)) {
-            (false, true) => info::outage(nodes),
+            (false, true) => info::outage(nodes).to_string(),
             (true, false) => format!(
                 "the disks of {list} are given up; the actors that only they had begin anew"
             ),
             (false, false) if is_new => format!(
                 "{}, and with them each actor that had its owner and all its backups there",
-                info::vanished(nodes, ", ")
+                info::vanished(nodes)
             ),
             (false, false) | (true, true) => continue,
         };

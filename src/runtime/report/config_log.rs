@@ -3,6 +3,7 @@
 
 use crate::protocol::types::{ClusterConfig, Member, OnPossibleLoss};
 use crate::protocol::view::View;
+use crate::util::advice::Finding;
 
 /// The log line for `now`, the view after `before`. None if neither the config in force nor the
 /// members' configs have changed.
@@ -21,7 +22,7 @@ pub(crate) fn change_line(before: &View, now: &View) -> Option<String> {
 
 /// Describes the members that were started with a different config than the cluster's. None if
 /// there are none.
-pub(super) fn differences(now: &View) -> Option<String> {
+pub(super) fn differences(now: &View) -> Option<Finding> {
     let others = differing(now);
     if others.is_empty() {
         return None;
@@ -36,10 +37,8 @@ pub(super) fn differences(now: &View) -> Option<String> {
             )
         })
         .collect();
-    Some(format!(
-        "{}; the cluster takes other settings over when all its members were started with the same ones",
-        each.join(", ")
-    ))
+    let step = "start all members with the same settings, and the cluster takes them over";
+    Some(Finding::new(each.join(", "), step))
 }
 
 fn differing(view: &View) -> Vec<&Member> {

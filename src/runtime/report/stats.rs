@@ -8,6 +8,7 @@ use crate::call::meter::Meters;
 use crate::http_stats::HttpStats;
 use crate::protocol::types::{Epoch, NodeId};
 use crate::protocol::view::View;
+use crate::util::advice::Finding;
 use crate::util::sync::lock;
 use crate::vitals::Alarm;
 
@@ -28,7 +29,7 @@ pub(crate) struct NodeStats {
     /// How many backups each actor should have in the latest view.
     pub(crate) backups: AtomicU64,
     /// Describes the members of that view that were started with a different cluster config.
-    pub(crate) config_mismatch: Mutex<Option<String>>,
+    pub(crate) config_mismatch: Mutex<Option<Finding>>,
     /// True from a change of the members until its repair ends. Only then is an unacknowledged copy
     /// a missing one.
     pub(crate) may_lack_copies: AtomicBool,

@@ -88,11 +88,11 @@ fn the_alert_fires_for_an_old_or_absent_restore_point() {
             "interval": "1m",
             "input_series": [{"series": format!(r#"{METRIC}{{job="{job}"}}"#), "values": values}],
             "alert_rule_test": [
-                {"eval_time": "25m", "alertname": "StatekeeperBackupOld", "exp_alerts": alerts},
+                {"eval_time": "25m", "alertname": "StatekeeperTicket", "exp_alerts": alerts},
             ],
         })
     };
-    let fires = || json!([{"exp_labels": {"job": "statekeeper"}}]);
+    let fires = || json!([{"exp_labels": {"job": "statekeeper", "severity": "ticket"}}]);
     let tests = json!({"rule_files": ["rules.yaml"], "tests": [
         case("statekeeper", "59+0x25", json!([])),
         case("statekeeper", "59+0x22 stale", json!([])),

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::http::{Request, http_addr, with_http, write_token};
 use statekeeper_harness::process::KillOnDrop;
-use statekeeper_harness::sandbox::Sandbox;
+use statekeeper_harness::sandbox::{Sandbox, run};
 use statekeeper_harness::{has, wait_until};
 
 use super::files::{self, Container};
@@ -70,7 +70,8 @@ impl<'a> Prometheus<'a> {
             }],
         });
         write(&root, "prometheus.yaml", &config.to_string());
-        let rules = rules().to_string().replace(r#""1m""#, r#""1s""#);
+        let rules = rules().to_string().replace(r#""2m""#, r#""1s""#);
+        let rules = rules.replace(r#""10m""#, r#""1s""#);
         write(&root, "rules.yaml", &rules);
         let mut command = sandbox.command("prometheus");
         command.current_dir(root);
@@ -111,16 +112,24 @@ impl<'a> Prometheus<'a> {
         assert!(refused.is_empty(), "{refused:?}");
     }
 
-    /// Waits until these are the alerts about nodes that fire.
+    /// Waits until these are the alerts that fire, each as its severity and its alarm or job. The
+    /// ticket about the missing backup is left out.
     #[track_caller]
     fn fires(&self, expected: &[&str]) {
-        let expected = BTreeSet::from_iter(expected.iter().copied());
+        let expected = BTreeSet::from_iter(expected.iter().map(ToString::to_string));
         wait_until(&format!("the alerts are {expected:?}"), || {
             let alerts = self.query(r#"ALERTS{alertstate="firing"}"#);
-            let names = alerts
-                .iter()
-                .flat_map(|it| it["metric"]["alertname"].as_str());
-            BTreeSet::from_iter(names.filter(|it| *it != "StatekeeperAlarm")) == expected
+            let labels = alerts.iter().map(|alert| &alert["metric"]);
+            let names = labels.filter_map(|labels| {
+                labels.get("instance")?;
+                let subject = labels.get("alarm").unwrap_or(&labels["job"]);
+                Some(format!(
+                    "{} {}",
+                    labels["severity"].as_str()?,
+                    subject.as_str()?
+                ))
+            });
+            BTreeSet::from_iter(names) == expected
         });
     }
 }
@@ -157,13 +166,70 @@ fn prometheus_scrapes_through_a_rotation_and_alerts_on_a_lost_node() {
     }
 
     cluster.kill9("c");
-    prometheus.fires(&["StatekeeperNodeDown"]);
-    wait_until("both survivors alert on the missing member", || {
-        let alerts = r#"ALERTS{alertstate="firing",alarm="member_missing"}"#;
-        prometheus.query(alerts).len() == 2
+    prometheus.fires(&["ticket member_missing", "ticket statekeeper"]);
+    prometheus.discover(&["a"]);
+    cluster.kill9("b");
+    wait_until("the survivor pages", || {
+        let alerts = r#"ALERTS{alertstate="firing",severity="page",alarm="no_majority"}"#;
+        prometheus.query(alerts).len() == 1
     });
-    prometheus.discover(&["a", "b"]);
-    prometheus.fires(&["StatekeeperNodeMissing"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_restart_fires_no_alert_and_an_outage_pages() {
+    if !has("promtool") {
+        return;
+    }
+    // Each series has a sample every 15 s, and the rules are checked after each of the first 12 min.
+    let case = |series: &[(&str, &str)], pages_from: Option<u32>| {
+        let age = (
+            r#"statekeeper_restore_point_age_seconds{job="statekeeper"}"#,
+            "5x50",
+        );
+        let series = series.iter().chain([&age]);
+        let series = series.map(|(series, values)| json!({"series": series, "values": values}));
+        let count = |minute| {
+            let pages = pages_from.is_some_and(|first| minute >= first);
+            json!({
+                "expr": r#"count(ALERTS{alertstate="firing",severity="page"}) or vector(0)"#,
+                "eval_time": format!("{minute}m"),
+                "exp_samples": [{"labels": "{}", "value": u8::from(pages)}],
+            })
+        };
+        json!({
+            "interval": "15s",
+            "input_series": Vec::from_iter(series),
+            "promql_expr_test": Vec::from_iter((1..=12).map(count)),
+            "alert_rule_test": [{"eval_time": "9m", "alertname": "StatekeeperTicket"}],
+        })
+    };
+    let up = r#"up{job="statekeeper",instance="a"}"#;
+    let other = (r#"up{job="statekeeper",instance="b"}"#, "1x50");
+    let no_majority = r#"statekeeper_alarm{alarm="no_majority",instance="a"}"#;
+    let copy_missing = r#"statekeeper_alarm{alarm="copy_missing",instance="b"}"#;
+    // The node is down for a minute, looks for its cluster for another, and the repair takes five.
+    let restart = [
+        other,
+        (up, "0x3 1x46"),
+        (no_majority, "0x3 1x3 0x42"),
+        (copy_missing, "1x27 0x22"),
+    ];
+    let tests = json!({"rule_files": ["rules.yaml"], "tests": [
+        case(&restart, None),
+        case(&[(up, "1x50"), (no_majority, "1x50")], Some(2)),
+        case(&[(up, "0x50")], Some(2)),
+    ]});
+    let sandbox = Sandbox::new();
+    let root = sandbox.path("");
+    write(&root, "rules.yaml", &rules().to_string());
+    write(&root, "tests.yaml", &tests.to_string());
+    let mut promtool = sandbox.command("promtool");
+    promtool
+        .current_dir(root)
+        .args(["test", "rules", "tests.yaml"]);
+    let ended = run(promtool, "");
+    assert_eq!(ended.code, Some(0), "{ended:?}");
 }
 
 #[test]

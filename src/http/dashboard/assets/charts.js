@@ -2,7 +2,7 @@
 // @ts-check
 
 import { now } from './api.js';
-import { cluster, losses, total } from './cluster.js';
+import { areTotalsKnown, cluster, losses, total } from './cluster.js';
 import { $, arrange, setText } from './dom.js';
 import { duration, SHORT, sum, whole } from './format.js';
 
@@ -94,8 +94,7 @@ export function takeSample(before) {
     at: now(),
     ms,
     counts: countedSince(before),
-    kept: total('kept'),
-    missing: total('copies_missing'),
+    ...areTotalsKnown() ? { kept: total('kept'), missing: total('copies_missing') } : {},
   };
   samples = [...samples.filter((it) => sample.at - it.at < CHART_MS + GAP_MS), sample];
   const recent = samples.filter((it) => sample.at - it.at < SMOOTH_MS);
@@ -142,7 +141,10 @@ export function showCharts() {
     );
     for (const line of /** @type {const} */ (['first', 'second'])) {
       const { field, words } = chart[line];
-      setText($(`span.${line}`, figure), last?.[field] === undefined ? '' : words(last[field]));
+      const value = last?.[field], label = $(`span.${line}`, figure);
+      const unknown = last && field === 'missing' ? 'unknown' : '';
+      setText(label, value === undefined ? unknown : words(value));
+      label.classList.toggle('zero', value === 0);
       $(`path.${line}`, figure).setAttribute('d', pathOf(field, top));
     }
     $('.losses', figure).setAttribute(

@@ -18,11 +18,17 @@ export let losses = [];
 export const isReachable = () => Boolean(cluster && $('#error').hidden);
 /** @type {(field: VitalsCount) => number} */
 export const total = (field) => sum(cluster.nodes, (node) => node.vitals?.[field] ?? 0);
+/** Whether the totals cover all actors. The nodes that do not serve know nothing of the others. */
+export const areTotalsKnown = () =>
+  cluster.nodes.some((node) => node.vitals?.is_ready) &&
+  cluster.nodes.every(({ is_member, vitals }) =>
+    !is_member || vitals && vitals.alarms.every((alarm) => alarm.kind !== 'possible_loss')
+  );
 /** @type {(name: string) => string} */
 export const labelOf = (name) => nodes.get(name)?.label ?? name;
 
-/** @type {(node: ClusterNode) => string} */
-function stateOf(node) {
+/** @type {(node: ClusterNode, states: Activity['states']) => string} */
+function stateOf(node, states) {
   if (node.name === cluster.node && cluster.status !== 'serving') return cluster.status;
   if (node.switch === 'start') return 'down';
   if (node.stopped) return node.stopped;
@@ -30,15 +36,20 @@ function stateOf(node) {
   if (!node.vitals) return 'unreachable';
   if (node.is_leaving) return 'leaving';
   if (node.vitals.copies_missing > 0) return 'syncing';
-  return node.vitals.is_ready ? 'serving' : 'not ready';
+  if (node.vitals.is_ready) return 'serving';
+  // The states are a few seconds older than the vitals.
+  const told = states[node.name];
+  return ['joining', 'suspended', 'refusing', 'alone'].includes(told) ? told : 'not ready';
 }
 
-/** @type {(overview: Cluster) => void} */
-export function setCluster(overview) {
+/** @type {(overview: Cluster, states?: Activity['states']) => void} */
+export function setCluster(overview, states = {}) {
   cluster = overview;
   /** @type {Map<string, Omit<ShownNode, 'column' | 'label'>>} */
   const named = new Map(
-    cluster.nodes.map((node) => [node.name, { ...node, state: stateOf(node), seenAt: now() }]),
+    cluster.nodes.map((node) => {
+      return [node.name, { ...node, state: stateOf(node, states), seenAt: now() }];
+    }),
   );
   for (const { name, is_member, seenAt } of nodes.values()) {
     if (is_member && !named.get(name)?.is_member) {

@@ -34,11 +34,11 @@ export function size(bytes) {
   }`;
 }
 
-/** Formats a Unix time. A time of today has no date. @type {(ms: number) => string} */
+/** Formats a Unix time with its zone. Today has no date. @type {(ms: number) => string} */
 export function moment(ms) {
   const time = new Date(ms);
   const isToday = time.toDateString() === new Date().toDateString();
-  return isToday ? time.toLocaleTimeString() : time.toLocaleString();
+  return time[isToday ? 'toLocaleTimeString' : 'toLocaleString']([], { timeZoneName: 'short' });
 }
 
 /** Formats a long duration. A negative one counts as zero. @type {(ms: number) => string} */

@@ -1,7 +1,7 @@
 // Connects the events and the polls to the views.
 // @ts-check
 
-import { pollActivity, pollTop } from './activity.js';
+import { activity, pollActivity, pollTop } from './activity.js';
 import { openActor, pollActor, showActorTypes } from './actor.js';
 import { keepToken, POLL_MS, repeat, request } from './api.js';
 import { copyCurl, openCall, selectMethod, send, showCall, showCurl } from './call.js';
@@ -22,7 +22,7 @@ async function pollCluster() {
   document.body.classList.toggle('stale', Boolean(error));
   if (error) return setText($('#serving'), 'The state of the cluster is unknown.');
   const before = cluster;
-  setCluster(JSON.parse(text));
+  setCluster(JSON.parse(text), activity?.states);
   takeSample(before);
   showTypes();
   if (!before) start();

@@ -2,7 +2,7 @@
 // @ts-check
 
 import { request } from './api.js';
-import { cluster, labelOf, nodes, total } from './cluster.js';
+import { areTotalsKnown, cluster, labelOf, nodes, total } from './cluster.js';
 import { $, arrange, disable, fill, isDisabled, setOrHide, setText } from './dom.js';
 import { counted, SHORT, some, timeSpan } from './format.js';
 
@@ -22,7 +22,7 @@ const STATES = {
   'suspended': ['lost', 'Cannot reach a majority of the nodes, and serves no requests.'],
   'refusing': [
     'lost',
-    'Data may be lost. Serves no requests until the lost nodes return or an operator runs backup recover or cluster accept-loss.',
+    'Data may be lost. Serves no requests until an operator has followed its alarm.',
   ],
   'unreachable': ['lost', 'Is a member, but did not report its metrics in time.'],
   'missing': ['lost', 'Was lost, and has not returned. Start it, replace it, or run node forget.'],
@@ -53,15 +53,22 @@ function headline() {
   } serving. ${sentences.join(' ')}`;
 }
 
-export function showSummary() {
+function totals() {
+  if (!areTotalsKnown()) return ['The numbers of actors and replicas are unknown.'];
   const [passivated, missing] = [total('at_rest'), total('copies_missing')];
-  const ages = cluster.nodes.flatMap((node) => node.vitals?.restore_point_age_ms ?? []);
-  const sentences = [
+  return [
     `${counted(total('awake'), 'actor is', 'actors are')} active, with ${
       counted(total('kept'), 'replica', 'replicas')
     } on other nodes.`,
     passivated > 0 && `Passivated actors have ${counted(passivated, 'replica', 'replicas')}.`,
     missing > 0 && `${counted(missing, 'actor is', 'actors are')} under-replicated.`,
+  ];
+}
+
+export function showSummary() {
+  const ages = cluster.nodes.flatMap((node) => node.vitals?.restore_point_age_ms ?? []);
+  const sentences = [
+    ...totals(),
     ages.length > 0 && `The last restore point is ${timeSpan(Math.min(...ages))} old.`,
   ];
   setText($('#serving'), headline());
@@ -69,7 +76,7 @@ export function showSummary() {
   const access = cluster.is_read_only ? ' · read-only' : '';
   setText(
     $('#source'),
-    `served by ${cluster.node} · membership epoch ${cluster.epoch} · release ${cluster.release}${access}`,
+    `served by ${cluster.node} · release ${cluster.release}${access}`,
   );
   document.title = `${labelOf(cluster.node)} · statekeeper`;
 }

@@ -33,14 +33,15 @@ function entryOf({ kind, actor_type, key, method, text }) {
 
 export function showProblems() {
   const shown = [...alarms(), ...activity?.problems.map(entryOf) ?? []];
-  const count = shown.length;
   shown.push(...activity?.notices.map(entryOf) ?? []);
   // The headline names the nodes without vitals already.
   const unanswered = activity?.methods.unanswered?.filter(({ node }) => nodes.get(node)?.vitals) ??
     [];
   if (unanswered.length) shown.push({ kind: 'Incomplete', text: unansweredInWords(unanswered) });
   const notices = activity?.notices.length;
+  const count = activity?.problem_count ?? 0;
   const counts = count ? [counted(count, 'problem', 'problems')] : [];
+  if (!activity || !$('#activity-error').hidden) counts[0] = 'The number of problems is unknown';
   if (notices) counts.push(counted(notices, 'notice', 'notices'));
   setText($('#problem-count'), counts.length ? `${counts.join(', ')}.` : '');
   $('#problem-count').classList.toggle('bad', count > 0);

@@ -46,6 +46,8 @@ type CallCounts = Histogram & { server_type: string; calls: number; not_done: nu
 type Place = { owner: string | null; keepers: string[]; version: number };
 
 interface Activity {
+  problem_count: number;
+  states: Record<string, string>;
   problems: ClusterProblem[];
   notices: ClusterProblem[];
   types: Listing<{ actor_type: string; methods: MethodInfo[] }>;

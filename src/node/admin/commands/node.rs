@@ -52,13 +52,16 @@ pub(crate) enum NodeCommand {
     },
     /// Vouches that nodes are gone for good
     ///
-    /// No node then waits for them or for their stores. Data that only they had is lost. If that
-    /// may be so and you have a backup, use 'backup recover' instead, which keeps clients away
-    /// until the actors are restored.
+    /// No node then waits for them or for their stores. This is refused while more stores are
+    /// absent than --backups covers. Then start those nodes, or use 'backup recover', which keeps
+    /// clients away until the actors are restored.
     Forget {
         /// The nodes
         #[arg(value_name = "NAME", required = true)]
         node: Vec<String>,
+        /// Without a backup: let the actors that only their stores have start anew
+        #[arg(long = "accept-loss")]
+        accepts_loss: bool,
     },
 }
 
@@ -87,7 +90,7 @@ impl NodeCommand {
                 }
                 left(asked.leave_for_good().await)
             }
-            Self::Forget { node } => forget(asked, &node).await,
+            Self::Forget { node, accepts_loss } => forget(asked, &node, accepts_loss).await,
         }
     }
 }
@@ -102,13 +105,18 @@ pub(crate) fn left(result: Result<(), Failure>) -> CommandResult {
 }
 
 /// The command has also worked if only other nodes are still awaited.
-async fn forget(node: &Node, names: &[String]) -> CommandResult {
+async fn forget(node: &Node, names: &[String], accepts_loss: bool) -> CommandResult {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let is_named = |node: &NodeName| {
         let mut names = names.iter();
         names.any(|name| node.is_called(name) || node.short() == *name)
     };
-    match node.forget(&names).await {
+    let forgotten = if accepts_loss {
+        node.abandon(&names).await
+    } else {
+        node.forget(&names).await
+    };
+    match forgotten {
         Ok(()) => Ok(CommandReply::Done),
         Err(Failure::Waits(awaited)) if !awaited.is_empty() && !awaited.iter().any(is_named) => {
             Ok(CommandReply::StillWaiting(awaited))
@@ -131,7 +139,7 @@ pub(super) fn view(node: &Node) -> CommandReply {
     lines.extend(node.missing_members().iter().map(ToString::to_string));
     lines.extend(node.disks().iter().map(ToString::to_string));
     lines.extend(view.state_lines());
-    lines.extend(view.forget_advice());
+    lines.extend(view.advice());
     CommandReply::Lines(lines)
 }
 

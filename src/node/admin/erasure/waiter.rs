@@ -104,7 +104,7 @@ pub(super) fn check_cluster(shared: &Shared, members: &[NodeId]) -> Result<(), S
     let gone = members.iter().filter(|member| !current.contains(member));
     let gone = names(gone.map(|member| &member.name).chain(&view.leaving));
     if !missing.is_empty() {
-        Err(info::outage(&missing))
+        Err(info::outage(&missing).to_string())
     } else if !gone.is_empty() {
         Err(format!(
             "these nodes have left or restarted: {gone}; wait until they are back"

@@ -90,11 +90,17 @@ impl Inspector<'_> {
 
     /// The nodes, their alarms, and the problems that may have no alarm.
     pub async fn status(self) -> ClusterStatus {
+        self.status_with_activity().await.0
+    }
+
+    /// The status, and the listings in which its problems were found.
+    pub(crate) async fn status_with_activity(self) -> (ClusterStatus, ClusterActivity) {
         let vitals = self.ask_all(NodeQuery::Vitals);
         let identities = self.ask_all(NodeQuery::Identity);
         let (vitals, identities, activity) = join3(vitals, identities, self.activity()).await;
         let alarms = alarms_in(&vitals.items);
-        status::merge(self.node, vitals, identities, alarms, activity)
+        let status = status::merge(self.node, vitals, identities, alarms, &activity);
+        (status, activity)
     }
 
     /// The listings in which problems are found, without secret keys.

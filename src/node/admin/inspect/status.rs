@@ -40,13 +40,13 @@ pub(super) fn merge(
     vitals: Listing<OnNode<Vitals>>,
     identities: Listing<OnNode<InspectedNode>>,
     alarms: Vec<OnNode<Alarm>>,
-    activity: ClusterActivity,
+    activity: &ClusterActivity,
 ) -> ClusterStatus {
     let identities = identities.items.into_iter();
     let mut by_node = BTreeMap::from_iter(identities.map(|row| (row.node, row.item)));
     let Diagnosis { problems, notices } = activity.diagnose(SystemTime::now());
     let mut unanswered = vitals.unanswered.clone();
-    unanswered.extend(activity.into_unanswered());
+    unanswered.extend(activity.unanswered().cloned());
     unanswered.sort_by(|one, other| one.node.cmp(&other.node));
     unanswered.dedup_by(|one, other| one.node == other.node);
     let mut unhealthy = BTreeSet::from_iter(unanswered.iter().map(|row| row.node.clone()));

@@ -92,7 +92,7 @@ pub(crate) struct NodeStatus {
 impl From<&ViewInfo> for NodeStatus {
     fn from(view: &ViewInfo) -> Self {
         let mut details = view.detail_lines();
-        details.extend(view.forget_advice());
+        details.extend(view.advice());
         let has_possible_loss = !view.possible_loss.is_empty();
         Self {
             cluster: view.cluster.0,

@@ -52,7 +52,7 @@ pub(super) fn text(status: &ClusterStatus) -> Vec<String> {
         |row: &&NodeSummary| status.stopped.iter().any(|member| member.node == row.node);
     let others = status.nodes.iter().filter(|row| !is_stopped(row));
     problems.extend(others.filter_map(node_problem));
-    problems.extend(stopped_without_alarm(status).map(|member| format!("- {}", member.advice())));
+    problems.extend(stopped_without_alarm(status).map(|member| format!("- {}", member.finding())));
     if problems.is_empty() && status.serving < count {
         problems.push("- a node is shutting down, or has just been lost; ask again".to_owned());
     }
@@ -80,10 +80,10 @@ fn stopped_without_alarm(status: &ClusterStatus) -> impl Iterator<Item = &Stoppe
 fn node_problem(NodeSummary { node, state, .. }: &NodeSummary) -> Option<String> {
     let advice = match state.as_str() {
         "serving" | "syncing" | "missing" => return None,
-        STEPPED_OUT => "it returns by itself once its disk works".to_owned(),
-        "unreachable" => "see whether it runs and can be reached".to_owned(),
-        "leaving" => "wait until it has stopped".to_owned(),
-        _ => format!("'--remsh {node} --eval view' shows what it waits for"),
+        STEPPED_OUT => "it returns by itself once its disk works",
+        "unreachable" => "see whether it runs and can be reached",
+        "leaving" => "wait until it has stopped",
+        _ => "if that lasts, its alarm says why",
     };
     Some(format!("- {node} is {state}; {advice}"))
 }

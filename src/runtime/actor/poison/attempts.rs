@@ -12,6 +12,7 @@ use slab::Slab;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, oneshot};
 
 use crate::call::Executor;
+use crate::util::advice::Finding;
 use crate::util::sync::lock;
 
 /// How long an attempt waits for its turn.
@@ -31,7 +32,7 @@ pub(crate) struct NodeAttempts {
     /// Since when each attempt that is being polled has had its thread.
     polled: Mutex<Slab<Instant>>,
     /// When a send or a timer was last dropped as a poison message, and the text for the alarm.
-    pub(crate) last_dropped: Mutex<Option<(Instant, String)>>,
+    pub(crate) last_dropped: Mutex<Option<(Instant, Finding)>>,
 }
 
 /// A fair readers-writer lock for attempts. An isolated attempt is a writer.

@@ -271,7 +271,7 @@ impl Bootstrap<'_> {
 
     /// The members of the leader's view that are not linked here. The leader may be waiting for
     /// them.
-    fn unmet_members_of(&self, leader: &NodeId) -> Vec<NodeName> {
+    pub(crate) fn unmet_members_of(&self, leader: &NodeId) -> Vec<NodeName> {
         let view = self.hellos.of(leader);
         let view = view.and_then(|hello| hello.view.as_ref());
         let names = view.into_iter().flat_map(View::ids).map(|id| &id.name);

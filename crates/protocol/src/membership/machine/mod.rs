@@ -4,7 +4,7 @@
 //! Only this file and its submodules see the whole of [`Members`]. They call the rules in order,
 //! and carry out their decisions: `inputs` dispatches each input, `views` runs a view change from
 //! proposal to install, `incarnation` runs the lifecycle of an incarnation, `stores` drives
-//! durability, and `report` answers the driver's queries.
+//! durability, and `report` and `needed_stores` answer the driver's queries.
 
 use super::cluster_config::{EffectiveConfig, Timings};
 use super::facts::Facts;
@@ -39,6 +39,7 @@ use crate::view::View;
 
 mod incarnation;
 mod inputs;
+mod needed_stores;
 mod report;
 mod stores;
 #[cfg(test)]

@@ -145,6 +145,15 @@ impl Members {
 
     /// The nodes that do not answer.
     fn missing(&self) -> Vec<NodeName> {
+        // A cluster admits a newcomer whether or not the nodes that only it remembers answer.
+        if let Role::Following(leader) = &self.facts.role
+            && self
+                .hellos
+                .of(leader)
+                .is_some_and(|hello| hello.view.is_some())
+        {
+            return self.bootstrap().unmet_members_of(leader);
+        }
         if self.facts.role != Role::Member || self.bootstrap().is_led_by_me() {
             return self.bootstrap().missing();
         }

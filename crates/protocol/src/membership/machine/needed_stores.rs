@@ -1,0 +1,117 @@
+//! Says which absent stores the cluster cannot do without, so that `forget` can be refused, and
+//! that no message advises it.
+//!
+//! Invariant: if the absent nodes have no needed store, forgetting them leads to no report of a
+//! loss, and abandons no outage. That holds because this file asks the very rules that would judge
+//! the next view: `recovery/loss.rs` in a running cluster, and the recovery plan in a cold start.
+//! It only reads.
+
+use std::collections::BTreeSet;
+
+use super::Members;
+use crate::membership::messages::Role;
+use crate::membership::recovery::outages;
+use crate::types::{NodeId, NodeName};
+
+impl Members {
+    /// The nodes that this node waits for, and whose stores may have the only copy of some actors.
+    pub fn needed_stores(&self) -> BTreeSet<NodeName> {
+        if self.facts.role == Role::Member && !self.facts.view.waits() {
+            let of_outages = outages::awaited(&self.facts.view).map(|(id, _)| id);
+            let needed = of_outages.chain(self.needed_silent_members());
+            needed.map(|id| id.name).collect()
+        } else if self.stores().are_needed() {
+            self.needed_by_plan()
+        } else {
+            BTreeSet::new()
+        }
+    }
+
+    /// All needed stores, if forgetting `names` would give up one of them.
+    pub fn stores_at_stake(&self, names: &[NodeName]) -> Option<BTreeSet<NodeName>> {
+        // A newcomer waits for no store, but its hellos would end the wait of the members.
+        let needed = match self.facts.role {
+            Role::Member => self.needed_stores(),
+            Role::Looking | Role::Following(_) => self.needed_by_plan(),
+        };
+        let is_any_named = names.iter().any(|name| needed.contains(name));
+        is_any_named.then_some(needed)
+    }
+
+    /// Whether this node has never been in a cluster, so that it knows of no node that was lost.
+    pub fn is_new(&self) -> bool {
+        self.contacts.latest().is_none()
+    }
+
+    /// The silent members, if a view without them would lack data.
+    fn needed_silent_members(&self) -> Vec<NodeId> {
+        let (facts, health) = (&self.facts, &self.health);
+        let is_silent = |id: &&NodeId| {
+            **id != facts.me.id && (facts.dead.contains(id) || !health.heard_lately(facts, id))
+        };
+        let silent: Vec<NodeId> = facts.view.ids().filter(is_silent).cloned().collect();
+        let mut next = facts.view.next(&silent, None, &[]);
+        if next.members.len() < silent.len() {
+            next.epoch = facts.view.epoch.after_loss(0);
+        }
+        let next = self.losses.judge(facts, health, next, self.manifest());
+        let lacks_data = next.waits() || next.outages().len() > facts.view.outages().len();
+        if lacks_data { silent } else { Vec::new() }
+    }
+
+    fn needed_by_plan(&self) -> BTreeSet<NodeName> {
+        let Some(plan) = self.stores().plan().filter(|plan| plan.is_lossy()) else {
+            return BTreeSet::new();
+        };
+        let outdated = plan.outdated().into_iter().map(|(id, _)| id.clone());
+        let needed = plan.left_out().into_iter().chain(outdated);
+        needed.map(|id| id.name).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::membership::tests::stores::*;
+    use crate::membership::tests::*;
+
+    /// Whether the first node takes these for needed, and whether forgetting them reports a loss.
+    fn forget(mut cluster: Cluster, lost: std::ops::Range<usize>) -> (bool, bool) {
+        let names: Vec<NodeName> = lost.clone().map(name).collect();
+        let survivors: Vec<usize> = (0..lost.start).collect();
+        let is_at_stake = cluster.net.sims[0].node.stores_at_stake(&names).is_some();
+        cluster.net.input(0, Input::Forget { names, token: 1 });
+        cluster.until("the survivors go on", |cluster| {
+            let has_gone_on = !cluster.view().waits() && !cluster.has_outage();
+            has_gone_on && cluster.net.seen_by(0) == survivors
+        });
+        let has_loss = !cluster.net.sims[0].node.possible_loss().is_empty();
+        (is_at_stake, has_loss)
+    }
+
+    #[test]
+    fn a_store_is_needed_exactly_if_forgetting_its_node_reports_a_loss() {
+        for members in 2..=5 {
+            for survivors in 1..members {
+                let mut cluster = Cluster::planted(members, Planted::NONE);
+                (survivors..members).for_each(|place| cluster.net.kill(place));
+                cluster.run(MINUTE / 2);
+                let exceeds_backups = members - survivors > 1;
+                assert_eq!(
+                    forget(cluster, survivors..members),
+                    (exceeds_backups, exceeds_backups),
+                    "{survivors} of {members} survive"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn one_of_two_missing_stores_is_needed_until_the_other_is_back() {
+        let mut cluster = Cluster::in_outage();
+        let at_stake = |cluster: &Cluster| cluster.net.sims[0].node.stores_at_stake(&[name(E)]);
+        assert_eq!(at_stake(&cluster), Some([name(D), name(E)].into()));
+        cluster.start(D);
+        cluster.until("four serve", |it| it.is_whole(&[0, 1, 2, D]));
+        assert_eq!(at_stake(&cluster), None);
+    }
+}
