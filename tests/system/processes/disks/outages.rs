@@ -223,9 +223,12 @@ fn a_loss_is_reported_by_every_node_until_an_operator_accepts_it() {
     let stage = without_two(|spec| spec);
     stage.without_client(|| {
         let waiting = unavailable(&stage);
-        assert_eq!(stage.cluster.node("a").ask("forget d"), "ok");
+        let forget = |node, line| stage.cluster.node(node).ask(line);
+        assert!(forget("a", "forget d").starts_with("error: nothing was done"));
+        assert_eq!(forget("a", "forget d --accept-loss"), "ok");
         assert_eq!(unavailable(&stage), waiting, "e alone has all of them");
-        assert_eq!(stage.cluster.node("c").ask("forget e"), "ok");
+        assert!(forget("c", "forget e").starts_with("error: nothing was done"));
+        assert_eq!(forget("c", "forget e --accept-loss"), "ok");
         wait_until("none waits", || unavailable(&stage).is_empty());
         stage.start_serving(&["d", "e"]);
         stage.wait_logged("d", "set aside");

@@ -17,8 +17,7 @@ impl Members {
     /// The nodes that this node waits for, and whose stores may have the only copy of some actors.
     pub fn needed_stores(&self) -> BTreeSet<NodeName> {
         if self.facts.role == Role::Member && !self.facts.view.waits() {
-            let of_outages = outages::awaited(&self.facts.view).map(|(id, _)| id);
-            let needed = of_outages.chain(self.needed_silent_members());
+            let needed = outages::needed(&self.facts.view).chain(self.needed_silent_members());
             needed.map(|id| id.name).collect()
         } else if self.stores().are_needed() {
             self.needed_by_plan()
@@ -111,7 +110,8 @@ mod tests {
         let at_stake = |cluster: &Cluster| cluster.net.sims[0].node.stores_at_stake(&[name(E)]);
         assert_eq!(at_stake(&cluster), Some([name(D), name(E)].into()));
         cluster.start(D);
-        cluster.until("four serve", |it| it.is_whole(&[0, 1, 2, D]));
+        cluster.until("d is back", |cluster| cluster.net.serving(&[0, 1, 2, D]));
+        assert!(cluster.has_outage());
         assert_eq!(at_stake(&cluster), None);
     }
 }

@@ -223,6 +223,21 @@ pub(crate) fn awaited(view: &View) -> impl Iterator<Item = (NodeId, Absence)> {
     })
 }
 
+/// Those of them that some keys still need when the stores that are back count as witnesses.
+pub(crate) fn needed(view: &View) -> impl Iterator<Item = NodeId> {
+    let remainders = view.outages().iter().filter_map(|outage| {
+        let mut remainder = outage.clone();
+        remainder
+            .absent
+            .retain(|absent| !(view.has_back(absent) && absent.has_all));
+        remainder.narrowed()
+    });
+    let absent = remainders.flat_map(|outage| outage.absent);
+    absent
+        .filter(|absent| is_awaited(view, absent))
+        .map(|absent| absent.incarnation)
+}
+
 fn is_awaited(view: &View, absent: &Absent) -> bool {
     !absent.is_forgotten && !view.has_back(absent)
 }
