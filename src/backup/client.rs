@@ -26,16 +26,16 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Sends the requests of an export, an import or a backup to one node.
 pub(crate) struct TransferClient<'a> {
-    place: &'a ShellTarget,
+    target: &'a ShellTarget,
     retry_timeout: Duration,
     /// Since when the cluster has been refusing requests.
     refused: Option<Instant>,
 }
 
 impl<'a> TransferClient<'a> {
-    pub(crate) fn new(place: &'a ShellTarget) -> Self {
+    pub(crate) fn new(target: &'a ShellTarget) -> Self {
         Self {
-            place,
+            target,
             retry_timeout: FIRST_RETRY_TIMEOUT,
             refused: None,
         }
@@ -59,8 +59,8 @@ impl<'a> TransferClient<'a> {
     }
 
     async fn ask(&self, request: AdminRequest) -> Result<AdminReply, String> {
-        let response = timeout(REPLY_TIMEOUT, self.place.ask(request)).await;
-        let name = self.place.name();
+        let response = timeout(REPLY_TIMEOUT, self.target.ask(request)).await;
+        let name = self.target.name();
         let response =
             response.map_err(|_| format!("{name} is stopped, or hangs; take another node"))?;
         response.map_err(|error| error.to_string())

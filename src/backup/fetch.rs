@@ -21,10 +21,10 @@ pub(crate) struct ActorFetcher<'a> {
 }
 
 impl<'a> ActorFetcher<'a> {
-    pub(crate) fn new(place: &'a ShellTarget, mut hashes: Vec<u64>) -> Self {
+    pub(crate) fn new(target: &'a ShellTarget, mut hashes: Vec<u64>) -> Self {
         hashes.sort_unstable_by_key(|hash| std::cmp::Reverse((shard_of_hash(*hash), *hash)));
         hashes.dedup();
-        let client = TransferClient::new(place);
+        let client = TransferClient::new(target);
         Self {
             client,
             hashes,

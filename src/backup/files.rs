@@ -17,7 +17,7 @@ use super::format::trailer::Trailer;
 use super::import::{ImportOptions, check_states, find_gap, read_all};
 use super::progress::counted_actors;
 use crate::node::admin::commands::cluster::ImportArguments;
-use crate::node::admin::target::ShellTarget;
+use crate::node::admin::destination::ShellTarget;
 use crate::node::admin::text::output::warn;
 use crate::node::admin::words::quoted;
 use crate::util::advice::program;
@@ -29,13 +29,13 @@ const STANDARD: &str = "-";
 const INPUT: &str = "/dev/stdin";
 
 /// Runs `cluster export`, and returns the lines to print.
-pub(crate) async fn export(place: &ShellTarget, file: &str) -> Result<Vec<String>, String> {
+pub(crate) async fn export(target: &ShellTarget, file: &str) -> Result<Vec<String>, String> {
     let (end, to) = if file == STANDARD {
-        let end = write_all(place, &mut tokio::io::stdout()).await;
+        let end = write_all(target, &mut tokio::io::stdout()).await;
         let end = end.map_err(|reason| format!("the export is not whole: {reason}"));
         (end, "standard output".to_owned())
     } else {
-        let end = write_file(place, path(file)).await;
+        let end = write_file(target, path(file)).await;
         let end = end.map_err(|reason| format!("{file} was not written: {reason}"));
         (end, quoted(file))
     };
@@ -48,7 +48,7 @@ pub(crate) async fn export(place: &ShellTarget, file: &str) -> Result<Vec<String
     if let Some(gap) = end.gap(&for_nodes) {
         return Err(format!("{done}, but the export is incomplete: {gap}"));
     }
-    if let Some(warning) = cluster_warning(place).await {
+    if let Some(warning) = cluster_warning(target).await {
         warn(warning);
     }
     if end.count == 0 {
@@ -57,12 +57,12 @@ pub(crate) async fn export(place: &ShellTarget, file: &str) -> Result<Vec<String
     Ok(Vec::from_iter((file != STANDARD).then_some(done)))
 }
 
-async fn write_file(place: &ShellTarget, target: PathBuf) -> Result<Trailer, String> {
+async fn write_file(target: &ShellTarget, destination: PathBuf) -> Result<Trailer, String> {
     // This task creates and owns the temporary file, so that a signal removes it at once, even in
     // the middle of a write.
-    let pending = PendingFile::new(target)?;
+    let pending = PendingFile::new(destination)?;
     let file = pending.writer()?;
-    let end = write_all(place, &mut tokio::fs::File::from_std(file)).await?;
+    let end = write_all(target, &mut tokio::fs::File::from_std(file)).await?;
     let finished = run_blocking(|| pending.finish()).await;
     finished.map_err(|error| error.to_string())?;
     Ok(end)
@@ -70,7 +70,7 @@ async fn write_file(place: &ShellTarget, target: PathBuf) -> Result<Trailer, Str
 
 /// Runs `cluster import`. `is_input_free`: the shell reads no commands from standard input.
 pub(crate) async fn import(
-    place: &ShellTarget,
+    target: &ShellTarget,
     arguments: &ImportArguments,
     is_input_free: bool,
 ) -> Result<Vec<String>, String> {
@@ -110,11 +110,11 @@ pub(crate) async fn import(
         restore_epoch: None,
     };
     if let Some(start) = start.filter(|_| replaces && !allows_unreadable) {
-        let checked = check_states(place, &mut input).await;
+        let checked = check_states(target, &mut input).await;
         checked.map_err(|reason| format!("nothing was imported: {reason}"))?;
         input.seek(start).await.map_err(unread)?;
     }
-    let tally = read_all(place, &mut input, options).await?;
+    let tally = read_all(target, &mut input, options).await?;
     let (done, check) = (tally.done(replaces), &tally.check);
     tally.warning().inspect(|warning| warn(warning));
     let mut errors = Vec::from_iter(tally.refusals());

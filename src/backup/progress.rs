@@ -23,11 +23,12 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// `place` is the node that is asked, if there is one.
-    pub(crate) fn new(verb: &'static str, place: Option<&ShellTarget>) -> Self {
+    /// `target` is the node that is asked, if there is one.
+    pub(crate) fn new(verb: &'static str, target: Option<&ShellTarget>) -> Self {
         Self {
             verb,
-            is_logged: matches!(place, Some(ShellTarget::Local(..))) && !io::stderr().is_terminal(),
+            is_logged: matches!(target, Some(ShellTarget::Local(..)))
+                && !io::stderr().is_terminal(),
             actors: 0,
             bytes: 0,
             began: Instant::now(),

@@ -37,7 +37,7 @@ pub(crate) struct Reason {
     pub(crate) addr: String,
 }
 
-/// How the wait for a node ends if that does not return. Of several, the last one counts.
+/// How the wait for a node ends if that does not return. Of several, the greatest counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum WayOut {
     /// It times out within a minute.
@@ -356,8 +356,8 @@ pub(crate) fn lines<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String>
     known.map(line).collect()
 }
 
-/// Explains which peers a node waits for, and gives one reason and its remedy. A mistake goes first.
-/// [`lines`] has the other reasons.
+/// Explains which peers a node waits for, and gives one reason and its remedy. A mistake goes
+/// first. [`lines`] has the other reasons.
 pub(crate) fn waits_for(names: &[&str]) -> Finding {
     let groups = groups(names.iter().copied());
     let Some(group) = groups.iter().min_by_key(|group| group.may_be_gone()) else {

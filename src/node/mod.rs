@@ -96,9 +96,9 @@ pub struct Node {
     /// The registry of this machine's nodes. None if this node is solo.
     registry: Option<Registry>,
     admin_socket: Arc<OnceLock<AdminSocket>>,
-    /// Keeps the node running. Only handles hold it.
     /// The actor types that the commands know.
     operations: Arc<Operations>,
+    /// Keeps the node running. Only handles hold it.
     shutdown: Arc<ShutdownHandle>,
 }
 

@@ -1,5 +1,5 @@
-//! Builds the advice in alarms, and in messages about files. No advice deletes data, and each
-//! command in it can be pasted into a shell.
+//! Builds the advice in alarms, and in messages about files. No advice about a file deletes data,
+//! and each command in it can be pasted into a shell.
 
 use std::fmt;
 use std::io::{self, ErrorKind};

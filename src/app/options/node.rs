@@ -120,7 +120,7 @@ pub(crate) struct NodeOptions {
     pub(crate) on_possible_loss: LossPolicy,
 
     /// Give up on the disks of missing nodes after this time, so that actors stored only there
-    /// start afresh; for caches and sessions [default: wait for the nodes, or for 'node forget']
+    /// start afresh; for caches and sessions [default: wait for the nodes, or for an operator]
     #[arg(help_heading = DISKS, long, value_name = "DURATION", env = "STATEKEEPER_GIVE_UP_AFTER", hide_env_values = true,
         value_parser = |text: &str| milliseconds(text, 0..=u64::MAX))]
     pub(crate) give_up_after: Option<u64>,

@@ -16,12 +16,12 @@ use crate::util::blocking::run_blocking;
 
 /// Writes all actors, and returns the trailer. It flushes after each page.
 pub(crate) async fn write_all(
-    place: &ShellTarget,
+    target: &ShellTarget,
     to: &mut (dyn AsyncWrite + Send + Unpin),
 ) -> Result<Trailer, String> {
     let (mut client, mut output) = (
-        TransferClient::new(place),
-        Output::new(Vec::new(), Some(place)),
+        TransferClient::new(target),
+        Output::new(Vec::new(), Some(target)),
     );
     let (mut from, mut all_missing) = (None, BTreeSet::new());
     loop {
@@ -57,9 +57,9 @@ pub(crate) async fn write_all(
 }
 
 /// Why even a complete export of this cluster may be wrong.
-pub(crate) async fn cluster_warning(place: &ShellTarget) -> Option<&'static str> {
+pub(crate) async fn cluster_warning(target: &ShellTarget) -> Option<&'static str> {
     let request = TransferRequest::Backup(BackupRequest::Describe);
-    let reply = TransferClient::new(place).send(&request).await;
+    let reply = TransferClient::new(target).send(&request).await;
     let Ok(TransferReply::Backup(BackupReply::Cluster(cluster))) = reply else {
         return None;
     };

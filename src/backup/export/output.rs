@@ -22,12 +22,12 @@ pub(crate) struct Output<W: Write> {
 }
 
 impl<W: Write> Output<W> {
-    pub(crate) fn new(to: W, place: Option<&ShellTarget>) -> Self {
+    pub(crate) fn new(to: W, target: Option<&ShellTarget>) -> Self {
         Self {
             to: BufWriter::with_capacity(1 << 16, to),
             held: None,
             count: 0,
-            progress: Progress::new("exported", place),
+            progress: Progress::new("exported", target),
         }
     }
 

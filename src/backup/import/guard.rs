@@ -24,15 +24,15 @@ pub(crate) enum ExistingStates {
 
 /// The check of one input.
 pub(crate) struct StateGuard<'a> {
-    place: &'a ShellTarget,
+    target: &'a ShellTarget,
     existing: ExistingStates,
     refused: NamedLines,
 }
 
 impl<'a> StateGuard<'a> {
-    pub(crate) fn new(place: &'a ShellTarget, existing: ExistingStates) -> Self {
+    pub(crate) fn new(target: &'a ShellTarget, existing: ExistingStates) -> Self {
         Self {
-            place,
+            target,
             existing,
             refused: NamedLines::default(),
         }
@@ -55,7 +55,7 @@ impl<'a> StateGuard<'a> {
         if self.existing == ExistingStates::Fetched {
             let mut readable = BTreeSet::new();
             let hashes = unreadable.iter().map(|(key, ..)| key.hash()).collect();
-            let mut fetcher = ActorFetcher::new(self.place, hashes);
+            let mut fetcher = ActorFetcher::new(self.target, hashes);
             while let Some(actors) = fetcher.next_page().await? {
                 let reasons = self
                     .why_unreadable(actors.iter().map(state_of).collect())
@@ -85,7 +85,7 @@ impl<'a> StateGuard<'a> {
     }
 
     async fn why_unreadable(&self, states: Vec<SavedState>) -> Result<Vec<Option<String>>, String> {
-        let mut client = TransferClient::new(self.place);
+        let mut client = TransferClient::new(self.target);
         let request = TransferRequest::CheckStates(states);
         loop {
             match client.send(&request).await? {

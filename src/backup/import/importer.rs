@@ -37,7 +37,7 @@ pub(crate) struct ImportOptions {
 
 /// One import. Its steps are `begin`, `push` for each batch, `drain`, `sync` and `resume`.
 pub(crate) struct Importer<'a> {
-    place: &'a ShellTarget,
+    target: &'a ShellTarget,
     client: TransferClient<'a>,
     options: ImportOptions,
     progress: Progress,
@@ -67,14 +67,14 @@ struct EndedBatch {
 
 impl<'a> Importer<'a> {
     pub(crate) async fn new(
-        place: &'a ShellTarget,
+        target: &'a ShellTarget,
         options: ImportOptions,
         progress: Progress,
     ) -> Self {
-        let client = TransferClient::new(place);
+        let client = TransferClient::new(target);
         let budget = client.memory_max().await.unwrap_or(usize::MAX);
         Self {
-            place,
+            target,
             client,
             options,
             progress,
@@ -112,10 +112,10 @@ impl<'a> Importer<'a> {
         let has_begun = in_flight.has_begun;
         in_flight.keys.extend(keys.iter().cloned());
         in_flight.bytes += bytes;
-        let place = self.place.clone();
+        let target = self.target.clone();
         let replaces = self.options.replaces;
         in_flight.tasks.spawn(async move {
-            let mut client = TransferClient::new(&place);
+            let mut client = TransferClient::new(&target);
             if has_begun {
                 client.record_progress();
             }

@@ -37,13 +37,13 @@ use tally::{ImportTally, LineName, NamedLines};
 
 /// Imports all lines. An error means that the import was interrupted, and says how far it came.
 pub(crate) async fn read_all(
-    place: &ShellTarget,
+    target: &ShellTarget,
     from: ExportReader<'_>,
     options: ImportOptions,
 ) -> Result<ImportTally, String> {
     let mut lines = LineReader::new(from);
-    let progress = Progress::new("read", Some(place));
-    let mut importer = Importer::new(place, options, progress).await;
+    let progress = Progress::new("read", Some(target));
+    let mut importer = Importer::new(target, options, progress).await;
     let import = async {
         importer.begin().await?;
         let end = loop {
@@ -92,12 +92,12 @@ pub(crate) async fn find_gap(from: ExportReader<'_>) -> Option<String> {
 /// Reads an export to its end without importing it. Fails if an unreadable state of it would
 /// replace a readable one.
 pub(crate) async fn check_states(
-    place: &ShellTarget,
+    target: &ShellTarget,
     from: ExportReader<'_>,
 ) -> Result<(), String> {
     let mut lines = LineReader::new(from);
-    let mut guard = StateGuard::new(place, ExistingStates::Fetched);
-    let mut progress = Progress::new("checked", Some(place));
+    let mut guard = StateGuard::new(target, ExistingStates::Fetched);
+    let mut progress = Progress::new("checked", Some(target));
     // The import reports invalid lines and errors of the input.
     while let Ok(Some(batch)) = next_batch(&mut lines, &mut NamedLines::default()).await {
         batch

@@ -22,7 +22,7 @@ use crate::util::blocking::run_blocking;
 /// Checks all files that the restore may need, and that no unreadable state would replace a
 /// readable one.
 pub(super) async fn verify(
-    place: &ShellTarget,
+    target: &ShellTarget,
     reader: &Arc<PointReader>,
     survey: &ClusterSurvey,
     options: &RestoreOptions,
@@ -35,7 +35,7 @@ pub(super) async fn verify(
         Some(found) => found.content == FoundContent::Different,
         None => survey.is_incomplete,
     };
-    let mut guard = StateGuard::new(place, existing);
+    let mut guard = StateGuard::new(target, existing);
     let mut progress = Progress::of("verified");
     let check = async |mut batch: ImportBatch| {
         batch.lines.retain(|(_, saved)| {
@@ -57,7 +57,7 @@ pub(super) async fn verify(
 
 /// Removes and imports the actors of a plan. The caller resumes them through the returned importer.
 pub(super) async fn apply<'a>(
-    place: &'a ShellTarget,
+    target: &'a ShellTarget,
     reader: &Arc<PointReader>,
     plan: &RestorePlan<'_>,
     options: &RestoreOptions,
@@ -69,7 +69,7 @@ pub(super) async fn apply<'a>(
         allows_unreadable: options.allows_unreadable,
         restore_epoch,
     };
-    let mut importer = Importer::new(place, options, Progress::of("restored")).await;
+    let mut importer = Importer::new(target, options, Progress::of("restored")).await;
     importer.begin().await?;
     // The removals come first, since they free memory.
     let mut removals = ImportBatch::default();

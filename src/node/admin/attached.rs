@@ -173,8 +173,8 @@ impl Attached {
 
     fn unreadable_response(&self) -> String {
         format!(
-            "{} has carried this out, but its answer broke off: the node was lost, or the answer is longer than 1 GiB; 'cluster status' \
-             tells whether the node is there",
+            "{} may have carried this out, but its answer broke off: the node was lost, or the answer is longer than 1 GiB; \
+             'cluster status' tells whether the node is there",
             self.name
         )
     }

@@ -47,6 +47,10 @@ pub(super) fn question(request: &AdminRequest) -> Question {
             match invocation.command {
                 // It has no `--force`, and leaves `node leave` to its own shell.
                 Some(Command::Node(NodeCommand::Leave { .. })) => "leave".to_owned(),
+                // Its `forget` always accepts the loss.
+                Some(Command::Node(NodeCommand::Forget { .. })) => {
+                    invocation.line.replace(" --accept-loss", "")
+                }
                 _ => invocation.line.clone(),
             }
         }

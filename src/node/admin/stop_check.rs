@@ -137,7 +137,7 @@ impl Node {
         };
         let reason = self
             .too_few(&view)
-            .or_else(|| members::missing(&self.shared, &view))
+            .or_else(|| Some(members::missing(&self.shared, &view)?.to_string()))
             .or_else(last_host)?;
         Some(format!(
             "the data is safe, but {reason}; ask 'node ok-to-stop NODE' before you stop a node"

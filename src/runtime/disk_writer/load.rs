@@ -58,7 +58,7 @@ impl WriterThread {
             (Ok(_), Some(reason)) => ToDisks::TooLarge(reason),
             (Ok(loaded), None) => ToDisks::Loaded(Some(Box::new(loaded))),
             (Err(error), _) => {
-                warn!(target: TARGET, node = %self.node, "{error}; the records of this node do not count; fix that and restart this node, before you run 'node forget' for it, or 'cluster accept-loss'");
+                warn!(target: TARGET, node = %self.node, "{error}; the records of this node do not count; fix that and restart this node, before you accept a loss");
                 ToDisks::Loaded(None)
             }
         }

@@ -74,8 +74,9 @@ impl BlockedJoins {
                 member: member.id.name.to_string(),
                 member_addr: member.addr.to_string(),
             };
-            if self.warnings.pass(&link.to_string()).is_some() {
-                warn!(target: cluster_log::TARGET, %node, "{link}");
+            let text = link.finding().to_string();
+            if self.warnings.pass(&text).is_some() {
+                warn!(target: cluster_log::TARGET, %node, "{text}");
             }
             links.push(link);
         }

@@ -17,7 +17,8 @@ pub(crate) fn change_line(before: &View, now: &View) -> Option<String> {
             "all members were started with {new}: the cluster uses this from now on, instead of {old}"
         ));
     }
-    differences(now).filter(|_| differing(now) != differing(before))
+    let finding = differences(now).filter(|_| differing(now) != differing(before))?;
+    Some(finding.to_string())
 }
 
 /// Describes the members that were started with a different config than the cluster's. None if
@@ -90,7 +91,7 @@ mod tests {
         assert_eq!(
             logged.as_deref(),
             Some(
-                "b was started with --backups 2; the cluster takes other settings over when all its members were started with the same ones"
+                "b was started with --backups 2; start all members with the same settings, and the cluster takes them over"
             )
         );
         assert_eq!(change_line(&mixed, &mixed.next(&[], None, &[])), None);

@@ -181,7 +181,8 @@ fn a_restart_fires_no_alert_and_an_outage_pages() {
     if !has("promtool") {
         return;
     }
-    // Each series has a sample every 15 s, and the rules are checked after each of the first 12 min.
+    // Each series has a sample every 15 s, and the rules are checked after each of the first 12
+    // min.
     let case = |series: &[(&str, &str)], pages_from: Option<u32>| {
         let age = (
             r#"statekeeper_restore_point_age_seconds{job="statekeeper"}"#,

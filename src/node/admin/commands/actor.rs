@@ -1,4 +1,4 @@
-//! The commands about single actors.
+//! The commands that find, show, call and delete actors.
 
 use std::time::Duration;
 
@@ -165,7 +165,7 @@ impl ActorName {
     }
 }
 
-/// The id of a change. An interactive one always gets one, because a person cannot know in advance
+/// The id of a call. An interactive one always gets one, because a person cannot know in advance
 /// that a retry will be needed.
 pub fn request_id(given: Option<u128>, is_interactive: bool) -> Option<u128> {
     given.or_else(|| is_interactive.then(|| rand::random::<u64>().into()))
@@ -261,7 +261,10 @@ async fn delete(node: &Node, actor: &ActorName) -> CommandResult {
         (operations.delete)(actor.address(node)).await?
     } else if let Err(unknown) = check_type(node, &actor.actor_type) {
         let item = UnreadableItem::new(UnreadableKind::Type, &key, "");
-        node.discard(item).await?.then_some(true).ok_or(unknown)?
+        if !node.discard(item).await? {
+            return Err(unknown);
+        }
+        true
     } else {
         node.ask(key.borrowed(), call::delete()).await?
     };

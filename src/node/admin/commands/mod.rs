@@ -8,7 +8,8 @@
 //! 2. Add a row to `docs/reference/commands.md`.
 //!
 //! Its function returns data. Only a new shape of data needs a variant in `reply.rs`, and its text
-//! in `text/mod.rs`. If the command changes nothing, [`Command::reach`] may say so.
+//! in `text/mod.rs`. If the command changes nothing, [`Command::reach`] may say so. An argument
+//! completes if its field is called `node`, `actor_type`, or after that `key` or `prefix`.
 //!
 //! | file | nouns |
 //! | --- | --- |

@@ -52,8 +52,8 @@ pub(crate) enum NodeCommand {
     },
     /// Vouches that nodes are gone for good
     ///
-    /// No node then waits for them or for their stores. This is refused while more stores are
-    /// absent than --backups covers. Then start those nodes, or use 'backup recover', which keeps
+    /// No node then waits for them or for their stores. This is refused if only their stores
+    /// may have some actors. Then start those nodes, or use 'backup recover', which keeps
     /// clients away until the actors are restored.
     Forget {
         /// The nodes

@@ -74,7 +74,8 @@ pub(super) fn candidates(vocabulary: &Vocabulary, before: &str) -> Candidates {
     let words: Vec<String> = words.map(|word| word.text).collect();
     let option = |arg: &Arg| arg.get_long().map(|name| format!("--{name}"));
     let open = words.last().and_then(|last| valued_option(command, last));
-    let next = command.get_positionals().nth(words.len());
+    let values = values_of(command, &words);
+    let next = command.get_positionals().nth(values.len());
     let mut positionals = command.get_positionals();
     let repeated = positionals.find(|arg| matches!(arg.get_action(), ArgAction::Append));
     let Some(arg) = open.or(next).or(repeated) else {
@@ -85,10 +86,24 @@ pub(super) fn candidates(vocabulary: &Vocabulary, before: &str) -> Candidates {
         "node" => Candidates::Nodes,
         "actor_type" => Candidates::Types,
         "key" | "prefix" | "after" => {
-            Candidates::Keys(words.into_iter().next().unwrap_or_default())
+            Candidates::Keys(values.first().copied().unwrap_or_default().to_owned())
         }
         "by" => Candidates::Words(["calls", "time", "queue", "size"].map(Into::into).into()),
         // An application's argument may have the name of an actor type.
         other => Candidates::Keys(other.to_owned()),
     }
+}
+
+/// The words that are neither an option nor its value.
+fn values_of<'a>(command: &clap::Command, words: &'a [String]) -> Vec<&'a str> {
+    let mut words = words.iter();
+    let mut values = Vec::new();
+    while let Some(word) = words.next() {
+        if valued_option(command, word).is_some() {
+            words.next();
+        } else if !word.starts_with("--") {
+            values.push(word.as_str());
+        }
+    }
+    values
 }

@@ -267,6 +267,8 @@ fn each_word_of_a_line_has_its_completions() {
         ("read u", Candidates::Types),
         ("actor show room \"the o", keys()),
         ("keys room h --after ", keys()),
+        ("keys --json ", Candidates::Types),
+        ("keys --after x room ", keys()),
         ("top --by q", words(&["calls", "time", "queue", "size"])),
         (
             "import f --replace ",

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use super::Members;
 use crate::membership::messages::Role;
+use crate::membership::operator::forget;
 use crate::membership::recovery::outages;
 use crate::types::{NodeId, NodeName};
 
@@ -28,33 +29,39 @@ impl Members {
 
     /// All needed stores, if forgetting `names` would give up one of them.
     pub fn stores_at_stake(&self, names: &[NodeName]) -> Option<BTreeSet<NodeName>> {
-        // A newcomer waits for no store, but its hellos would end the wait of the members.
-        let needed = match self.facts.role {
-            Role::Member => self.needed_stores(),
-            Role::Looking | Role::Following(_) => self.needed_by_plan(),
+        // A newcomer waits for no store, but its hellos would end the wait of the members. They
+        // show their stores only while they may need them.
+        let mut hellos = self.hellos.iter().map(|(_, hello)| hello);
+        let sees_service = hellos.any(|hello| hello.view.is_some() && hello.store.is_none());
+        let needed = if self.facts.role == Role::Member || sees_service {
+            self.needed_stores()
+        } else {
+            self.needed_by_plan()
         };
         let is_any_named = names.iter().any(|name| needed.contains(name));
         is_any_named.then_some(needed)
     }
 
-    /// Whether this node has never been in a cluster, so that it knows of no node that was lost.
-    pub fn is_new(&self) -> bool {
-        self.contacts.latest().is_none()
-    }
-
     /// The silent members, if a view without them would lack data.
     fn needed_silent_members(&self) -> Vec<NodeId> {
         let (facts, health) = (&self.facts, &self.health);
-        let is_silent = |id: &&NodeId| {
-            **id != facts.me.id && (facts.dead.contains(id) || !health.heard_lately(facts, id))
-        };
+        let is_silent = |id: &&NodeId| **id != facts.me.id && !forget::is_alive(facts, health, id);
         let silent: Vec<NodeId> = facts.view.ids().filter(is_silent).cloned().collect();
         let mut next = facts.view.next(&silent, None, &[]);
         if next.members.len() < silent.len() {
             next.epoch = facts.view.epoch.after_loss(0);
         }
         let next = self.losses.judge(facts, health, next, self.manifest());
-        let lacks_data = next.waits() || next.outages().len() > facts.view.outages().len();
+        // With a member that has no disk, no view waits for stores.
+        let gone = facts
+            .view
+            .members
+            .iter()
+            .filter(|member| !next.contains(&member.id));
+        let stores = gone.filter(|member| member.store.is_some()).count();
+        let lacks_data = next.waits()
+            || next.outages().len() > facts.view.outages().len()
+            || !next.has_stores() && stores > facts.config.backups();
         if lacks_data { silent } else { Vec::new() }
     }
 
@@ -90,15 +97,17 @@ mod tests {
     #[test]
     fn a_store_is_needed_exactly_if_forgetting_its_node_reports_a_loss() {
         for members in 2..=5 {
-            for survivors in 1..members {
+            for (survivors, wait) in
+                (1..members).flat_map(|count| [(count, 20), (count, MINUTE / 2)])
+            {
                 let mut cluster = Cluster::planted(members, Planted::NONE);
                 (survivors..members).for_each(|place| cluster.net.kill(place));
-                cluster.run(MINUTE / 2);
+                cluster.run(wait);
                 let exceeds_backups = members - survivors > 1;
                 assert_eq!(
                     forget(cluster, survivors..members),
                     (exceeds_backups, exceeds_backups),
-                    "{survivors} of {members} survive"
+                    "{survivors} of {members} survive, after {wait} ms"
                 );
             }
         }

@@ -143,6 +143,11 @@ impl Members {
             .disk_statuses(now, &self.facts.me.id, self.facts.view.epoch)
     }
 
+    /// Whether this node has never been in a cluster, so that it knows of no node that was lost.
+    pub fn is_new(&self) -> bool {
+        self.contacts.latest().is_none()
+    }
+
     /// The nodes that do not answer.
     fn missing(&self) -> Vec<NodeName> {
         // A cluster admits a newcomer whether or not the nodes that only it remembers answer.

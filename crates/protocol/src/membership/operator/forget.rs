@@ -98,6 +98,12 @@ pub(crate) fn own_forgotten_incarnation(facts: &Facts, hello: &Hello) -> Option<
     (join::is_stale(facts, last) && !facts.planted.has(Defect::ForgottenJoins)).then_some(last)
 }
 
+/// Whether a member is too alive to be forgotten. One that has been silent for a lease is reported
+/// as missing. From then on the operator is trusted.
+pub(crate) fn is_alive(facts: &Facts, health: &FailureDetector, id: &NodeId) -> bool {
+    health.seems_alive(facts, id) && health.heard_lately(facts, id)
+}
+
 /// Why `name` cannot be forgotten, if it cannot.
 fn objection(
     facts: &Facts,
@@ -107,9 +113,7 @@ fn objection(
 ) -> Option<CommandFailure> {
     let member = facts.view.named(name).map(|m| &m.id);
     let is_alive = match member {
-        // A member that has been silent for one lease is reported as missing. From then on the
-        // operator is trusted.
-        Some(id) => health.seems_alive(facts, id) && health.heard_lately(facts, id),
+        Some(id) => is_alive(facts, health, id),
         None => facts.links.has_name(name),
     };
     if *name == facts.me.id.name {

@@ -387,9 +387,9 @@ impl ColdStart {
         let mut awaited =
             Vec::from_iter(awaited.map(|(entry, why)| (entry.incarnation.clone(), why)));
         awaited.retain(|(incarnation, _)| !is_forgotten(incarnation));
-        // An operator who forgets a node has accepted the loss, so the outdated stores need no
-        // separate confirmation. Nor is the operator asked while a node is missing, since it may
-        // bring all the data.
+        // The operator is not asked about outdated stores while a node is missing, since it may
+        // bring all the data. To have forgotten another node is no answer: nothing may have been at
+        // stake then.
         let outdated = plan.outdated();
         let mut incarnations = outdated
             .iter()
@@ -397,7 +397,6 @@ impl ColdStart {
         if outdated.is_empty()
             || awaited.iter().any(|(_, why)| *why == Absence::NotThere)
             || incarnations.any(|it| is_forgotten(&it))
-            || plan.left_out().iter().any(is_forgotten)
         {
             return awaited;
         }

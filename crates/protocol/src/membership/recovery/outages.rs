@@ -223,7 +223,7 @@ pub(crate) fn awaited(view: &View) -> impl Iterator<Item = (NodeId, Absence)> {
     })
 }
 
-/// Those of them that some keys still need when the stores that are back count as witnesses.
+/// The awaited incarnations whose stores no store that is back can stand in for.
 pub(crate) fn needed(view: &View) -> impl Iterator<Item = NodeId> {
     let remainders = view.outages().iter().filter_map(|outage| {
         let mut remainder = outage.clone();
