@@ -343,8 +343,11 @@ impl ViewInfo {
     }
 
     /// How a node that does not serve stops waiting.
-    pub(crate) fn advice(&self) -> Option<String> {
-        unlinked::advice(&as_strs(&self.waiting_for)).filter(|_| !self.status.answers())
+    pub(crate) fn advice(&self) -> Vec<String> {
+        if self.status.answers() {
+            return Vec::new();
+        }
+        unlinked::advice(&as_strs(&self.waiting_for))
     }
 }
 

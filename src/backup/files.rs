@@ -17,7 +17,7 @@ use super::format::trailer::Trailer;
 use super::import::{ImportOptions, check_states, find_gap, read_all};
 use super::progress::counted_actors;
 use crate::node::admin::commands::cluster::ImportArguments;
-use crate::node::admin::destination::ShellTarget;
+use crate::node::admin::target::ShellTarget;
 use crate::node::admin::text::output::warn;
 use crate::node::admin::words::quoted;
 use crate::util::advice::program;

@@ -214,7 +214,8 @@ impl fmt::Display for Failure {
             Self::NeededStores(nodes) => &format!(
                 "nothing was done, since only the stores of {} may have some actors; start these nodes with their data directories; {RECOVER}; without a backup, add --accept-loss, and those actors start anew{}",
                 names(nodes),
-                unlinked::old_stores_suffix(&as_strs(nodes))
+                unlinked::old_stores(&as_strs(nodes))
+                    .map_or_default(|warning| format!("; {warning}"))
             ),
             Self::NoLoss => "there is no possible loss that waits to be accepted",
             Self::NotMember => "this node is not in a cluster",

@@ -375,21 +375,20 @@ pub(crate) fn waits_for(names: &[&str]) -> Finding {
     Finding::new(format!("waiting for {names}{which}: {cause}"), step)
 }
 
-/// The advice for these nodes, with the warning about old stores.
-pub(crate) fn advice(names: &[&str]) -> Option<String> {
-    let way_out = way_out(&groups(names.iter().copied()))?;
-    let warning = old_stores_suffix(names);
-    Some(format!(
-        "advice: start the awaited nodes with their data directories; {way_out}{warning}"
-    ))
+/// The lines of `view` that say how the wait for these nodes can end, and what that may cost.
+pub(crate) fn advice(names: &[&str]) -> Vec<String> {
+    let way_out = way_out(&groups(names.iter().copied()));
+    let advice = way_out
+        .map(|way| format!("advice: start the awaited nodes with their data directories; {way}"));
+    let warning = old_stores(names).map(|warning| format!("warning: {warning}"));
+    advice.into_iter().chain(warning).collect()
 }
 
-/// The warning about old stores of a node that waits for these peers, as the end of a message.
-pub(crate) fn old_stores_suffix(peers: &[&str]) -> String {
+/// The warning about old stores of a node that waits for these peers.
+pub(crate) fn old_stores(peers: &[&str]) -> Option<String> {
     let mut warnings = lock(&OLD_STORES).clone().into_iter();
     let found = warnings.find(|(node, _)| peers.iter().any(|peer| reason(node, peer).is_some()));
-    let suffix = found.map(|(_, warning)| format!("; if the cluster goes on now, {warning}"));
-    suffix.unwrap_or_default()
+    found.map(|(_, warning)| format!("if the cluster goes on now, {warning}"))
 }
 
 /// What ends the wait for those of these nodes that may be gone for good.

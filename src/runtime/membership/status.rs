@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::error::waits_for;
+use crate::error::{as_strs, waits_for};
 use crate::info::ViewInfo;
 use crate::log::unlinked::{self, WayOut, Why};
 use crate::log::{info, warn};
@@ -140,7 +140,10 @@ impl MembersActor {
         if names.len() == 0 || !unlinked::are_known(self.shared.name.as_str(), &mut names) {
             return;
         }
-        let text = waits_for(&now.waiting_for);
+        let mut text = waits_for(&now.waiting_for);
+        if let Some(warning) = unlinked::old_stores(&as_strs(&now.waiting_for)) {
+            text += &format!("; {warning}");
+        }
         let text = match now.status {
             Status::Joining if !s.machine.view().waits() => {
                 format!("looking for a cluster: {text}")

@@ -36,7 +36,7 @@ fn assert_fails(result: Result<String, String>, reason: &str) {
 async fn wrong_options_begin_no_erasure() -> Res {
     let node = crate::actors::solo(Text).await?;
     for options in ["now", "--delete", "--status --delete-old"] {
-        assert_fails(erase(&node, options).await, "usage: erase");
+        assert_fails(erase(&node, options).await, "Usage: cluster erase");
     }
     assert_fails(erase(&node, "--status").await, "no erasure has begun");
     // A node without a disk has nothing to wait for.

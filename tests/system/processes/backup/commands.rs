@@ -25,21 +25,24 @@ fn bad_arguments_are_explained_before_anything_is_touched() {
     let sandbox = Sandbox::new();
     let backup = |line: &str| typed(&sandbox, &format!("backup {line}"), "");
     for (line, error) in [
-        ("create", "usage: backup create REPO"),
-        ("repo", "there are: backup create, backup list"),
+        ("create", "backup create REPO"),
+        ("repo", "backup create|list|verify"),
         ("create repo --every 0", "such as 1m"),
         ("create repo --keep-weeks 2", "[--keep-days N]"),
-        ("create repo --keep-days 0", "at least 1"),
+        ("create repo --keep-days 0", "0 is not in 1.."),
         ("restore repo --at 2020-01-01T14:05:00", "an offset"),
         ("restore repo --at 2999-01-01T14:05:00Z", "in the future"),
-        ("verify repo --all --point x", "not both"),
+        ("verify repo --all --point x", "cannot be used with"),
         ("restore repo --key ann", "--key needs --type"),
         ("restore repo --type account", "needs --key or --prefix"),
         ("restore repo --prefix=", "an empty --prefix"),
-        ("restore repo --type a --key b --prefix c", "not both"),
+        (
+            "restore repo --type a --key b --prefix c",
+            "cannot be used with",
+        ),
         ("recover repo", "add --whole"),
-        ("recover repo --whole --merge", "not both"),
-        ("recover repo --whole --dry-run", "usage: backup recover"),
+        ("recover repo --whole --merge", "cannot be used with"),
+        ("recover repo --whole --dry-run", "backup recover REPO"),
     ] {
         backup(line).assert_stderr(65, error);
     }
@@ -55,7 +58,7 @@ fn bad_arguments_are_explained_before_anything_is_touched() {
 #[test]
 fn a_node_may_be_named_backup_and_its_shell_points_to_the_command_line() {
     let script = "view\nbackup create repo\n";
-    let ended = typed(&Sandbox::new(), "backup --no-disk", script);
+    let ended = typed(&Sandbox::new(), "backup@localhost --no-disk", script);
     assert!(ended.stdout.contains("members: backup@"), "{ended:?}");
     ended.assert_stderr(1, "bank backup create --help'");
 }
@@ -124,7 +127,7 @@ fn exports_reveal_an_incomplete_point_and_a_possible_loss() {
     bank.run("cluster import part")
         .assert_stderr(1, "were unavailable at its restore point");
 
-    bank.output("node forget d e");
+    bank.output("node forget d e --accept-loss");
     let export = wait_for("the export is complete", || {
         Some(bank.run("cluster export -")).filter(|export| export.code == Some(0))
     });

@@ -101,8 +101,8 @@ fn an_outage_and_a_possible_loss_give_marked_points_that_replace_no_good_one() {
     }
 
     let survivor = bank.cluster.node("a");
-    survivor.lines("forget d");
-    survivor.lines("forget e");
+    survivor.lines("forget d --accept-loss");
+    survivor.lines("forget e --accept-loss");
     wait_until("the cluster continues without the stores", || {
         bank.run("cluster export -").code == Some(0)
     });

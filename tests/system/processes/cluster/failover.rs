@@ -240,7 +240,7 @@ fn nodes_can_refuse_to_go_on_after_a_loss() {
     );
     cluster.kill_at_once(&["a", "b"]);
     for name in ["c", "d", "e"] {
-        cluster.wait_state(name, "refusing, 'cluster accept-loss' goes on");
+        cluster.wait_state(name, "refusing, since data may be lost");
         let refused = cluster.node(name).reward(&kept, 1);
         assert!(
             refused.starts_with("error: refused, something may be lost with a@")

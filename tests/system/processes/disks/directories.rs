@@ -55,7 +55,7 @@ fn a_restore_that_leaves_a_node_out_waits_though_no_player_has_changed() {
             |line: &String| line.contains(", b@") && line.contains("older than the others");
         lines.iter().any(is_reported)
     });
-    stage.wait_logged("c", "copies must replace the data directories of all nodes");
+    stage.wait_logged("c", "run 'backup recover'; without a backup");
 }
 
 #[test]
@@ -75,14 +75,14 @@ fn the_data_directory_of_another_cluster_is_called_so() {
 
 #[test]
 #[ignore = "slow"]
-fn the_log_names_a_store_that_was_emptied_and_the_command_that_goes_on_without_it() {
+fn the_log_names_a_store_that_was_emptied_and_forget_goes_on_without_it() {
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.stop_all();
     fs::remove_dir_all(stage.data("a")).expect("its data");
     stage.start(&ABC);
     let line = stage.wait_logged("b", "the data directory is empty");
-    assert!(line.contains("'node forget a"), "{line}");
+    assert!(line.contains("with the right data directory"), "{line}");
     stage.forget("a");
     stage.check_all();
 }

@@ -152,10 +152,13 @@ fn lose_stores_beside_a_spare_one(survivors: usize) {
         let mut alarms = nodes[0].alarms().into_iter();
         alarms.any(|alarm| alarm.contains(kind) && alarm.contains(&warning))
     };
-    wait_until("the wait names the store", || has_warning("no_majority"));
+    wait_until("the wait names the store", || {
+        let refusal = nodes[0].ask(&format!("forget {}", specs[2].name));
+        refusal.contains(&warning) && nodes[0].lines("view").concat().contains(&warning)
+    });
     wait_until("the cluster goes on", || {
         for lost in &specs[survivors..] {
-            nodes[0].lines(&format!("forget {}", lost.name));
+            nodes[0].lines(&format!("forget {} --accept-loss", lost.name));
         }
         nodes[0].view().state == "serving"
     });
@@ -201,6 +204,6 @@ fn a_copy_of_a_store_that_runs_beside_its_original_is_not_admitted() {
             .contains("a copy of this node's data directory")
             .then_some(answer)
     });
-    assert!(refusal.contains("empty data directory"), "{refusal}");
+    assert!(refusal.contains("a new --data"), "{refusal}");
     stage.check_all();
 }

@@ -81,8 +81,9 @@ fn only_the_nodes_that_the_alarm_asks_for_replace_a_host() {
             .option("--connect", "a")
     };
     let wait_alarm = |size: &str, advice: &str| {
-        let text =
-            format!("has {size} nodes; start it again, add {advice}, or type 'node forget d@");
+        let text = format!(
+            "has {size} nodes; start it again; if you cannot, add {advice}, or run 'node forget d@"
+        );
         wait_until(&text, || a.alarms().concat().contains(&text));
         let status = a.lines("cluster status").join("\n");
         assert!(status.contains(&format!("{size} nodes serve")), "{status}");

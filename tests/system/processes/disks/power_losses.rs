@@ -7,7 +7,7 @@ use statekeeper_harness::ledger::Version;
 use statekeeper_harness::load::{Outcome, reward};
 use statekeeper_harness::programs::binary;
 use statekeeper_harness::sandbox::run;
-use statekeeper_harness::{wait_for, wait_until};
+use statekeeper_harness::wait_until;
 
 use super::stage::{ABC, FIVE, POWER_CUTS, Stage, awaited_by, disk_line};
 
@@ -254,7 +254,7 @@ fn nodes_that_may_lack_something_go_on_waiting() {
 
 #[test]
 #[ignore = "slow"]
-fn a_script_gets_an_error_with_the_command_that_ends_the_wait() {
+fn a_script_learns_that_the_wait_ends_and_forget_ends_it_sooner() {
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.lose_power();
@@ -267,19 +267,13 @@ fn a_script_gets_an_error_with_the_command_that_ends_the_wait() {
     };
     // At first calls wait, because the missing node may be about to start. They wait again when the
     // two nodes have found each other.
-    let forget = wait_for("an error has the command", || {
+    wait_until("the error says that the wait ends", || {
         let failed = eval("points nobody");
         assert_eq!(failed.code, Some(1), "{failed:?}");
-        let mut quoted = failed.stderr.split('\'');
-        quoted
-            .find(|text| text.starts_with("node forget a"))
-            .map(str::to_owned)
-    });
-    wait_until("the error says that the wait ends", || {
-        eval("points nobody").stderr.contains(BY_ITSELF)
+        failed.stderr.contains(BY_ITSELF)
     });
     stage.wait_logged("b", BY_ITSELF);
-    let done = eval(&forget);
+    let done = eval("node forget a");
     assert_eq!(done.code, Some(0), "{done:?}");
     stage.check_all();
 }

@@ -284,7 +284,7 @@ fn nodes_that_begin_by_number_do_not_abandon_the_disks_of_replaced_ones() {
         let a = stage.cluster.node("a");
         // The alarm comes later than the nodes would stop waiting for a store that is not needed.
         let alarms = wait_for("the alarm is raised", || {
-            Some(a.alarms().concat()).filter(|it| it.contains("forget b@"))
+            Some(a.alarms().concat()).filter(|it| it.contains("run 'backup recover'"))
         });
         assert!(!alarms.contains("by itself"), "{alarms}");
         stage.start(&["b", "c"]);
@@ -304,7 +304,9 @@ fn clones_of_a_node_with_records_say_that_their_stores_are_copies() {
         for name in ABC {
             let node = stage.cluster.node(name);
             wait_until("the cause is named", || {
-                node.lines("view").concat().contains("cloned machine")
+                node.lines("view")
+                    .concat()
+                    .contains("a copy of this node's data directory")
             });
         }
     });

@@ -181,7 +181,7 @@ fn a_stopped_node_is_listed_until_it_returns_or_is_removed() {
         wait_until("the status changes", || {
             let status = status(&a);
             assert!(status.contains("writes are durable"), "{status}");
-            status.contains("start it again, or type") == is_listed
+            status.contains("start it again; if it is gone for good, run") == is_listed
         });
     };
     assert!(stage.terminate(&["c"]));

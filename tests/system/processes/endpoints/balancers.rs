@@ -285,17 +285,14 @@ fn diagnose_outages(kind: Kind) {
     if kind == Kind::Haproxy {
         sandbox.wait_logged("balancer", "backend nodes has no server available");
     }
-    explains("forget b@");
+    explains("backup recover");
 
     let last = cluster.restart(&cluster.kill9("a"));
-    explains("forget b@");
+    explains("backup recover");
 
-    wait_until("the command that the error shows has worked", || {
-        let error = error();
-        if let Some(command) = error.split('\'').find(|text| text.contains("forget b@")) {
-            last.lines(command);
-        }
-        error.contains("this node is alone")
+    wait_until("the node goes on without the others", || {
+        last.lines("forget b c --accept-loss");
+        error().contains("this node is alone")
     });
     cluster.add_as(spec("d", &["a"]));
     explains("cluster accept-loss");

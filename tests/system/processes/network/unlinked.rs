@@ -33,7 +33,7 @@ fn each_reason_has_its_own_advice() {
         &cluster.sandbox,
         twin.option("--data", &elsewhere.to_string_lossy()),
     );
-    twin.lines("help nodes");
+    twin.lines("help node");
     let nobody = cluster.sandbox.addr(21_702);
     for (peer, fact, advice) in [
         (format!("b@{nobody}"), "nobody listens at", "start it there"),
@@ -59,8 +59,7 @@ fn each_reason_has_its_own_advice() {
         for piece in ["waiting for ", &addr, advice] {
             assert!(refused.contains(piece), "no '{piece}' in {refused}");
         }
-        let may_be_gone = !advice.starts_with("start each");
-        assert_eq!(refused.contains("'node forget "), may_be_gone, "{refused}");
+        assert!(!refused.contains("forget"), "at a first start: {refused}");
         let view = node.lines("view");
         let reason = view.iter().find(|line| line.starts_with("no link to "));
         assert!(reason.is_some_and(|line| line.contains(fact)), "{view:?}");

@@ -88,6 +88,30 @@ fn an_event_source_follows_an_actor_through_an_outage_of_the_cluster() {
     browser.wait("latest", json!(["state", {"points": 5}]));
 }
 
+#[test]
+#[ignore = "slow"]
+fn in_an_outage_the_dashboard_claims_no_totals_and_counts_as_the_command_does() {
+    if !has("chromium") {
+        return;
+    }
+    let cluster = Cluster::start_in(Sandbox::new(), 3, with_http);
+    let (a, sandbox) = (cluster.node("a"), &cluster.sandbox);
+    assert_eq!(a.reward("ann", 5), "5");
+    let address = format!("http://{}/?token={TOKEN}", http_addr(sandbox, "a"));
+    let mut browser = Browser::open(sandbox, &address);
+    let missing = "[data-key=Replicas] span.second";
+    browser.wait_text(missing, "0 missing");
+    cluster.kill_at_once(&["b", "c"]);
+    browser.wait_text(missing, "unknown");
+    browser.wait_text("#totals", "actors and replicas are unknown");
+    browser.wait_text("#problems", "backup recover");
+    wait_until("both count the same problems", || {
+        let status = sandbox.run(&["cluster", "status", "--json"], "").stdout;
+        let status: Value = serde_json::from_str(&status).expect("JSON");
+        browser.text("#problem-count") == format!("{} problems.", status["problem_count"])
+    });
+}
+
 /// Starts three nodes, and returns the address of their dashboard.
 fn start_cluster(sandbox: &Sandbox) -> (KillOnDrop, String) {
     let log = sandbox.open_log("cluster");
