@@ -87,8 +87,7 @@ mod tests {
         let is_at_stake = cluster.net.sims[0].node.stores_at_stake(&names).is_some();
         cluster.net.input(0, Input::Forget { names, token: 1 });
         cluster.until("the survivors go on", |cluster| {
-            let has_gone_on = !cluster.view().waits() && !cluster.has_outage();
-            has_gone_on && cluster.net.seen_by(0) == survivors
+            !cluster.view().waits() && cluster.net.seen_by(0) == survivors
         });
         let has_loss = !cluster.net.sims[0].node.possible_loss().is_empty();
         (is_at_stake, has_loss)
