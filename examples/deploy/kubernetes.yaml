@@ -1,42 +1,21 @@
-# Before the first 'kubectl apply -f kubernetes.yaml':
-#
-#   kubectl create secret generic app-cookie --from-literal=cookie=$(openssl rand -hex 32)
-#   for secret in app-token app-metrics-token; do
-#       token=$(openssl rand -hex 16)
-#       kubectl create secret generic $secret --from-literal=token=$token --from-literal=accepted=$token
-#   done
+# Three nodes, their services and their backup. docs/operate/kubernetes.md has the commands to create
+# the secrets, and to deploy, upgrade, scale and stop the nodes.
 #
 # Clients get app-token, never the cookie, and connect to http://game-http:21580. Prometheus gets
-# app-metrics-token: see servicemonitor.yaml. Both read the key 'token'. The nodes read 'accepted',
-# which has two lines while you rotate the token.
-#
-# The backup begins once this secret exists. The file must define a remote called 'backup', as an
-# 'alias' or a 'crypt' of your bucket. Keep a copy of it elsewhere: a restore needs it.
-#
-#   kubectl create secret generic app-backup --from-file=rclone.conf
-#
-# In a new cluster, rename the headless service 'game', for example to 'game-nodes': in its own
-# metadata, in 'serviceName' and in 'args'. '.game' is a public top-level domain, so while a pod is
-# missing, the others look up its name on the internet. Nobody can join without the cookie. An
-# existing StatefulSet cannot change 'serviceName': there, add a network policy that allows port 21500
-# only between the pods.
-#
-# A change of the pods, such as a new image, takes effect when you run rollout.sh.
-# docs/operate/kubernetes.md has the commands to drain a machine, scale down and shut down. Add no
-# preStop hook with 'node leave': a full shutdown would then empty the volumes.
+# app-metrics-token: see servicemonitor.yaml.
 
 apiVersion: v1
 kind: Service
-metadata: {name: game, labels: {app: game, role: nodes}}
+metadata: {name: game-nodes, labels: {app: game, role: nodes}}
 spec:
-  clusterIP: None # a name for each pod: app-0.game
+  clusterIP: None # a name for each pod: app-0.game-nodes
   publishNotReadyAddresses: true # nodes must find each other before they can serve
   selector: {app: game}
   ports:
     - {name: nodes, port: 21500}
     - {name: http, port: 21580, targetPort: http} # for Prometheus
 ---
-# For clients and for an Ingress. Unlike 'game', it routes only to pods that are ready.
+# For clients and for an Ingress. Unlike 'game-nodes', it routes only to pods that are ready.
 apiVersion: v1
 kind: Service
 metadata: {name: game-http, labels: {app: game, role: clients}}
@@ -59,8 +38,8 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: app}
 spec:
-  serviceName: game
-  replicas: 3
+  serviceName: game-nodes
+  replicas: 3 # change it only here, and lower it by one at a time
   podManagementPolicy: Parallel # the first node is ready only when the others are there
   # With 'Parallel', a RollingUpdate can stop a pod while another one is down, whatever the
   # disruption budget says. So rollout.sh replaces the pods. The null removes the default settings
@@ -88,7 +67,10 @@ spec:
         - name: node
           image: statekeeper # the name in your registry; Containerfile builds it from your program
           # The first three pods are enough as seed nodes, even with more replicas.
-          args: ["app@$(POD).game", "--connect", "app@app-0.game,app@app-1.game,app@app-2.game", "--cookie-file", "/etc/statekeeper/cookie"]
+          args:
+            - app@$(POD).game-nodes
+            - --connect=app@app-0.game-nodes,app@app-1.game-nodes,app@app-2.game-nodes
+            - --cookie-file=/etc/statekeeper/cookie
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           # Under memory pressure, pods that use more than they request are evicted first, whatever
           # the disruption budget says. The memory limit is also the node's memory budget. There is
@@ -122,11 +104,12 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 7
             failureThreshold: 1000000
-          # A node is ready if it serves, and is not shutting down.
+          # A node is ready if it serves, and is not shutting down. A silent pod fails three probes
+          # within 8 s, and then gets no new connections.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
-            timeoutSeconds: 7
+            timeoutSeconds: 2
           # A node is alive if it responds at all, even while it waits for others: killing such a
           # node could lose the last copy of an actor.
           livenessProbe:
@@ -178,6 +161,8 @@ spec:
         - {name: cookie, secret: {secretName: app-cookie, defaultMode: 0440}}
         - {name: token, secret: {secretName: app-token, defaultMode: 0440}}
         - {name: metrics-token, secret: {secretName: app-metrics-token, defaultMode: 0440}}
+        # Its rclone.conf defines the remote 'backup', as an 'alias' or a 'crypt' of your bucket. Keep a
+        # copy of it elsewhere: a restore needs it.
         - {name: backup, secret: {secretName: app-backup, defaultMode: 0440, optional: true}}
   # The store of each node. 32 times the memory limit holds ten times that limit in offloaded
   # records. docs/operate/sizing.md has the rule, and the IOPS that the storage class must offer. A

@@ -1,8 +1,8 @@
 #!/bin/sh
 # The rolling update for kubernetes.yaml. Run it after each change of the pods:
 #
-#   kubectl set image statefulset/app '*=IMAGE'    # or 'apply', 'rollout undo', 'rollout restart'
-#   ./rollout.sh                                   # options such as --namespace go to kubectl
+#   kubectl apply -f kubernetes.yaml    # or 'kubectl rollout restart statefulset/app'
+#   ./rollout.sh                        # options such as --namespace go to kubectl
 #
 # It deletes one outdated pod at a time, and Kubernetes creates it again from the new template. A
 # pod is deleted only while all others are ready, and all replicas are in place. A pod that
@@ -115,7 +115,7 @@ END
         cat >&2 <<END
 The update is incomplete after $TIMEOUT s without progress: $obstacle.
 The remaining pods were left as they are. See 'kubectl describe pod' and 'kubectl logs'.
-Fix the cause, or go back with 'kubectl rollout undo statefulset/$STATEFULSET'. Then run this again.
+Fix the cause, or put the previous image into the file and apply it. Then run this again.
 If several pods cannot start, delete those yourself with 'kubectl delete pod'. Their volumes stay.
 END
         exit 1

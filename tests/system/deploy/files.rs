@@ -2,7 +2,6 @@
 //! health is checked.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -56,8 +55,7 @@ impl Container {
         self.as_user(&self.command)
     }
 
-    /// The command line that runs the binary in the container, as `docker exec` and Kubernetes
-    /// probes do.
+    /// The command line that runs the binary in the container, as `docker exec` does.
     pub(super) fn beside(&self, arguments: &[&str]) -> Vec<String> {
         let program = [&*self.command[0]];
         self.as_user(&[&program, arguments].concat())
@@ -122,25 +120,10 @@ pub(super) fn composed_health_check() -> Vec<String> {
     test[1..].to_vec()
 }
 
-/// The URL of that Kubernetes probe, for a pod with that address.
-pub(super) fn probe_url(probe: &str, address: Ipv4Addr) -> String {
-    let get = &pod()[probe]["httpGet"];
-    format!(
-        "http://{address}:{}{}",
-        pod_port(&get["port"]),
-        word(&get["path"])
-    )
-}
-
-/// The pods' target port of that service.
-pub(super) fn target_port(service: &str) -> u64 {
-    pod_port(&resource("Service", service)["spec"]["ports"][0]["targetPort"])
-}
-
 /// The URL that Prometheus scrapes on that host, and the secret and the key with its token.
 pub(super) fn scrape(host: &str) -> (String, [String; 2]) {
     let endpoint = &endpoint();
-    let service = resource("Service", "game");
+    let service = resource("Service", "game-nodes");
     let port = named(&service["spec"]["ports"], &endpoint["port"]);
     let (port, path) = (pod_port(&port["targetPort"]), word(&endpoint["path"]));
     let secret = &endpoint["authorization"]["credentials"];
@@ -151,19 +134,6 @@ pub(super) fn scrape(host: &str) -> (String, [String; 2]) {
 /// The settings with which Prometheus scrapes the pods.
 pub(super) fn endpoint() -> Value {
     resource("ServiceMonitor", "game")["spec"]["endpoints"][0].clone()
-}
-
-/// The name of each secret that the nodes mount, and its directory.
-pub(super) fn secret_mounts() -> Vec<(String, String)> {
-    let (spec, node) = (pod_spec(), pod());
-    let mount = |volume: &Value| {
-        let mount = named(&node["volumeMounts"], &volume["name"]);
-        let secret = word(&volume["secret"]["secretName"]);
-        (secret.to_owned(), word(&mount["mountPath"]).to_owned())
-    };
-    let volumes = spec["volumes"].as_array().expect("a list");
-    let of_node = volumes.iter().filter(|volume| volume["name"] != "backup");
-    of_node.map(mount).collect()
 }
 
 /// The grace period of each platform: how long it lets a node stop before it kills the node, and

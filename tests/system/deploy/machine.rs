@@ -1,5 +1,5 @@
-//! Simulates machines, containers and pods with Linux namespaces. Each has its own root directory,
-//! host name and processes, and a cable to a shared switch.
+//! Simulates machines and containers with Linux namespaces. Each has its own root directory, host
+//! name and processes, and a cable to a shared switch.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

@@ -1,13 +1,14 @@
-//! Runs the files of `examples/deploy`, each on its platform: machines with systemd, containers
-//! behind one service name, and Kubernetes pods. The scenario is the same everywhere. The platforms
-//! differ in how they start, stop and lose a node.
+//! Runs the files of `examples/deploy`, each on its platform: machines with systemd, and containers
+//! behind one service name. The scenario is the same on both. The platforms differ in how they
+//! start, stop and lose a node.
 //!
 //! ```text
-//!   systemd  containers  pods    names, addresses, directories, users and options from the files
-//!      └─────────┼────────┘
-//!             machine            a root, a name, processes and a cable: namespaces (need root)
+//!   systemd  containers    names, addresses, directories, users and options from the files
+//!      └────┬────┘
+//!        machine           a root, a name, processes and a cable: namespaces (need root)
 //! ```
-//! `docker/` runs the image and the compose file in a real engine.
+//! `docker/` runs the image and the compose file in a real engine. `kubernetes/` follows the manual
+//! on a real Kubernetes, as the stage `kubernetes` of `.ci/run`.
 
 mod backup;
 mod checkers;
@@ -17,11 +18,9 @@ mod dashboard;
 mod docker;
 mod files;
 mod machine;
-mod pods;
 mod policies;
 mod probes;
 mod prometheus;
-mod rollout;
 mod systemd;
 
 use std::process::{Command, Stdio};
@@ -33,7 +32,6 @@ use statekeeper_harness::{wait_for, wait_until};
 use self::clients::Clients;
 use self::containers::Containers;
 use self::machine::Machines;
-use self::pods::Pods;
 use self::systemd::Systemd;
 
 /// The check that the recipes run on a node before they stop it.
@@ -113,7 +111,7 @@ fn stop_whole_and_start_again(platform: &dyn Platform) {
         });
         start(clients);
 
-        // Kubernetes may stop pods in this way, and operators their machines.
+        // Operators may stop their machines in this way.
         for node in platform.names().iter().rev() {
             platform.stop(node);
         }
@@ -196,14 +194,6 @@ fn machines_with_systemd_have_their_players_after_a_full_shutdown() {
 fn containers_have_their_players_after_a_full_shutdown() {
     if let Some(containers) = Containers::new() {
         survive_each_full_shutdown(&containers);
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn pods_have_their_players_after_a_full_shutdown() {
-    if let Some(pods) = Pods::new() {
-        survive_each_full_shutdown(&pods);
     }
 }
 
@@ -292,32 +282,4 @@ fn when_most_containers_vanish_with_their_volumes_the_others_show_the_command_th
     // A node must have been silent for a while before it can be forgotten.
     wait_until(&command, || answer(&command) == "ok\n");
     all_serve(&containers);
-}
-
-#[test]
-#[ignore = "slow"]
-fn pods_go_through_a_year_without_a_loss() {
-    if let Some(pods) = Pods::new() {
-        simulate_a_year(&pods);
-    }
-}
-
-/// Two of three pods are lost at once, and come back. The pods that were removed earlier, as the
-/// file describes, do not.
-#[test]
-#[ignore = "slow"]
-fn pods_that_were_scaled_down_are_not_waited_for() {
-    let Some(pods) = Pods::new() else { return };
-    (0..5).for_each(|_| pods.start());
-    all_serve(&pods);
-    for node in ["app-4", "app-3"] {
-        succeeds(&pods, node, OK_TO_STOP);
-        pods.stop(node);
-        let forget = format!("node forget app@{node}.game");
-        assert_eq!(succeeds(&pods, "app-0", &forget), "ok\n");
-        all_are_safe(&pods);
-    }
-    ["app-1", "app-2"].iter().for_each(|node| pods.lose(node));
-    (0..2).for_each(|_| pods.start());
-    all_serve(&pods);
 }

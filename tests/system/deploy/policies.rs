@@ -35,7 +35,7 @@ fn the_service_monitor_selects_only_the_service_that_lists_all_pods() {
         let mut labels = labels.expect("a map").iter();
         labels.all(|(name, value)| service["metadata"]["labels"][name] == *value)
     };
-    assert!(is_selected(&files::resource("Service", "game")));
+    assert!(is_selected(&files::resource("Service", "game-nodes")));
     assert!(!is_selected(&files::resource("Service", "game-http")));
     assert!(!is_selected(&files::resource("Service", "game-dashboard")));
 }
