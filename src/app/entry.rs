@@ -170,6 +170,9 @@ async fn dispatch(
         (Some(Task::Help { command }), _) => {
             return Ok(match &command[..] {
                 [] => subcommands::help(line),
+                [word] if line.definition.find_subcommand(word).is_some() => {
+                    subcommands::help_on_tool(word, line)
+                }
                 words => subcommands::help_on(&words.join(" "), app.await),
             });
         }

@@ -29,8 +29,8 @@ const FIND_MAX: Duration = Duration::from_secs(3);
 /// How long the process outlasts the latest departure of its node. So the node reaches its own
 /// timeout first, and reports what it has not handed over. The process then exits regardless.
 const EXIT_MARGIN: Duration = Duration::from_millis(400);
-/// A departure is a second before the end of the stop time. The line editor closes in that too.
-const _: () = assert!(EXIT_MARGIN.as_millis() + shell::editor::CLOSE_MAX.as_millis() < 1_000);
+/// A departure is a second before the end of the stop time.
+const _: () = assert!(EXIT_MARGIN.as_millis() < 1_000);
 /// The timeout for a leave when all nodes that could take over are also shutting down.
 const LEAVE_TOGETHER_MAX: Duration = Duration::from_secs(2);
 /// How long HTTP responses in progress may delay the exit after the node has left.

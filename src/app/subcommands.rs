@@ -30,6 +30,14 @@ pub(crate) fn help(line: &CommandLine) -> ExitCode {
     )
 }
 
+/// Runs `help TOOL`, for a command that only the command line has.
+pub(crate) fn help_on_tool(name: &str, line: &CommandLine) -> ExitCode {
+    let mut definition = line.definition.clone();
+    let tool = definition.find_subcommand_mut(name);
+    let printed = tool.map_or(Ok(()), clap::Command::print_long_help);
+    exit_code(printed.or_else(unless_closed))
+}
+
 /// Runs `help TOPIC`, which also knows the commands of the application.
 pub(crate) fn help_on(topic: &str, app: Result<App>) -> ExitCode {
     let built_in = Vocabulary::default();

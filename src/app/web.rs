@@ -217,7 +217,7 @@ impl HttpAccess {
         let mount = if has_routes { MOUNT } else { "" };
         let own = has_routes.then(|| format!("the application: {site}/"));
         // Scripts read this line.
-        let dashboard = format!("the page: {site}{mount}/?token={token}");
+        let dashboard = format!("the dashboard: {site}{mount}/?token={token}");
         let file = self.token_file.iter().map(|it| format!("TOKEN is in {it}"));
         own.into_iter().chain([dashboard]).chain(file).collect()
     }

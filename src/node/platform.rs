@@ -77,7 +77,7 @@ impl Platform {
                 "the address to be reached at (--advertise) is HOST or HOST:PORT, with an IPv6 address in brackets".to_owned()
             }
             _ if self.begin_with == 1 => {
-                "a cluster bootstraps with two nodes or more: a backup needs a second one".to_owned()
+                "a cluster bootstraps with two nodes or more: replicas need a second one".to_owned()
             }
             _ if self.begin_with > 0 && !has_list => {
                 "a cluster that bootstraps by number needs a list of names where its nodes are found (Config::connect, --connect)".to_owned()

@@ -64,7 +64,7 @@ async fn after_the_loss_of_one_node_of_three_no_other_may_stop() -> Res {
     assert_eq!(command(&a, "node forget node2").await?, ["ok"]);
     until("it is forgotten", async || b.missing_members().is_empty()).await;
     let absent = command(&a, "whereis account nobody").await;
-    assert_eq!(absent.unwrap_err(), "error: there is no such server");
+    assert_eq!(absent.unwrap_err(), "error: there is no account 'nobody'");
     Ok(())
 }
 

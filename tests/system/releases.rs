@@ -85,7 +85,7 @@ fn nodes_of_two_releases_keep_backups_for_each_other() {
 fn the_tools_of_each_release_work_with_the_nodes_of_both() {
     let programs = [previous_release(), Path::new(binary())];
     let cluster = Cluster::empty(Sandbox::new());
-    let specs = NODES.map(|name| cluster.spec_among(name, &NODES));
+    let specs = NODES.map(|name| cluster.spec(name).option("--connect", &NODES.join(",")));
     cluster.add_all(
         specs
             .into_iter()

@@ -34,8 +34,11 @@ pub(super) fn parse(
     let probed = probe.try_get_matches_from(words).ok()?;
     let noun = nouns(definition).find(|noun| probed.subcommand_name() == Some(noun.get_name()))?;
     let arguments = words.iter().skip_while(|word| *word != noun.get_name());
-    // A noun alone, or after the name of a node, is no command.
-    if probed.contains_id("node-name") || arguments.clone().count() == 1 {
+    // A noun without an action, or after the name of a node, is no command.
+    let action = probed.subcommand().and_then(|(_, own)| own.subcommand());
+    let is_flag = |word: &OsString| word.as_encoded_bytes().starts_with(b"--") && word != "--help";
+    let is_alone = action.is_none() && arguments.clone().nth(1).is_none_or(is_flag);
+    if probed.contains_id("node-name") || is_alone {
         return None;
     }
     let arguments = arguments.take_while(|word| *word != "--");

@@ -9,6 +9,8 @@ use crate::node::admin::language::vocabulary::Vocabulary;
 
 /// In a shorter word, most typos give another plausible name, as `bob` for `job`.
 const LONG_WORD: usize = 5;
+/// A shorter alias is near to plausible names too, as `export` is to `expert`.
+const LONG_ALIAS: usize = 8;
 
 /// The arguments that were probably meant in place of `name`.
 pub(super) fn meant_arguments(
@@ -16,27 +18,40 @@ pub(super) fn meant_arguments(
     definition: &Command,
     vocabulary: &Vocabulary,
 ) -> Option<String> {
-    let name = name.to_lowercase();
-    if let Some((_, words)) = ALIASES.iter().find(|(alias, _)| *alias == name) {
-        return Some(words.join(" "));
+    let name = name.to_lowercase().replace('-', "_");
+    if let Some(command) = meant_by_alias(&name) {
+        return Some(command);
     }
     let mut tools = definition.get_subcommands().map(Command::get_name);
     if let Some(tool) = tools.find(|tool| is_near(&name, tool)) {
         return Some(tool.to_owned());
     }
-    if let Some(noun) = meant_noun(&name, definition) {
+    if let Some(noun) = meant_noun(&name.replace('_', "-"), definition) {
         return Some(format!("{noun} --help"));
     }
-    if let Some(noun) = nouns(definition).find(|noun| noun.find_subcommand(&name).is_some()) {
-        return Some(format!("{} {name}", noun.get_name()));
+    for noun in nouns(definition) {
+        for action in noun.get_subcommands().map(Command::get_name) {
+            let command = format!("{} {action}", noun.get_name());
+            if name == action.replace('-', "_") || name == command.replace([' ', '-'], "_") {
+                return Some(command);
+            }
+        }
     }
-    if vocabulary.first_words().any(|word| word == name) {
-        return Some(format!("--remsh NODE_NAME --eval {name}"));
+    let mut words = vocabulary.first_words().chain(["exit"]);
+    if let Some(word) = words.find(|word| *word == name) {
+        return Some(format!("--remsh NODE_NAME --eval {word}"));
     }
     let mut flags = ["version", "remsh"].into_iter();
     flags
         .find(|flag| is_near(&name, flag))
         .map(|flag| format!("--{flag}"))
+}
+
+/// The command whose alias a word is, or nearly is.
+pub(super) fn meant_by_alias(word: &str) -> Option<String> {
+    let is_meant = |alias: &str| word == alias || alias.len() >= LONG_ALIAS && is_near(word, alias);
+    let (_, words) = ALIASES.iter().find(|(alias, _)| is_meant(alias))?;
+    Some(words.join(" "))
 }
 
 /// The noun that a word is, or nearly is.

@@ -8,9 +8,10 @@ use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches};
 
 use super::admin;
 use super::compat::{globals, retired_variable_error, yield_to};
-use super::near_miss::{meant_arguments, meant_noun};
+use super::near_miss::{meant_arguments, meant_by_alias, meant_noun};
 use super::usage::{TASK_USAGES, program, short_program, usage, with_after_help};
 use super::{Options, Task};
+use crate::node::admin::language::arguments::check_dashes;
 use crate::node::admin::language::vocabulary::Vocabulary;
 
 /// The version of this crate, for an application that names none of its own.
@@ -63,6 +64,13 @@ impl CommandLine {
             options.task = Some(Task::Admin(Box::new(command)));
             return self.check(&options).map(|()| (options, matches));
         }
+        // clap takes a word with the dash of a word processor for a name.
+        let words = self.arguments().iter().take_while(|word| *word != "--");
+        let words = words.filter_map(|word| word.to_str());
+        words
+            .filter(|word| !word.starts_with('-'))
+            .try_for_each(check_dashes)
+            .map_err(|why| self.error(ErrorKind::UnknownArgument, why))?;
         let parsed = self.parse_words(&self.words);
         parsed.map_err(|error| self.with_suggestion(error))
     }
@@ -93,7 +101,7 @@ impl CommandLine {
         flags.any(|flag| matches!(flag, "--listen" | "--connect"))
     }
 
-    /// Names the command that was probably meant, if the first word is nearly a noun.
+    /// Names the command that was probably meant, if the first word is an alias or nearly a noun.
     fn with_suggestion(&self, error: clap::Error) -> clap::Error {
         let words: Vec<_> = self
             .arguments()
@@ -109,6 +117,14 @@ impl CommandLine {
             && noun != first
         {
             let why = format!("'{first}' is not a command; did you mean '{noun} {action}'?");
+            return self.error(error.kind(), why);
+        }
+        if let [first, _, ..] = &words[..]
+            && error.kind() == ErrorKind::UnknownArgument
+            && let Some(command) = meant_by_alias(first)
+            && !self.names_peers()
+        {
+            let why = format!("'{first}' works only in the shell; did you mean '{command}'?");
             return self.error(error.kind(), why);
         }
         error
@@ -161,7 +177,10 @@ fn contradiction(options: &Options) -> Option<(ErrorKind, &'static str)> {
         || options.print_openapi
         || !options.export_stores.is_empty();
     let has_no_disk = options.starts_node() && options.node.no_disk;
-    if options.task.is_some() && has_other_job {
+    if options.task.is_some() && options.eval.is_some() {
+        let why = "--eval takes one argument: put the whole command in quotes";
+        Some((ErrorKind::ArgumentConflict, why))
+    } else if options.task.is_some() && has_other_job {
         let why = "a command such as 'status' comes first, and starts no node";
         Some((ErrorKind::ArgumentConflict, why))
     } else if options.eval.is_some() && options.remsh.is_none() {

@@ -251,6 +251,18 @@ fn a_near_miss_of_a_command_starts_no_node() {
         ("top", " actor top'"),
         ("restore", " backup restore'"),
         ("wait_safe", " --eval wait_safe'"),
+        ("rebalnce", " cluster rebalance'"),
+        ("stop-all", " cluster stop'"),
+        ("cluster-status", " cluster status'"),
+        ("dead-letter", " dead-letter --help'"),
+        ("cluster --no-disk", " cluster --help'"),
+        ("exit", " --eval exit'"),
+        ("keys account", "did you mean 'actor list'?"),
+        ("status –json", "type '--json'"),
+        (
+            "--remsh a --eval cluster status",
+            "the whole command in quotes",
+        ),
         ("clsuter status", "did you mean 'cluster status'?"),
         ("jobs list", "did you mean 'job list'?"),
     ] {

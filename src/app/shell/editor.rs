@@ -3,8 +3,8 @@
 //! Reading a line blocks, so the editor has its own thread: a prompt goes in, an [`Input`] comes
 //! out.
 
+use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc as std_mpsc;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,6 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::{ReadlineError, Signal};
 use rustyline::highlight::{CmdKind, Highlighter};
@@ -38,8 +39,8 @@ use crate::node::admin::target::ShellTarget;
 const HISTORY_MAX: usize = 1_000;
 /// The timeout for tab completion. A node on another continent takes half a second.
 const TAB_MAX: Duration = Duration::from_secs(1);
-/// The timeout for the editor to restore the terminal.
-pub(crate) const CLOSE_MAX: Duration = Duration::from_millis(500);
+/// Ends the terminal's bracketed paste mode, which the editor turns on while it reads.
+const END_OF_PASTE_MODE: &str = "\x1b[?2004l";
 
 type LineEditor = rustyline::Editor<EditorHooks, DefaultHistory>;
 
@@ -50,6 +51,8 @@ pub(crate) struct Editor {
     inputs: mpsc::Receiver<Input>,
     /// Whether a prompt was sent and its input has not been received yet.
     asked: bool,
+    /// The settings of the terminal outside the editor.
+    settings: Termios,
 }
 
 impl Editor {
@@ -58,6 +61,7 @@ impl Editor {
     /// # Errors
     /// If there is no usable terminal.
     pub(crate) fn start(target: &ShellTarget, log: &Log) -> Result<Self> {
+        let settings = tcgetattr(io::stdin()).context("the terminal cannot be used")?;
         let config = Config::builder()
             .max_history_size(HISTORY_MAX)
             .context("history")?
@@ -90,7 +94,7 @@ impl Editor {
             // lines are missing.
             let _ = lines.load_history(history);
         }
-        if std::io::IsTerminal::is_terminal(&std::io::stderr()) {
+        if io::stderr().is_terminal() {
             let screen = screen.clone();
             log.print_through(move |text| screen.print(text));
         }
@@ -117,6 +121,7 @@ impl Editor {
             prompts,
             inputs,
             asked: false,
+            settings,
         })
     }
 
@@ -133,23 +138,15 @@ impl Editor {
         input.unwrap_or(Input::End)
     }
 
-    /// Restores the terminal. Returns whether that required sending SIGINT to this process.
-    pub(crate) async fn close(mut self, log: &Log) -> bool {
-        let asked = self.asked;
-        if asked {
-            // The terminal is in raw mode, and only the editor has the previous settings. The
-            // editor handles SIGINT while it reads, and returns on it. Using `kill` of `sh` avoids
-            // unsafe code.
-            let sent = Command::new("sh")
-                .args(["-c", "kill -INT $PPID"])
-                .stdin(Stdio::null())
-                .status();
-            if sent.is_ok() {
-                let _ = timeout(CLOSE_MAX, self.inputs.recv()).await;
-            }
-        }
+    /// Restores the terminal, if the editor's thread still reads from it. That ends with the
+    /// process.
+    pub(crate) fn close(self, log: &Log) {
         log.print_directly();
-        asked
+        if self.asked && !job::is_in_background() {
+            // These fail if the terminal is gone.
+            let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.settings);
+            let _ = writeln!(io::stdout(), "{END_OF_PASTE_MODE}");
+        }
     }
 }
 
@@ -195,7 +192,7 @@ fn read(
             Err(ReadlineError::Signal(Signal::Resize)) => continue,
             Err(ReadlineError::Signal(_)) => Input::Cancelled { empty: false },
             Err(ReadlineError::Eof) => Input::End,
-            Err(ReadlineError::Io(error)) if error.kind() == std::io::ErrorKind::InvalidData => {
+            Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
                 Input::Bad("the line is not UTF-8; it was skipped".to_owned())
             }
             // The terminal is gone, or the error is of a variant added later.

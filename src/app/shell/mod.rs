@@ -64,6 +64,12 @@ impl ShellExit {
         failed: false,
     };
 
+    /// An answer could not be written.
+    const FAILED: Self = Self {
+        failed: true,
+        ..Self::SILENT
+    };
+
     /// This result, for a shell that the command `last` ended.
     const fn after(self, last: ExitCommand) -> Self {
         Self {
@@ -123,10 +129,7 @@ pub(crate) async fn run(
         ended = run_editor(target, &mut editor, signals) => ended,
         () = stopped(target) => ShellExit::SILENT,
     };
-    if editor.close(log).await {
-        // This includes the signal that ended the editor.
-        signals.forget_interrupts()?;
-    }
+    editor.close(log);
     Ok(ended)
 }
 
@@ -179,9 +182,9 @@ async fn run_lines(target: &ShellTarget, signals: &mut Signals) -> ShellExit {
         // The number goes at the end, since scripts recognize errors by their prefix.
         let answer = answer.map_err(|error| format!("{error} (line {number})"));
         ended.failed |= answer.is_err();
-        if let Err(error) = print_answer(&answer) {
-            ended.failed |= is_failure(error);
-            return ended;
+        // The script goes on without its reader, since its later lines may change something.
+        if print_answer(&answer).is_err_and(is_failure) {
+            return ShellExit::FAILED;
         }
         if let Some(last) = last {
             return ended.after(last);
@@ -204,8 +207,8 @@ async fn run_concurrently(target: &ShellTarget, signals: &mut Signals) -> ShellE
             Some((number, LineOutcome { answer, last, .. })) = in_flight.next() => {
                 if let Some(last) = last {
                     ending = Some(ShellExit::SILENT.after(last));
-                } else if print(&numbered(number, &answer)).is_err() {
-                    return ShellExit::SILENT;
+                } else if print(&numbered(number, &answer)).is_err_and(is_failure) {
+                    return ShellExit::FAILED;
                 }
                 continue;
             }
@@ -221,8 +224,8 @@ async fn run_concurrently(target: &ShellTarget, signals: &mut Signals) -> ShellE
             }
             Input::Bad(why) => {
                 let answer = Err(AdminError::new(why).line());
-                if print(&numbered(number, &answer)).is_err() {
-                    return ShellExit::SILENT;
+                if print(&numbered(number, &answer)).is_err_and(is_failure) {
+                    return ShellExit::FAILED;
                 }
             }
             Input::Cancelled { .. } => {}

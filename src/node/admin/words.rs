@@ -103,9 +103,9 @@ pub(crate) fn has_pasted_marks(word: &str) -> bool {
     word.starts_with(is_mark) || word.ends_with(is_mark) || word.contains(is_invisible)
 }
 
-/// Whether a word has the punctuation of another language at its edge, as in `'ann',`.
+/// Whether a word has the punctuation of another language at its edge, as in `'ann',` or `>file`.
 pub(crate) fn has_stray_punctuation(word: &str) -> bool {
-    word.starts_with(['<', '\'']) || word.ends_with([',', '.'])
+    word.starts_with(['<', '>', '|', '\'']) || word.ends_with([',', '.'])
 }
 
 /// The option that a word spells with any dashes, such as `--json` for `-json` or `—json`.

@@ -134,6 +134,24 @@ async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
 }
 
 #[tokio::test]
+async fn a_timer_fires_when_its_change_is_backed_up_even_without_disks() {
+    let now = clock::now_ms();
+    let call = encoding::write(&()).expect("it is written");
+    let state = encoding::write_state(0, &7_usize).expect("it is written");
+    let content = SnapshotContent::Timed(StoredTimer::new(now, 0, call), Raw(&state));
+    // This handler asks nobody, so only the timer can have waited.
+    let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
+    let mut actor = ActiveActor::new(hosting, backup(content, &[]), 1);
+    let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
+    let transport = lossy();
+    let this_node = this_node(Arc::clone(&transport));
+    actor
+        .serve::<Asking>(&instance, &this_node, &requests::timer(now, now), &drop)
+        .await;
+    assert!(lock(&transport.awaited).is_some());
+}
+
+#[tokio::test]
 async fn even_an_overdue_timer_fires_again_while_the_other_actor_is_unreachable() {
     for age in [0, REMEMBERED_MS + 1_000] {
         let now = clock::now_ms();

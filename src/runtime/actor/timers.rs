@@ -42,18 +42,16 @@ impl Live {
         }
         instance.record_call(None);
         let (transport, conditions) = (&this_node.transport, this_node.transport.conditions());
-        // The change that has set the timer must be durable. After a failure the timer stays due.
-        let awaits_disks = match hosting.durability {
-            DurabilityMode::WriteBehind => false,
-            DurabilityMode::Default => conditions.is_durable,
-            DurabilityMode::Durable => conditions.has_stores,
+        // The change that has set the timer must be backed up, or a handler that crashes its node
+        // would get a new timer from the retry of that change. After a failure the timer stays due.
+        let mode = match hosting.durability {
+            DurabilityMode::Durable if !conditions.has_stores => DurabilityMode::WriteBehind,
+            mode => mode,
         };
-        if awaits_disks {
-            let version = instance.version(self.backup.ver());
-            let durable =
-                transport.backed_up(instance.key.borrowed(), version, hosting.durability, None);
-            durable.await?;
-        }
+        let version = instance.version(self.backup.ver());
+        transport
+            .backed_up(instance.key.borrowed(), version, mode, None)
+            .await?;
         let input = HandlerInput::new(&timer.call, timer.time());
         let message = Candidate::timer(&timer, request, (instance.gen_, &conditions));
         match self

@@ -162,7 +162,7 @@ fn change(before: &ViewInfo, now: &ViewInfo) -> Option<LogLine> {
         ),
         Status::Refusing => "something may be lost; 'cluster accept-loss' goes on without it; nodes with disks bring it back when they start, and 'backup recover' restores it from a backup".to_owned(),
         Status::Alone if answers(before) => {
-            "it is alone, and a backup needs another one".to_owned()
+            "it is alone, and replicas need two".to_owned()
         }
         Status::Leaving => return Some(LogLine::Info("this node leaves".to_owned())),
         // A node logs the reason elsewhere before it rejoins.

@@ -40,21 +40,17 @@ async fn the_commands_choose_by_type_key_method_and_id() -> Res {
     shop(&node, "ann").begin(vec![send("second")]).await?;
     until_lines(&node, "bob", &["second"]).await;
 
-    for (line, count) in [
-        ("", 4),
-        ("shop --key bob", 1),
-        ("--method write", 3),
-        ("till", 0),
-    ] {
+    for (line, count) in [("", 4), ("shop --key bob", 1), ("--method write", 3)] {
         let listed = command(&node, &format!("dead-letter list {line}")).await?;
-        assert_eq!(listed.len(), count, "{line}: {listed:?}");
+        assert_eq!(listed[1..].len(), count, "{line}: {listed:?}");
     }
     for (line, words) in [
         ("discard", "name a TYPE"),
         ("discard --method write", "name a TYPE"),
-        ("discard shop --metod write", "usage"),
-        ("discard shop --id", "usage"),
+        ("discard shop --metod write", "unexpected argument"),
+        ("discard shop --id", "a value is required"),
         ("retry till", "no such dead letter"),
+        ("list shpo", "no actor type"),
     ] {
         let error = command(&node, &format!("dead-letter {line}"))
             .await

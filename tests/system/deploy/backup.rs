@@ -97,7 +97,7 @@ fn the_alert_fires_for_an_old_or_absent_restore_point() {
         case("statekeeper", "59+0x25", json!([])),
         case("statekeeper", "59+0x22 stale", json!([])),
         case("statekeeper", "59+0x5 stale", fires()),
-        case("statekeeper", "0+60x25", fires()),
+        case("statekeeper", "600+60x25", fires()),
         case("another", "59+0x25", fires()),
     ]});
     let sandbox = Sandbox::new();

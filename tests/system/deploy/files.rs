@@ -120,17 +120,6 @@ pub(super) fn composed_health_check() -> Vec<String> {
     test[1..].to_vec()
 }
 
-/// The URL that Prometheus scrapes on that host, and the secret and the key with its token.
-pub(super) fn scrape(host: &str) -> (String, [String; 2]) {
-    let endpoint = &endpoint();
-    let service = resource("Service", "game-nodes");
-    let port = named(&service["spec"]["ports"], &endpoint["port"]);
-    let (port, path) = (pod_port(&port["targetPort"]), word(&endpoint["path"]));
-    let secret = &endpoint["authorization"]["credentials"];
-    let secret = ["name", "key"].map(|field| word(&secret[field]).to_owned());
-    (format!("http://{host}:{port}{path}"), secret)
-}
-
 /// The settings with which Prometheus scrapes the pods.
 pub(super) fn endpoint() -> Value {
     resource("ServiceMonitor", "game")["spec"]["endpoints"][0].clone()
@@ -234,12 +223,6 @@ pub(super) fn variables() -> BTreeSet<&'static str> {
 /// The service of the compose file.
 fn service() -> Value {
     documents(COMPOSE)[0]["services"]["game"].clone()
-}
-
-/// The number of the port that has that name in the pods.
-fn pod_port(name: &Value) -> u64 {
-    let port = named(&pod()["ports"], name)["containerPort"].as_u64();
-    port.expect("a number")
 }
 
 /// The item of a list that has that name.

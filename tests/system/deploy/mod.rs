@@ -27,7 +27,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 
 use statekeeper_harness::programs::bank;
-use statekeeper_harness::{wait_for, wait_until};
+use statekeeper_harness::wait_until;
 
 use self::clients::Clients;
 use self::containers::Containers;
@@ -274,12 +274,18 @@ fn when_most_containers_vanish_with_their_volumes_the_others_show_the_command_th
     names[1..].iter().for_each(|node| containers.lose(node));
     (0..2).for_each(|_| containers.start());
     let answer = |line: &str| answer(&containers, &names[0], line);
-    let command = wait_for("a command is shown", || {
-        let refused = answer("points player1");
-        let (_, remainder) = refused.split_once("or type '")?;
-        Some(remainder.split_once('\'')?.0.to_owned())
+    wait_until("the way to recover is shown", || {
+        answer("points player1").contains("run 'backup recover'")
     });
-    // A node must have been silent for a while before it can be forgotten.
+    let command = format!("node forget app@{} app@{}", names[1], names[2]);
+    for node in containers.names() {
+        wait_until(&format!("{node} refuses to forget them"), || {
+            let refusal = self::answer(&containers, &node, &command);
+            assert_ne!(refusal, "ok\n");
+            refusal.contains("add --accept-loss")
+        });
+    }
+    let command = command + " --accept-loss";
     wait_until(&command, || answer(&command) == "ok\n");
     all_serve(&containers);
 }

@@ -34,8 +34,8 @@ fn key_of_nodes() -> String {
 }
 
 fn key_of_prometheus() -> String {
-    let (_, [_, key]) = files::scrape("");
-    key
+    let key = &files::endpoint()["authorization"]["credentials"]["key"];
+    key.as_str().expect("a key").to_owned()
 }
 
 /// Sets a key of the secret.

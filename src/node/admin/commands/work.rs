@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
-use super::actor::ActorName;
+use super::actor::{ActorName, check_type};
 use super::reply::{CommandReply, CommandReport, CommandResult, Format};
 use super::upgrades::discard;
 use crate::call::unreadable::UnreadableKind;
@@ -101,7 +101,11 @@ impl DeadLetterCommand {
     pub(super) async fn run(self, node: &Node) -> CommandResult {
         match self {
             Self::List { filter, format } => {
-                format.reply(CommandReport::DeadLetters(filter.oldest(node).await?))
+                let letters = filter.oldest(node).await?;
+                if let (Some(actor_type), []) = (&filter.actor_type, &letters.items[..]) {
+                    check_type(node, actor_type)?;
+                }
+                format.reply(CommandReport::DeadLetters(letters))
             }
             Self::Retry(filter) | Self::Discard(filter)
                 if filter.actor_type.is_none() && filter.id.is_none() =>

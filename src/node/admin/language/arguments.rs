@@ -23,6 +23,9 @@ pub(super) fn arguments(command: &clap::Command, mut rest: &str) -> Result<Vec<S
         let is_doubtful =
             has_pasted_marks(&word.text) || !takes_any_word && has_stray_punctuation(&word.text);
         if is_doubtful && !word.is_quoted {
+            if word.text.starts_with('\'') {
+                return Err("nothing was done: this shell has no single quotes; put a name in double quotes, and JSON in none".to_owned());
+            }
             return Err(format!(
                 "nothing was done: a word has stray punctuation or an invisible character; remove that, or type {:.80} if it belongs to the name",
                 quoted(&word.text)

@@ -6,7 +6,6 @@ use super::definition::valued_option;
 use super::vocabulary::Vocabulary;
 use crate::node::Node;
 use crate::node::admin::words::{next_word, quoted};
-use crate::protocol::types::ActorKind;
 
 /// How many candidates are offered at most.
 const OFFERED_MAX: usize = 500;
@@ -17,7 +16,7 @@ pub(super) enum Candidates {
     Words(Vec<String>),
     Nodes,
     Types,
-    /// The actors of this type on this node.
+    /// The actors of this type.
     Keys(String),
 }
 
@@ -31,13 +30,13 @@ pub(crate) async fn complete(vocabulary: &Vocabulary, node: &Node, line: &str) -
             names.map(|name| name.to_string()).collect()
         }
         Candidates::Types => node.view().hosts.keys().map(|name| quoted(name)).collect(),
-        Candidates::Keys(actor_type) => {
-            let _turn = node.shared.queries.listing_turn().await;
+        Candidates::Keys(actor_type) if node.view().hosts.contains_key(&actor_type) => {
+            let names = node.names_of(&actor_type, begun.trim_start_matches('"'));
             // Without a list there are no completions. The command itself will show the error.
-            let actors = node.list(ActorKind::of(&actor_type)).await;
-            let actors = actors.unwrap_or_default().into_iter();
-            actors.map(|(key, ..)| quoted(key.name())).collect()
+            let keys = names.page("", OFFERED_MAX).await.unwrap_or_default();
+            keys.iter().map(|key| quoted(key)).collect()
         }
+        Candidates::Keys(_) => Vec::new(),
     };
     // A word that is begun without a quote also completes to a quoted name.
     words.retain(|word| word.starts_with(begun) || word.trim_start_matches('"').starts_with(begun));

@@ -60,7 +60,7 @@ fn a_node_may_be_named_backup_and_its_shell_points_to_the_command_line() {
     let script = "view\nbackup create repo\n";
     let ended = typed(&Sandbox::new(), "backup@localhost --no-disk", script);
     assert!(ended.stdout.contains("members: backup@"), "{ended:?}");
-    ended.assert_stderr(1, "bank backup create --help'");
+    ended.assert_stderr(1, "bank backup --help'");
 }
 
 #[test]

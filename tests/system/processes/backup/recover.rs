@@ -346,7 +346,7 @@ fn the_repetition_of_a_needless_and_interrupted_recovery_ends_restore_mode() {
         command: 1,
         abandons: true,
     });
-    let data = bank.cluster.data("a");
+    let data = bank.cluster.sandbox.path("run");
     let node = statekeeper::admin::Attached::to("a", Some(&data)).expect("it runs");
     let socket = data.join(format!("{}.sock", node.name()));
     wait_until("restore mode has begun", || {

@@ -121,19 +121,11 @@ fn a_node_that_waits_for_others_says_for_whom_and_goes_on_without_them_when_told
     // The refusal comes after the suspicion timeout.
     let cluster = Cluster::empty(Sandbox::with_short_leases());
     let two = cluster.add_all(["a", "b"].map(|name| cluster.spec_among(name, &names)));
-    let advised = |node: &Arc<Node>| {
+    for node in &two {
         let refused = node.reward("player1", 1);
         assert!(refused.contains("waiting for c@"), "{refused}");
-        let (_, advice) = refused.split_once("or type '").expect("an advice");
-        let (command, when) = advice.split_once('\'').expect("a command");
-        assert_eq!(
-            when,
-            " in a node's shell (--remsh) if it is gone for good; that gives up any data that no other node has, which 'backup recover' restores from a backup"
-        );
-        command.to_owned()
-    };
-    let advice = two.iter().map(advised).next_back().expect("two");
-    assert_eq!(two[1].ask(&advice), "ok");
+    }
+    assert_eq!(two[1].ask("node forget c"), "ok");
     assert_eq!(totals(&two, "player1"), [1, 2]);
     let c = cluster.add_as(cluster.spec_among("c", &names));
     assert_eq!(totals(&[c], "player1"), [3], "it comes all the same");

@@ -231,7 +231,7 @@ fn a_reward_that_is_asked_again_under_its_id_is_given_once() {
 #[ignore = "slow"]
 fn lines_that_are_carried_out_side_by_side_get_numbered_answers() {
     let cluster = Cluster::start(2);
-    let input = "reward_player player1 1\nreward_player player1 2\nhelp nodes\n";
+    let input = "reward_player player1 1\nreward_player player1 2\nhelp view\n";
     let ended = cluster
         .sandbox
         .run(&["c", "--connect", "a", "--concurrent"], input);
@@ -254,7 +254,7 @@ fn lines_that_are_carried_out_side_by_side_get_numbered_answers() {
         1
     );
     assert!(
-        help.clone().any(|answer| answer.starts_with("3- usage: ")),
+        help.clone().any(|answer| answer.starts_with("3- Usage: ")),
         "{answers:?}"
     );
 

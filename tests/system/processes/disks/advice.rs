@@ -85,7 +85,7 @@ fn a_node_leaves_its_store_alone_once_a_node_of_another_machine_has_taken_it() {
     fs::write(&draft, label.replace("node a@", "node a@other.")).expect("a file");
     fs::rename(draft, dir.join("folder")).expect("another label");
     let alarm = stage.wait_logged("a", "alarm disk_full");
-    assert!(alarm.contains("NFS"), "{alarm}");
+    assert!(alarm.contains("locks do not work"), "{alarm}");
     let before = files(&dir);
     stage.work();
     stage.terminate(&["a"]);

@@ -102,7 +102,7 @@ fn a_full_disk_and_a_former_member_know_that_the_cluster_may_have_gone_on() {
 
     stage.fix_disk("a");
     stage.start(&["a", "b"]);
-    stage.forget("c");
+    stage.abandon("c");
     stage.wait_logged("b", "possible loss");
 }
 

@@ -160,6 +160,10 @@ fn lose_stores_beside_a_spare_one(survivors: usize) {
         for lost in &specs[survivors..] {
             nodes[0].lines(&format!("forget {} --accept-loss", lost.name));
         }
+        // The spare store is outdated, so it needs its own consent.
+        if nodes[0].alarms().concat().contains("older than the others") {
+            nodes[0].lines("cluster accept-loss");
+        }
         nodes[0].view().state == "serving"
     });
     wait_until("the alarm names the store", || has_warning("possible_loss"));

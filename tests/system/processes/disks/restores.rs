@@ -177,7 +177,7 @@ fn a_node_that_joins_keeps_its_records_until_the_new_ones_are_durable() {
         fs::remove_dir_all(stage.data("a")).expect("its data");
         stage.fix_disk("b");
         stage.start(&["a", "b"]);
-        stage.forget("a");
+        stage.abandon("a");
         assert_eq!(kept(stage), COUNT);
     });
 }

@@ -290,6 +290,21 @@ impl Stage {
         self.go_on_without(name);
     }
 
+    /// Like `forget`, for a node whose store is needed.
+    #[track_caller]
+    pub(super) fn abandon(&self, name: &str) {
+        self.wait_awaited(name);
+        let others = self.others(name);
+        wait_until("a plain forget is refused", || {
+            let answer = others[0].ask(&format!("forget {name}"));
+            answer.contains("add --accept-loss")
+        });
+        wait_until(&format!("the others serve without {name}"), || {
+            others[0].lines(&format!("forget {name} --accept-loss"));
+            others.iter().all(|node| node.view().state == "serving")
+        });
+    }
+
     /// Types `forget` if all running nodes wait for that node alone, and waits until they serve.
     #[track_caller]
     pub(super) fn go_on_without(&self, name: &str) {

@@ -291,7 +291,11 @@ fn diagnose_outages(kind: Kind) {
     explains("backup recover");
 
     wait_until("the node goes on without the others", || {
-        last.lines("forget b c --accept-loss");
+        let awaited = last.value("view", "waiting for: ").unwrap_or_default();
+        last.lines(&format!(
+            "forget {} --accept-loss",
+            awaited.replace(',', " ")
+        ));
         error().contains("this node is alone")
     });
     cluster.add_as(spec("d", &["a"]));

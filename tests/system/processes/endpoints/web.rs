@@ -56,7 +56,7 @@ fn a_cluster_opens_the_http_api_by_itself_and_its_lines_work() {
     let cluster = Cluster::empty(Sandbox::new());
     let sandbox = &cluster.sandbox;
     let node = Node::start(sandbox, Spec::new("--cluster=3"));
-    let dashboard = logged(sandbox, node.name(), "the page: http://");
+    let dashboard = logged(sandbox, node.name(), "the dashboard: http://");
     let (addr, target) = dashboard.split_at(dashboard.find('/').expect("a path"));
     let addr = addr.parse().expect("an address");
     let open = Request::new(&format!("GET {target}"))

@@ -64,7 +64,7 @@ fn a_truncated_export_is_an_error_unless_the_option_accepts_it() -> Res {
     let done = import(sandbox, "a", &from_windows, "--replace")?;
     assert_eq!(done, "imported 1 actor, and replaced 2");
     let misspelt = import(sandbox, "a", &whole, "--allow").expect_err("no such option");
-    assert!(misspelt.contains("usage: import"), "{misspelt}");
+    assert!(misspelt.contains("Usage: cluster import"), "{misspelt}");
 
     let empty = pipe("import -", "\n");
     empty.assert_stdout(0, "imported 0 actors\n");

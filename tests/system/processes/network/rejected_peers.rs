@@ -58,8 +58,8 @@ fn the_name_of_a_living_node_is_in_use() {
     a.kill9();
     let ended = cluster.sandbox.run(&["a"], "view");
     assert_eq!(
-        (ended.code, ended.stdout.as_str()),
-        (Some(0), "(none)\n"),
+        (ended.code, ended.stdout.ends_with("state: alone\n")),
+        (Some(0), true),
         "the name is free again: {ended:?}"
     );
 }

@@ -82,7 +82,7 @@ fn one_node_makes_the_cluster_refuse_growth_that_leaves_no_headroom_for_a_failov
         let mut alarms = cluster.nodes().into_iter().flat_map(|it| it.alarms());
         alarms.find(|line| line.starts_with("no_failover_room"))
     });
-    assert!(alarm.contains("are refused"), "{alarm}");
+    assert!(alarm.contains("no state can grow"), "{alarm}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The command line of a user's program: two-word commands, help, durations and variables.
 
+use std::fs::{self, File};
 use std::process::Command;
 
 use serde_json::Value;
@@ -133,7 +134,8 @@ fn the_help_is_short_or_grouped_and_shows_nothing_of_the_demo() {
         assert!(!text.to_lowercase().contains("player"), "{text}");
     }
     assert!(help("help job").contains("job run TYPE KEY NAME"));
-    assert!(help("job list --help").contains("--node NODE_NAME"));
+    assert!(help("job list --help").contains("--node <NODE_NAME>"));
+    assert!(help("help status").contains("--json"));
     for line in ["help job list", "job list -h"] {
         assert!(help(line).contains("job list [--json]"), "{line}");
     }
@@ -202,6 +204,15 @@ fn a_closed_pipe_is_no_error() {
         );
     }
     assert_eq!(cluster.node("a").ask("read account ann"), "5");
+
+    let script = sandbox.path("script");
+    fs::write(&script, "call account bob {\"deposit\": [1]}\n".repeat(20)).expect("a file");
+    let mut shell = command(sandbox, "--remsh a");
+    shell.stdin(File::open(script).expect("a script"));
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    drop(reader);
+    assert!(shell.stdout(writer).status().expect("it runs").success());
+    assert_eq!(cluster.node("a").ask("read account bob"), "20");
 }
 
 #[test]

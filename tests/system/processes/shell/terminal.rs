@@ -2,8 +2,10 @@
 
 use std::process::Command;
 
+use rexpect::process::Signal;
 use rexpect::reader::Options;
 use rexpect::session::{PtySession, spawn_with_options};
+use rustix::termios::{LocalModes, tcgetattr};
 use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::programs::binary;
 use statekeeper_harness::sandbox::Sandbox;
@@ -90,6 +92,23 @@ impl Terminal {
             other => panic!("{other:?} after {output}"),
         }
     }
+}
+
+#[test]
+fn a_node_that_ends_at_its_prompt_restores_the_terminal() {
+    let sandbox = Sandbox::new();
+    let mut terminal = Terminal::start(&sandbox, "t", &["--no-disk"]);
+    terminal.prompt(1);
+    let process = terminal.session.process_mut();
+    let device = process.get_file_handle().expect("the terminal");
+    let reads_lines = || {
+        let settings = tcgetattr(&device).expect("its settings");
+        settings.local_modes.contains(LocalModes::ICANON)
+    };
+    assert!(!reads_lines());
+    process.signal(Signal::SIGTERM).expect("a process");
+    assert_eq!(terminal.end(), 0);
+    assert!(reads_lines());
 }
 
 #[test]

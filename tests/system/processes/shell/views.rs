@@ -187,7 +187,7 @@ fn each_view_names_a_paused_node_and_no_other_node_may_stop_once_it_is_dead() {
 
     cluster.kill9("b");
     wait_for_line(a, "cluster status", &["0 of 3 nodes serve"]);
-    wait_for_line(a, "cluster status", &["- a@", "; '--remsh a@"]);
+    wait_for_line(a, "cluster status", &["- a@", "its alarm says why"]);
     for (line, part) in [
         ("cluster status", "NODE"),
         ("cluster status --json", r#""serving":0"#),

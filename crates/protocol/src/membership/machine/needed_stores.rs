@@ -13,6 +13,7 @@ use crate::membership::messages::Role;
 use crate::membership::operator::forget;
 use crate::membership::recovery::outages;
 use crate::types::{NodeId, NodeName};
+use crate::view::View;
 
 impl Members {
     /// The nodes that this node waits for, and whose stores may have the only copy of some actors.
@@ -30,13 +31,13 @@ impl Members {
     /// All needed stores, if forgetting `names` would give up one of them.
     pub fn stores_at_stake(&self, names: &[NodeName]) -> Option<BTreeSet<NodeName>> {
         // A newcomer waits for no store, but its hellos would end the wait of the members. They
-        // show their stores only while they may need them.
-        let mut hellos = self.hellos.iter().map(|(_, hello)| hello);
-        let sees_service = hellos.any(|hello| hello.view.is_some() && hello.store.is_none());
-        let needed = if self.facts.role == Role::Member || sees_service {
-            self.needed_stores()
-        } else {
-            self.needed_by_plan()
+        // show their stores only in a cold start.
+        let hellos = self.hellos.iter().map(|(_, hello)| hello);
+        let mut running = hellos.filter(|hello| hello.store.is_none());
+        let needed = match running.find_map(|hello| hello.view.as_ref()) {
+            _ if self.facts.role == Role::Member => self.needed_stores(),
+            Some(view) => self.unlinked_beyond_backups(view),
+            None => self.needed_by_plan(),
         };
         let is_any_named = names.iter().any(|name| needed.contains(name));
         is_any_named.then_some(needed)
@@ -63,6 +64,17 @@ impl Members {
             || next.outages().len() > facts.view.outages().len()
             || !next.has_stores() && stores > facts.config.backups();
         if lacks_data { silent } else { Vec::new() }
+    }
+
+    /// The members of a newcomer's cluster that have a store and no link to it, if they are many.
+    fn unlinked_beyond_backups(&self, view: &View) -> BTreeSet<NodeName> {
+        let with_store = view.members.iter().filter(|member| member.store.is_some());
+        let mut names: BTreeSet<_> = with_store.map(|member| member.id.name.clone()).collect();
+        names.retain(|name| !self.facts.links.has_name(name));
+        if names.len() as u64 <= view.cluster_config.backups {
+            names.clear();
+        }
+        names
     }
 
     fn needed_by_plan(&self) -> BTreeSet<NodeName> {

@@ -122,7 +122,7 @@ fn start_cluster(sandbox: &Sandbox) -> (KillOnDrop, String) {
     let cluster = KillOnDrop::spawn(command.stderr(log));
     let address = wait_for("the program tells the address of its dashboard", || {
         let log = sandbox.log("cluster");
-        let (line, _) = log.split_once("the page: ")?.1.split_once('\n')?;
+        let (line, _) = log.split_once("the dashboard: ")?.1.split_once('\n')?;
         Some(line.to_owned())
     });
     (cluster, address)
