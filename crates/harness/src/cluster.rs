@@ -139,7 +139,7 @@ impl Cluster {
     pub fn add_all(&self, specs: impl IntoIterator<Item = Spec>) -> Vec<Arc<Node>> {
         let nodes: Vec<Arc<Node>> = specs.into_iter().map(|spec| self.spawn(spec)).collect();
         for node in nodes.iter().filter(|node| node.has_shell()) {
-            node.lines("help nodes");
+            node.lines("help view");
             // Until its guardian is ready, the kill of a node would cost a whole lease.
             if guardian_of(node.pid()).is_some() {
                 node.guardian();

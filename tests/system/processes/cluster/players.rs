@@ -254,7 +254,7 @@ fn lines_that_are_carried_out_side_by_side_get_numbered_answers() {
         1
     );
     assert!(
-        help.clone().any(|answer| answer.starts_with("3- Usage: ")),
+        help.clone().any(|answer| answer.starts_with("3- Shows ")),
         "{answers:?}"
     );
 

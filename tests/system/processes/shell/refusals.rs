@@ -183,7 +183,7 @@ fn lines_may_end_as_elsewhere_and_what_is_no_text_is_skipped() {
 
 #[test]
 #[ignore = "slow"]
-fn a_node_whose_reader_has_gone_leaves() {
+fn a_node_whose_reader_has_gone_runs_the_rest_of_its_script_and_leaves() {
     let cluster = Cluster::start(2);
     let mut command = cluster.sandbox.command(binary());
     command
@@ -194,10 +194,13 @@ fn a_node_whose_reader_has_gone_leaves() {
     let mut child = KillOnDrop::spawn(&mut command);
     drop(child.0.stdout.take());
     let mut stdin = child.0.stdin.take().expect("a pipe");
-    stdin.write_all(b"view\n").expect("a command");
+    let script = b"view\nreward_player ann 5\n";
+    stdin.write_all(script).expect("two commands");
+    drop(stdin);
     let status = child.wait_for_end();
     assert!(status.success(), "{status}");
     wait_until("it has left", || {
         cluster.node("a").view().members == ["a", "b"]
     });
+    assert_eq!(cluster.node("a").points("ann"), 5);
 }
