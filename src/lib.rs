@@ -91,7 +91,7 @@
 // On docs.rs, each item shows the feature that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 // Some private items serve only `app` or `http`. A build with both finds the code that is dead.
-#![cfg_attr(not(feature = "app"), allow(dead_code))]
+#![cfg_attr(not(feature = "app"), allow(dead_code, unreachable_pub))]
 
 // The unit tests can link this crate a second time, and a program has only one allocator.
 #[cfg(all(feature = "mimalloc", not(test)))]

@@ -63,7 +63,9 @@ pub(crate) use log_index::{LogIndex, LogScan};
 pub(crate) use read::{Contents, Damage};
 pub(crate) use refusal::RefusedMarker;
 pub(crate) use restores::{store_of_old_name, unused_stores};
-pub(crate) use stopped::{find_stores, id_of_store, read_store};
+pub(crate) use stopped::read_store;
+#[cfg(any(feature = "app", test))]
+pub(crate) use stopped::{find_stores, id_of_store};
 pub(crate) use store::Store;
 pub(crate) use store::scrub::{ScrubPass, Scrubbed};
 pub(crate) use store_dir::StoreDir;

@@ -136,7 +136,8 @@
 //!   stores.
 //! - **Forget** (`membership/operator/forget.rs`). An operator's `forget` declares a node dead
 //!   (manual downing), unless the node is still heard. A forgotten node that still runs joins only
-//!   as its next incarnation.
+//!   as its next incarnation. The driver first asks `membership/machine/needed_stores.rs`, and
+//!   refuses the command if that would give up data.
 //! - **Leave** (`membership/operator/leave.rs`). A leaver whose barrier is complete sends a
 //!   farewell, so that the other members need not wait for its lease to expire.
 //! - **Membership validation** (`membership/validate.rs`). The membership refuses messages that no

@@ -36,8 +36,8 @@ pub(crate) fn export_stores(paths: &[PathBuf]) -> Result<(), String> {
     if !absent.is_empty() {
         let effect = match merge.is_covered() {
             true => "may lack their last changes and newest actors".to_owned(),
-            false => format!(
-                "may lack actors, and 'cluster import' needs --allow-incomplete for it; it may also have outdated states and deleted actors, so do not use --replace"
+            false => String::from(
+                "may lack actors, and 'cluster import' needs --allow-incomplete for it; it may also have outdated states and deleted actors, so do not use --replace",
             ),
         };
         warn(&format!(

@@ -11,10 +11,10 @@ use statekeeper_harness::cluster::Cluster;
 use statekeeper_harness::http::{Request, http_addr, sample, with_http};
 use statekeeper_harness::process::KillOnDrop;
 use statekeeper_harness::programs::binary;
-use statekeeper_harness::sandbox::{Sandbox, run};
+use statekeeper_harness::sandbox::Sandbox;
 use statekeeper_harness::{has, wait_for, wait_until};
 
-use super::machine::write;
+use super::prometheus::assert_rules_pass;
 use super::systemd::Systemd;
 use super::{Platform, all_serve, answer, files, succeeds};
 
@@ -93,24 +93,13 @@ fn the_alert_fires_for_an_old_or_absent_restore_point() {
         })
     };
     let fires = || json!([{"exp_labels": {"job": "statekeeper", "severity": "ticket"}}]);
-    let tests = json!({"rule_files": ["rules.yaml"], "tests": [
+    assert_rules_pass(&[
         case("statekeeper", "59+0x25", json!([])),
         case("statekeeper", "59+0x22 stale", json!([])),
         case("statekeeper", "59+0x5 stale", fires()),
         case("statekeeper", "600+60x25", fires()),
         case("another", "59+0x25", fires()),
-    ]});
-    let sandbox = Sandbox::new();
-    let root = sandbox.path("");
-    let rules = &files::resource("PrometheusRule", "game")["spec"];
-    write(&root, "rules.yaml", &rules.to_string());
-    write(&root, "tests.yaml", &tests.to_string());
-    let mut promtool = sandbox.command("promtool");
-    promtool
-        .current_dir(root)
-        .args(["test", "rules", "tests.yaml"]);
-    let ended = run(promtool, "");
-    assert_eq!(ended.code, Some(0), "{ended:?}");
+    ]);
 }
 
 #[test]

@@ -216,11 +216,17 @@ fn a_restart_fires_no_alert_and_an_outage_pages() {
         (no_majority, "0x3 1x3 0x42"),
         (copy_missing, "1x27 0x22"),
     ];
-    let tests = json!({"rule_files": ["rules.yaml"], "tests": [
+    assert_rules_pass(&[
         case(&restart, None),
         case(&[(up, "1x50"), (no_majority, "1x50")], Some(2)),
         case(&[(up, "0x50")], Some(2)),
-    ]});
+    ]);
+}
+
+/// Runs these unit tests of `promtool` on the shipped rules.
+#[track_caller]
+pub(super) fn assert_rules_pass(tests: &[Value]) {
+    let tests = json!({"rule_files": ["rules.yaml"], "tests": tests});
     let sandbox = Sandbox::new();
     let root = sandbox.path("");
     write(&root, "rules.yaml", &rules().to_string());
