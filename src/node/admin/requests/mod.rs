@@ -1,7 +1,7 @@
 //! The requests that a node answers on its admin socket, and their replies. Shells and tools send
 //! them, and so do other nodes.
 //!
-//! A message is the byte [`TYPED`], and then MessagePack with names. Adjacent releases must
+//! A message is the byte `TYPED`, and then MessagePack with names. Adjacent releases must
 //! understand each other, so a variant or a field keeps its name, and a further field needs a
 //! default. The contents of transfers and erasures are serialized by position, as `wire/mod.rs`
 //! describes. `tests/wire` has recordings.
