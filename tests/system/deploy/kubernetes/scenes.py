@@ -21,7 +21,16 @@ from typing import Any
 import manual
 from commands import Failure, attempt, run, wait_until
 from ledger import Load, points_in, status_of
-from pods import Pods, evict, get, is_routed, link, reserve_tmpfs, service_address, token
+from pods import (
+    Pods,
+    evict,
+    get,
+    is_routed,
+    link,
+    reserve_tmpfs,
+    service_address,
+    token,
+)
 
 IMAGE = "localhost/statekeeper"
 UPGRADE = "Upgrade or roll back"
