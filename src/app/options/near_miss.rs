@@ -19,6 +19,10 @@ pub(super) fn meant_arguments(
     vocabulary: &Vocabulary,
 ) -> Option<String> {
     let name = name.to_lowercase().replace('-', "_");
+    let mut flags = ["version", "remsh"].into_iter();
+    if let Some(flag) = flags.find(|flag| is_near(&name, flag)) {
+        return Some(format!("--{flag}"));
+    }
     if let Some(command) = meant_by_alias(&name) {
         return Some(command);
     }
@@ -38,13 +42,8 @@ pub(super) fn meant_arguments(
         }
     }
     let mut words = vocabulary.first_words().chain(["exit"]);
-    if let Some(word) = words.find(|word| *word == name) {
-        return Some(format!("--remsh NODE_NAME --eval {word}"));
-    }
-    let mut flags = ["version", "remsh"].into_iter();
-    flags
-        .find(|flag| is_near(&name, flag))
-        .map(|flag| format!("--{flag}"))
+    let word = words.find(|word| *word == name)?;
+    Some(format!("--remsh NODE_NAME --eval {word}"))
 }
 
 /// The command whose alias a word is, or nearly is.

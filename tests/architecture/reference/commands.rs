@@ -43,8 +43,8 @@ fn each_command_of_the_shell_has_a_row_with_its_arguments_and_its_alias() {
             let usage = spans.next().expect("a usage");
             let name = name_in(usage);
             table.insert(name.clone(), String::new());
-            // The demo replaces this command.
-            if usage == "whereis TYPE KEY" {
+            // The demo replaces the first, and the command line has its own `help`.
+            if usage == "whereis TYPE KEY" || name == "help" {
                 continue;
             }
             let topic: Vec<&str> = ["help"].into_iter().chain(name.split(' ')).collect();

@@ -151,7 +151,7 @@ fn a_pasted_word_is_refused_and_not_repaired() {
         "ann\u{200b}",
         "a\u{ad}nn",
         "<<\"ann\">>",
-        "'ann'",
+        ">file",
         "ann,",
     ] {
         let error = error(&format!("read room {word}"));
@@ -161,6 +161,7 @@ fn a_pasted_word_is_refused_and_not_repaired() {
             word
         );
     }
+    assert!(error("read room 'ann'").contains("no single quotes"));
     for word in [
         "o’brien",
         "a—b",
