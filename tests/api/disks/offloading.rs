@@ -300,16 +300,13 @@ async fn a_restarted_node_reuses_its_files_and_brings_back_nothing_that_has_chan
     cluster.restart(2).await?;
     let restarted = cluster.node(2);
     flush(&restarted).await?;
+    // The vitals follow the shards with a delay.
+    let offloaded = || restarted.vitals().offloaded_bytes;
+    until("it has offloaded", async || offloaded() > BUDGET / 2).await;
     let mut new = value_files(&data, "node2");
     new.retain(|file, _| !before.contains_key(file));
-    let (written, offloaded) = (
-        new.values().sum::<u64>(),
-        restarted.vitals().offloaded_bytes,
-    );
-    assert!(
-        offloaded > BUDGET / 2 && written < offloaded / 2,
-        "{written} of {offloaded}"
-    );
+    let written: u64 = new.values().sum();
+    assert!(written < offloaded() / 2, "{written} of {}", offloaded());
     check(&restarted, 0..20, Some('b')).await?;
     check(&restarted, 20..40, None).await?;
     check(&restarted, 40..ALL, Some('a')).await
