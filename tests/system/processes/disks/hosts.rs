@@ -156,13 +156,15 @@ fn lose_stores_beside_a_spare_one(survivors: usize) {
         let refusal = nodes[0].ask(&format!("forget {}", specs[2].name));
         refusal.contains(&warning) && nodes[0].lines("view").concat().contains(&warning)
     });
+    // An outdated spare store needs its own consent. A second one would end the alarm.
+    let mut has_consented = false;
     wait_until("the cluster goes on", || {
         for lost in &specs[survivors..] {
             nodes[0].lines(&format!("forget {} --accept-loss", lost.name));
         }
-        // The spare store is outdated, so it needs its own consent.
-        if nodes[0].alarms().concat().contains("older than the others") {
-            nodes[0].lines("cluster accept-loss");
+        let view = nodes[0].lines("view").concat();
+        if !has_consented && view.contains("older than the others") {
+            has_consented = nodes[0].ask("cluster accept-loss") == "ok";
         }
         nodes[0].view().state == "serving"
     });
