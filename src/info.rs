@@ -151,7 +151,7 @@ impl ViewInfo {
         self.status == Status::Joining && self.waiting_for.is_empty()
     }
 
-    /// What follows from the loss of these nodes, outside an outage, and what to do.
+    /// The effect of the loss of these nodes, outside an outage, and the next step.
     pub(crate) fn describe_loss(&self, nodes: &[NodeName]) -> Finding {
         let vanished = vanished(nodes);
         match self.status {
@@ -311,7 +311,7 @@ impl ViewInfo {
         }
     }
 
-    /// What this node waits for, and what may be lost.
+    /// The lines of the status about the wait of this node, and about a possible loss.
     pub(crate) fn detail_lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
         let missing = self.missing_nodes();
@@ -342,7 +342,7 @@ impl ViewInfo {
         lines
     }
 
-    /// How a node that does not serve stops waiting.
+    /// The advice that ends the wait of this node, if it does not serve.
     pub(crate) fn advice(&self) -> Vec<String> {
         if self.status.answers() {
             return Vec::new();

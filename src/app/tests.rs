@@ -18,7 +18,7 @@ const TOOLS: [&str; 4] = ["--remsh", "status", "replay", "completions"];
 /// The first words of the commands that 0.2.19 had. Advice that still has one is found by it.
 const REMOVED: &str = "actors alarms jobs nodes ping sends servers slow_handlers timers";
 
-/// What looks like a command of ours, but is Rust, or a program of the system.
+/// Texts that look like a command of ours, but are Rust, or a program of the system.
 const FOREIGN: [&str; 3] = ["type State", "type Call", "kill -9"];
 
 /// A value for each placeholder that needs more than a word.

@@ -37,14 +37,14 @@ pub(crate) struct Reason {
     pub(crate) addr: String,
 }
 
-/// How the wait for a node ends if that does not return. Of several, the greatest counts.
+/// The way to end the wait for a node that does not return. Of several, the greatest counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum WayOut {
-    /// It times out within a minute.
+    /// The wait times out within a minute.
     Timeout,
     /// An operator can forget the node, since no store is needed.
     Forget,
-    /// Its store is needed, so only a backup replaces it.
+    /// The node's store is needed, so only a backup replaces it.
     Recover,
 }
 
@@ -391,7 +391,7 @@ pub(crate) fn old_stores(peers: &[&str]) -> Option<String> {
     found.map(|(_, warning)| format!("if the cluster goes on now, {warning}"))
 }
 
-/// What ends the wait for those of these nodes that may be gone for good.
+/// The advice that ends the wait for those of these nodes that may be gone for good.
 fn way_out(groups: &[Group<'_>]) -> Option<String> {
     let gone = groups.iter().filter(|group| group.may_be_gone());
     let gone: Vec<&str> = gone.flat_map(|group| group.names.clone()).collect();

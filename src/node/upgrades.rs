@@ -1,5 +1,5 @@
-//! What an upgrade of the application needs of a node: the releases of the members, the discarding
-//! of unreadable items, and the migration of states.
+//! Supports upgrades of the application: lists the releases of the members, discards unreadable
+//! items, and migrates states.
 
 use futures_util::future::try_join_all;
 

@@ -14,7 +14,7 @@ static PROGRAM: OnceLock<String> = OnceLock::new();
 /// One cause, and the next step. A step that keeps all data comes before any that gives some up.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Finding {
-    /// Its end is cut off if the text is too long, so a quoted error comes last.
+    /// The end of the cause is cut off if the text is too long, so a quoted error comes last.
     pub(crate) cause: String,
     pub(crate) step: String,
 }

@@ -1,4 +1,4 @@
-//! What a node process needs from the operating system: limits, systemd and its allocator.
+//! Sets up a node process with the operating system: its limits, systemd and its allocator.
 //!
 //! | file | job |
 //! | --- | --- |

@@ -38,7 +38,7 @@ tokio::task_local! {
     static LAST_REPLY: Cell<Option<(Answer, CommandReply)>>;
 }
 
-/// What an application adds to the built-in commands.
+/// An application's additions to the built-in commands.
 #[derive(Clone, Default)]
 pub(crate) struct Dispatcher {
     pub(crate) vocabulary: Vocabulary,

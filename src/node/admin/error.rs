@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use crate::error::CallError;
 use crate::log::one_line;
 
-/// Why a request has failed.
+/// The error of a failed request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum AdminError {
-    /// What has happened, and what to do.
+    /// The message says what has happened, and what to do.
     Reason(String),
     /// A text that a shell prints as it is: that of a crash, or of an application.
     Verbatim(String),

@@ -26,7 +26,7 @@ const APPEAR_POLL: Duration = Duration::from_millis(20);
 const LOSS_DETECTION_TIMEOUT: Duration = Duration::from_secs(60);
 const LOSS_DETECTION_POLL: Duration = Duration::from_millis(500);
 
-/// Why no node gets a command. The texts are the names of the nodes here.
+/// The reason why no node gets a command. The texts are the names of the nodes here.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FindError {
     #[error(transparent)]

@@ -45,9 +45,9 @@ pub(super) fn question(request: &AdminRequest) -> Question {
         AdminRequest::Command(invocation) => {
             person = invocation.is_interactive;
             match invocation.command {
-                // It has no `--force`, and leaves `node leave` to its own shell.
+                // 0.2.19 has no `--force`, and leaves `node leave` to its own shell.
                 Some(Command::Node(NodeCommand::Leave { .. })) => "leave".to_owned(),
-                // Its `forget` always accepts the loss.
+                // The `forget` of 0.2.19 always accepts the loss.
                 Some(Command::Node(NodeCommand::Forget { .. })) => {
                     invocation.line.replace(" --accept-loss", "")
                 }

@@ -1,4 +1,4 @@
-//! Why a node may not stop.
+//! The reasons why a node may not stop.
 
 use crate::error::Failure;
 use crate::node::unreadable::Unreadable;

@@ -10,7 +10,7 @@ use crate::log::is_harmful;
 
 /// One word of a line.
 pub(crate) struct Word {
-    /// Its value, without quotes.
+    /// The word without its quotes.
     pub(crate) text: String,
     pub(crate) is_quoted: bool,
 }

@@ -156,7 +156,7 @@ impl MembersActor {
     }
 }
 
-/// How the wait for each of these nodes ends if that does not return.
+/// The way to end the wait for each of these nodes, if that node does not return.
 fn ways_out(machine: &Members, awaited: &[NodeName]) -> BTreeMap<String, WayOut> {
     if awaited.is_empty() {
         return BTreeMap::new();

@@ -8,7 +8,7 @@ use crate::players::{PlayerNames, State};
 /// The maximum width of the column of player names.
 const NAME_WIDTH: usize = 24;
 
-/// Why a call has no reply.
+/// The message for a call that has no reply.
 pub(crate) fn call_error(failure: CallError) -> AdminError {
     match failure {
         CallError::Full => AdminError::new(
@@ -18,7 +18,7 @@ pub(crate) fn call_error(failure: CallError) -> AdminError {
     }
 }
 
-/// Why the change of this `line` has no reply. With an id, the error says how to retry.
+/// The message if the change of this `line` has no reply. With an id, it says how to retry.
 pub(crate) fn change_error(
     failure: CallError,
     player: &str,

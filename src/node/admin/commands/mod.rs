@@ -127,16 +127,16 @@ pub(crate) enum Command {
     Whereis(ActorName),
 }
 
-/// What a command touches. So the command line knows whether it may choose the node to ask.
+/// The scope of a command. It tells the command line whether it may choose the node to ask.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Reach {
-    /// It changes no cluster, so it also runs while the cluster of some local node is unknown.
+    /// The command changes no cluster, so it also runs while the cluster of a node is unknown.
     Reads,
-    /// It changes the cluster, through any member.
+    /// The command changes the cluster, through any member.
     Changes,
     /// As `Changes`, through a member that has survived a loss.
     Recovers,
-    /// It applies to the node that is asked.
+    /// The command applies to the node that is asked.
     OneNode,
 }
 

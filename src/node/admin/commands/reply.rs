@@ -18,7 +18,7 @@ use crate::vitals::Alarm;
 
 pub(crate) type CommandResult = Result<CommandReply, AdminError>;
 
-/// What a command has done or found.
+/// The result of a command, as data. The module `text` turns it into lines.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum CommandReply {
     Done,
@@ -89,7 +89,7 @@ impl CommandReply {
 pub(crate) struct ListedKeys {
     pub(crate) actor_type: String,
     pub(crate) prefix: String,
-    /// It is complete up to its last key.
+    /// The listing lacks no key before its last one.
     pub(crate) keys: Listing<String>,
     pub(crate) has_more: bool,
 }

@@ -10,7 +10,7 @@ use crate::node::admin::words::{next_word, quoted};
 /// How many candidates are offered at most.
 const OFFERED_MAX: usize = 500;
 
-/// What can complete the last word of a line.
+/// The candidates that can complete the last word of a line.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Candidates {
     Words(Vec<String>),

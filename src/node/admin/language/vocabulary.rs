@@ -58,7 +58,7 @@ pub(crate) struct Vocabulary {
 pub(super) struct FoundCommand<'a> {
     /// The definition of the first word.
     first: &'a clap::Command,
-    /// That of the second word, or again that of the first.
+    /// The definition of the second word, or of the first if there is no second.
     pub(super) last: &'a clap::Command,
     is_own: bool,
 }

@@ -74,7 +74,7 @@ pub(crate) struct Invocation {
     pub(crate) is_interactive: bool,
 }
 
-/// What a node says of itself. The command line chooses a node by it.
+/// A node's description of itself. The command line chooses a node by it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct NodeStatus {
     pub(crate) cluster: u64,

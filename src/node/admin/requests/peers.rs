@@ -19,13 +19,13 @@ pub(crate) enum NodeQuery {
     SlowHandlers,
     Unreadable,
     Types,
-    /// Its copy of the actor with this type and key.
+    /// Asks for the member's copy of the actor with this type and key.
     Actor(String, String),
     /// Let the tasks of that actor's jobs ask it for their next attempt.
     WakeJobs(String, String),
-    /// Why it cannot read each of these imported states.
+    /// Asks why the member cannot read each of these imported states.
     CheckStates(Vec<SavedState>),
-    /// What it cannot read of the records with these hashes.
+    /// Asks what the member cannot read of the records with these hashes.
     ReadSample(Vec<u64>),
 }
 
