@@ -152,6 +152,7 @@ pub use error::{
     StartError, Stopped,
 };
 pub use gen_server::actor_type::{ActorRegistry, ActorType, HasClient};
+pub use gen_server::deletion::Deletion;
 pub use gen_server::handle::Server;
 pub use gen_server::history::emit::History;
 pub use gen_server::history::event::{Event, EventPage, HistoryError};
@@ -168,6 +169,7 @@ pub use gen_server::table::handle::TableHandle;
 pub use gen_server::table::index::IndexHandle;
 pub use gen_server::table::rows::Rows;
 pub use gen_server::table::table_type::TableType;
+pub use gen_server::tenant::{DeletedTenant, TenantError};
 pub use gen_server::timeout::TimedOut;
 pub use gen_server::timer::Timer;
 pub use gen_server::value_types::{EventType, ReplyType};
@@ -202,7 +204,8 @@ pub use stored::decoder::StoredValue;
 pub use supervisor::{Restart, RestartKind};
 pub use trace::CallLayer;
 pub use vitals::{
-    Alarm, AlarmKind, CallCounts, LargestState, LoadCounts, MissingMember, StoppedMember, Vitals,
+    Alarm, AlarmKind, CallCounts, LargestState, LoadCounts, MissingMember, RepositoryInfo,
+    StoppedMember, Vitals,
 };
 
 /// Keeps the items for the module `http` that the attribute `actor` has generated, if that module

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use crate::info::STEPPED_OUT;
+use crate::protocol::load::RepositoryStatus;
 use crate::protocol::load::StoppedNode;
 use crate::protocol::types::NodeName;
 use crate::util::advice::Finding;
@@ -154,8 +155,7 @@ pub struct Vitals {
     /// lacks the space. None if it has no disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_capacity: Option<u64>,
-    /// The age of the cluster's latest restore point without a mark. None until `backup create` has
-    /// reported one, and again after a full shutdown.
+    /// The highest age among the [`repositories`](Self::repositories). None if none has a point.
     #[doc(alias = "backup")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore_point_age_ms: Option<u64>,
@@ -165,6 +165,31 @@ pub struct Vitals {
     pub table_loads: u64,
     /// How many [dead letters](crate::Node::dead_letters) the actors have whose home it is.
     pub dead_letters: u64,
+    /// The repositories that `backup create` has written to, until `backup forget`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub repositories: Vec<RepositoryInfo>,
+}
+
+/// A repository with [restore points](crate::guide::backup) of the cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RepositoryInfo {
+    /// Its directory, or its remote without credentials.
+    pub location: String,
+    /// Its id in hexadecimal. Directories of two machines may have the same path.
+    pub id: String,
+    /// The age of its latest point without a mark. None if it has none, or they are gone.
+    pub restore_point_age_ms: Option<u64>,
+}
+
+impl RepositoryInfo {
+    pub(crate) fn new(status: &RepositoryStatus) -> Self {
+        Self {
+            location: status.report.location.clone(),
+            id: format!("{:016x}", status.report.id),
+            restore_point_age_ms: status.present_point_age_ms(),
+        }
+    }
 }
 
 /// A former member that the cluster lacks: see
@@ -400,7 +425,8 @@ pub enum AlarmKind {
     /// [poison message](crate::guide::errors#poison-messages), since a member knows no dead
     /// letters.
     PoisonMessage,
-    /// This node is the home of actors whose timers, sends and jobs a failed import has paused.
+    /// This node is the home of actors whose timers, sends and jobs are paused, after a failed
+    /// import or a restore from another cluster.
     ImportPaused,
     /// This node has found something stored that the running release
     /// [cannot read](crate::Node::unreadable).
@@ -425,6 +451,9 @@ pub enum AlarmKind {
     StoreDamaged,
     /// This node is the home of actors with [dead letters](crate::Node::dead_letters).
     DeadLetters,
+    /// A repository gets no usable [restore point](crate::guide::backup), or its service has
+    /// stopped.
+    BackupFailing,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -462,6 +491,7 @@ impl AlarmKind {
         Self::DiskSlow,
         Self::RestoreMode,
         Self::StoreDamaged,
+        Self::BackupFailing,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -495,6 +525,7 @@ impl AlarmKind {
             Self::RestoreMode => "restore_mode",
             Self::StoreDamaged => "store_damaged",
             Self::DeadLetters => "dead_letters",
+            Self::BackupFailing => "backup_failing",
             Self::Other => "other",
         }
     }

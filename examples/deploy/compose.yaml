@@ -121,6 +121,7 @@ services:
   backup:
     image: statekeeper
     pull_policy: never # 'game' builds it
+    hostname: backup # by this name and the path, the cluster notices a lost repository
     entrypoint: ["statekeeper", "backup"]
     command: ["create", "${REPO:-/backups/points}", "--every", "1m"]
     environment: {RCLONE_CONFIG: /backups/rclone.conf}

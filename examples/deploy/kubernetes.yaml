@@ -162,7 +162,7 @@ spec:
         - {name: token, secret: {secretName: app-token, defaultMode: 0440}}
         - {name: metrics-token, secret: {secretName: app-metrics-token, defaultMode: 0440}}
         # Its rclone.conf defines the remote 'backup', as an 'alias' or a 'crypt' of your bucket. Keep a
-        # copy of it elsewhere: a restore needs it.
+        # copy of it elsewhere: a restore needs it. The file is read-only, so OAuth remotes do not work.
         - {name: backup, secret: {secretName: app-backup, defaultMode: 0440, optional: true}}
   # The store of each node. 32 times the memory limit holds ten times that limit in offloaded
   # records. docs/operate/sizing.md has the rule, and the IOPS that the storage class must offer. A

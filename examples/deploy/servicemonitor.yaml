@@ -31,7 +31,7 @@ spec:
         # Calls fail, or no node runs. A restarted node needs less than this time to find its cluster.
         - alert: StatekeeperPage
           expr: >-
-            statekeeper_alarm{alarm=~"no_majority|possible_loss|restore_mode|memory_full|disk_full"} == 1
+            statekeeper_alarm{alarm=~"no_majority|possible_loss|restore_mode|import_paused|memory_full|disk_full"} == 1
             or absent(up{job="statekeeper"} == 1)
           for: 2m
           labels: {severity: page}
@@ -40,7 +40,7 @@ spec:
           expr: >-
             statekeeper_alarm == 1
             or up{job="statekeeper"} == 0
-            or min by (job) (statekeeper_restore_point_age_seconds{job="statekeeper"}) > 900
+            or min by (job, repository, id) (statekeeper_restore_point_age_seconds{job="statekeeper"}) > 900
             or absent(statekeeper_restore_point_age_seconds{job="statekeeper"})
           for: 10m
           labels: {severity: ticket}

@@ -22,7 +22,8 @@ const REMOVED: &str = "actors alarms jobs nodes ping sends servers slow_handlers
 const FOREIGN: [&str; 3] = ["type State", "type Call", "kill -9"];
 
 /// A value for each placeholder that needs more than a word.
-const PLACEHOLDERS: [(&str, &str); 7] = [
+const PLACEHOLDERS: [(&str, &str); 8] = [
+    ("SIGN", ":"),
     ("N", "1"),
     ("DURATION", "1m"),
     ("KIND", "job"),

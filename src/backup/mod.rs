@@ -18,6 +18,9 @@
 //! | `create/` | `backup create` |
 //! | `restore/` | `backup restore`, `backup recover` and `backup abort` |
 //! | `offline.rs` | `backup list`, `backup verify` and `backup export`, which need no node |
+//! | `expiry.rs` | `backup expire` |
+//! | `rows/` | `backup export --rows` and `actor rows` |
+//! | `selection.rs`, `time.rs` | the actors and the time that a command names |
 //! | `repository/` | reads, writes and expires restore points |
 //! | `client.rs` | sends the requests to a node, with retries |
 //! | `fetch.rs` | fetches chosen actors |
@@ -26,6 +29,7 @@
 mod client;
 pub(crate) mod command;
 mod create;
+mod expiry;
 pub(crate) mod export;
 mod fetch;
 pub(crate) mod files;
@@ -36,3 +40,6 @@ mod offline;
 mod progress;
 mod repository;
 mod restore;
+pub(crate) mod rows;
+mod selection;
+mod time;

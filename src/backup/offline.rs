@@ -8,15 +8,17 @@ use crate::inspect::Listing;
 use serde::Serialize;
 
 use super::repository::{
-    self, Catalog, ChosenPoint, NO_POINT, PointChoice, PointLevel, PointMark, PointReader,
-    Repository, format_time,
+    self, Catalog, ChosenPoint, IndexEntry, NO_POINT, PointChoice, PointLevel, PointMark,
+    PointReader, Repository, format_time,
 };
+use super::rows::{self, ExportedRows};
+use super::selection::{ActorSelection, NO_SUCH_ACTOR};
 use crate::backup::export::output::Output;
 use crate::backup::export::pending::PendingFile;
 use crate::backup::progress::Progress;
 use crate::backup::progress::counted_actors;
-use crate::host::signals::Signals;
 use crate::node::admin::commands::reply::Format;
+use crate::node::admin::requests::backup::Key;
 use crate::node::admin::text::output::{print_result, warn};
 use crate::node::admin::text::table::{Column, joined};
 use crate::node::admin::text::units;
@@ -111,40 +113,75 @@ pub(super) fn verify_all(repository: &Repository) -> Result<(), String> {
     }
 }
 
-pub(super) async fn export(
-    repository: &Repository,
-    choice: &PointChoice,
-    file: &str,
-) -> Result<(), String> {
-    let (point, reader) = open(repository, choice)?;
-    if file == "-" {
-        let written = write_lines(&point, &reader, io::stdout());
-        return written.map_err(|reason| format!("the export is not whole: {reason}"));
-    }
-    let actors = counted_actors(point.manifest.actors);
-    let done = format!("exported {actors} of point {} to {file}", point.manifest.id);
-    let mut signals = Signals::new().map_err(|error| error.to_string())?;
-    // This future owns the temporary file, so that a signal removes the file.
-    let write_file = async {
-        let pending = PendingFile::new(file.into())?;
-        let writer = pending.writer()?;
-        run_blocking(move || write_lines(&point, &reader, writer)).await?;
-        pending.finish().map_err(|error| error.to_string())
-    };
-    let written = tokio::select! {
-        written = write_file => written,
-        signal = signals.any() => std::process::exit(signal.code()),
-    };
-    written.map_err(|reason| format!("{file} was not written: {reason}"))?;
-    print_result(&[done])
+/// The options of `backup export`.
+pub(super) struct ExportOptions {
+    pub(super) file: String,
+    pub(super) selection: Option<ActorSelection>,
+    pub(super) writes_rows: bool,
 }
 
-fn write_lines(point: &ChosenPoint, reader: &PointReader, to: impl Write) -> Result<(), String> {
-    let mut output = Output::new(to, None);
-    reader.read(&|_, _| true, &mut |actor| output.push(actor))?;
-    let is_incomplete = point.manifest.marks.contains(&PointMark::Incomplete);
-    let missing = BTreeSet::from_iter(is_incomplete.then(|| UNAVAILABLE.to_owned()));
-    output.finish(missing).map(drop)
+pub(super) async fn export(
+    repository: Repository,
+    choice: PointChoice,
+    options: ExportOptions,
+) -> Result<(), String> {
+    let (point, reader) = run_blocking(move || open(&repository, &choice)).await?;
+    let mut entries = reader.index().iter();
+    if options.selection.is_some() && !entries.any(|(key, entry)| options.selects(key, entry)) {
+        return Err(NO_SUCH_ACTOR.to_owned());
+    }
+    drop(entries);
+    let (file, id) = (options.file.clone(), point.manifest.id.clone());
+    let counts = if file == "-" {
+        let written = run_blocking(move || options.write(&point, &reader, io::stdout())).await;
+        written.map_err(|reason| format!("the export is not whole: {reason}"))?
+    } else {
+        // This future owns the temporary file, so that a signal removes the file.
+        let write_file = async {
+            let pending = PendingFile::new((&file).into())?;
+            let writer = pending.writer()?;
+            let counts = run_blocking(move || options.write(&point, &reader, writer)).await?;
+            pending.finish().map_err(|error| error.to_string())?;
+            Ok::<_, String>(counts)
+        };
+        let counts = write_file
+            .await
+            .map_err(|reason| format!("{file} was not written: {reason}"))?;
+        let actors = counted_actors(counts.actors);
+        print_result(&[format!("exported {actors} of point {id} to {file}")])?;
+        counts
+    };
+    match counts.gaps {
+        0 => Ok(()),
+        gaps => Err(format!(
+            "the export lacks rows or events in {gaps} places; see the warnings above"
+        )),
+    }
+}
+
+impl ExportOptions {
+    fn selects(&self, key: &Key, entry: &IndexEntry) -> bool {
+        let mut selection = self.selection.iter();
+        selection.all(|selection| selection.contains(key, Some(entry)))
+    }
+
+    fn write(
+        &self,
+        point: &ChosenPoint,
+        reader: &PointReader,
+        to: impl Write,
+    ) -> Result<ExportedRows, String> {
+        let select = |key: &Key, entry: &IndexEntry| self.selects(key, entry);
+        if self.writes_rows {
+            return rows::export(reader, &select, to);
+        }
+        let mut output = Output::new(to, None);
+        reader.read(&select, &mut |actor| output.push(actor))?;
+        let is_incomplete = point.manifest.marks.contains(&PointMark::Incomplete);
+        let missing = BTreeSet::from_iter(is_incomplete.then(|| UNAVAILABLE.to_owned()));
+        let actors = output.finish(missing)?.count;
+        Ok(ExportedRows { actors, gaps: 0 })
+    }
 }
 
 pub(super) fn open(

@@ -408,6 +408,11 @@ pub(crate) fn resume() -> Request {
     requests::send_request(&SendRequest::Resume)
 }
 
+/// The request to hold the work of an imported actor. Answers whether it has any.
+pub(crate) fn hold() -> Request {
+    requests::send_request(&SendRequest::Hold)
+}
+
 /// The request that carries one of a job.
 pub(crate) fn of_job(request: &JobRequest) -> Request {
     let mut payload = vec![JOB];

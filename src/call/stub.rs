@@ -5,13 +5,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream};
 use tokio::sync::watch;
 
 use super::feeds::Feeds;
 use super::meter::Meter;
 use super::method_meter::UnansweredCall;
 use super::tables::TableCache;
-use super::transport::{Calls, Changes, Commits, Confirmation, Executor, StartedCall};
+use super::transport::{
+    Calls, Changes, Commits, Confirmation, Executor, ScannedActor, StartedCall,
+};
 use super::unreadable::UnreadableItems;
 use super::version::Version;
 use crate::error::CallError;
@@ -58,6 +61,10 @@ impl Calls for StubTransport {
         _: Option<Duration>,
     ) -> Result<StartedCall, CallError> {
         (self.on_ask)(request)
+    }
+
+    fn scan(&self, _: &str) -> BoxStream<'static, Result<Vec<ScannedActor>, CallError>> {
+        Box::pin(stream::iter([Err(CallError::NotHosted)]))
     }
 
     fn passivate(&self, _: &Key) {}

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Either, select};
+use futures_util::stream::BoxStream;
 use tokio::sync::watch;
 
 use super::feeds::Feeds;
@@ -51,6 +52,10 @@ pub(crate) trait Calls {
     fn admit(&self, _kind: ActorKind) -> Option<PendingPermit> {
         None
     }
+
+    /// Scans the records of all types whose keys begin with `prefix`, except tombstones. The stream
+    /// ends after an error.
+    fn scan(&self, prefix: &str) -> BoxStream<'static, Result<Vec<ScannedActor>, CallError>>;
 
     /// Offers an actor for passivation, if it is active on this node.
     fn passivate(&self, actor: &Key);
@@ -181,6 +186,13 @@ impl dyn CallTransport + '_ {
         let outcome = asked.outcome().await?;
         self.on_disk(since, timeout).await.map(|()| outcome)
     }
+}
+
+/// A record that a scan has found.
+pub(crate) struct ScannedActor {
+    pub(crate) key: Key,
+    pub(crate) actor_type: String,
+    pub(crate) backup: Blob,
 }
 
 /// A call that was begun.

@@ -32,9 +32,10 @@ pub enum CallError {
         "suspended: no listing is complete until the offloaded actors have all their replicas again; calls work meanwhile; list again when 'wait_safe' has succeeded"
     )]
     Repairing,
-    /// The cluster is being [restored](crate::guide::recovery) from a backup. Not carried out.
+    /// The cluster, or this actor's table, is being [restored](crate::guide::recovery) from a
+    /// backup. Not carried out.
     #[error(
-        "suspended: the cluster is in restore mode; try again when the restore from a backup has ended; see 'alarm list'"
+        "suspended: the cluster is in restore mode, or this actor is still being restored; try again when that has ended; see 'alarm list'"
     )]
     Restoring,
     /// This node waits for others that are running, but have a different cookie. Not carried out.

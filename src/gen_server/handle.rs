@@ -15,6 +15,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::RequestKind;
 use crate::protocol::types::DurabilityMode;
 
+use super::deletion::Deletion;
 use super::raw_handle::{RawHandle, decode_reply};
 use super::retry::{RETRIES_MAX, Tries};
 use super::{GenServer, ReplyTo, state_for_client};
@@ -104,10 +105,12 @@ impl<G: GenServer> Server<G> {
     /// # }
     /// ```
     ///
+    /// A handler can [send](Deletion::send) the deletion instead, in order with its other sends.
+    ///
     /// # Errors
     /// See [`CallError`].
-    pub async fn delete(&self) -> Result<bool, CallError> {
-        self.raw.delete().await
+    pub fn delete(&self) -> Deletion<'_> {
+        Deletion::new(&self.raw)
     }
 
     /// Sends a fire-and-forget call, with at-most-once delivery. It may be lost if this node or the

@@ -29,6 +29,7 @@ use super::actor_type::{ActorType, HasClient};
 use super::handle::Server;
 use super::job_type::{AttemptFuture, AttemptStart, JobSpec, JobType};
 use super::retry::RETRIES_MAX;
+use super::tenant::{DeletedTenant, TenantError, TenantKeys, TenantScanner};
 use super::timeout::{TimedOut, within};
 use super::{BoxError, Context, GenServer, ReplyTo};
 
@@ -343,6 +344,39 @@ impl<G: GenServer> JobContext<G> {
         let mut actor = Server::new(&self.actor.raw.transport, key);
         actor.raw.is_of_job = true;
         actor.into()
+    }
+
+    /// Deletes all actors of a *tenant*: those whose key is `name`, or continues with `separator`,
+    /// in all types. So the tenant `acme` has `acme` and `acme:ann`, but not `acme2`. The job's own
+    /// actor stays. The handler of the job's last call can delete it, with [`Context::delete`].
+    ///
+    /// This returns when no such actor is left, and no send of the tenant could create one. Actors
+    /// that appear meanwhile are deleted too. First stop the tenant's clients, and the actors
+    /// outside it that call it, since a later call creates an actor anew. After an interruption,
+    /// the next attempt deletes the rest.
+    ///
+    /// ```
+    /// # use statekeeper::{BoxError, GenServer, JobContext};
+    /// # async fn purge<Tenant: GenServer>(cx: &JobContext<Tenant>) -> Result<(), BoxError> {
+    /// cx.delete_tenant(cx.key(), ':').await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`TenantError`]. A temporary error is first retried for a minute.
+    #[doc(alias = "delete_prefix")]
+    pub async fn delete_tenant(
+        &self,
+        name: &str,
+        separator: char,
+    ) -> Result<DeletedTenant, TenantError> {
+        let scanner = TenantScanner {
+            transport: &*self.actor.raw.transport,
+            tenant: &TenantKeys::new(name, separator)?,
+            spared: Some(&self.key),
+        };
+        Box::pin(scanner.delete()).await
     }
 
     /// Sleeps, in virtual time in a [simulation](crate::testing::Simulation).

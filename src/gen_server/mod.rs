@@ -7,6 +7,7 @@
 //! | `raw_handle.rs` | the type-erased part of a handle, which builds and sends requests |
 //! | `actor_type.rs` | the registration of an actor type, and the handle that it has |
 //! | `request.rs` | the request that a client's method returns, and the ways to deliver it |
+//! | `deletion.rs`, `tenant.rs` | the deletion of one actor, and of all actors of a tenant |
 //! | `retry.rs` | the retries of a call, with backoff |
 //! | `follow.rs` | subscriptions to an actor's changes |
 //! | `filter.rs` | which calls clients outside the cluster may make |
@@ -21,6 +22,7 @@
 //! | `timer.rs` | how a handler sets and cancels timers |
 
 pub(crate) mod actor_type;
+pub(crate) mod deletion;
 mod filter;
 mod follow;
 pub(crate) mod handle;
@@ -36,6 +38,7 @@ pub(crate) mod send;
 pub(crate) mod send_result;
 pub(crate) mod signatures;
 pub(crate) mod table;
+pub(crate) mod tenant;
 pub(crate) mod timeout;
 pub(crate) mod timer;
 pub(crate) mod value_types;

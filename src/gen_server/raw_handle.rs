@@ -22,6 +22,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::dedup::{GAPS_MIN, IdOrigin};
 use crate::protocol::engine::{Request, RequestKind};
 use crate::protocol::jobs::{AttemptId, JobRequest};
+use crate::protocol::sends::SendOptions;
 use crate::protocol::shard::Cast;
 use crate::protocol::types::{ActorKind, DurabilityMode, Key, KeyRef, RequestId};
 use crate::round_trip;
@@ -34,7 +35,7 @@ use super::{GenServer, type_spec};
 /// A [`Server`](crate::Server) whose actor type is erased.
 #[derive(Clone)]
 pub(crate) struct RawHandle {
-    spec: &'static TypeSpec,
+    pub(super) spec: &'static TypeSpec,
     actor_kind: ActorKind,
     is_on_disk: bool,
     pub(super) transport: Arc<dyn CallTransport>,
@@ -158,6 +159,15 @@ impl RawHandle {
     #[inline]
     pub(super) fn id(&self) -> Option<RequestId> {
         self.once.as_ref().map(|once| once.id)
+    }
+
+    /// The id and the caller, as a send stores them.
+    pub(super) fn send_options(&self) -> SendOptions {
+        SendOptions {
+            id: self.id(),
+            caller: self.caller.as_deref().map(Into::into),
+            deletes: false,
+        }
     }
 
     /// A handle to the same actor, without ids: a read with an id would create a new version, or

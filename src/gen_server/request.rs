@@ -242,10 +242,7 @@ impl<G: GenServer, F, const IS_READ: bool> ActorRequest<G, F, IS_READ> {
 
     fn send_options(&self) -> Result<SendOptions, CallError> {
         self.check(RequestOptions::UNAWAITED, "a send")?;
-        Ok(SendOptions {
-            id: self.actor.raw.id(),
-            caller: self.actor.raw.caller.as_deref().map(Into::into),
-        })
+        Ok(self.actor.raw.send_options())
     }
 
     fn through(self, option: RequestOptions, change: impl FnOnce(Server<G>) -> Server<G>) -> Self {

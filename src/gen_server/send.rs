@@ -75,7 +75,7 @@ impl<G: GenServer> Context<G> {
     /// The key is invalid, or the call cannot be serialized and read back, or exceeds 512 KiB.
     #[doc(alias = "outbox", alias = "exactly once")]
     pub fn send<H: GenServer>(&self, key: &str, call: H::Call) -> Result<Sent<'_, G>, CallError> {
-        Ok(self.push_send(self.queued::<H>(key, &call)?))
+        Ok(self.push_send(self.queued(H::NAME, key, &call)?))
     }
 
     /// Like [`send`](Self::send), and gives this actor the outcome, exactly once: the receiver's
@@ -139,25 +139,30 @@ impl<G: GenServer> Context<G> {
         call: &H::Call,
         on_result: &G::Call,
     ) -> Result<Sent<'_, G>, CallError> {
-        let mut send = self.queued::<H>(key, call)?;
+        let mut send = self.queued(H::NAME, key, call)?;
         let on_result = self.serialized(on_result, send.call.len() + RESULT_BYTES_MAX)?;
         send.result_at = Some(placeholder_in(&on_result).map_err(CallError::Codec)?);
         send.or_else = Some(on_result);
         Ok(self.push_send(send))
     }
 
-    fn push_send(&self, send: QueuedSend) -> Sent<'_, G> {
+    pub(super) fn push_send(&self, send: QueuedSend) -> Sent<'_, G> {
         let mut sends = lock(&self.sends);
         let index = sends.len();
         sends.push(send);
         Sent { cx: self, index }
     }
 
-    fn queued<H: GenServer>(&self, key: &str, call: &H::Call) -> Result<QueuedSend, CallError> {
+    pub(super) fn queued<C: Serialize + DeserializeOwned>(
+        &self,
+        actor_type: &'static str,
+        key: &str,
+        call: &C,
+    ) -> Result<QueuedSend, CallError> {
         Key::check(key).map_err(CallError::Key)?;
-        record_receiver_type(H::NAME);
+        record_receiver_type(actor_type);
         Ok(QueuedSend {
-            to: Key::new(ActorKind::of(H::NAME), key),
+            to: Key::new(ActorKind::of(actor_type), key),
             number: 0,
             made_ms: self.time.now_ms,
             epoch: Epoch(self.version.generation),

@@ -7,7 +7,7 @@ use std::time::UNIX_EPOCH;
 
 use crate::http_stats::CloseReason;
 use crate::inspect::{MethodFigures, MethodStats};
-use crate::{AlarmKind, CallCounts, Node, Vitals};
+use crate::{AlarmKind, CallCounts, Node, RepositoryInfo, Vitals};
 use axum::Router;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -84,6 +84,7 @@ impl Collector for NodeCollector {
                 .encode_gauge(&1_i64)?;
         }
         gauges(&vitals, &mut to)?;
+        restore_points(&vitals.repositories, &mut to)?;
         capacity(&vitals, &mut to)?;
         counters(&vitals, &mut to)?;
         let help = "The latency of reads of offloaded copies.";
@@ -181,11 +182,6 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             "disk_behind_seconds",
             "The lag of the disk: it has all changes older than this.",
             seconds(it.disk_behind_ms),
-        ),
-        (
-            "restore_point_age_seconds",
-            "The age of the cluster's latest restore point without a mark.",
-            seconds(it.restore_point_age_ms),
         ),
         (
             "disk_sync_seconds",
@@ -388,6 +384,23 @@ fn counters(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     ] {
         let mut counter = to.encode_descriptor(name, help, None, MetricType::Counter)?;
         counter.encode_counter::<NoLabelSet, _, u64>(&count, None)?;
+    }
+    Ok(())
+}
+
+fn restore_points(repositories: &[RepositoryInfo], to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    let help = "The age of the latest restore point without a mark, in each repository.";
+    let mut ages =
+        to.encode_descriptor("restore_point_age_seconds", help, None, MetricType::Gauge)?;
+    for repository in repositories {
+        if let Some(age_ms) = repository.restore_point_age_ms {
+            let labels = [
+                ("repository", &*repository.location),
+                ("id", &repository.id),
+            ];
+            ages.encode_family(&labels)?
+                .encode_gauge(&(age_ms as f64 / 1e3))?;
+        }
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::info::ClusterDurability;
 use crate::protocol::types::NodeName;
-use crate::vitals::{Alarm, StoppedMember};
+use crate::vitals::{Alarm, RepositoryInfo, StoppedMember};
 
 use super::listing::{OnNode, UnansweredNode};
 use super::problems::ClusterProblem;
@@ -27,8 +27,11 @@ pub struct ClusterStatus {
     pub durability: ClusterDurability,
     /// The nodes that have stopped or stepped out.
     pub stopped: Vec<StoppedMember>,
-    /// The age of the latest restore point without a mark, if one was reported.
+    /// The highest age among the `repositories`. None if none has a point.
     pub restore_point_age_ms: Option<u64>,
+    /// The repositories that the asked node knows.
+    #[serde(default)]
+    pub repositories: Vec<RepositoryInfo>,
     /// The members, and the missing and the stopped nodes, sorted by name.
     pub nodes: Vec<NodeSummary>,
     /// The alarms of all nodes, the most severe first.

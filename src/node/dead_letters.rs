@@ -19,7 +19,7 @@ use crate::runtime::shared::Shared;
 use crate::saved::name_of;
 
 use super::Node;
-use super::names::scan;
+use crate::runtime::client::scan::scan;
 
 /// How many actors retry or discard their dead letters at a time.
 const ASKED_MAX: usize = 64;

@@ -5,10 +5,10 @@ use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 
 use super::Node;
-use super::names::scan;
 use crate::error::CallError;
 use crate::protocol::engine::{ListedBackup, Request, Selection};
 use crate::protocol::types::{ActorKind, Key, KeyRef};
+use crate::runtime::client::scan::scan;
 
 /// So many actors are asked at once.
 pub(super) const ASKED_MAX: usize = 1_000;

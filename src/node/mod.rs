@@ -24,6 +24,7 @@
 #[doc(alias = "admin socket", alias = "remote shell")]
 pub mod admin;
 mod alarms;
+mod backup_file;
 pub(crate) mod builder;
 mod dead_letters;
 mod disks;
@@ -40,6 +41,7 @@ mod start;
 mod stop_schedule;
 mod store;
 mod tables;
+mod tenants;
 mod top;
 pub(crate) mod unreadable;
 mod upgrades;

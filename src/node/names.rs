@@ -12,9 +12,9 @@ use crate::error::CallError;
 use crate::gen_server::GenServer;
 use crate::gen_server::actor_type::ActorType;
 use crate::log::{HASH_DIGITS, HASH_PREFIX, key_hash};
-use crate::protocol::SHARDS;
 use crate::protocol::engine::{Page, Selection};
 use crate::protocol::types::{ActorKind, Key};
+use crate::runtime::client::scan::scan;
 use crate::runtime::shared::Shared;
 use crate::saved::kind_of;
 
@@ -174,43 +174,6 @@ impl fmt::Debug for Names {
         f.debug_struct("Names")
             .field("prefix", &self.prefix)
             .finish_non_exhaustive()
-    }
-}
-
-/// Requests each hash range of each shard, one after the other. If a page was incomplete, the
-/// stream ends with an error.
-pub(super) fn scan(
-    shared: &Arc<Shared>,
-    kind: ActorKind,
-    selection: Selection,
-) -> BoxStream<'static, Result<Page, CallError>> {
-    let shared = Arc::clone(shared);
-    let ranges = stream::try_unfold((0, 0, false), move |(shard, from, is_incomplete)| {
-        let (shared, selection) = (Arc::clone(&shared), selection.clone());
-        async move {
-            if shard == SHARDS {
-                return match is_incomplete {
-                    true => Err(CallError::PossibleLoss(
-                        shared.members.info().missing_nodes(),
-                    )),
-                    false => Ok(None),
-                };
-            }
-            let page = shared.keys(shard, kind, from, selection).await?;
-            let (shard, from) = next_range(shard, page.to);
-            let next = (shard, from, is_incomplete || page.is_incomplete);
-            Ok(Some((page, next)))
-        }
-    });
-    ranges.boxed()
-}
-
-/// The shard and the lowest hash of the range after the one that ends before `to`. After the last
-/// range, the shard is [`SHARDS`].
-pub(super) fn next_range(shard: usize, to: u64) -> (usize, u64) {
-    match to {
-        u64::MAX => (shard + 1, 0),
-        to => (shard, to),
     }
 }
 

@@ -14,7 +14,7 @@ use crate::protocol::types::{ActorKind, Key};
 
 use super::Node;
 use super::each_actor::NotDone;
-use super::names::scan;
+use crate::runtime::client::scan::scan;
 
 /// The tables of so many actors are rewritten at once.
 const ACTORS_AT_ONCE: usize = 16;

@@ -12,7 +12,7 @@ use crate::protocol::engine::Holdings;
 use crate::runtime::disk_writer::DiskWriter;
 use crate::util::clock;
 use crate::util::sync::lock;
-use crate::vitals::{Alarm, Vitals};
+use crate::vitals::{Alarm, RepositoryInfo, Vitals};
 
 use super::Node;
 use super::alarms::lag;
@@ -35,7 +35,8 @@ impl Node {
         let report = sends::report(shared, 1);
         let (jobs, job_counts) = (jobs::summary(shared), &shared.jobs().counts);
         let sync_latency = shared.disk.writer().map(DiskWriter::sync_latency);
-        let restore_point = lock(&stats.restore_point).latest(shared.lease.now());
+        let repositories = lock(&stats.backup_status).repositories(shared.lease.now());
+        let repositories: Vec<_> = repositories.iter().map(RepositoryInfo::new).collect();
         let ledger = memory.ledger();
         let (usage, offload) = (ledger.own(), shared.offload_counts());
         Vitals {
@@ -104,7 +105,11 @@ impl Node {
             work_behind_ms: lag::behind_ms(shared),
             missing_members: self.missing_members(),
             disk_sync_ms: sync_latency.map(clock::ms_of),
-            restore_point_age_ms: restore_point.map(|point| point.age_ms),
+            restore_point_age_ms: repositories
+                .iter()
+                .filter_map(|repository| repository.restore_point_age_ms)
+                .max(),
+            repositories,
             loads: shared
                 .disk
                 .writer()

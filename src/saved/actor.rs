@@ -205,11 +205,12 @@ impl SavedContent {
         send_state.is_some_and(|send_state| send_state.is_deleted)
     }
 
-    /// Whether it has what release 0.2.19 does not know: dead letters, the result of a job, or a
-    /// job that waits for another of its name.
+    /// Whether it has what release 0.2.19 does not know: dead letters, a deletion that was sent,
+    /// the result of a job, or a job that waits for another of its name.
     pub fn has_failed_work(&self) -> bool {
         let names: BTreeSet<_> = self.jobs.iter().map(|job| &job.name).collect();
         !self.dead_letters.is_empty()
+            || self.sends().iter().any(SavedSend::deletes)
             || self.jobs.iter().any(|job| job.result.is_some())
             || names.len() < self.jobs.len()
     }
@@ -237,6 +238,11 @@ impl SavedContent {
     pub fn has_timers(&self) -> bool {
         let expires = |it: &SavedHistory| it.retention.expires();
         !self.timers.is_empty() || self.history.as_deref().is_some_and(expires)
+    }
+
+    /// Its sends under way.
+    pub fn sends(&self) -> &[SavedSend] {
+        self.send_state.as_ref().map_or(&[], |state| &state.sends)
     }
 
     /// Its history, and the journals of its tables.

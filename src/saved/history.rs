@@ -61,22 +61,13 @@ pub struct SavedEvent {
 
 impl SavedHistory {
     pub(crate) fn of(history: &StoredHistory, actor: &Key) -> Result<Self, String> {
-        let event = |it: StoredEvent| {
-            let (version, value) = encoding::split_state(&it.data)?;
-            Ok(SavedEvent {
-                position: it.position,
-                time_ms: it.time_ms,
-                version,
-                value: it.data.slice(value),
-            })
-        };
         let events = history.recent.iter().flat_map(HistoryPage::events);
         let segments = history.segments.chunk_by(|a, b| a.id == b.id);
         Ok(Self {
             floor: history.floor,
             retention: history.retention,
             segments: segments.map(|it| SavedSegment::of(it, actor)).collect(),
-            events: events.map(event).collect::<Result<_, String>>()?,
+            events: events.map(SavedEvent::of).collect::<Result<_, String>>()?,
         })
     }
 
@@ -126,15 +117,20 @@ impl SavedHistory {
         Ok(history)
     }
 
-    /// The keys of the archived pages.
-    pub fn pages(&self) -> impl Iterator<Item = Key> {
+    /// The segment and the index of each archived page.
+    pub(crate) fn page_ids(&self) -> impl Iterator<Item = (SegmentId, u64)> {
         self.segments.iter().flat_map(|segment| {
             let id = SegmentId {
                 nonce: u64::from_str_radix(&segment.id, 16).unwrap_or_default(),
                 is_on_disk: segment.on_disk,
             };
-            (segment.first_page..=segment.last.page()).map(move |index| id.key(index))
+            (segment.first_page..=segment.last.page()).map(move |index| (id, index))
         })
+    }
+
+    /// The keys of the archived pages.
+    pub fn pages(&self) -> impl Iterator<Item = Key> {
+        self.page_ids().map(|(segment, index)| segment.key(index))
     }
 
     /// The approximate size in bytes.
@@ -191,6 +187,16 @@ impl SavedSegment {
 }
 
 impl SavedEvent {
+    pub(crate) fn of(event: StoredEvent) -> Result<Self, String> {
+        let (version, value) = encoding::split_state(&event.data)?;
+        Ok(Self {
+            position: event.position,
+            time_ms: event.time_ms,
+            version,
+            value: event.data.slice(value),
+        })
+    }
+
     fn stored(&self) -> Result<StoredEvent, String> {
         let data =
             encoding::join_state(self.version, &self.value).map_err(|error| error.reason())?;

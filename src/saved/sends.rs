@@ -163,6 +163,11 @@ impl SavedSendState {
 }
 
 impl SavedSend {
+    /// Whether the receiver is deleted, in place of handling the call.
+    pub(crate) fn deletes(&self) -> bool {
+        self.options.as_ref().is_some_and(|options| options.deletes)
+    }
+
     /// Its call, and its `or_else` call if it has one.
     pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut Blob> {
         [&mut self.call].into_iter().chain(&mut self.or_else)

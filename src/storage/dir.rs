@@ -60,7 +60,7 @@ pub(super) fn private_file() -> OpenOptions {
 }
 
 /// Fsyncs a directory, which makes the names in it durable.
-pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
+pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     match File::open(dir)?.sync_all() {
         // Some file systems cannot fsync a directory, and return EINVAL. PostgreSQL ignores that,
         // too.

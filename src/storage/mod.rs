@@ -56,6 +56,8 @@ mod values;
 
 pub(crate) use batch::{StoreEntry, WriteBatch};
 pub(crate) use dir::delete_durably;
+#[cfg(feature = "app")]
+pub(crate) use dir::sync_dir;
 pub(crate) use error::Error;
 pub(crate) use layout::{delete_store, old_stores, set_aside_stores};
 pub(crate) use limit::Limit;

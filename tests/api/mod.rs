@@ -30,4 +30,5 @@ mod simulated;
 mod slow_handlers;
 mod stop_check;
 mod tables;
+mod tenants;
 mod upgrades;

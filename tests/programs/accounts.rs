@@ -69,6 +69,8 @@ enum Order {
     StartJob,
     /// Adds so many rows of 1,000 bytes to a table, and replies with the number of its rows.
     AddRows(u32),
+    /// Overwrites the row with this key, or removes it.
+    SetRow(u32, Option<String>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -147,6 +149,8 @@ impl<const IS_HOSTED: bool> GenServer for Account<IS_HOSTED> {
                 cx.timer("deposit").after(delay, Call::Credit(1))?;
             }
             Order::StartJob => _ = cx.job("audit").start(Audit::<IS_HOSTED>)?,
+            Order::SetRow(key, Some(row)) => cx.table(RECEIPTS).await?.insert(key, &row)?,
+            Order::SetRow(key, None) => _ = cx.table(RECEIPTS).await?.remove(&key)?,
             Order::AddRows(count) => {
                 let mut receipts = cx.table(RECEIPTS).await?;
                 for _ in 0..count {

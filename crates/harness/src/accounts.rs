@@ -15,7 +15,7 @@ use crate::node::Spec;
 use crate::process::KillOnDrop;
 use crate::rng::Rng;
 use crate::sandbox::{Ended, Sandbox, run};
-use crate::{WAIT_TIMEOUT, lock, programs, wait_for};
+use crate::{WAIT_TIMEOUT, lock, programs, wait_for, wait_until};
 
 /// How many clients make the load, and how long each waits between its rounds.
 const CLIENTS: u64 = 3;
@@ -141,6 +141,30 @@ impl Accounts {
         let list = self.output(&format!("backup list {repository} --json"));
         let list: Value = serde_json::from_str(&list).expect("JSON");
         elements(&list["items"]).to_vec()
+    }
+
+    /// The option that lets the first point of a repository replace the actors of another cluster.
+    #[track_caller]
+    pub fn naming_cluster(&self, repository: &str) -> String {
+        let points = self.points(repository);
+        format!(
+            "--from-cluster {}",
+            points[0]["cluster"].as_str().expect("an id")
+        )
+    }
+
+    /// Waits until the cluster has an alarm of this kind with that text.
+    #[track_caller]
+    pub fn wait_for_alarm(&self, kind: &str, text: &str) {
+        wait_until(&format!("the alarm {kind} says '{text}'"), || {
+            let alarms = self.output("alarm list --json");
+            let alarms: Value = serde_json::from_str(&alarms).expect("JSON");
+            let has_text =
+                |alarm: &Value| alarm["text"].as_str().is_some_and(|all| all.contains(text));
+            elements(&alarms["items"])
+                .iter()
+                .any(|alarm| alarm["kind"] == kind && has_text(alarm))
+        });
     }
 
     /// The actors of one of these items.

@@ -88,10 +88,7 @@ fn handle_methods(block: &Block) -> TokenStream {
         result(quote!(::core::option::Option<#state>)),
         result(quote!(())),
     );
-    let (deleted, timers) = (
-        result(quote!(bool)),
-        result(quote!(::std::vec::Vec<::statekeeper::TimerInfo>)),
-    );
+    let timers = result(quote!(::std::vec::Vec<::statekeeper::TimerInfo>));
     let flatten = block
         .missing
         .is_some()
@@ -122,7 +119,7 @@ fn handle_methods(block: &Block) -> TokenStream {
             /// Reads the latest committed state.
             pub async fn committed_state(&self) -> #read { self.0.committed_state().await #flatten }
             /// Deletes the actor.
-            pub async fn delete(&self) -> #deleted { self.0.delete().await }
+            pub fn delete(&self) -> ::statekeeper::Deletion<'_> { self.0.delete() }
             /// Lists the actor's timers.
             pub async fn timers(&self) -> #timers { self.0.timers().await }
             /// Waits for a later version.

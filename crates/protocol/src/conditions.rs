@@ -156,6 +156,11 @@ impl ClusterConditions {
         self.has_level(3)
     }
 
+    /// Whether all members can hold restored work, and carry out a deletion that was sent.
+    pub fn knows_holds_and_deletions(&self) -> bool {
+        self.has_level(3)
+    }
+
     /// The current epoch for an actor whose owner has the generation `gen_`. Its shard may have
     /// installed a view before these conditions.
     pub fn epoch_of(&self, gen_: Epoch) -> Epoch {

@@ -258,6 +258,8 @@ defects! {
     TimerKept,
     /// An imported actor fires a timer before its import has succeeded.
     PausedTimerFires,
+    /// An actor whose work is held delivers its sends to other actors.
+    HeldSendDelivered,
     /// A shard admits a call in restore mode.
     CallInRestoreMode,
     /// A pending request is retransmitted after restore mode has begun.

@@ -300,7 +300,8 @@
 //! - **Export pause** (`sends/pause.rs`). All couriers stand still while any member exports, so an
 //!   export has the cause of each send that has taken effect in it.
 //! - **Import pause** (`shard/import_pause.rs`). The timers, sends and jobs of an imported actor
-//!   wait until all lines of the import are durable.
+//!   wait until all lines of the import are durable. After a restore into another cluster, they
+//!   wait for an operator.
 //! - **Jobs** (`jobs.rs`). A job is stored with the change that starts it. Each attempt is backed
 //!   up before it runs, and only the latest may call the actor or end the job. A poison job
 //!   fails. A result is stored before it is delivered, and a job of the same name waits for it.

@@ -1,5 +1,5 @@
 //! The load that a member reports in each ping, for admission control, rebalancing, exports,
-//! imports and alarms. No membership rule reads it.
+//! imports, backups and alarms. No membership rule reads it.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -28,12 +28,15 @@ pub struct NodeLoad {
     /// The members that its cluster has lost. None if it knows of no loss.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lost: Option<LostMembers>,
-    /// The latest restore point that it knows.
+    /// Only release 0.2.19 sets this, and reads it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restore_point: Option<RestorePointAge>,
     /// Whether it could not take over the copies of another member, or is about to stop.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lacks_capacity: bool,
+    /// The backups of its cluster. None if no command has reported any.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backups: Option<BackupStatus>,
 }
 
 /// The age of a cluster's latest restore point.
@@ -45,6 +48,74 @@ pub struct RestorePointAge {
     pub revision: u64,
     /// The age when the ping was sent.
     pub age_ms: u64,
+}
+
+/// The reports of the `backup` commands about one cluster.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct BackupStatus {
+    /// The id of the cluster in a backup.
+    pub cluster: ClusterId,
+    /// Its repositories, including the forgotten ones.
+    pub repositories: Vec<RepositoryStatus>,
+    /// The result of its restores.
+    pub restored: RestoredData,
+}
+
+/// The latest report about one repository.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct RepositoryStatus {
+    /// The report.
+    pub report: RepositoryReport,
+    /// Counts the reports. The greatest is in force.
+    pub revision: u64,
+    /// The age of the report.
+    pub age_ms: u64,
+    /// The age that the latest point without a mark had at that report.
+    pub point_age_ms: Option<u64>,
+    /// Whether an operator has forgotten the repository, or another one has replaced it.
+    pub is_forgotten: bool,
+}
+
+/// A command's description of its repository. The id and the location identify it together, since
+/// a copy has the same id, and a directory of another machine may have the same path.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct RepositoryReport {
+    /// The id of the repository. 0 until it has had a point of this cluster.
+    pub id: u64,
+    /// Its name on the command line, without credentials.
+    pub location: String,
+    /// A hash of the whole name and of the command's machine.
+    pub place: u64,
+    /// Whether the command keeps running, and so keeps reporting.
+    pub is_service: bool,
+    /// Why the repository gets no usable point.
+    pub problem: Option<RepositoryProblem>,
+}
+
+/// The reason why a repository gets no usable point.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub enum RepositoryProblem {
+    /// It had points of this cluster, and no longer has them.
+    Gone,
+    /// It has only the points of another cluster.
+    OtherCluster,
+    /// Several attempts in a row have failed.
+    Failing,
+    /// Its latest point may lack data.
+    Marked,
+}
+
+/// The origin of a cluster's restored actors. Of two reports, the greater one is in force.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
+pub struct RestoredData {
+    /// Counts the changes of this report.
+    pub revision: u64,
+    /// The latest other cluster whose point was restored as a whole. 0 if there is none.
+    pub from_cluster: u64,
+    /// Whether a restore has held timers, sends or jobs, and nobody has resumed them.
+    pub has_held_work: bool,
 }
 
 /// The former members that the cluster lacks. Of two reports, the greater one is in force.
@@ -123,6 +194,13 @@ pub struct JobLoad {
     pub max: u32,
     /// How many there are of each type that has a limit, with those that wait.
     pub of_types: Vec<(JobTypeId, u32)>,
+}
+
+impl RepositoryStatus {
+    /// The age of the latest point without a mark.
+    pub fn present_point_age_ms(&self) -> Option<u64> {
+        Some(self.point_age_ms?.saturating_add(self.age_ms))
+    }
 }
 
 impl JobLoad {

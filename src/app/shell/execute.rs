@@ -1,12 +1,13 @@
-//! Executes one line of a shell. The node runs its command, unless that ends the shell or needs a
-//! file of the shell.
+//! Executes one line of a shell. The node runs its command, unless that ends the shell, needs a
+//! file of the shell, or has a very large result.
 
 use tokio::sync::RwLock;
 
-use crate::backup::files;
+use crate::backup::{files, rows};
 use crate::host::signals::Signals;
 use crate::node::admin::Answer;
 use crate::node::admin::commands::Command;
+use crate::node::admin::commands::actor::ActorCommand;
 use crate::node::admin::commands::cluster::ClusterCommand;
 use crate::node::admin::commands::node::NodeCommand;
 use crate::node::admin::commands::reply::{CommandReply, CommandResult};
@@ -116,6 +117,9 @@ pub(super) async fn run(
         }
         (Ok(CommandReply::ForShell), Some(Command::Cluster(ClusterCommand::Import(arguments)))) => {
             files::import(target, &arguments, source == LineSource::AsArgument).await
+        }
+        (Ok(CommandReply::ForShell), Some(Command::Actor(ActorCommand::Rows(arguments)))) => {
+            rows::list(target, &arguments, source == LineSource::ByPerson).await
         }
         // The node logs this warning, and its own shell shares standard error with that log.
         (Ok(CommandReply::Safe(Some(warning))), _) if matches!(target, ShellTarget::Remote(_)) => {

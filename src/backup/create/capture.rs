@@ -12,7 +12,7 @@
 use std::array;
 use std::cell::Cell;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use crate::node::admin::requests::backup::{ClusterDescription, SHARDS, shard_of_hash};
 use futures_util::future::try_join_all;
@@ -24,8 +24,10 @@ use super::pause::CapturePause;
 use super::shard::{CaptureSink, ShardCapture};
 use crate::backup::client::BackupClient;
 use crate::backup::progress::Progress;
-use crate::backup::repository::{FinishedPoint, PointDraft};
+use crate::backup::repository::{FinishedPoint, PointDraft, RepositoryWriter};
 use crate::util::blocking::run_blocking;
+use crate::util::clock::now_ms;
+use crate::util::sync::lock;
 
 /// The pause begins after a round that is this short, or that differs from the previous one by less
 /// than a fifth, and at the latest after so many rounds.
@@ -61,7 +63,9 @@ impl<'a> PointCapture<'a> {
             ..ShardCapture::default()
         });
         let outdated = match draft.previous() {
-            Some(previous) if previous.lost_at != cluster.lost_at => draft.hashes(),
+            Some(previous) if previous.lost_at != cluster.lost_at || !previous.lists_pages => {
+                draft.hashes()
+            }
             _ => draft.stale_hashes(),
         };
         for hash in outdated {
@@ -114,14 +118,23 @@ impl<'a> PointCapture<'a> {
     }
 
     /// Uploads the last lines and the point manifest, after [`Self::run`] has succeeded.
-    pub(super) async fn finish(self) -> Result<FinishedPoint, String> {
+    pub(super) async fn finish(
+        self,
+        writer: Arc<std::sync::Mutex<RepositoryWriter>>,
+    ) -> Result<FinishedPoint, String> {
         let has_gaps =
             |shard: &ShardCapture| shard.is_listing_incomplete || !shard.unavailable.is_empty();
         let is_incomplete = self.shards.iter().any(has_gaps);
         let sink = Arc::into_inner(self.sink).expect("all uploads have ended");
         let draft = sink.into_inner().draft;
         run_blocking(move || {
-            draft.finish(&self.cluster, self.time_ms, self.pause_ms, is_incomplete)
+            draft.finish(
+                &mut lock(&writer),
+                &self.cluster,
+                self.time_ms,
+                self.pause_ms,
+                is_incomplete,
+            )
         })
         .await
     }
@@ -195,9 +208,4 @@ impl<'a> PointCapture<'a> {
         self.cluster = cluster;
         Ok(())
     }
-}
-
-/// The time in milliseconds since 1970.
-pub(super) fn now_ms() -> u64 {
-    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }

@@ -40,7 +40,11 @@ impl PendingFile {
 
     pub(crate) fn finish(self) -> io::Result<()> {
         self.file.as_file().sync_all()?;
-        self.file.persist_noclobber(&self.target)?;
+        // A rename that refuses to replace would need hard links on most mounts of buckets.
+        if self.target.symlink_metadata().is_ok() {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        self.file.persist(&self.target)?;
         // Some file systems cannot fsync a directory. The file is complete there, too.
         let _ = File::open(parent_dir(&self.target)).and_then(|parent_dir| parent_dir.sync_all());
         Ok(())

@@ -38,6 +38,9 @@ pub(super) struct ExportSend {
     id: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     caller: Option<String>,
+    /// Whether the receiver is deleted, in place of handling the call.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    deletes: bool,
 }
 
 /// It wraps the call, since null is a valid call.
@@ -77,7 +80,11 @@ pub(super) struct ExportStream(pub(super) u64);
 
 impl ExportSend {
     pub(super) fn of(send: SavedSend) -> Result<Self, String> {
-        let SendOptions { id, caller } = *send.options.unwrap_or_default();
+        let SendOptions {
+            id,
+            caller,
+            deletes,
+        } = *send.options.unwrap_or_default();
         let or_else = send.or_else.map(|call| json::of_packed(&call));
         Ok(Self {
             actor_type: send.actor_type,
@@ -92,6 +99,7 @@ impl ExportSend {
             ignores_failure: send.ignores_failure,
             id: id.map(|RequestId(id)| format!("{id:032x}")),
             caller: caller.map(Into::into),
+            deletes,
         })
     }
 
@@ -104,6 +112,7 @@ impl ExportSend {
                 .map_err(|_| "the id of a send must have 32 hexadecimal digits")?
                 .map(RequestId),
             caller: self.caller.map(Into::into),
+            deletes: self.deletes,
         };
         Ok(SavedSend {
             actor_type: self.actor_type,

@@ -113,11 +113,14 @@ async fn send_batch(
     Ok(later)
 }
 
-/// Resumes these actors, and removes each one for which that is done.
-pub(super) async fn resume_all(
+/// Ends the import of these actors with such requests, and removes each one for which that is done.
+/// Returns how many have the outcome [`Imported::Existed`].
+pub(super) async fn end_all(
     client: &mut TransferClient<'_>,
     paused: &mut Vec<(String, String)>,
-) -> Result<(), String> {
+    request: fn(Vec<(String, String)>) -> TransferRequest,
+) -> Result<u64, String> {
+    let mut existed = 0;
     while !paused.is_empty() {
         let mut bytes = 0;
         let batch = paused
@@ -130,12 +133,13 @@ pub(super) async fn resume_all(
             });
         let start = paused.len() - batch.count();
         let actors = paused[start..].to_vec();
-        let outcomes = match client.send(&TransferRequest::Resume { actors }).await? {
+        let outcomes = match client.send(&request(actors)).await? {
             TransferReply::Imported(outcomes) if start + outcomes.len() == paused.len() => outcomes,
             _ => return Err(unexpected()),
         };
         let mut later = None;
         for (actor, outcome) in paused.split_off(start).into_iter().zip(outcomes) {
+            existed += u64::from(outcome == Imported::Existed);
             match outcome {
                 Imported::New | Imported::Existed | Imported::Unreadable { .. } => {
                     client.record_progress();
@@ -151,5 +155,5 @@ pub(super) async fn resume_all(
             client.pause(reason).await?;
         }
     }
-    Ok(())
+    Ok(existed)
 }

@@ -4,10 +4,10 @@ use std::collections::HashSet;
 
 use crate::Version;
 use crate::node::admin::requests::transfer::TransferRequest;
-use crate::saved::Saved;
+use crate::saved::{PAGE_TYPES, Saved};
 use tokio::task::{JoinError, JoinSet};
 
-use super::batch::{ImportBatch, import_batch, resume_all, sync};
+use super::batch::{ImportBatch, end_all, import_batch, sync};
 use super::reader::BATCH_BYTES;
 use super::tally::ImportTally;
 use crate::backup::client::TransferClient;
@@ -35,7 +35,8 @@ pub(crate) struct ImportOptions {
     pub(crate) restore_epoch: Option<u64>,
 }
 
-/// One import. Its steps are `begin`, `push` for each batch, `drain`, `sync` and `resume`.
+/// One import. Its steps are `begin`, `push` for each batch, `drain`, `sync`, and `resume` or
+/// `hold`.
 pub(crate) struct Importer<'a> {
     target: &'a ShellTarget,
     client: TransferClient<'a>,
@@ -147,9 +148,25 @@ impl<'a> Importer<'a> {
     }
 
     pub(crate) async fn resume(&mut self) -> Result<(), String> {
-        resume_all(&mut self.client, &mut self.tally.to_resume).await?;
+        let request = |actors| TransferRequest::Resume { actors };
+        end_all(&mut self.client, &mut self.tally.to_resume, request).await?;
         self.tally.has_paused = false;
         Ok(())
+    }
+
+    /// Like [`resume`](Self::resume), but the actors with timers, sends or jobs stay paused.
+    /// Returns their number. Unless the cluster `can_hold`, only the pages resume.
+    pub(crate) async fn hold(&mut self, can_hold: bool) -> Result<u64, String> {
+        let paused = &mut self.tally.to_resume;
+        if can_hold {
+            return end_all(&mut self.client, paused, |actors| TransferRequest::Hold {
+                actors,
+            })
+            .await;
+        }
+        let actors = paused.extract_if(.., |(actor_type, _)| !PAGE_TYPES.contains(&&**actor_type));
+        let count = actors.count() as u64;
+        self.resume().await.map(|()| count)
     }
 
     fn prepare(&mut self, saved: &mut Saved) {

@@ -1,5 +1,5 @@
 //! What a repository needs from the place of its files. Each operation takes many files, since a
-//! run of rclone is slow. A path is `CLUSTER/POINT/NAME`.
+//! run of rclone is slow. A path is `CLUSTER/POINT/NAME`, or the name of the settings.
 //!
 //! A backend that cannot tell whether a file exists returns an error.
 
@@ -39,16 +39,22 @@ pub(super) trait Backend: Send + Sync {
     /// Lists at least the files of all points. None if the repository does not exist.
     fn list(&self) -> Result<Option<FileSizes>, String>;
 
+    /// Lists the files in the directory of one point, which need not exist.
+    fn list_point(&self, directory: &str) -> Result<FileSizes, String>;
+
+    /// Whether a listing costs a request to a server.
+    fn is_remote(&self) -> bool;
+
     /// Returns the content of each path, in order.
     fn read(&self, paths: &[String]) -> Result<Vec<FileContent>, String>;
 
-    /// Creates files durably, in any order. After an error, any of them may exist, and the call can
-    /// be repeated.
+    /// Creates or replaces files, in any order. They are as durable as the place makes them. After
+    /// an error, any of them may exist, and the call can be repeated.
     fn write(&self, files: &[(String, Vec<u8>)]) -> Result<(), String>;
 
     /// Deletes files durably, in any order. A missing one is no error.
     fn delete(&self, paths: &[String]) -> Result<(), String>;
 
-    /// Tries to remove the directories that `delete` has left empty in that of a cluster.
-    fn remove_empty_directories(&self, _cluster: &str) {}
+    /// Tries to remove the directories of these points of a cluster, if `delete` has emptied them.
+    fn remove_empty_directories(&self, _cluster: &str, _points: &[&str]) {}
 }

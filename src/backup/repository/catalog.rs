@@ -3,7 +3,7 @@
 //!
 //! A listing shows a missing file and a wrong size. Only `backup verify` and a restore read states.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::{fmt, iter};
 
@@ -21,7 +21,7 @@ pub(crate) struct Catalog {
     pub(super) sizes: FileSizes,
     pub(super) manifests: ListedManifests,
     /// The first damage in the chain of a point, by its id.
-    damaged: BTreeMap<String, FileDamage>,
+    pub(super) damaged: BTreeMap<String, FileDamage>,
 }
 
 /// A point whose manifest is damaged, or has a later format.
@@ -81,6 +81,11 @@ impl Catalog {
         self.newest_first(cluster).find(|point| self.is_good(point))
     }
 
+    /// The clusters that have points, ascending.
+    pub(crate) fn clusters(&self) -> BTreeSet<u64> {
+        self.points.iter().map(|point| point.cluster).collect()
+    }
+
     pub(super) fn is_good(&self, point: &PointManifest) -> bool {
         point.marks.is_empty() && self.damage(point).is_none()
     }
@@ -91,7 +96,7 @@ impl Catalog {
             .is_some_and(Result::is_ok)
     }
 
-    pub(super) fn newest_first(&self, cluster: u64) -> impl Iterator<Item = &Arc<PointManifest>> {
+    pub(crate) fn newest_first(&self, cluster: u64) -> impl Iterator<Item = &Arc<PointManifest>> {
         let points = self.points.iter().rev();
         points.filter(move |point| point.cluster == cluster)
     }

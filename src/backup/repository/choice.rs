@@ -16,6 +16,9 @@ pub(crate) enum PointChoice {
     Latest,
     /// The last point without a mark at or before this time, in milliseconds since 1970.
     At(u64),
+    /// The point whose id has this time. A point is begun before its own time. Without such a
+    /// point, this is `At`.
+    Begun(u64),
     Id(String),
 }
 
@@ -30,6 +33,13 @@ impl Catalog {
     pub(crate) fn choose(&self, choice: &PointChoice) -> Result<ChosenPoint, String> {
         let at_ms = match choice {
             PointChoice::Id(id) => return self.choose_id(id),
+            PointChoice::Begun(at_ms) => {
+                let mut points = self.points.iter();
+                return match points.find(|point| time_of_id(&point.id) == Some(*at_ms)) {
+                    Some(point) => self.choose_id(&point.id),
+                    None => self.choose(&PointChoice::At(*at_ms)),
+                };
+            }
             PointChoice::At(at_ms) => Some(*at_ms),
             PointChoice::Latest => None,
         };
@@ -108,7 +118,9 @@ impl Catalog {
         let Some((chosen, span)) = candidates.pop() else {
             return Ok(None);
         };
-        candidates.retain(|(_, other)| at_ms.is_none() || other.end() >= span.start());
+        // Release 0.2.19 has backed up an empty cluster after the loss of all disks, unasked.
+        let is_doubtful = at_ms.is_none() && !chosen.is_successor;
+        candidates.retain(|(_, other)| is_doubtful || other.end() >= span.start());
         if candidates.is_empty() {
             return Ok(Some(chosen));
         }

@@ -8,6 +8,9 @@
 //!
 //! Only a successful [`PointDraft::finish`] returns the index. After any other outcome the next
 //! draft loads one from the repository. So no point builds on changes that were not committed.
+//!
+//! A point in which an actor lacks a page is marked. The index lists the pages that each actor
+//! needs, since a page can vanish while its actor stays the same.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -23,11 +26,11 @@ use super::downloads::Downloads;
 use super::handle::Repository;
 use super::index::{IndexEntry, KeyDepths, LinePlace, PointIndex};
 use super::lines::{GzipLines, TypeAndKey, digest_of, key_in, line_of, read_lines};
-use super::manifest::{
-    FORMAT, FileChecksum, MANIFEST, PointLevel, PointManifest, PointMark, new_id,
-};
+use super::manifest::{FORMAT, FileChecksum, PointLevel, PointManifest, PointMark, new_id};
+use super::pages::needed_pages;
 use super::parent::{can_continue, level_after, load_latest};
 use super::reader::count_lines;
+use super::writer::RepositoryWriter;
 
 /// The actors that wait in memory. One that changes again meanwhile is uploaded only once.
 const BUFFER_BYTES: usize = 64 << 20;
@@ -58,21 +61,19 @@ pub(crate) struct FinishedPoint {
     pub(crate) manifest: Arc<PointManifest>,
     /// For the next draft.
     pub(crate) index: PointIndex,
-    /// A listing with the new point.
-    pub(crate) catalog: Catalog,
     pub(crate) warnings: Vec<String>,
 }
 
 impl PointDraft {
     /// Chooses the level and the parent. `previous` is the index of this command's last point.
     pub(crate) fn begin(
-        repository: &Repository,
+        writer: &mut RepositoryWriter,
         previous: Option<PointIndex>,
         cluster: u64,
         now_ms: u64,
         is_full: bool,
     ) -> Result<Self, String> {
-        let catalog = repository.catalog_of(repository.backend.list()?.unwrap_or_default())?;
+        let (repository, catalog) = (&writer.repository, writer.catalog());
         let previous = previous.filter(|index| can_continue(index, &catalog, cluster));
         let last = previous.as_ref().and_then(|index| index.chain.last());
         let needs_listing = last.is_none_or(|last| last.marks.contains(&PointMark::Incomplete));
@@ -93,13 +94,20 @@ impl PointDraft {
         };
         let ancestors = &index.chain[..index.depth_for(level).into()];
         let warning = damage.map(|damage| format!("{damage}, so the next point is a full one"));
+        let is_successor = match catalog.newest_first(cluster).next() {
+            Some(newest) => newest.is_successor,
+            None => !catalog.points.is_empty(),
+        };
+        let id = new_id(now_ms);
+        writer.unfinished = Some(id.clone());
         Ok(Self {
             repository: repository.clone(),
             catalog,
             manifest: PointManifest {
                 format: FORMAT,
                 cluster,
-                id: new_id(now_ms),
+                id,
+                is_successor,
                 level,
                 parent: ancestors.last().map(|parent| parent.id.clone()),
                 ..PointManifest::default()
@@ -124,10 +132,6 @@ impl PointDraft {
     /// The point whose actors the draft began with.
     pub(crate) fn previous(&self) -> Option<&PointManifest> {
         self.index.chain.last().map(Arc::as_ref)
-    }
-
-    pub(crate) fn latest_unmarked_ms(&self) -> Option<u64> {
-        Some(self.catalog.latest_unmarked(self.manifest.cluster)?.time_ms)
     }
 
     pub(crate) fn take_warnings(&mut self) -> Vec<String> {
@@ -191,6 +195,7 @@ impl PointDraft {
     /// Uploads the remaining files, and commits the point. After an error the point may exist.
     pub(crate) fn finish(
         mut self,
+        writer: &mut RepositoryWriter,
         cluster: &ClusterDescription,
         time_ms: u64,
         pause_ms: u64,
@@ -199,13 +204,16 @@ impl PointDraft {
         self.store_buffer();
         self.copy_stale_lines()?;
         self.close_file();
+        self.check_pages();
         let index_file = self.index.encode(&mut self.manifest);
         self.manifest.index = FileChecksum::of(&index_file);
         self.uploads
             .push((self.manifest.index_file().path, index_file));
         self.upload()?;
 
-        let mut catalog = self.repository.catalog()?;
+        let catalog = writer.check(self.points_to_check().into_iter())?;
+        // The pages of an unavailable actor are known only if its earlier entry has them.
+        let lists_pages = !is_incomplete || self.previous().is_none_or(|point| point.lists_pages);
         let newest = catalog.newest_first(self.manifest.cluster).next();
         let marks = [
             (is_incomplete || self.is_incomplete).then_some(PointMark::Incomplete),
@@ -219,24 +227,50 @@ impl PointDraft {
             epoch: cluster.epoch,
             lost_at: cluster.lost_at,
             pause_ms,
+            lists_pages,
+            has_held_work: cluster.has_held_work(),
             ..self.manifest
         });
         if let Err(damage) = catalog.check(&manifest) {
             return Err(format!("{damage}; the next attempt will not need it"));
         }
-        let path = manifest.path(MANIFEST);
-        let files = [(path.clone(), manifest.encode())];
-        self.repository.backend.write(&files)?;
-
+        writer.commit(&manifest)?;
         self.index.advance(manifest.clone());
-        catalog.manifests.insert(path, Ok(manifest.clone()));
-        let catalog = Catalog::new(catalog.sizes, catalog.manifests);
         Ok(FinishedPoint {
             manifest,
             index: self.index,
-            catalog,
             warnings: self.warnings,
         })
+    }
+
+    /// The points whose files are listed before the commit: this one and its ancestors. On a remote
+    /// each costs a request, so within an hour only the first and the last ancestor count.
+    fn points_to_check(&self) -> Vec<&PointManifest> {
+        let depth = self.index.depth_for(self.manifest.level);
+        let mut points: Vec<_> = self.index.chain[..depth.into()]
+            .iter()
+            .map(Arc::as_ref)
+            .collect();
+        let is_frequent = self.manifest.level == PointLevel::Minute;
+        if is_frequent && self.repository.backend.is_remote() && points.len() > 2 {
+            points.drain(1..points.len() - 1);
+        }
+        points.push(&self.manifest);
+        points
+    }
+
+    fn check_pages(&mut self) {
+        let lacking = self
+            .index
+            .iter()
+            .filter(|(_, entry)| self.index.lacks_any(&entry.pages));
+        let lacking = lacking.map(|(key, _)| self.index.label(key));
+        for actor in lacking.take(WARNINGS_MAX).collect::<Vec<_>>() {
+            self.mark_incomplete(&format!(
+                "{actor} lacks pages of its events or rows; unless its restore is under way, \
+                 restore it from an earlier point, or delete it"
+            ));
+        }
     }
 
     /// The depths of the points after the parent, whose files the new point cannot use.
@@ -273,18 +307,20 @@ impl PointDraft {
     fn store(&mut self, key: Key, actor: Saved) -> Result<(), String> {
         let version = actor.version;
         let page_actor = self.actor_of_page(&actor);
+        let pages = needed_pages(&actor.content);
         let (line, digest) = line_of(actor)?;
         let stale = self.stale_depths();
         let old = self.index.get(&key);
         let same = old.filter(|old| old.digest == digest && !stale.contains(&old.place.depth));
         let place = match same {
-            Some(old) if old.version == version => return Ok(()),
+            Some(old) if old.version == version && old.pages == pages => return Ok(()),
             Some(old) => old.place,
             None => self.append(&line),
         };
         let entry = IndexEntry {
             version,
             actor: page_actor.map(Box::new),
+            pages,
             digest,
             place,
             depths: KeyDepths::default(),
@@ -327,7 +363,7 @@ impl PointDraft {
             self.upload()?;
         }
         for key in Vec::from_iter(self.stale_entries().map(|(key, _)| key.clone())) {
-            let actor = format!("{} '{}'", self.index.type_name(&key), key.name());
+            let actor = self.index.label(&key);
             self.mark_incomplete(&format!(
                 "{actor} is unavailable, and its earlier line is lost"
             ));

@@ -1,13 +1,17 @@
 //! Opens a repository by its name on the command line, and lists its points.
 
-use std::sync::{Arc, Mutex, PoisonError};
-use std::{fmt, path};
+use std::fmt;
+use std::path::{self, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::backend::{Backend, FileProblem, FileSizes};
 use super::catalog::{Catalog, ListedManifests};
 use super::directory::LocalDirectory;
 use super::manifest::{MANIFEST, PointManifest, parse_path};
 use super::rclone::RcloneRemote;
+use crate::util::sync::lock;
 
 /// A manifest with the highest number of data files is smaller.
 const MANIFEST_BYTES_MAX: u64 = 8 << 20;
@@ -17,6 +21,8 @@ const MANIFEST_BYTES_MAX: u64 = 8 << 20;
 pub(crate) struct Repository {
     pub(super) backend: Arc<dyn Backend>,
     shown: String,
+    /// Identifies the whole name, on this machine.
+    pub(crate) place: u64,
     /// The last catalog. Manifests never change, so a service reads each only once.
     cache: Arc<Mutex<Catalog>>,
 }
@@ -37,20 +43,28 @@ impl Repository {
             Some(remote) if is_remote(remote) && remote.contains(':') => {
                 let remote = RcloneRemote(remote.to_owned());
                 let shown = format!("rclone:{}", remote.shown());
-                Ok(Self::with_backend(Arc::new(remote), shown))
+                Ok(Self::with_backend(Arc::new(remote), shown, text))
             }
             None if !is_remote(text) && text != "-" => {
-                let directory = LocalDirectory(path::absolute(text).map_err(|_| usage)?);
-                Ok(Self::with_backend(Arc::new(directory), text.to_owned()))
+                let absolute = path::absolute(text).map_err(|_| usage)?;
+                let directory: PathBuf = absolute.components().collect();
+                let name = directory.display().to_string();
+                Ok(Self::with_backend(
+                    Arc::new(LocalDirectory(directory)),
+                    name.clone(),
+                    &name,
+                ))
             }
             _ => Err(usage.to_owned()),
         }
     }
 
-    pub(super) fn with_backend(backend: Arc<dyn Backend>, shown: String) -> Self {
+    pub(super) fn with_backend(backend: Arc<dyn Backend>, shown: String, name: &str) -> Self {
+        let machine = gethostname::gethostname();
         Self {
             backend,
             shown,
+            place: xxh3_64(format!("{} {name}", machine.display()).as_bytes()),
             cache: Arc::default(),
         }
     }
@@ -68,9 +82,45 @@ impl Repository {
         }
     }
 
+    /// The last catalog, with the changes of this command.
+    pub(super) fn known(&self) -> Catalog {
+        lock(&self.cache).clone()
+    }
+
+    /// Records that this command has written or deleted files.
+    pub(super) fn edit_known(&self, edit: impl FnOnce(&mut FileSizes, &mut ListedManifests)) {
+        let mut cache = lock(&self.cache);
+        let Catalog {
+            mut sizes,
+            mut manifests,
+            ..
+        } = std::mem::take(&mut *cache);
+        edit(&mut sizes, &mut manifests);
+        *cache = Catalog::new(sizes, manifests);
+    }
+
+    /// The last catalog, after a new listing of only these points.
+    pub(super) fn relist<'a>(
+        &self,
+        points: impl Iterator<Item = &'a PointManifest>,
+    ) -> Result<Catalog, String> {
+        let mut sizes = lock(&self.cache).sizes.clone();
+        for point in points {
+            let prefix = point.path("");
+            sizes.retain(|path, _| !path.starts_with(&prefix));
+            let mut of_point = self.backend.list_point(prefix.trim_end_matches('/'))?;
+            // In a versioned bucket, SeaweedFS lists the files of a point only from the root.
+            if of_point.is_empty() {
+                return self.catalog_of(self.backend.list()?.unwrap_or_default());
+            }
+            sizes.append(&mut of_point);
+        }
+        self.catalog_of(sizes)
+    }
+
     /// Reads the manifests of a listing.
     pub(super) fn catalog_of(&self, sizes: FileSizes) -> Result<Catalog, String> {
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = lock(&self.cache);
         let mut manifests = ListedManifests::new();
         let mut unread = Vec::new();
         for (path, bytes) in &sizes {

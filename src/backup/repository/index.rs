@@ -17,9 +17,10 @@ use super::downloads::{Downloads, PointError};
 use super::handle::Repository;
 use super::lines::{GzipLines, TypeAndKey, line_of, read_lines};
 use super::manifest::{PointFile, PointLevel, PointManifest, parse_hex};
+use super::pages::PageRange;
 use crate::untyped::json;
 
-/// All actors of a point. A key of up to 23 bytes takes about 160 bytes.
+/// All actors of a point. A key of up to 23 bytes takes about 180 bytes.
 #[derive(Default)]
 pub(crate) struct PointIndex {
     pub(super) chain: Vec<Arc<PointManifest>>,
@@ -35,6 +36,8 @@ pub(crate) struct IndexEntry {
     pub(crate) version: Version,
     /// The actor of a page.
     pub(crate) actor: Option<Box<Key>>,
+    /// The pages that an actor needs. A point of 0.2.19 lists none.
+    pub(super) pages: Box<[PageRange]>,
     pub(super) digest: u64,
     pub(super) place: LinePlace,
     /// [`PointIndex::set`] maintains these.
@@ -84,6 +87,9 @@ struct IndexLine {
     /// The actor of a page.
     #[serde(skip_serializing_if = "Option::is_none")]
     actor: Option<TypeAndKey>,
+    /// The archived pages that the actor needs, each range with its `first` and `last` index.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pages: Vec<PageRange>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     removed: bool,
 }
@@ -116,6 +122,24 @@ impl PointIndex {
     /// The type of an actor of this point, as in an export.
     pub(crate) fn type_name(&self, key: &Key) -> &str {
         self.type_names.get(&key.kind().0).map_or("", |name| name)
+    }
+
+    /// The type and the key of an actor, for a message.
+    pub(super) fn label(&self, key: &Key) -> String {
+        format!("{} '{}'", self.type_name(key), key.name())
+    }
+
+    /// Whether one of these pages is absent, or deleted.
+    pub(super) fn lacks_any(&self, pages: &[PageRange]) -> bool {
+        let mut keys = pages.iter().flat_map(PageRange::keys);
+        keys.any(|key| self.get(&key).is_none_or(|page| page.actor.is_none()))
+    }
+
+    /// Records the pages that the line of an actor needs, whatever the index file has said.
+    pub(super) fn set_pages(&mut self, key: Key, pages: Box<[PageRange]>) {
+        if let Some(entry) = self.entries.get_mut(&(key.hash(), key)) {
+            entry.pages = pages;
+        }
     }
 
     pub(super) fn load(
@@ -235,6 +259,7 @@ impl PointIndex {
         {
             let mut line = IndexLine {
                 version: Some(entry.version),
+                pages: entry.pages.to_vec(),
                 ..IndexLine::default()
             };
             if entry.place.depth >= depth {
@@ -306,6 +331,7 @@ impl PointIndex {
             Some(file) => IndexEntry {
                 version,
                 actor: actor.map(Box::new),
+                pages: line.pages.into(),
                 digest: parse_hex(&line.digest?)?,
                 place: LinePlace {
                     depth: self.next_depth(),
@@ -313,10 +339,14 @@ impl PointIndex {
                 },
                 depths: KeyDepths::default(),
             },
-            None => IndexEntry {
-                version,
-                ..self.get(&key)?.clone()
-            },
+            None => {
+                let mut entry = self.get(&key)?.clone();
+                entry.version = version;
+                if !line.pages.is_empty() {
+                    entry.pages = line.pages.into();
+                }
+                entry
+            }
         };
         Some((key, Some(entry)))
     }

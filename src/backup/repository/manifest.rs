@@ -59,6 +59,16 @@ pub(crate) struct PointManifest {
     pub(super) index: FileChecksum,
     /// The same for each data file, in order.
     pub(super) data: Vec<FileChecksum>,
+    /// Whether its index has the `pages` of all actors. Release 0.2.19 writes none of these flags.
+    #[serde(default)]
+    pub(crate) lists_pages: bool,
+    /// Whether its cluster has taken the place of the repository's earlier ones, by a restore or by
+    /// `--begin-anew`.
+    #[serde(default)]
+    pub(super) is_successor: bool,
+    /// Whether its cluster held the work that it had restored from another one.
+    #[serde(default)]
+    pub(crate) has_held_work: bool,
 }
 
 /// The parent of an incremental point is the latest point of at least its level.
@@ -76,7 +86,7 @@ pub(crate) enum PointLevel {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PointMark {
-    /// Unavailable actors have their earlier lines, or none.
+    /// Unavailable actors have their earlier lines, or none. Or an actor lacks one of its pages.
     Incomplete,
     PossibleLoss,
     Empty,
@@ -197,7 +207,7 @@ pub(super) fn new_id(now_ms: u64) -> String {
 }
 
 /// When a point was begun. None if this is not the id of a point.
-pub(super) fn time_of_id(id: &str) -> Option<u64> {
+pub(crate) fn time_of_id(id: &str) -> Option<u64> {
     let (time, random) = id.split_once('-')?;
     u32::from_str_radix(random, 16).ok()?;
     u64::try_from(time.parse::<Timestamp>().ok()?.as_millisecond()).ok()
@@ -217,21 +227,21 @@ pub(super) fn parse_path(path: &str) -> Option<(u64, &str, &str)> {
     (is_known && !name.contains('/')).then_some((parse_hex(cluster)?, id, name))
 }
 
-pub(super) fn parse_hex(text: &str) -> Option<u64> {
+pub(crate) fn parse_hex(text: &str) -> Option<u64> {
     let number = u64::from_str_radix(text, 16).ok();
     number.filter(|_| text.len() == 16)
 }
 
 /// A number as 16 hexadecimal digits, since many tools round large numbers in JSON.
-mod hex {
+pub(super) mod hex {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    pub(super) fn serialize<S: Serializer>(number: &u64, to: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(number: &u64, to: S) -> Result<S::Ok, S::Error> {
         to.serialize_str(&format!("{number:016x}"))
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
         u64::from_str_radix(&String::deserialize(from)?, 16).map_err(Error::custom)
     }
 }

@@ -1,31 +1,33 @@
 //! A repository behind the program rclone. Files pass through a private temporary directory, so
 //! that one run transfers many in parallel, with rclone's own checks and retries.
 
-use std::fs::{self, File, Permissions};
-use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
-use std::time::{Duration, Instant};
-use std::{env, io, thread};
-
-use tempfile::TempDir;
+use std::sync::OnceLock;
+use std::{env, io};
 
 use super::backend::{Backend, FileContent, FileProblem, FileSizes};
 use super::directory::LocalDirectory;
+use super::scratch::{RcloneRun, Scratch};
 
-/// These apply unless the user has set the variable. Rclone's own defaults wait for hours.
-const DEFAULTS: [(&str, &str); 5] = [
+/// These apply unless the user has set the variable. Rclone's own defaults wait for hours, and need
+/// the right to create a bucket.
+const DEFAULTS: [(&str, &str); 6] = [
     ("RCLONE_CONTIMEOUT", "10s"),
     ("RCLONE_TIMEOUT", "30s"),
     ("RCLONE_RETRIES", "2"),
     ("RCLONE_LOW_LEVEL_RETRIES", "3"),
     ("RCLONE_TRANSFERS", "16"),
+    ("RCLONE_S3_NO_CHECK_BUCKET", "true"),
 ];
 
-/// A run is killed after this time, even if it still transfers bytes.
-const RUN_TIMEOUT: Duration = Duration::from_secs(3_600);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-const TEMPORARY_PREFIX: &str = "statekeeper-rclone-";
+/// The oldest release that is tested. Debian's 1.60 takes a wrong password for an empty remote, and
+/// a damaged file for a failed connection.
+const OLDEST_RELEASE: (u32, u32) = (1, 69);
+
 const EXIT_DIRECTORY_NOT_FOUND: i32 = 3;
+
+/// Up to so many directories are removed one by one. For more, one listing of all is faster.
+const SINGLE_REMOVALS_MAX: usize = 200;
 
 /// How a `crypt` remote reports a damaged file. No exit code tells that from a failed connection.
 const DECRYPTION_ERRORS: [&str; 4] = [
@@ -38,70 +40,91 @@ const DECRYPTION_ERRORS: [&str; 4] = [
 /// `REMOTE:PATH`. The remote may be a connection string with credentials.
 pub(super) struct RcloneRemote(pub(super) String);
 
-/// The result of one run.
-struct RcloneRun {
-    code: Option<i32>,
-    output: String,
-    log: String,
-}
-
 impl Backend for RcloneRemote {
     fn list(&self) -> Result<Option<FileSizes>, String> {
         let command = "lsf --recursive --fast-list --files-only --format=sp";
-        let run = self.run(command, &[&self.0], &[])?;
+        let run = self.run(&Scratch::new()?, command, &[&self.0], &[])?;
         if run.output.is_empty() && matches!(run.code, Some(0 | EXIT_DIRECTORY_NOT_FOUND)) {
             self.check_password(&run)?;
             // A wrong password also changes the encrypted name of the repository itself.
             if let Some(colon) = self.0.rfind(':') {
-                self.check_password(&self.run("lsf", &[&self.0[..=colon]], &[])?)?;
+                let root = &self.0[..=colon];
+                self.check_password(&self.run(&Scratch::new()?, "lsf", &[root], &[])?)?;
             }
             return Ok((run.code == Some(0)).then(FileSizes::new));
         }
         self.check("list", &run)?;
-        let files = run.output.lines().filter_map(|line| {
-            let (size, path) = line.split_once(';')?;
-            Some((path.to_owned(), size.parse().ok()?))
-        });
-        Ok(Some(files.collect()))
+        Ok(Some(sizes_in(&run, "")))
+    }
+
+    fn list_point(&self, directory: &str) -> Result<FileSizes, String> {
+        let place = self.below(directory);
+        let run = self.run(
+            &Scratch::new()?,
+            "lsf --files-only --format=sp",
+            &[&place],
+            &[],
+        )?;
+        self.check_unless_absent("list", &run)?;
+        Ok(sizes_in(&run, &format!("{directory}/")))
+    }
+
+    fn is_remote(&self) -> bool {
+        true
     }
 
     fn read(&self, paths: &[String]) -> Result<Vec<FileContent>, String> {
-        let local = temporary_directory()?;
-        let places = [&*self.0, &local.path().to_string_lossy()];
-        let run = self.run("copy --no-traverse --files-from-raw=-", &places, paths)?;
-        let mut contents = LocalDirectory(local.path().into()).read(paths)?;
+        let scratch = Scratch::new()?;
+        let local = scratch.files();
+        let places = [&*self.0, &local.to_string_lossy()];
+        let run = self.run(
+            &scratch,
+            "copy --no-traverse --files-from-raw=-",
+            &places,
+            paths,
+        )?;
+        let mut contents = LocalDirectory(local).read(paths)?;
         let is_damage = |line: &&str| DECRYPTION_ERRORS.iter().any(|text| line.contains(text));
         let damage = Vec::from_iter(run.log.lines().filter(is_damage));
         for (path, content) in paths.iter().zip(&mut contents) {
             if content.is_err() && damage.iter().any(|line| line.contains(path)) {
                 *content = Err(FileProblem::Undecryptable);
             } else if content.is_err() {
-                self.check("read", &run)?;
+                self.check_unless_absent("read", &run)?;
             }
         }
         Ok(contents)
     }
 
     fn write(&self, files: &[(String, Vec<u8>)]) -> Result<(), String> {
-        let local = temporary_directory()?;
-        LocalDirectory(local.path().into()).write(files)?;
-        let places = [&*local.path().to_string_lossy(), &self.0];
-        self.check("write to", &self.run("copy --no-traverse", &places, &[])?)
+        let scratch = Scratch::new()?;
+        scratch.fill(|local| LocalDirectory(local.into()).write(files))?;
+        let local = scratch.files();
+        let places = [&*local.to_string_lossy(), &self.0];
+        let run = self.run(&scratch, "copy --no-traverse --no-check-dest", &places, &[])?;
+        self.check("write to", &run)
     }
 
     fn delete(&self, paths: &[String]) -> Result<(), String> {
-        let run = self.run("delete --no-traverse --files-from-raw=-", &[&self.0], paths)?;
-        self.check("delete in", &run)
+        let command = "delete --no-traverse --files-from-raw=-";
+        self.check(
+            "delete in",
+            &self.run(&Scratch::new()?, command, &[&self.0], paths)?,
+        )
     }
 
-    fn remove_empty_directories(&self, cluster: &str) {
-        let separator = if self.0.ends_with([':', '/']) {
-            ""
-        } else {
-            "/"
+    fn remove_empty_directories(&self, cluster: &str, points: &[&str]) {
+        let Ok(scratch) = Scratch::new() else {
+            return;
         };
-        let directory = format!("{}{separator}{cluster}", self.0);
-        _ = self.run("rmdirs --leave-root --fast-list", &[&directory], &[]);
+        let remove =
+            |command, path: &str| _ = self.run(&scratch, command, &[&self.below(path)], &[]);
+        if points.len() > SINGLE_REMOVALS_MAX {
+            return remove("rmdirs --leave-root --fast-list", cluster);
+        }
+        for point in points {
+            remove("rmdir", &format!("{cluster}/{point}"));
+        }
     }
 }
 
@@ -114,8 +137,39 @@ impl RcloneRemote {
         }
     }
 
-    /// Runs rclone with `paths` as its input.
-    fn run(&self, words: &str, places: &[&str], paths: &[String]) -> Result<RcloneRun, String> {
+    /// The place of a directory in the repository.
+    fn below(&self, path: &str) -> String {
+        let separator = if self.0.ends_with([':', '/']) {
+            ""
+        } else {
+            "/"
+        };
+        format!("{}{separator}{path}/", self.0)
+    }
+
+    /// Runs rclone with `paths` as its input, if its release is new enough.
+    fn run(
+        &self,
+        scratch: &Scratch,
+        words: &str,
+        places: &[&str],
+        paths: &[String],
+    ) -> Result<RcloneRun, String> {
+        static IS_CHECKED: OnceLock<()> = OnceLock::new();
+        if IS_CHECKED.get().is_none() {
+            check_release(&self.run_any_release(scratch, "version", &[], &[])?.output)?;
+            IS_CHECKED.get_or_init(|| ());
+        }
+        self.run_any_release(scratch, words, places, paths)
+    }
+
+    fn run_any_release(
+        &self,
+        scratch: &Scratch,
+        words: &str,
+        places: &[&str],
+        paths: &[String],
+    ) -> Result<RcloneRun, String> {
         let defaults = DEFAULTS.into_iter();
         let mut command = Command::new("rclone");
         command
@@ -126,14 +180,24 @@ impl RcloneRemote {
             .env_remove("RCLONE_LOG_FILE")
             // Rclone would otherwise log to the journal of a systemd service.
             .env_remove("JOURNAL_STREAM");
-        let streams = temporary_directory()?;
-        run_with_timeout(command, &paths.join("\n"), &streams).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => {
-                "rclone is not on the PATH; install it, or use a directory as the repository"
-                    .to_owned()
-            }
-            _ => format!("cannot run rclone for {}: {error}; try again", self.shown()),
-        })
+        let verb = words.split(' ').next().unwrap_or_default();
+        let purpose = format!("'rclone {verb}' still runs for {}", self.shown());
+        scratch
+            .run(command, &paths.join("\n"), &purpose)
+            .map_err(|error| match error.kind() {
+                io::ErrorKind::NotFound => {
+                    "rclone is not on the PATH; install it, or use a directory as the repository"
+                        .to_owned()
+                }
+                _ => format!("cannot run rclone for {}: {error}; try again", self.shown()),
+            })
+    }
+
+    fn check_unless_absent(&self, verb: &str, run: &RcloneRun) -> Result<(), String> {
+        match run.code {
+            Some(EXIT_DIRECTORY_NOT_FOUND) => Ok(()),
+            _ => self.check(verb, run),
+        }
     }
 
     fn check(&self, verb: &str, run: &RcloneRun) -> Result<(), String> {
@@ -151,7 +215,7 @@ impl RcloneRemote {
         }
         Err(format!(
             "rclone cannot {verb} {shown} ({reason}); check the remote's configuration, \
-             and that its server runs"
+             that its server runs, and that its bucket exists and has space"
         ))
     }
 
@@ -168,47 +232,27 @@ impl RcloneRemote {
     }
 }
 
-/// The standard streams are files, since a full pipe would block the child.
-fn run_with_timeout(mut command: Command, input: &str, streams: &TempDir) -> io::Result<RcloneRun> {
-    let path = |name| streams.path().join(name);
-    fs::write(path("input"), input)?;
-    let mut child = command
-        .stdin(File::open(path("input"))?)
-        .stdout(File::create(path("output"))?)
-        .stderr(File::create(path("log"))?)
-        .spawn()?;
-    let began = Instant::now();
-    while child.try_wait()?.is_none() {
-        if began.elapsed() > RUN_TIMEOUT {
-            child.kill()?;
-            child.wait()?;
-            return Err(io::ErrorKind::TimedOut.into());
-        }
-        thread::sleep(POLL_INTERVAL);
-    }
-    Ok(RcloneRun {
-        code: child.wait()?.code(),
-        output: String::from_utf8_lossy(&fs::read(path("output"))?).into_owned(),
-        log: String::from_utf8_lossy(&fs::read(path("log"))?).into_owned(),
-    })
+/// The files of a listing, each with this text before its name.
+fn sizes_in(listing: &RcloneRun, prefix: &str) -> FileSizes {
+    let files = listing.output.lines().filter_map(|line| {
+        let (size, path) = line.split_once(';')?;
+        Some((format!("{prefix}{path}"), size.parse().ok()?))
+    });
+    files.collect()
 }
 
-/// Also removes the directories that killed commands have left behind.
-fn temporary_directory() -> Result<TempDir, String> {
-    for entry in fs::read_dir(env::temp_dir())
-        .into_iter()
-        .flatten()
-        .flatten()
-    {
-        let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
-        let name = entry.file_name();
-        if name.to_string_lossy().starts_with(TEMPORARY_PREFIX) && age() > Some(2 * RUN_TIMEOUT) {
-            _ = fs::remove_dir_all(entry.path());
-        }
+/// Checks the output of `rclone version`, which begins like `rclone v1.60.1-DEV`.
+fn check_release(output: &str) -> Result<(), String> {
+    let release = || {
+        let mut numbers = output.strip_prefix("rclone v")?.split(['.', '-', '\n']);
+        Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+    };
+    match release() {
+        Some(release @ (major, minor)) if release < OLDEST_RELEASE => Err(format!(
+            "rclone {major}.{minor} is too old: such releases, like Debian's, can hide a wrong \
+             password and damaged files; install {}.{} or later from rclone.org",
+            OLDEST_RELEASE.0, OLDEST_RELEASE.1
+        )),
+        _ => Ok(()),
     }
-    tempfile::Builder::new()
-        .prefix(TEMPORARY_PREFIX)
-        .permissions(Permissions::from_mode(0o700))
-        .tempdir()
-        .map_err(|error| format!("rclone needs a temporary directory: {error}; set TMPDIR"))
 }

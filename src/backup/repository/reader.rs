@@ -1,10 +1,10 @@
 //! Reads and verifies points. An actor is handed out only if its file matches the manifest, and its
-//! line matches the index.
+//! line matches the index. A point without a mark is intact only if it has the pages of all actors.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use crate::node::admin::requests::backup::Key;
+use crate::node::admin::requests::backup::{Key, key_of};
 use crate::saved::Saved;
 
 use super::catalog::Catalog;
@@ -13,6 +13,7 @@ use super::handle::Repository;
 use super::index::{IndexEntry, IndexUndoLog, LinePlace, PointIndex};
 use super::lines::{digest_of, key_in, read_lines};
 use super::manifest::PointManifest;
+use super::pages::needed_pages;
 use crate::backup::format::line;
 
 /// The data files to read, and how many selected actors each has.
@@ -55,8 +56,22 @@ impl PointReader {
         counts.extend(count_lines(self.index.iter()));
         self.read_files(&counts, &|_, _| true, &mut |actor| {
             progress(&actor);
-            Ok(())
+            self.check_pages(&actor)
         })
+    }
+
+    /// Fails if the point lacks a page of this actor, and has no mark that would warn of that.
+    pub(crate) fn check_pages(&self, actor: &Saved) -> Result<(), String> {
+        if !self.point.marks.is_empty() || !self.index.lacks_any(&needed_pages(&actor.content)) {
+            return Ok(());
+        }
+        let actor = format!("{} '{}'", actor.actor_type, actor.key);
+        Err(format!(
+            "the restore point {} cannot be used: {}; 'backup verify --all' shows which points are \
+             intact",
+            self.point.id,
+            lacks_pages(&actor)
+        ))
     }
 
     /// Passes on each selected actor once. It reads only the files that have those.
@@ -103,14 +118,16 @@ pub(crate) fn verify_all(
     let mut downloads = Downloads::new(repository, catalog, files);
     let mut damaged = BTreeMap::<&String, String>::new();
     let mut index = PointIndex::default();
-    let mut undo_logs = Vec::new();
+    // For each point of the chain, its undo log and its actors that lack pages.
+    let mut path = Vec::<(IndexUndoLog, BTreeSet<Key>)>::new();
+    let mut incomplete = BTreeMap::<&String, String>::new();
     for point in points {
         if let Some(damage) = point.parent.as_ref().and_then(|id| damaged.get(id)) {
             damaged.insert(&point.id, damage.clone());
             continue;
         }
         while index.chain.last().map(|last| &last.id) != point.parent.as_ref()
-            && let Some(undo_log) = undo_logs.pop()
+            && let Some((undo_log, _)) = path.pop()
         {
             index.undo(undo_log);
         }
@@ -119,13 +136,21 @@ pub(crate) fn verify_all(
         {
             damaged.insert(&point.id, error.into_damage()?.to_string());
         }
-        undo_logs.push(undo_log);
+        let before = path.last().into_iter().flat_map(|(_, lacking)| lacking);
+        let lacking = actors_lacking_pages(&index, before, &undo_log);
+        if let Some(actor) = lacking.first().filter(|_| point.marks.is_empty()) {
+            incomplete.insert(&point.id, lacks_pages(&index.label(actor)));
+        }
+        path.push((undo_log, lacking));
     }
     let current = repository.catalog()?;
     let remaining = catalog.points.iter().filter(|point| current.has(point));
     let results = remaining.map(|point| {
         let damage = damaged.remove(&point.id).or_else(|| catalog.damage(point));
-        (point.clone(), damage)
+        (
+            point.clone(),
+            damage.or_else(|| incomplete.remove(&point.id)),
+        )
     });
     Ok(results.collect())
 }
@@ -156,10 +181,43 @@ fn verify_child(
     let stored = changed.filter(|(_, entry)| entry.place.depth == depth);
     let mut counts = files_from(index, depth);
     counts.extend(count_lines(stored));
+    let mut needs = Vec::new();
     read_actors(downloads, index, &counts, &|_, _| true, &mut |actor| {
         progress(&actor);
+        let pages = needed_pages(&actor.content);
+        if !pages.is_empty() {
+            needs.push((key_of(&actor.actor_type, &actor.key)?, pages));
+        }
         Ok(())
-    })
+    })?;
+    for (key, pages) in needs {
+        index.set_pages(key, pages);
+    }
+    Ok(())
+}
+
+/// The actors of a point that lack pages. Only those can that did in its parent, that have changed
+/// since, or whose pages have.
+fn actors_lacking_pages<'a>(
+    index: &PointIndex,
+    in_parent: impl Iterator<Item = &'a Key>,
+    changes: &'a IndexUndoLog,
+) -> BTreeSet<Key> {
+    let changed = changes.iter().map(|(key, old)| {
+        let actor_of_page = old.as_ref().and_then(|old| old.actor.as_deref());
+        actor_of_page.unwrap_or(key)
+    });
+    let candidates: BTreeSet<&Key> = in_parent.chain(changed).collect();
+    let lacks = |key: &&Key| {
+        index
+            .get(key)
+            .is_some_and(|entry| index.lacks_any(&entry.pages))
+    };
+    candidates.into_iter().filter(lacks).cloned().collect()
+}
+
+fn lacks_pages(actor: &str) -> String {
+    format!("{actor} lacks pages of its events or rows")
 }
 
 /// All data files of the chain from this depth on, with counts of 0.

@@ -1,27 +1,25 @@
-//! Decides which points of a cluster expire, and deletes them.
+//! Decides which points of a cluster expire.
 //!
 //! As in restic, the policy counts the minutes, hours and days that have a point. So neither a
 //! wrong clock nor a long stop expires everything. It is applied to all points, again to the
 //! unmarked ones, and again to those of them whose files are there. A point stays if any pass keeps
 //! it, so a worse point never displaces a better one.
 //!
-//! The ancestors of a kept point stay too. So do unknown files, and a point whose manifest is
-//! damaged or has a later format. An operator may delete the directory of such a point.
+//! The ancestors of a kept point stay too.
+//!
+//! The policy is stored in the repository, so only an explicit change shortens it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 
-use super::catalog::Catalog;
-use super::handle::Repository;
-use super::manifest::{
-    DAY_MS, HOUR_MS, MANIFEST, MINUTE_MS, PointManifest, parse_path, time_of_id,
-};
+use serde::{Deserialize, Serialize};
 
-/// Files without a manifest stay this long, since another command may still write their point.
-const UNFINISHED_MS: u64 = DAY_MS;
+use super::catalog::Catalog;
+use super::manifest::{DAY_MS, HOUR_MS, MINUTE_MS, PointManifest};
 
 /// How many minutes keep all their points, and how many hours and days keep one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct RetentionPolicy {
     pub(crate) minutes: u32,
     pub(crate) hours: u32,
@@ -38,50 +36,105 @@ impl Default for RetentionPolicy {
     }
 }
 
-impl Repository {
-    /// Deletes the expired and the old unfinished points of a cluster, and counts the former.
-    /// Manifests go first, and children before parents. So an interruption damages no point.
-    pub(crate) fn expire(
-        &self,
-        catalog: &Catalog,
-        cluster: u64,
-        policy: RetentionPolicy,
-    ) -> Result<usize, String> {
-        let Some(newest) = catalog.newest_first(cluster).next() else {
-            return Ok(0);
-        };
-        let kept = policy.kept(catalog, cluster);
-        let mut expired = BTreeSet::new();
-        let mut manifests_by_depth = BTreeMap::<usize, Vec<String>>::new();
-        for point in catalog
-            .newest_first(cluster)
-            .filter(|point| !kept.contains(&*point.id))
-        {
-            let manifests = manifests_by_depth.entry(catalog.ancestry(point).count());
-            manifests.or_default().push(point.path(MANIFEST));
-            expired.insert(&*point.id);
+impl fmt::Display for RetentionPolicy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            minutes,
+            hours,
+            days,
+        } = self;
+        write!(
+            f,
+            "--keep-minutes {minutes} --keep-hours {hours} --keep-days {days}"
+        )
+    }
+}
+
+/// The `--keep` options of a command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct RetentionChange {
+    pub(crate) minutes: Option<u32>,
+    pub(crate) hours: Option<u32>,
+    pub(crate) days: Option<u32>,
+}
+
+impl RetentionChange {
+    pub(super) fn applied_to(self, policy: RetentionPolicy) -> RetentionPolicy {
+        RetentionPolicy {
+            minutes: self.minutes.unwrap_or(policy.minutes),
+            hours: self.hours.unwrap_or(policy.hours),
+            days: self.days.unwrap_or(policy.days),
         }
-        for manifests in manifests_by_depth.values().rev() {
-            self.backend.delete(manifests)?;
+    }
+
+    /// The same change, but it shortens nothing of this policy.
+    pub(super) fn at_least(self, policy: RetentionPolicy) -> Self {
+        Self {
+            minutes: self.minutes.map(|minutes| minutes.max(policy.minutes)),
+            hours: self.hours.map(|hours| hours.max(policy.hours)),
+            days: self.days.map(|days| days.max(policy.days)),
         }
-        let old_before_ms = newest.time_ms.saturating_sub(UNFINISHED_MS);
-        let files = catalog.sizes.keys().filter(|path| {
-            parse_path(path).is_some_and(|(of_cluster, id, name)| {
-                let is_unused = expired.contains(id) || time_of_id(id) < Some(old_before_ms);
-                of_cluster == cluster && is_unused && !kept.contains(id) && name != MANIFEST
-            })
-        });
-        let files = Vec::from_iter(files.cloned());
-        if !files.is_empty() {
-            self.backend.delete(&files)?;
-            self.backend
-                .remove_empty_directories(&format!("{cluster:016x}"));
-        }
-        Ok(expired.len())
     }
 }
 
 impl RetentionPolicy {
+    /// The points of a cluster that do not stay, the newest first.
+    pub(crate) fn expired(self, catalog: &Catalog, cluster: u64) -> Vec<&Arc<PointManifest>> {
+        let kept = self.kept(catalog, cluster);
+        let points = catalog.newest_first(cluster);
+        points.filter(|point| !kept.contains(&*point.id)).collect()
+    }
+
+    /// The default policy, with more days, hours or minutes where that saves a point.
+    pub(super) fn keeping_all(catalog: &Catalog) -> Self {
+        let count_expired = |policy: Self| -> usize {
+            let clusters = catalog.clusters().into_iter();
+            clusters
+                .map(|cluster| policy.expired(catalog, cluster).len())
+                .sum()
+        };
+        let count_periods = |period_ms: u64| {
+            let periods = catalog.points.iter().map(|point| point.time_ms / period_ms);
+            periods.collect::<BTreeSet<_>>().len() as u32
+        };
+        let mut policy = Self::default();
+        let better = |policy, longer| {
+            if count_expired(longer) < count_expired(policy) {
+                longer
+            } else {
+                policy
+            }
+        };
+        policy = better(
+            policy,
+            Self {
+                days: count_periods(DAY_MS),
+                ..policy
+            },
+        );
+        // Hours and minutes count only within the days, which may have saved nothing alone.
+        let days = count_periods(DAY_MS).max(policy.days);
+        for days in [policy.days, days] {
+            policy = better(
+                policy,
+                Self {
+                    hours: count_periods(HOUR_MS),
+                    days,
+                    ..policy
+                },
+            );
+            policy = better(
+                policy,
+                Self {
+                    minutes: count_periods(MINUTE_MS),
+                    days,
+                    ..policy
+                },
+            );
+        }
+        policy
+    }
+
     /// The ids of the points that stay. They include all unreadable points.
     pub(super) fn kept(self, catalog: &Catalog, cluster: u64) -> BTreeSet<&str> {
         let mut points = Vec::from_iter(catalog.newest_first(cluster));

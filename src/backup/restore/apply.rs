@@ -9,8 +9,8 @@ use crate::saved::{Saved, SavedSendState};
 use tokio::sync::mpsc;
 
 use super::decision::{FoundContent, RestoreAction};
-use super::options::RestoreOptions;
-use super::plan::{RestorePlan, RestoreStep};
+use super::options::{NewerActors, RestoreOptions};
+use super::plan::RestorePlan;
 use super::survey::ClusterSurvey;
 use crate::backup::import::{ExistingStates, ImportBatch, ImportOptions, Importer, StateGuard};
 use crate::backup::progress::Progress;
@@ -19,8 +19,8 @@ use crate::node::admin::target::ShellTarget;
 use crate::node::admin::text::output::warn;
 use crate::util::blocking::run_blocking;
 
-/// Checks all files that the restore may need, and that no unreadable state would replace a
-/// readable one.
+/// Checks all files that the restore may need, that its actors have their pages, and that no
+/// unreadable state would replace a readable one.
 pub(super) async fn verify(
     target: &ShellTarget,
     reader: &Arc<PointReader>,
@@ -38,6 +38,10 @@ pub(super) async fn verify(
     let mut guard = StateGuard::new(target, existing);
     let mut progress = Progress::of("verified");
     let check = async |mut batch: ImportBatch| {
+        for (_, saved) in batch.lines.iter().filter(|_| !options.allows_unreadable) {
+            let checked = reader.check_pages(saved);
+            checked.map_err(|reason| format!("{reason}; or add --allow-unreadable"))?;
+        }
         batch.lines.retain(|(_, saved)| {
             progress.add(saved);
             !options.allows_unreadable
@@ -55,7 +59,7 @@ pub(super) async fn verify(
     guard.finish()
 }
 
-/// Removes and imports the actors of a plan. The caller resumes them through the returned importer.
+/// Removes and imports the actors of a plan. The caller ends their pause through the importer.
 pub(super) async fn apply<'a>(
     target: &'a ShellTarget,
     reader: &Arc<PointReader>,
@@ -63,8 +67,9 @@ pub(super) async fn apply<'a>(
     options: &RestoreOptions,
     restore_epoch: Option<u64>,
 ) -> Result<Importer<'a>, String> {
+    let removes_newer = options.newer == Some(NewerActors::Remove);
     let options = ImportOptions {
-        replaces: options.replaces || restore_epoch.is_some(),
+        replaces: options.replaces || removes_newer || restore_epoch.is_some(),
         allows_incomplete: false,
         allows_unreadable: options.allows_unreadable,
         restore_epoch,
@@ -72,33 +77,69 @@ pub(super) async fn apply<'a>(
     let mut importer = Importer::new(target, options, Progress::of("restored")).await;
     importer.begin().await?;
     // The removals come first, since they free memory.
-    let mut removals = ImportBatch::default();
-    let mut imported = BTreeSet::new();
-    for (&key, step) in &plan.steps {
-        if step.action.imports() {
-            imported.insert(key.clone());
-        } else if step.action != RestoreAction::Keep
-            && let Some(full) = removals.push(removal(step))
-        {
-            importer.push(full).await?;
-        }
-    }
-    importer.push(removals).await?;
+    let steps = plan.steps.iter();
+    let imported: BTreeSet<Key> = steps
+        .filter(|(_, step)| step.action.imports())
+        .map(|(key, _)| (*key).clone())
+        .collect();
+    let removed = plan
+        .steps
+        .values()
+        .filter(|step| !step.action.imports() && step.action != RestoreAction::Keep);
+    push_removals(
+        &mut importer,
+        removed.map(|step| (step.actor_type, step.key)),
+    )
+    .await?;
     let import = async |batch| importer.push(batch).await;
     let pushed = read(reader, move |key, _| imported.contains(key), import).await;
     pushed.and(importer.drain().await)?;
-    importer.tally.refusals().map_or(Ok(()), Err)?;
     importer.tally.warning().inspect(|warning| warn(warning));
-    importer.sync().await?;
+    confirm(&mut importer).await?;
     Ok(importer)
+}
+
+/// Removes further actors, each with its type and its key.
+pub(super) async fn remove(
+    importer: &mut Importer<'_>,
+    actors: &[(String, String)],
+) -> Result<(), String> {
+    push_removals(
+        importer,
+        actors
+            .iter()
+            .map(|(actor_type, key)| (&**actor_type, &**key)),
+    )
+    .await?;
+    importer.drain().await?;
+    confirm(importer).await
+}
+
+async fn push_removals<'a>(
+    importer: &mut Importer<'_>,
+    actors: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Result<(), String> {
+    let mut batch = ImportBatch::default();
+    for (actor_type, key) in actors {
+        if let Some(full) = batch.push(removal(actor_type, key)) {
+            importer.push(full).await?;
+        }
+    }
+    importer.push(batch).await
+}
+
+/// Fails unless all lines were accepted, and are durable.
+async fn confirm(importer: &mut Importer<'_>) -> Result<(), String> {
+    importer.tally.refusals().map_or(Ok(()), Err)?;
+    importer.sync().await
 }
 
 /// A deleted actor without sends and high-water marks. Unlike a deletion, its import leaves only a
 /// tombstone.
-fn removal(step: &RestoreStep<'_>) -> Saved {
+fn removal(actor_type: &str, key: &str) -> Saved {
     let mut saved = Saved {
-        actor_type: step.actor_type.to_owned(),
-        key: step.key.to_owned(),
+        actor_type: actor_type.to_owned(),
+        key: key.to_owned(),
         // With any version, the import accepts a type that no node hosts.
         version: Version {
             generation: 1,

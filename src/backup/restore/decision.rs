@@ -76,6 +76,16 @@ pub(super) struct RestoreContext {
     pub(super) restoring_since: Option<u64>,
 }
 
+impl FoundRecord {
+    /// Whether the record has a state, or may have one.
+    pub(super) fn is_actor(&self) -> bool {
+        !matches!(
+            self.content,
+            FoundContent::Tombstone | FoundContent::Deleted
+        )
+    }
+}
+
 impl RestoreAction {
     pub(super) fn imports(self) -> bool {
         matches!(self, Self::Create | Self::Overwrite | Self::Reimport)
@@ -121,8 +131,10 @@ impl RestoreContext {
             Some(_) => (self.exact(saved, found), Some(reason)),
             None => keep(reason),
         };
-        let counts =
-            |found: &FoundRecord| self.is_same_cluster || found.content != FoundContent::Tombstone;
+        // A tombstone counts only against a line of the point, since a mere read can leave one.
+        let counts = |found: &FoundRecord| {
+            self.is_same_cluster && saved.is_some() || found.content != FoundContent::Tombstone
+        };
         let Some(found) = found.filter(counts) else {
             return match saved.is_none() || is_proven && self.is_same_cluster {
                 true => (RestoreAction::Keep, None),
@@ -207,6 +219,10 @@ mod tests {
             (Keep, None)
         );
         assert_eq!(AFTER_LOSS.merge(SAVED, None, true), (Keep, None));
+        assert_eq!(
+            AFTER_LOSS.merge(None, found(4, Tombstone), false),
+            (Keep, None)
+        );
     }
 
     #[test]

@@ -19,7 +19,8 @@
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `options.rs` | the options, and the actors that a restore concerns |
+//! | `options.rs` | the options |
+//! | `origin.rs` | the rules for a point of another cluster |
 //! | `survey.rs` | compares the cluster with the point |
 //! | `decision.rs` | the action for one key |
 //! | `plan.rs` | the actions for all keys, and their listing |
@@ -30,6 +31,7 @@ mod apply;
 mod decision;
 mod mode;
 mod options;
+mod origin;
 mod plan;
 mod survey;
 
@@ -44,14 +46,19 @@ use tokio::runtime::Builder;
 use tokio::time::{sleep, timeout};
 
 use super::client::BackupClient;
+use super::import::Importer;
 use super::offline;
-use super::repository::{PointChoice, PointManifest, PointReader, Repository, format_time};
+use super::progress::counted_actors;
+use super::repository::{
+    PointChoice, PointManifest, PointReader, Repository, end_transfers, format_time,
+};
+use super::selection::NO_SUCH_ACTOR;
 use crate::host::signals::Signals;
 use crate::node::admin::text::output::{print, print_error, print_result, warn};
 use crate::util::blocking::run_blocking;
 
 use decision::{ListingReason, RestoreContext};
-pub(crate) use options::{RestoreOptions, RestoreScope};
+pub(crate) use options::{NewerActors, RestoreOptions, RestoreScope};
 use plan::RestorePlan;
 use survey::ClusterSurvey;
 
@@ -68,9 +75,8 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const INTERRUPTED: &str = "the restore was interrupted, and may have left the cluster in restore \
     mode, or actors paused; repeat the command with the same --point, and --replace if it asks \
-    for that; or keep the actors as they are with 'backup abort' and 'cluster resume-import'";
-const NO_SUCH_ACTOR: &str = "the point has no such actor; check the type and the key, or choose \
-    another point with --at";
+    for that; or keep the actors as they are with 'backup abort' and, unless this cluster is a \
+    copy, 'cluster resume-import'";
 const SENDS_IN_DOUBT: &str = "sends between the restored actors and others may be lost or \
     repeated; only a whole restore keeps them exactly once";
 
@@ -85,6 +91,13 @@ struct PointRestore<'a> {
     proven: BTreeSet<Key>,
 }
 
+/// The end of a restore.
+struct RestoreResult {
+    counts: String,
+    /// Says that work is held.
+    notice: Option<String>,
+}
+
 /// Runs `backup restore` or `backup recover`.
 pub(super) async fn run(
     client: &BackupClient,
@@ -92,10 +105,8 @@ pub(super) async fn run(
     choice: PointChoice,
     options: RestoreOptions,
 ) -> Result<(), String> {
-    if !options.is_dry_run {
-        explain_interruption()
-            .map_err(|error| unchanged(format!("cannot handle signals: {error}")))?;
-    }
+    exit_at_signal((!options.is_dry_run).then_some(INTERRUPTED))
+        .map_err(|error| unchanged(format!("cannot handle signals: {error}")))?;
     let opened = run_blocking(move || offline::open(&repository, &choice)).await;
     let (chosen, reader) = opened.map_err(unchanged)?;
     let point = chosen.manifest;
@@ -104,6 +115,7 @@ pub(super) async fn run(
         point.id,
         format_time(point.time_ms)
     ));
+    origin::check_named(&point, &options).map_err(unchanged)?;
     let mut restore = PointRestore {
         client,
         options,
@@ -124,24 +136,31 @@ pub(super) async fn run(
             "dry run, which changes nothing: {}",
             plan.counts()
         ));
+        restore
+            .open_choices(&plan, &cluster)
+            .iter()
+            .for_each(|choice| warn(choice));
         return plan.print(&restore.options);
     }
-    let counts = match restore.options.scope.is_partial() {
+    let RestoreResult { counts, notice } = match restore.options.scope.is_partial() {
         true => restore.run_partial(&cluster).await?,
         false => restore.run_in_mode(&cluster).await?,
     };
     let done = format!("restored from {}: {counts}", restore.point.id);
-    match restore.options.scope {
-        // Their standard output has only the list.
-        RestoreScope::Prefix { .. } | RestoreScope::RecoverMerge => print_error(&done),
-        _ => _ = print(&[done]),
+    let scope = &restore.options.scope;
+    // The standard output of these has only the list.
+    if scope.is_range() || *scope == RestoreScope::RecoverMerge {
+        print_error(&done);
+    } else {
+        _ = print(&[done]);
     }
+    notice.inspect(|notice| warn(notice));
     Ok(())
 }
 
 /// Lets a signal end the process with advice. That needs a thread of its own, since the command
 /// blocks while nobody reads its list.
-fn explain_interruption() -> io::Result<()> {
+fn exit_at_signal(advice: Option<&'static str>) -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_io().build()?;
     let mut signals = {
         let _context = runtime.enter();
@@ -149,7 +168,8 @@ fn explain_interruption() -> io::Result<()> {
     };
     thread::Builder::new().spawn(move || {
         let signal = runtime.block_on(signals.any());
-        print_error(INTERRUPTED);
+        end_transfers();
+        advice.inspect(|advice| print_error(advice));
         std::process::exit(signal.code());
     })?;
     Ok(())
@@ -172,7 +192,7 @@ pub(super) async fn abort(client: &BackupClient) -> Result<(), String> {
         warn(
             "some actors may be restored and others not, and those that a recovery has not reached \
              may be lost; new points will have this mixture, so restore again with the same \
-             --point, or keep this state with 'cluster resume-import'",
+             --point; unless this cluster is a copy, 'cluster resume-import' keeps this state",
         );
         "restore mode has ended"
     };
@@ -195,6 +215,12 @@ impl PointRestore<'_> {
             true => self.survey_before_recovery(cluster).await?,
             false => {
                 self.update_survey().await?;
+                // An unavailable actor may be a newer one.
+                let must_see_all =
+                    scope.is_range() && self.options.newer != Some(NewerActors::Keep);
+                if must_see_all && self.survey.is_incomplete {
+                    return Err(UNAVAILABLE.to_owned());
+                }
                 self.plan(cluster)?;
             }
         }
@@ -226,7 +252,7 @@ impl PointRestore<'_> {
         if !is_surveyed {
             self.survey = ClusterSurvey::default();
             self.survey.is_incomplete = true;
-            return Ok(());
+            return origin::refusal(&self.point, before, &self.options).map_or(Ok(()), Err);
         }
         // The scan of an outage lists only the keys with a proof, unless the outage has changed.
         let mut available = BTreeSet::new();
@@ -245,18 +271,17 @@ impl PointRestore<'_> {
         self.plan(&cluster).map(drop)
     }
 
-    /// Returns the counts.
-    async fn run_partial(&self, cluster: &ClusterDescription) -> Result<String, String> {
+    async fn run_partial(&self, cluster: &ClusterDescription) -> Result<RestoreResult, String> {
         let plan = self.plan(cluster).map_err(unchanged)?;
         plan.print(&self.options).map_err(unchanged)?;
         warn(SENDS_IN_DOUBT);
-        let applied = apply::apply(
-            self.client.target(),
-            &self.reader,
-            &plan,
-            &self.options,
-            None,
-        );
+        let applied = async {
+            let (target, reader) = (self.client.target(), &self.reader);
+            let mut importer = apply::apply(target, reader, &plan, &self.options, None).await?;
+            self.handle_latecomers(&mut importer)
+                .await
+                .map(|()| importer)
+        };
         let mut importer = applied.await.map_err(|reason| {
             format!(
                 "the restore is unfinished: {reason}; the restored actors stay paused; fix that, \
@@ -264,17 +289,52 @@ impl PointRestore<'_> {
                 self.point.id
             )
         })?;
-        importer.resume().await.map_err(|reason| {
+        let ended = origin::end_pause(self.client, &mut importer, (&self.point, cluster), true);
+        let notice = ended.await.map_err(|reason| {
             format!(
-                "the actors are restored, but some may stay paused: {reason}; fix that, and run \
-                 'cluster resume-import'"
+                "the actors are restored, but some may stay paused: {reason}; fix that, and repeat \
+                 the command with --point {} --replace",
+                self.point.id
             )
         })?;
-        Ok(plan.counts())
+        let counts = plan.counts();
+        Ok(RestoreResult { counts, notice })
     }
 
-    /// Returns the counts.
-    async fn run_in_mode(&mut self, before: &ClusterDescription) -> Result<String, String> {
+    /// Looks for the actors that calls, timers or jobs have created during a partial restore.
+    async fn handle_latecomers(&self, importer: &mut Importer<'_>) -> Result<(), String> {
+        let (scope, index) = (&self.options.scope, self.reader.index());
+        if !scope.is_range() || self.options.newer == Some(NewerActors::Keep) {
+            return Ok(());
+        }
+        let mut survey = ClusterSurvey::default();
+        let is_newer = |key: &Key| index.get(key).is_none() && scope.contains(key, None);
+        survey.update(self.client, index, is_newer).await?;
+        let found = survey
+            .actors
+            .into_iter()
+            .filter(|(_, actor)| actor.record.is_actor());
+        let actors: Vec<_> = found
+            .map(|(key, actor)| (actor.actor_type, key.name().to_owned()))
+            .collect();
+        let Some((actor_type, _)) = actors.first() else {
+            return Ok(());
+        };
+        let count = counted_actors(actors.len() as u64);
+        let appeared =
+            format!("{count} appeared during the restore, such as one of the type {actor_type}");
+        if self.options.newer.is_none() {
+            return Err(format!(
+                "{appeared}; stop their clients, and add --remove-newer or --keep-newer"
+            ));
+        }
+        warn(&format!(
+            "{appeared}; they are removed too, but their clients may create more"
+        ));
+        apply::remove(importer, &actors).await
+    }
+
+    async fn run_in_mode(&mut self, before: &ClusterDescription) -> Result<RestoreResult, String> {
         let client = self.client;
         let id = self.point.id.clone();
         let unfinished = |reason: String| {
@@ -327,12 +387,17 @@ impl PointRestore<'_> {
             }
             let mut importer =
                 apply::apply(client.target(), &self.reader, &plan, &self.options, epoch).await?;
-            importer.resume().await
+            origin::end_pause(client, &mut importer, (&self.point, &cluster), false).await
         };
         let (reason, was_ending) = match steps.await {
             Err(reason) => (reason, false),
-            Ok(()) => match mode::end(client, epoch, is_recovery).await {
-                Ok(()) => return Ok(plan.counts()),
+            Ok(notice) => match mode::end(client, epoch, is_recovery).await {
+                Ok(()) => {
+                    return Ok(RestoreResult {
+                        counts: plan.counts(),
+                        notice,
+                    });
+                }
                 Err(reason) => (reason, true),
             },
         };
@@ -362,9 +427,8 @@ impl PointRestore<'_> {
 
     async fn update_survey(&mut self) -> Result<(), String> {
         let index = self.reader.index();
-        self.survey
-            .update(self.client, index, &self.options.scope)
-            .await
+        let concerns = |key: &Key| self.options.scope.contains(key, index.get(key));
+        self.survey.update(self.client, index, concerns).await
     }
 
     fn context(&self, cluster: &ClusterDescription) -> RestoreContext {
@@ -396,7 +460,7 @@ impl PointRestore<'_> {
         let plan = RestorePlan::new(
             self.reader.index(),
             &self.survey,
-            scope,
+            &self.options,
             self.context(cluster),
             &self.proven,
         );
@@ -404,7 +468,27 @@ impl PointRestore<'_> {
             plan.print(&self.options)?;
             return Err(NO_SUCH_ACTOR.to_owned());
         }
-        plan.check_allowed(&self.options).map(|()| plan)
+        let choices = self.open_choices(&plan, cluster);
+        if choices.is_empty() || self.options.is_dry_run {
+            return Ok(plan);
+        }
+        Err(choices.join("; also, "))
+    }
+
+    /// The reasons why the plan needs further options.
+    fn open_choices(&self, plan: &RestorePlan<'_>, cluster: &ClusterDescription) -> Vec<String> {
+        let context = self.context(cluster);
+        let mut records = self.survey.actors.values().map(|actor| actor.record);
+        // A merge would mix the actors of both clusters, even where it overwrites none.
+        let mixes = self.options.scope.is_recovery()
+            && (self.survey.is_incomplete
+                || records.any(|record| record.is_actor() && !context.has_touched(record)));
+        let refusal = origin::refusal(&self.point, cluster, &self.options);
+        let refusal = refusal.filter(|_| mixes || plan.takes_changes_back());
+        refusal
+            .into_iter()
+            .chain(plan.open_choices(&self.options))
+            .collect()
     }
 }
 

@@ -1,15 +1,18 @@
-//! The options of a restore, and the actors that it concerns.
-
-use crate::node::admin::requests::backup::{Key, key_of};
-use crate::saved::PAGE_TYPES;
+//! The options of a restore.
 
 use crate::backup::repository::IndexEntry;
+use crate::backup::selection::ActorSelection;
+use crate::node::admin::requests::backup::Key;
 
 /// The options of `backup restore` and `backup recover`.
 pub(crate) struct RestoreOptions {
     pub(crate) scope: RestoreScope,
     /// Whether actors may be overwritten and removed.
     pub(crate) replaces: bool,
+    /// None if the operator has not chosen.
+    pub(crate) newer: Option<NewerActors>,
+    /// The other cluster whose point may replace actors.
+    pub(crate) from_cluster: Option<u64>,
     pub(crate) is_dry_run: bool,
     pub(crate) allows_unreadable: bool,
 }
@@ -18,48 +21,40 @@ pub(crate) struct RestoreOptions {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum RestoreScope {
     Whole,
-    Actor {
-        actor_type: String,
-        key: String,
-    },
-    Prefix {
-        actor_type: Option<String>,
-        prefix: String,
-    },
+    Partial(ActorSelection),
     RecoverWhole,
     RecoverMerge,
 }
 
+/// The fate of the selected actors that the point of a partial restore lacks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum NewerActors {
+    Remove,
+    Keep,
+}
+
 impl RestoreScope {
     pub(super) fn is_partial(&self) -> bool {
-        matches!(self, Self::Actor { .. } | Self::Prefix { .. })
+        matches!(self, Self::Partial(_))
+    }
+
+    /// Whether it selects by the beginning of the keys, and so can meet newer actors.
+    pub(crate) fn is_range(&self) -> bool {
+        matches!(
+            self,
+            Self::Partial(ActorSelection::Prefix { .. } | ActorSelection::Tenant(_))
+        )
     }
 
     pub(super) fn is_recovery(&self) -> bool {
         matches!(self, Self::RecoverWhole | Self::RecoverMerge)
     }
 
-    /// Whether the restore concerns a key, which may have an entry in the point. A page of the
-    /// point comes with its actor.
+    /// Whether the restore concerns a key, which may have an entry in the point.
     pub(super) fn contains(&self, key: &Key, entry: Option<&IndexEntry>) -> bool {
-        let actor = entry
-            .and_then(|entry| entry.actor.as_deref())
-            .unwrap_or(key);
         match self {
             Self::Whole | Self::RecoverWhole | Self::RecoverMerge => true,
-            Self::Actor { actor_type, key } => actor.name() == key && has_type(actor, actor_type),
-            Self::Prefix { actor_type, prefix } => {
-                let is_of_type = actor_type.iter().all(|name| has_type(actor, name));
-                actor.name().starts_with(prefix) && is_of_type && !is_page(actor)
-            }
+            Self::Partial(selection) => selection.contains(key, entry),
         }
     }
-}
-
-pub(super) fn is_page(key: &Key) -> bool {
-    PAGE_TYPES.iter().any(|name| has_type(key, name))
-}
-
-fn has_type(key: &Key, name: &str) -> bool {
-    key_of(name, key.name()).is_ok_and(|named| named == *key)
 }

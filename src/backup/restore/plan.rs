@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::node::admin::requests::backup::Key;
 use serde::Serialize;
 
-use super::decision::{FoundContent, ListingReason, RestoreAction, RestoreContext};
-use super::options::{RestoreOptions, RestoreScope, is_page};
+use super::decision::{FoundContent, FoundRecord, ListingReason, RestoreAction, RestoreContext};
+use super::options::{NewerActors, RestoreOptions, RestoreScope};
 use super::survey::ClusterSurvey;
+use crate::backup::progress::counted_actors;
 use crate::backup::repository::PointIndex;
 use crate::node::admin::text::output::print_result;
+use crate::protocol::types::is_page;
 use crate::untyped::json;
 
 /// One step for each key of the point or of the cluster that a restore concerns.
@@ -33,10 +35,11 @@ impl<'a> RestorePlan<'a> {
     pub(super) fn new(
         index: &'a PointIndex,
         survey: &'a ClusterSurvey,
-        scope: &RestoreScope,
+        options: &RestoreOptions,
         context: RestoreContext,
         proven: &BTreeSet<Key>,
     ) -> Self {
+        let scope = &options.scope;
         let in_point = index
             .iter()
             .filter(|(key, entry)| scope.contains(key, Some(entry)));
@@ -50,11 +53,24 @@ impl<'a> RestorePlan<'a> {
             let saved = index.get(key).map(|entry| entry.version);
             let found = survey.record(key);
             let (action, reason) = match context.exact(saved, found) {
-                _ if *scope == RestoreScope::RecoverMerge && !is_page(key) => {
+                _ if *scope == RestoreScope::RecoverMerge && !is_page(key.kind()) => {
                     context.merge(saved, found, proven.contains(key))
                 }
                 action if !scope.is_partial() => (action, None),
-                RestoreAction::Remove => (RestoreAction::Keep, Some(ListingReason::NotInPoint)),
+                RestoreAction::Remove => {
+                    let removes = options.newer == Some(NewerActors::Remove);
+                    let action = if removes {
+                        RestoreAction::Remove
+                    } else {
+                        RestoreAction::Keep
+                    };
+                    (
+                        action,
+                        found
+                            .filter(FoundRecord::is_actor)
+                            .map(|_| ListingReason::NotInPoint),
+                    )
+                }
                 RestoreAction::Clear => continue,
                 // Outside restore mode, the record may have changed since the survey.
                 RestoreAction::Keep => (RestoreAction::Reimport, None),
@@ -81,17 +97,37 @@ impl<'a> RestorePlan<'a> {
             .is_some_and(|step| step.action.imports())
     }
 
-    /// Fails if the plan needs `--replace`, and lacks it.
-    pub(super) fn check_allowed(&self, options: &RestoreOptions) -> Result<(), String> {
-        let losses = self.count(RestoreAction::Overwrite) + self.count(RestoreAction::Remove);
-        match losses == 0 || options.replaces || options.is_dry_run {
-            true => Ok(()),
-            false => Err(format!(
+    /// Whether the plan overwrites or removes a record.
+    pub(super) fn takes_changes_back(&self) -> bool {
+        self.count(RestoreAction::Overwrite) + self.count(RestoreAction::Remove) > 0
+    }
+
+    /// The choices that the plan needs and the options lack, each as a reason with its advice.
+    pub(super) fn open_choices(&self, options: &RestoreOptions) -> Vec<String> {
+        let mut choices = Vec::new();
+        if self.takes_changes_back() && !options.replaces {
+            choices.push(format!(
                 "the restore would take changes back ({}); --dry-run lists them, and --replace \
                  allows that",
                 self.counts()
-            )),
+            ));
         }
+        let mut newer = self
+            .steps
+            .values()
+            .filter(|step| step.reason == Some(ListingReason::NotInPoint));
+        if let Some(first) = newer
+            .next()
+            .filter(|_| options.scope.is_range() && options.newer.is_none())
+        {
+            choices.push(format!(
+                "the point lacks {}, such as one of the type {}, which the restored actors may not \
+                 know; add --remove-newer to delete them, or --keep-newer; --dry-run lists them",
+                counted_actors(1 + newer.count() as u64),
+                first.actor_type
+            ));
+        }
+        choices
     }
 
     /// The numbers of actors and pages, for a message.
@@ -108,7 +144,10 @@ impl<'a> RestorePlan<'a> {
     /// Prints the steps that have a reason. A dry run also prints all changes.
     pub(super) fn print(&self, options: &RestoreOptions) -> Result<(), String> {
         use RestoreAction::{Create, Overwrite, Remove};
-        for step in self.steps.values() {
+        // The pages come last, since few readers want them.
+        let mut steps: Vec<_> = self.steps.iter().collect();
+        steps.sort_by_key(|(key, _)| is_page(key.kind()));
+        for (_, step) in steps {
             let is_change = matches!(step.action, Create | Overwrite | Remove);
             if step.reason.is_some() || options.is_dry_run && is_change {
                 let line = json::line(step).expect("a step is serializable");
@@ -160,7 +199,7 @@ impl<'a> RestorePlan<'a> {
                 }
             }
         }
-        for (page, step) in self.steps.iter_mut().filter(|(key, _)| is_page(key)) {
+        for (page, step) in self.steps.iter_mut().filter(|(key, _)| is_page(key.kind())) {
             if kept.contains(page) {
                 step.action = RestoreAction::Keep;
             } else if !imported.contains(page) {

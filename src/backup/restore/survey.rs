@@ -6,7 +6,6 @@ use crate::node::admin::requests::backup::{ActorVersion, Key, SHARDS, key_of};
 use crate::saved::Saved;
 
 use super::decision::{FoundContent, FoundRecord, ListingReason};
-use super::options::RestoreScope;
 use crate::backup::client::BackupClient;
 use crate::backup::fetch::ActorFetcher;
 use crate::backup::progress::Progress;
@@ -50,7 +49,7 @@ impl ClusterSurvey {
         &mut self,
         client: &BackupClient,
         index: &PointIndex,
-        scope: &RestoreScope,
+        concerns: impl Fn(&Key) -> bool,
     ) -> Result<(), String> {
         let mut earlier = std::mem::take(self).actors;
         for shard in 0..SHARDS as u32 {
@@ -61,7 +60,7 @@ impl ClusterSurvey {
                 start = page.next;
                 for listed in page.actors {
                     let key = key_of(&listed.actor_type, &listed.key)?;
-                    if scope.contains(&key, index.get(&key)) {
+                    if concerns(&key) {
                         let known = earlier
                             .remove(&key)
                             .filter(|actor| actor.record.version == listed.version);
@@ -125,8 +124,7 @@ impl ClusterSurvey {
             .map(|page| (page, ListingReason::RowsLost))
             .chain(of_events)
         {
-            let mut sends = content.send_state.iter().flat_map(|state| &state.sends);
-            let is_in_outbox = sends.any(|send| send.key == page.name());
+            let is_in_outbox = content.sends().iter().any(|send| send.key == page.name());
             actor.pages.push((page, (!is_in_outbox).then_some(loss)));
         }
         let is_deleted = saved.content.is_deleted();

@@ -7,6 +7,7 @@ use std::ops::RangeBounds;
 
 use crate::encoding::hidden_null::has_hidden_null;
 use crate::error::CallError;
+use crate::protocol::sends::SendState;
 use crate::protocol::tables::{KeyChange, LoadedJournal, ROW_BYTES_MAX};
 use crate::round_trip;
 
@@ -59,7 +60,7 @@ impl<G: GenServer> Context<G> {
             });
         let listed =
             listed.map_err(|reason| table_error(table.name, CallError::Invalid(reason)))?;
-        let begin = || TableSession::new(&self.key, self.transport(), &[], &[]);
+        let begin = || TableSession::new(&self.key, self.transport(), &[], &SendState::default());
         let session = self.tables.get_or_init(begin);
         Ok(TableHandle {
             session,

@@ -49,6 +49,8 @@ pub(super) struct TableLoad<'a> {
     pub(super) actor: &'a Key,
     pub(super) stored: &'a StoredTable,
     pub(super) outbox: &'a [QueuedSend],
+    /// Whether an import may still bring the pages that are missing.
+    pub(super) is_importing: bool,
 }
 
 impl TableLoad<'_> {
@@ -159,6 +161,9 @@ impl TableLoad<'_> {
     /// `is_later` is whether a later release has written the entry.
     fn failure(&self, error: ReplayError, is_later: bool) -> TableFailure {
         let is_gap = matches!(error, ReplayError::Gap(_));
+        if is_gap && self.is_importing {
+            return CallError::Restoring.into();
+        }
         let reason = match error {
             ReplayError::Gap(position) => format!(
                 "the page after its entry {position} is lost; restore the actor from a point before the loss (--at), or discard the table"

@@ -18,7 +18,7 @@ use crate::call::unreadable::{ReadFailure, UnreadableItem, UnreadableKind};
 use crate::error::CallError;
 use crate::protocol::defect::Planted;
 use crate::protocol::history::EditContext;
-use crate::protocol::sends::QueuedSend;
+use crate::protocol::sends::{QueuedSend, SendState};
 use crate::protocol::tables::{
     COPIES_BYTES_MAX, ENTRY_OVERHEAD_BYTES, EditsOutcome, KeyChange, LoadedJournal, RowId,
     StoredTable, TableCommit,
@@ -52,6 +52,7 @@ pub(crate) struct TableSession {
     /// The tables of the backup, and its sends to pages.
     stored: Vec<StoredTable>,
     outbox: Vec<QueuedSend>,
+    is_importing: bool,
     state: Mutex<SessionState>,
 }
 
@@ -116,22 +117,26 @@ struct UnreadableTable {
 }
 
 impl TableSession {
-    /// Begins a session on the tables and the outbox of an actor's backup.
+    /// Begins a session on the tables and the send state of an actor's backup.
     pub(crate) fn new(
         actor: &Key,
         transport: &Arc<dyn CallTransport>,
         stored: &[StoredTable],
-        outbox: &[QueuedSend],
+        send_state: &SendState,
     ) -> Box<Self> {
         let (lease, cached) = transport.tables().take(actor);
         let cached = cached.and_then(|cached| cached.downcast::<CachedTables>().ok());
         let CachedTables { tables, unreadable } = cached.map(|cached| *cached).unwrap_or_default();
-        let to_pages = outbox.iter().filter(|send| is_page(send.to.kind()));
+        let to_pages = send_state
+            .outbox
+            .iter()
+            .filter(|send| is_page(send.to.kind()));
         let session = Box::new(Self {
             actor: actor.clone(),
             transport: Arc::clone(transport),
             stored: stored.to_vec(),
             outbox: to_pages.cloned().collect(),
+            is_importing: send_state.is_importing(),
             state: Mutex::new(SessionState {
                 lease,
                 tables: Vec::new(),
@@ -440,6 +445,7 @@ impl TableSession {
             actor: &self.actor,
             stored,
             outbox: &self.outbox,
+            is_importing: self.is_importing,
         };
         let count = |table: &LoadedTable| {
             self.lock()

@@ -8,9 +8,11 @@
 //! | --- | --- |
 //! | `members.rs` | the quorum, lost nodes and replicas |
 //! | `disk.rs` | this node's disk |
+//! | `backups.rs` | backups, restores and imports |
 //! | `limits.rs` | memory and the other limits |
 //! | `overload.rs`, `lag.rs` | calls that wait, and background work that is behind |
 
+mod backups;
 mod disk;
 pub(super) mod lag;
 mod limits;
@@ -114,6 +116,7 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::DiskSlow
         | AlarmKind::DiskNearLimit
         | AlarmKind::ImportPaused
+        | AlarmKind::BackupFailing
         | AlarmKind::Unreadable
         // The next tick of a periodic timer may clear its dead letter.
         | AlarmKind::DeadLetters
@@ -181,7 +184,8 @@ fn cause(
             )
         }),
         AlarmKind::ImportPaused if shared.members.conditions().is_restoring() => None,
-        AlarmKind::ImportPaused => import_paused(shared),
+        AlarmKind::ImportPaused => backups::import_paused(shared),
+        AlarmKind::BackupFailing => backups::failing(shared),
         AlarmKind::Unreadable => unreadable::cause(shared, audience),
         AlarmKind::DeadLetters => dead_letters(shared),
         AlarmKind::WorkBehind => lag::work_behind(shared),
@@ -203,16 +207,6 @@ fn dead_letters(shared: &Shared) -> Option<Finding> {
         Finding::new(
             format!("timers, sends or jobs have failed, and are kept as dead letters, {count} on this node"),
             "fix the error that 'dead-letter list' shows, and run 'dead-letter retry TYPE'",
-        )
-    })
-}
-
-fn import_paused(shared: &Shared) -> Option<Finding> {
-    let paused = shared.paused_actors();
-    (paused > 0 && !shared.stats.imports.is_any_running(shared.lease.now())).then(|| {
-        Finding::new(
-            format!("an import has not ended, so the timers, sends and jobs of {paused} actors on this node are paused"),
-            "repeat the import; if you cannot, run 'cluster resume-import'",
         )
     })
 }

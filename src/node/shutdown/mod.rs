@@ -34,7 +34,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::platform::Platform;
 use super::stop_schedule::{DEPART_MAX, END_MAX, StopSchedule};
-use super::{alarms, jobs, slow_handlers};
+use super::{alarms, backup_file, jobs, slow_handlers};
 use crate::error::Failure;
 use crate::error::Stopped;
 use crate::host::registry::NameClaim;
@@ -112,6 +112,7 @@ impl ShutdownHandle {
             let (why, for_good, time_left) = tokio::select! {
                 ended = run(&shared, (&asked, schedule), &gone, root_ended) => ended,
                 never = alarms::watch(&shared) => match never {},
+                never = backup_file::keep(&shared) => match never {},
                 never = jobs::watch_lease(&shared) => match never {},
             };
             shared.begin_leave();

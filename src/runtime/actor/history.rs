@@ -181,7 +181,7 @@ impl<'a> HistoryEditor<'a> {
         let send_state = send_state_of(self.backup);
         let waiting = &self.this_node.memory.waiting_pages;
         let is_admitted = send_state.has_capacity(sends, handles_send)
-            && waiting.admit(key, &send_state.outbox, sends, send_state.is_paused);
+            && waiting.admit(key, &send_state.outbox, sends, send_state.is_importing());
         // The courier may have receipts that free capacity. It also corrects the count of the pages
         // if the commit fails.
         if is_admitted || !send_state.outbox.is_empty() {

@@ -28,7 +28,7 @@ use super::maintenance::DISCARDED;
 use super::poison::attempt_context::AttemptContext;
 use super::poison::probation::NotRun;
 use super::unreadable::record_if_waiting;
-use crate::runtime::sends::outbox::{number_at, recent_numbers, send_state_of};
+use crate::runtime::sends::outbox::{number_at, of_handler, recent_numbers, send_state_of};
 use crate::runtime::this_node::ThisNode;
 
 impl Live {
@@ -42,7 +42,7 @@ impl Live {
     ) -> (Ran, Vec<Cast>) {
         let send_state = send_state_of(&self.backup);
         let done = match requests::send_request_of(request.call()) {
-            Some(SendRequest::Deliver(_)) if self.backup.is_paused() => Err(CallError::Invalid(
+            Some(SendRequest::Deliver(_)) if send_state.is_importing() => Err(CallError::Invalid(
                 "the import of its receiver has not ended; see 'alarm list'".to_owned(),
             )),
             Some(SendRequest::Deliver(delivery)) => {
@@ -75,11 +75,15 @@ impl Live {
             Some(SendRequest::Resume) => {
                 this_node.transport.wake_courier(&instance.key, false);
                 let change = import_pause::resumption(&self.backup);
-                let reply = call::answered(&change.is_some());
-                reply.map(|reply| Done {
-                    change: change.unwrap_or_default(),
-                    ..Done::plain(reply, StateChange::None)
-                })
+                ending_import(change.is_some(), change)
+            }
+            Some(SendRequest::Hold) => {
+                this_node.transport.wake_courier(&instance.key, false);
+                let hold = import_pause::hold(&self.backup);
+                ending_import(
+                    hold.is_some(),
+                    hold.or_else(|| import_pause::resumption(&self.backup)),
+                )
             }
             None => Err(CallError::OtherRelease),
         };
@@ -261,12 +265,14 @@ impl Live {
         let log = self.backup.attempts();
         let id = log.id_of_send(delivery, Planted::NONE);
         let message = Candidate::send(id, delivery, request, (instance.gen_, &conditions));
-        let handled = match is_page(instance.key.kind()) {
-            true => Ok(self.handle_boxed(hosting, instance, this_node, input).await),
-            false => {
-                self.try_handle(hosting, at, (request, attempt), &message, input)
-                    .await
-            }
+        // Neither a deletion nor a page runs code of the application, so neither can be poison.
+        let handled = if options.is_some_and(|options| options.deletes) {
+            Ok(self.delete_for_send(hosting, at, delivery))
+        } else if is_page(instance.key.kind()) {
+            Ok(self.handle_boxed(hosting, instance, this_node, input).await)
+        } else {
+            self.try_handle(hosting, at, (request, attempt), &message, input)
+                .await
         };
         if let Err(NotRun::Quarantined(crash)) = &handled
             && let Some(ran) = self.quarantine_send(at, (request, attempt), delivery, crash)
@@ -280,6 +286,25 @@ impl Live {
             done.change.id_of_send = Some(Box::new((id, reply.unwrap_or(Blob::EMPTY))));
         }
         Ok(handled)
+    }
+
+    /// Deletes the actor, in the version that accepts the send.
+    fn delete_for_send(
+        &mut self,
+        hosting: &Hosting,
+        (instance, this_node): (&Instance, &ThisNode),
+        delivery: &Delivery,
+    ) -> Result<Done, CallError> {
+        let accepted = of_handler(
+            &self.backup,
+            instance,
+            this_node,
+            Vec::new(),
+            Some(delivery),
+        )?;
+        let mut done = self.delete(hosting, instance, this_node)?;
+        done.entry_bytes = delivery.entry_bytes(&instance.key);
+        Ok(done.with_send_change(accepted))
     }
 
     /// Settles, and answers with what is left to do. A courier of another node gets no work, since
@@ -339,6 +364,13 @@ fn with_result(
         Ok(result) => (handled, result),
         Err(reason) => (Err(CallError::Failed(reason)), None),
     }
+}
+
+fn ending_import(answer: bool, change: Option<BackupChange>) -> Result<Done, CallError> {
+    Ok(Done {
+        change: change.unwrap_or_default(),
+        ..Done::answering(&answer)?
+    })
 }
 
 fn replying(reply: &SendReply) -> Done {

@@ -22,8 +22,13 @@ pub(super) fn begin(
     instance: &Instance,
     this_node: &ThisNode,
 ) -> Box<TableSession> {
-    let outbox = &send_state_of(backup).outbox;
-    TableSession::new(&instance.key, &this_node.transport, backup.tables(), outbox)
+    let send_state = send_state_of(backup);
+    TableSession::new(
+        &instance.key,
+        &this_node.transport,
+        backup.tables(),
+        send_state,
+    )
 }
 
 impl HistoryEditor<'_> {

@@ -8,6 +8,7 @@
 //! | `deadlock.rs` | detects cycles of calls between handlers |
 //! | `subscriptions.rs` | subscriptions to the changes of actors |
 //! | `large_calls.rs` | limits concurrent calls to large states |
+//! | `scan.rs` | requests all pages of a key scan |
 //! | `limits.rs` | limits concurrent key scans and listings |
 
 pub(crate) mod deadlock;
@@ -15,6 +16,7 @@ pub(crate) mod durable;
 pub(crate) mod large_calls;
 pub(crate) mod limits;
 pub(crate) mod pending_replies;
+pub(crate) mod scan;
 pub(crate) mod subscriptions;
 
 use std::borrow::Cow;
@@ -24,6 +26,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either};
+use futures_util::stream::{self, BoxStream};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 
@@ -34,7 +37,8 @@ use crate::call::reads::PendingPermit;
 use crate::call::tables::TableCache;
 use crate::call::unreadable::UnreadableItems;
 use crate::call::{
-    self, Calls, Changes, Commits, Confirmation, Executor, ExistenceProbe, StartedCall, Version,
+    self, Calls, Changes, Commits, Confirmation, Executor, ExistenceProbe, ScannedActor,
+    StartedCall, Version,
 };
 use crate::encoding;
 use crate::error::CallError;
@@ -305,6 +309,13 @@ impl Calls for NodeTransport {
             Self::Client(shared) => shared.large_calls.admit(kind),
             // A handler may run for a call that has the only permit.
             Self::Internal(_) => None,
+        }
+    }
+
+    fn scan(&self, prefix: &str) -> BoxStream<'static, Result<Vec<ScannedActor>, CallError>> {
+        match self.node() {
+            Ok(node) => scan::records_with_prefix(&node, prefix),
+            Err(error) => Box::pin(stream::iter([Err(error)])),
         }
     }
 

@@ -30,9 +30,15 @@ const MADV_DONTNEED: c_int = 4;
 /// afterwards, but this file keeps it.
 pub(super) static HAS_ONE_ARENA: LazyLock<bool> = LazyLock::new(|| {
     let variables = fs::read("/proc/self/environ").unwrap_or_default();
-    variables
-        .split(|byte| *byte == 0)
-        .any(|variable| variable == b"MALLOC_ARENA_MAX=1")
+    String::from_utf8_lossy(&variables)
+        .split('\0')
+        .any(|variable| {
+            let tunables = variable.strip_prefix("GLIBC_TUNABLES=").unwrap_or_default();
+            variable == "MALLOC_ARENA_MAX=1"
+                || tunables
+                    .split(':')
+                    .any(|tunable| tunable == "glibc.malloc.arena_max=1")
+        })
 });
 
 // SAFETY: These are the signatures in glibc's headers. The safe function takes no pointer, locks

@@ -14,9 +14,8 @@ use crate::protocol::codec::is_default;
 use crate::protocol::engine::OffloadCounts;
 use crate::protocol::load::{LostMembers, NodeLoad};
 use crate::protocol::membership::Status;
-use crate::protocol::types::{ActorKind, ClusterId, NodeId};
+use crate::protocol::types::{ActorKind, NodeId};
 use crate::protocol::view::View;
-use crate::util::clock;
 use crate::util::sync::lock;
 use crate::vitals::AlarmKind;
 
@@ -167,8 +166,9 @@ impl Shared {
             import_ms: self.stats.imports.report_ms(self.lease.now()),
             stalled_rebalance,
             lost: (lost.revision > 0).then(|| lost.clone()),
-            restore_point: lock(&self.stats.restore_point).latest(self.lease.now()),
+            restore_point: None,
             lacks_capacity: is_full || self.lifecycle.is_draining(),
+            backups: lock(&self.stats.backup_status).status(self.lease.now()),
         }
     }
 
@@ -177,8 +177,8 @@ impl Shared {
         let (now, pause) = (self.lease.now(), load.pause.unwrap_or_default());
         self.memory().record_peer_usage(from, load.memory);
         self.stats.imports.record_peer(load.import_ms, now);
-        if let Some(point) = load.restore_point {
-            lock(&self.stats.restore_point).adopt(point, now);
+        if let Some(status) = load.backups {
+            lock(&self.stats.backup_status).adopt(status, now);
         }
         let is_stopping = load.lacks_capacity && !load.actors.is_available;
         lock(&self.rebalancer).record_peer_activity(from, load.actors, load.stalled_rebalance);
@@ -186,18 +186,12 @@ impl Shared {
         self.sends.change_pause(|it| it.record(from, &pause));
     }
 
-    /// Records the time of a cluster's latest restore point, in milliseconds since 1970.
-    pub(crate) fn report_restore_point(&self, cluster: u64, time_ms: u64) {
-        let now = self.lease.now();
-        lock(&self.stats.restore_point).report(ClusterId(cluster), time_ms, clock::now_ms(), now);
-    }
-
     /// Passes the members of a view to memory admission control, the rebalancer and the export
     /// pause.
     pub(crate) fn set_members(&self, view: &View) {
         self.memory().install(&self.me(), view);
         lock(&self.rebalancer).install(view);
-        lock(&self.stats.restore_point).set_cluster(view.backup_id());
+        lock(&self.stats.backup_status).set_cluster(view.backup_id());
         self.sends.change_pause(|it| it.install(&self.me(), view));
     }
 }

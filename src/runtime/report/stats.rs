@@ -12,10 +12,10 @@ use crate::util::advice::Finding;
 use crate::util::sync::lock;
 use crate::vitals::Alarm;
 
+use super::backups::BackupTracker;
 use super::cluster_log::{self, Departure};
 use super::config_log;
 use super::imports::RunningImports;
-use super::restore_point::RestorePointTracker;
 
 /// The statistics of one node.
 #[derive(Default)]
@@ -34,7 +34,7 @@ pub(crate) struct NodeStats {
     /// a missing one.
     pub(crate) may_lack_copies: AtomicBool,
     pub(crate) imports: RunningImports,
-    pub(crate) restore_point: Mutex<RestorePointTracker>,
+    pub(crate) backup_status: Mutex<BackupTracker>,
     /// The epoch of the last loss after which old stores were used, and the warning about them.
     pub(crate) old_stores: Mutex<Option<(Epoch, String)>>,
     /// The active alarms.

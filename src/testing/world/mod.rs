@@ -290,6 +290,7 @@ impl World {
                     driver.trace.record("the faults begin".to_owned());
                 }
                 WorldCommand::DeadLetters(reply) => _ = reply.send(driver.dead_letters()),
+                WorldCommand::Scan(prefix, reply) => _ = reply.send(Some(driver.scan(&prefix))),
                 WorldCommand::Trace(text) => driver.trace.record(text),
             }
         }

@@ -5,7 +5,7 @@
 //! only members of the latest view have a lease. One node at a time is down or partitioned. It is
 //! evicted, and returns as a new incarnation when all copies are in place.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::protocol::blob::Blob;
@@ -126,6 +126,14 @@ impl Nodes {
     /// The latest backup that this actor has written on this node.
     pub(super) fn backup_at(&self, (id, key): &ActorOnNode) -> Option<&Blob> {
         Some(self.shards.get(id)?.engine().owned_state(key)?.2)
+    }
+
+    /// The keys of all nodes.
+    pub(super) fn keys(&self) -> BTreeSet<Key> {
+        let engines = self.shards.values().map(Shard::engine);
+        engines
+            .flat_map(|engine| (0..engine.buckets()).filter_map(|bucket| engine.key_at(bucket)))
+            .collect()
     }
 
     /// The latest backup of an actor on any node.

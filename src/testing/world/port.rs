@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream};
 use tokio::sync::{oneshot, watch};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -17,7 +18,9 @@ use crate::call::meter::Meter;
 use crate::call::method_meter::UnansweredCall;
 use crate::call::tables::TableCache;
 use crate::call::unreadable::UnreadableItems;
-use crate::call::{self, Calls, Changes, Commits, Confirmation, Executor, StartedCall, Version};
+use crate::call::{
+    self, Calls, Changes, Commits, Confirmation, Executor, ScannedActor, StartedCall, Version,
+};
 use crate::error::CallError;
 use crate::inspect::work::DeadLetter;
 use crate::protocol::blob::Blob;
@@ -73,6 +76,8 @@ pub(crate) enum WorldCommand {
     Settle(oneshot::Sender<()>),
     ResumeFaults,
     DeadLetters(oneshot::Sender<Vec<DeadLetter>>),
+    /// List the records whose keys have this prefix.
+    Scan(String, oneshot::Sender<Option<Vec<ScannedActor>>>),
     /// A line for the trace.
     Trace(String),
 }
@@ -245,6 +250,11 @@ impl Calls for SimCalls {
             let open = Arc::clone(&sim_calls.open_calls);
             deadlock::answer((sim_calls, &open), call, at, outcome).await
         })))
+    }
+
+    fn scan(&self, prefix: &str) -> BoxStream<'static, Result<Vec<ScannedActor>, CallError>> {
+        let found = self.wait(None, |reply| WorldCommand::Scan(prefix.to_owned(), reply));
+        Box::pin(stream::once(async { found.await.ok_or(CallError::Lost) }))
     }
 
     /// The simulator passivates actors at random.

@@ -10,10 +10,27 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::{
     Capture, CapturePage, ChangeCursor, ListedVersion, Msg, Page, Selection,
 };
+use crate::protocol::load::{RepositoryProblem, RepositoryReport, RestoredData};
 use crate::protocol::types::{ActorKind, ClusterId, Epoch, Key, NodeId, ViewId};
 use crate::saved::{Saved, SavedContent};
 
 const HASHES: [u64; 2] = [1 << 60, 1 << 61];
+
+pub(super) const RESTORED: RestoredData = RestoredData {
+    revision: 9,
+    from_cluster: 8,
+    has_held_work: true,
+};
+
+pub(super) fn repository(problem: RepositoryProblem) -> RepositoryReport {
+    RepositoryReport {
+        id: 12,
+        location: "/backup".to_owned(),
+        place: 11,
+        is_service: true,
+        problem: Some(problem),
+    }
+}
 
 #[test]
 fn backup_requests_are_read_and_written_as_recorded() {
@@ -24,6 +41,16 @@ fn backup_requests_are_read_and_written_as_recorded() {
     let report = BackupRequest::Report {
         cluster: 7,
         time_ms: 1_700_000_000_000,
+        repository: None,
+    };
+    let named_report = BackupRequest::Report {
+        cluster: 7,
+        time_ms: 0,
+        repository: Some(repository(RepositoryProblem::Gone)),
+    };
+    let restored = BackupRequest::Restored {
+        from_cluster: Some(8),
+        has_held_work: true,
     };
     let end = BackupRequest::EndRestore {
         since: Some(300),
@@ -53,6 +80,9 @@ fn backup_requests_are_read_and_written_as_recorded() {
             },
         ),
         ("EndRestore", end),
+        ("Report: a repository", named_report),
+        ("Restored", restored),
+        ("Forget", BackupRequest::Forget("/backup".to_owned())),
     ];
     check_all_variants(&requests);
     let requests = requests.map(|(name, request)| (name, TransferRequest::Backup(request)));
@@ -66,7 +96,7 @@ fn backup_replies_are_read_and_written_as_recorded() {
         generation: 3,
         number: 300,
     };
-    let cluster = BackupReply::Cluster(ClusterDescription {
+    let description = ClusterDescription {
         cluster: 7,
         epoch: 300,
         serves: true,
@@ -75,8 +105,15 @@ fn backup_replies_are_read_and_written_as_recorded() {
         has_possible_loss: true,
         missing: vec!["a@h".to_owned()],
         restoring_since: Some(250),
-        restore_taken_at: 0,
+        ..ClusterDescription::default()
+    };
+    let with_backups = BackupReply::Cluster(ClusterDescription {
+        can_hold: true,
+        restored: Some(RESTORED),
+        repositories: vec![(11, 12)],
+        ..description.clone()
     });
+    let cluster = BackupReply::Cluster(description);
     let versions = BackupReply::Versions(VersionPage {
         actors: vec![ActorVersion {
             actor_type: "player".to_owned(),
@@ -109,6 +146,7 @@ fn backup_replies_are_read_and_written_as_recorded() {
         ("Versions", versions),
         ("Changes", changes),
         ("Fetched", fetched),
+        ("Cluster: backups", with_backups),
     ];
     check_all_variants(&replies);
     let replies = replies.map(|(name, reply)| (name, TransferReply::Backup(reply)));

@@ -283,7 +283,13 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
     let orders = [
         ("Export, a later page", export),
         ("Import", import),
-        ("Resume", TransferRequest::Resume { actors }),
+        (
+            "Resume",
+            TransferRequest::Resume {
+                actors: actors.clone(),
+            },
+        ),
+        ("Hold", TransferRequest::Hold { actors }),
     ];
     check_codec("transfer_sends", &orders);
 }

@@ -1,10 +1,13 @@
 //! Samples of the messages about the load of the members, for `recorded.rs`.
 
 use super::super::*;
+use super::backup::{RESTORED, repository};
 use super::recorded::check;
 use super::samples::{id, somewhere};
+use crate::protocol::load::RepositoryProblem::{Failing, Gone, Marked, OtherCluster};
 use crate::protocol::load::{
-    Activity, JobLoad, LostGroup, LostMembers, MemberRole, NodeLoad, RestorePointAge, StoppedNode,
+    Activity, BackupStatus, JobLoad, LostGroup, LostMembers, MemberRole, NodeLoad,
+    RepositoryStatus, RestorePointAge, StoppedNode,
 };
 use crate::protocol::memory::Usage;
 use crate::protocol::sends::pause::PauseReport;
@@ -54,6 +57,7 @@ fn load() -> NodeLoad {
         lost: None,
         restore_point: None,
         lacks_capacity: false,
+        backups: None,
     }
 }
 
@@ -121,6 +125,19 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
         revision: 21,
         age_ms: 22,
     });
+    let status = |problem| RepositoryStatus {
+        report: repository(problem),
+        revision: 24,
+        age_ms: 25,
+        point_age_ms: Some(26),
+        is_forgotten: true,
+    };
+    let mut with_backups = load();
+    with_backups.backups = Some(BackupStatus {
+        cluster: ClusterId(20),
+        repositories: [Gone, OtherCluster, Failing, Marked].map(status).into(),
+        restored: RESTORED,
+    });
     let (view, asked) = (degraded_view(), epoch);
     let samples = [
         ("Ping: load", ping(load())),
@@ -132,6 +149,7 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
         ("Ping: lost members", ping(with_lost)),
         ("Ping: restore point", ping(with_point)),
         ("Ping: stopped members", ping(with_stopped)),
+        ("Ping: backups", ping(with_backups)),
     ];
     check("load", &samples, control, |bytes| read_control(bytes).ok());
 }

@@ -151,6 +151,7 @@ fn requests_about_sends_are_read_and_written_as_recorded() {
                 options: SendOptions {
                     id: Some(RequestId(1 << 100)),
                     caller: Some("ann".into()),
+                    deletes: false,
                 }
                 .boxed(),
                 ..delivery()
@@ -159,6 +160,18 @@ fn requests_about_sends_are_read_and_written_as_recorded() {
         ("Query", query),
         ("Resume", SendRequest::Resume),
         ("Forget", SendRequest::Forget(vec![mark_id()])),
+        ("Hold", SendRequest::Hold),
+        (
+            "Deliver: a deletion",
+            SendRequest::Deliver(Delivery {
+                options: SendOptions {
+                    deletes: true,
+                    ..SendOptions::default()
+                }
+                .boxed(),
+                ..delivery()
+            }),
+        ),
     ];
     let write = |request: &SendRequest| requests::send_request(request).call().to_vec();
     check("mail_requests", &samples, write, requests::send_request_of);

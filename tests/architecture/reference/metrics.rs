@@ -105,6 +105,7 @@ async fn each_metric_has_a_row_with_its_type_and_labels() -> Result<(), BoxError
     let report = BackupRequest::Report {
         cluster: nodes[0].view().cluster.0,
         time_ms: 1,
+        repository: None,
     };
     nodes[0].transfer(TransferRequest::Backup(report)).await?;
     // Some metrics appear only after the first checkpoint, or the first measurement.

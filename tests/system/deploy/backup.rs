@@ -8,7 +8,7 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 use statekeeper_harness::cluster::Cluster;
-use statekeeper_harness::http::{Request, http_addr, sample, with_http};
+use statekeeper_harness::http::{Request, http_addr, with_http};
 use statekeeper_harness::process::KillOnDrop;
 use statekeeper_harness::programs::binary;
 use statekeeper_harness::sandbox::Sandbox;
@@ -48,7 +48,9 @@ fn the_first_sidecar_writes_a_point_whose_age_all_members_learn() {
     let sandbox = &cluster.sandbox;
     let age = |node: &str| {
         let response = Request::new("GET /metrics").send(http_addr(sandbox, node));
-        sample(&response.expect("a response").text().expect("text"), METRIC)
+        let metrics = response.expect("a response").text().expect("text");
+        let line = metrics.lines().find(|line| line.starts_with(METRIC))?;
+        line.rsplit(' ').next()?.parse::<f64>().ok()
     };
     assert_eq!(cluster.node("a").reward("ann", 7), "7");
     assert_eq!(age("a"), None);
@@ -78,7 +80,7 @@ fn the_first_sidecar_writes_a_point_whose_age_all_members_learn() {
 
 #[test]
 #[ignore = "slow"]
-fn the_alert_fires_for_an_old_or_absent_restore_point() {
+fn the_alert_fires_for_an_old_or_absent_restore_point_in_any_repository() {
     if !has("promtool") {
         return;
     }
@@ -93,7 +95,16 @@ fn the_alert_fires_for_an_old_or_absent_restore_point() {
         })
     };
     let fires = || json!([{"exp_labels": {"job": "statekeeper", "severity": "ticket"}}]);
+    let series = |repository: &str, values: &str| {
+        let labels = format!(r#"job="statekeeper", repository="{repository}", id="1""#);
+        json!({"series": format!("{METRIC}{{{labels}}}"), "values": values})
+    };
+    let labels =
+        json!({"job": "statekeeper", "repository": "far", "id": "1", "severity": "ticket"});
+    let mut one_of_two = case("statekeeper", "", json!([{"exp_labels": labels}]));
+    one_of_two["input_series"] = json!([series("near", "1+0x25"), series("far", "600+60x25")]);
     assert_rules_pass(&[
+        one_of_two,
         case("statekeeper", "59+0x25", json!([])),
         case("statekeeper", "59+0x22 stale", json!([])),
         case("statekeeper", "59+0x5 stale", fires()),

@@ -172,7 +172,11 @@ impl Backlog {
                 ..PairProgress::default()
             };
             match pair.deliveries.is_empty() {
-                true => _ = pair.back_off("its import has not ended; see 'alarm list'".to_owned()),
+                true => {
+                    _ = pair.back_off(
+                        "an import or a restore has paused it; see 'alarm list'".to_owned(),
+                    )
+                }
                 false => receivers.push(batch.to),
             }
         }

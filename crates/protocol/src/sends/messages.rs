@@ -33,6 +33,8 @@ pub enum SendRequest {
     Resume,
     /// Forget these marks, since their sends are settled. The reply is empty.
     Forget(Vec<HighWaterMarkId>),
+    /// End the import of an actor, but hold its work. Needs protocol level 3.
+    Hold,
 }
 
 /// See [`SendRequest::Collect`].
@@ -141,6 +143,9 @@ pub struct SendOptions {
     pub id: Option<RequestId>,
     /// The name that its handler sees as the caller.
     pub caller: Option<SmolStr>,
+    /// Whether the receiver is deleted, in place of handling the call.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub deletes: bool,
 }
 
 impl SendOptions {

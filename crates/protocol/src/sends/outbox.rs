@@ -91,6 +91,9 @@ pub struct SendState {
     /// refuses such a send if it is not newer, and cannot be read.
     #[serde(default, skip_serializing_if = "is_default")]
     pub discards: Vec<(SmolStr, u64)>,
+    /// Whether the import has ended, and the pause only holds the actor's own work.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_held: bool,
     /// Unknown fields of later releases.
     #[serde(default)]
     pub later: UnknownFields,
@@ -174,6 +177,8 @@ pub enum SendChange {
     Import(Box<SendState>),
     /// The import has ended.
     Resume,
+    /// The import has ended, but the actor's own work stays paused.
+    Hold,
     /// An operator adds this to the [discards](SendState::discards).
     Discard(Box<(SmolStr, u64)>),
 }
@@ -310,7 +315,12 @@ impl SendChange {
     pub fn mark_bytes(&self) -> usize {
         match self {
             Self::Commit(it) => weight(&[], it.mark.as_slice()),
-            Self::None | Self::Settle(_) | Self::Import(_) | Self::Resume | Self::Discard(_) => 0,
+            Self::None
+            | Self::Settle(_)
+            | Self::Import(_)
+            | Self::Resume
+            | Self::Hold
+            | Self::Discard(_) => 0,
         }
     }
 
@@ -329,7 +339,7 @@ impl SendChange {
     pub fn growth(&self) -> usize {
         match self {
             // A discard must work while memory is short.
-            Self::None | Self::Settle(_) | Self::Resume | Self::Discard(_) => 0,
+            Self::None | Self::Settle(_) | Self::Resume | Self::Hold | Self::Discard(_) => 0,
             Self::Commit(it) => weight(&it.sends, it.mark.as_slice()),
             Self::Import(send_state) => send_state.weight(),
         }
@@ -340,6 +350,11 @@ impl SendState {
     /// Whether a courier has something to do for this actor.
     pub fn is_pending(&self) -> bool {
         !self.outbox.is_empty() || !self.marks.is_empty()
+    }
+
+    /// Whether the actor belongs to an import that has not ended.
+    pub fn is_importing(&self) -> bool {
+        self.is_paused && !self.is_held
     }
 
     /// How many bytes the send state takes in a backup, at most.
@@ -447,7 +462,9 @@ impl SendState {
                 .last()
                 .map(|it| (it.number, it.wants_result));
             let has_ended = previous.is_some_and(|it| it.1) && !planted.has(Defect::ResultReplaced);
-            if self.is_paused || has_ended || batch.deliveries.len() == BATCH_MAX {
+            let is_exempt = is_page(send.to.kind()) || planted.has(Defect::HeldSendDelivered);
+            let is_paused = self.is_importing() || self.is_paused && !is_exempt;
+            if is_paused || has_ended || batch.deliveries.len() == BATCH_MAX {
                 continue;
             }
             if conditions.may_have_lost(send.epoch, [me.kind(), send.to.kind()]) {
@@ -513,7 +530,8 @@ impl SendState {
                 }
             }
             SendChange::Import(imported) => self.import(*imported),
-            SendChange::Resume => self.is_paused = false,
+            SendChange::Resume => (self.is_paused, self.is_held) = (false, false),
+            SendChange::Hold => self.is_held = self.is_paused,
             SendChange::Discard(discard) => {
                 self.discards.insert(0, *discard);
                 self.discards.truncate(DISCARDS_MAX);

@@ -4,6 +4,7 @@
 //!
 //! ```text
 //!   each line: state and pause, in one version ─▶ all lines durable? ─▶ resume each actor
+//!                                                              └─▶ or hold it for an operator
 //! ```
 //!
 //! Rule: **Import pause** (casts, timers, sends and jobs).
@@ -17,11 +18,17 @@
 //!   casts are handled, since nobody would repeat them.
 //! - *No line can be lost once an actor runs.* The first actor is resumed when all lines are
 //!   durable, and only if the cluster has lost nothing since the import began.
+//! - *A copy repeats no work.* A restore into another cluster *holds* each actor with timers, jobs
+//!   or sends, in place of resuming it. That work stays paused. All lines have arrived by then, so
+//!   sends may reach the actor, and its pages are archived. A page runs no code of the application.
+//!   Release 0.2.19 takes a held actor for a paused one.
 //!
 //! This file only reads a backup.
 
 use super::super::sends::SendChange;
 use super::backup::{Backup, BackupChange};
+use crate::history::EXPIRY_TIMER;
+use crate::types::is_page;
 
 /// The change that ends the pause of an actor. None if nothing is paused.
 pub fn resumption(backup: &Backup) -> Option<BackupChange> {
@@ -33,6 +40,24 @@ pub fn resumption(backup: &Backup) -> Option<BackupChange> {
         change.send_change = SendChange::Resume;
     }
     (backup.is_paused() || !change.jobs.is_empty()).then_some(change)
+}
+
+/// The change that holds the work of a paused actor. None if it has no work, and may resume.
+pub fn hold(backup: &Backup) -> Option<BackupChange> {
+    let send_state = backup.send_state().filter(|state| state.is_paused)?;
+    let has_work = !backup.jobs().0.is_empty()
+        || backup
+            .timers()
+            .iter()
+            .any(|timer| timer.name != EXPIRY_TIMER)
+        || send_state
+            .outbox
+            .iter()
+            .any(|send| !is_page(send.to.kind()));
+    has_work.then(|| BackupChange {
+        send_change: SendChange::Hold,
+        ..BackupChange::default()
+    })
 }
 
 #[cfg(test)]
@@ -103,6 +128,20 @@ mod tests {
         assert!(!fires(Planted::NONE));
         #[cfg(debug_assertions)]
         assert!(fires(crate::defect::Defect::PausedTimerFires.into()));
+    }
+
+    #[test]
+    fn only_an_actor_with_work_is_held_and_its_timer_waits_until_it_resumes() {
+        assert!(hold(&imported(&[]).0).is_none());
+        let (mut backup, _) = imported(&[500]);
+        let change = hold(&backup).expect("it has a timer");
+        assert!(snapshot::is_paused(&commit(&mut backup, change, 900)));
+        assert!(backup.send_state().is_some_and(|state| state.is_held));
+        assert!(backup.due_timer(&requests::timer(500, 900)).is_none());
+
+        resume(&mut backup, 900);
+        assert!(backup.send_state().is_none() && hold(&backup).is_none());
+        assert!(backup.due_timer(&requests::timer(500, 900)).is_some());
     }
 
     #[test]

@@ -3,7 +3,8 @@
 use super::super::manifest::{
     DAY_MS, HOUR_MS, MANIFEST, MINUTE_MS, PointLevel, PointManifest, PointMark,
 };
-use super::super::{PointChoice, RetentionPolicy, verify_all};
+use super::super::retention::RetentionPolicy;
+use super::super::{PointChoice, verify_all};
 use super::fixtures::{Source, hash_of};
 
 const ONLY_NEWEST: RetentionPolicy = RetentionPolicy {
@@ -153,9 +154,7 @@ fn no_interruption_of_a_point_or_of_its_expiry_damages_a_point() {
             source.finish(draft)?;
             source.unavailable.clear();
             source.try_point(false)?;
-            source
-                .repository
-                .expire(&source.repository.catalog()?, 1, ONLY_NEWEST)
+            source.expire(ONLY_NEWEST)
         });
         if source.backend.lock().fails_after.take().is_some() {
             return assert_eq!(outcome, Ok(4));
@@ -165,11 +164,12 @@ fn no_interruption_of_a_point_or_of_its_expiry_damages_a_point() {
         source.assert_all_restore();
 
         source.point(30 * DAY_MS);
-        source
-            .repository
-            .expire(&source.catalog(), 1, ONLY_NEWEST)
-            .expect("an expiry");
-        assert_eq!(source.backend.lock().files.len(), 3, "after {steps} steps");
+        source.expire(ONLY_NEWEST).expect("an expiry");
+        assert_eq!(
+            source.backend.lock().files.len(),
+            1 + 3,
+            "after {steps} steps"
+        );
     }
 }
 
@@ -187,7 +187,7 @@ fn expiry_leaves_unknown_files_unreadable_points_and_running_drafts() {
         (points[1].path("notes.txt"), Vec::new()),
         ("0000000000000001/old/index.jsonl.gz".to_owned(), Vec::new()),
     ]);
-    source.repository = source.backend.open();
+    source.restart();
     assert!(source.catalog().choose(&PointChoice::Latest).is_err());
     let chosen = source.catalog().choose(&PointChoice::At(points[2].time_ms));
     assert!(chosen.is_ok_and(|chosen| chosen.skips_damage && chosen.manifest.id == points[1].id));
@@ -196,10 +196,7 @@ fn expiry_leaves_unknown_files_unreadable_points_and_running_drafts() {
     let mut running = source.begin(true).expect("a draft");
     running.flush().expect("an upload");
     source.point(HOUR_MS);
-    assert_eq!(
-        source.repository.expire(&source.catalog(), 1, ONLY_NEWEST),
-        Ok(3)
-    );
+    assert_eq!(source.expire(ONLY_NEWEST), Ok(3));
     source.finish(running).expect("a point");
-    assert_eq!(source.backend.lock().files.len(), 4 * 3 + 2);
+    assert_eq!(source.backend.lock().files.len(), 1 + 4 * 3 + 2);
 }

@@ -2,5 +2,7 @@
 
 mod damage;
 mod fixtures;
+mod pages;
 mod points;
 mod retention;
+mod writers;

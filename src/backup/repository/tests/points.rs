@@ -1,7 +1,7 @@
 //! What a point stores, which parent it gets, and which point a user means.
 
 use super::super::lines::{digest_of, line_of};
-use super::super::manifest::{DAY_MS, HOUR_MS, MINUTE_MS, PointLevel};
+use super::super::manifest::{DAY_MS, HOUR_MS, MANIFEST, MINUTE_MS, PointLevel, PointManifest};
 use super::super::parent::LEVEL_POINTS_MAX;
 use super::super::{PointChoice, PointReader, verify_all};
 use super::fixtures::{START_MS, Source};
@@ -72,7 +72,7 @@ fn a_chain_stays_short_and_is_read_in_few_requests() {
                 .map(|paths| paths.len()),
         )
     };
-    assert_eq!(batches(), vec![1; points.len()], "each manifest once");
+    assert_eq!(batches(), [0; 0], "a command knows its own manifests");
 
     let deepest = &points[LEVEL_POINTS_MAX];
     source.assert_restores(&catalog, deepest);
@@ -93,11 +93,42 @@ fn a_service_adopts_the_full_point_of_another_command() {
     source.set("ann", 1);
     source.point(0);
     let draft = source.begin(false).expect("a draft");
-    let full = source.try_point(true).expect("a point");
+    let mut other = Source::of(1, &source.backend);
+    other.set("ann", 1);
+    let full = other.try_point(true).expect("a point");
     source.set("bob", 1);
     source.finish(draft).expect("a point");
-    assert_eq!(source.point(1).parent.as_ref(), Some(&full.id));
-    source.assert_all_restore();
+    // The two commands count the versions of their actors apart.
+    source.set("ann", 2);
+    let next = source.point(1);
+    assert_eq!((next.parent.as_ref(), next.sequence), (Some(&full.id), 4));
+    source.assert_restores(&source.catalog(), &next);
+}
+
+#[test]
+fn the_time_in_an_id_chooses_its_point() {
+    let mut source = Source::new();
+    source.set("ann", 1);
+    let first = source.point(0);
+    source.now_ms += MINUTE_MS;
+    let draft = source.begin(false).expect("a draft");
+    source.now_ms += 500;
+    let second = source.finish(draft).expect("a point");
+    let chosen = |choice| {
+        source
+            .catalog()
+            .choose(&choice)
+            .expect("a point")
+            .manifest
+            .id
+            .clone()
+    };
+    assert_eq!(chosen(PointChoice::Begun(START_MS + MINUTE_MS)), second.id);
+    assert_eq!(
+        chosen(PointChoice::Begun(START_MS + MINUTE_MS + 1)),
+        first.id
+    );
+    assert_eq!(chosen(PointChoice::At(START_MS + MINUTE_MS)), first.id);
 }
 
 #[test]
@@ -131,6 +162,16 @@ fn the_choice_skips_marked_points_and_never_guesses_a_cluster() {
     let mut other = Source::of(2, &source.backend);
     other.set("ann", 2);
     let foreign = other.point(DAY_MS);
+    assert_eq!(choose(PointChoice::Latest), quiet(&foreign.id));
+    let unasked = PointManifest {
+        is_successor: false,
+        ..(*foreign).clone()
+    };
+    source
+        .backend
+        .lock()
+        .files
+        .insert(foreign.path(MANIFEST), unasked.encode());
     let both = refusal(PointChoice::Latest);
     assert!(
         both.contains(&good.id) && both.contains(&foreign.id),

@@ -6,7 +6,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::super::manifest::{DAY_MS, HOUR_MS, MINUTE_MS};
-use super::super::{RetentionPolicy, verify_all};
+use super::super::retention::RetentionPolicy;
+use super::super::settings::SETTINGS;
+use super::super::{RetentionChange, verify_all};
 use super::fixtures::{START_MS, Source, hash_of};
 
 const POLICY: RetentionPolicy = RetentionPolicy {
@@ -16,12 +18,9 @@ const POLICY: RetentionPolicy = RetentionPolicy {
 };
 
 /// Expires points, and returns the minutes of those that remain, from the start.
-fn expire(source: &Source, policy: RetentionPolicy) -> BTreeSet<u64> {
+fn expire(source: &mut Source, policy: RetentionPolicy) -> BTreeSet<u64> {
     let cluster = source.description.cluster;
-    source
-        .repository
-        .expire(&source.catalog(), cluster, policy)
-        .expect("an expiry");
+    source.expire(policy).expect("an expiry");
     let catalog = source.catalog();
     let points = catalog.newest_first(cluster);
     points
@@ -39,9 +38,9 @@ fn retention_keeps_minutes_hours_and_days_with_their_ancestors() {
         source.now_ms = START_MS + minute * MINUTE_MS;
         source.point(0);
     }
-    let kept = |minutes, hours, days| {
+    let mut kept = |minutes, hours, days| {
         expire(
-            &source,
+            &mut source,
             RetentionPolicy {
                 minutes,
                 hours,
@@ -68,20 +67,83 @@ fn marked_and_foreign_points_never_expire_a_good_one() {
     for after_ms in [0, DAY_MS, HOUR_MS, MINUTE_MS, MINUTE_MS] {
         source.point(after_ms);
     }
-    let good = expire(&source, POLICY);
+    let good = expire(&mut source, POLICY);
     let mut other = Source::of(2, &source.backend);
     other.set("ann", 2);
     source.remove("ann");
     for _ in 0..20 {
         other.point(10 * DAY_MS);
-        expire(&other, POLICY);
+        expire(&mut other, POLICY);
         source.point(10 * DAY_MS);
-        let kept = expire(&source, POLICY);
+        let kept = expire(&mut source, POLICY);
         assert!(
             kept.is_superset(&good) && kept.len() <= good.len() + 4,
             "{kept:?}"
         );
     }
+    source.assert_all_restore();
+}
+
+/// One point a day, without any expiry.
+fn with_daily_points(count: usize) -> Source {
+    let mut source = Source::new();
+    for day in 0..count {
+        source.set("ann", day as u64);
+        source.now_ms += DAY_MS;
+        source.try_point(true).expect("a point");
+    }
+    source
+}
+
+fn days(days: u32) -> RetentionChange {
+    RetentionChange {
+        days: Some(days),
+        ..RetentionChange::default()
+    }
+}
+
+#[test]
+fn a_command_without_options_follows_the_stored_retention() {
+    let mut source = with_daily_points(45);
+    assert_eq!(source.expire_with(days(365)), Ok(0));
+    source.restart();
+    source.point(DAY_MS);
+    assert_eq!(source.expire_with(RetentionChange::default()), Ok(0));
+
+    let mut operator = Source::of(1, &source.backend);
+    assert_eq!(operator.expire_with(days(40)), Ok(6));
+    source.point(DAY_MS);
+    assert_eq!(source.expire_with(RetentionChange::default()), Ok(1));
+    source.assert_all_restore();
+}
+
+#[test]
+fn a_repository_without_a_stored_retention_gets_one_that_keeps_its_points() {
+    for (count, days) in [(20, 30), (45, 45)] {
+        let mut source = with_daily_points(count);
+        source.backend.lock().files.remove(SETTINGS);
+        source.restart();
+        assert_eq!(source.expire_with(RetentionChange::default()), Ok(0));
+        let expected = RetentionPolicy {
+            days,
+            ..RetentionPolicy::default()
+        };
+        assert_eq!(source.writer.stored_retention(), Some(expected));
+    }
+}
+
+#[test]
+fn a_full_repository_is_freed_without_a_write_and_loses_the_files_of_failed_points() {
+    let mut source = with_daily_points(10);
+    let used: usize = source.backend.lock().files.values().map(Vec::len).sum();
+    // The data file and the index fit, but not the manifest.
+    source.backend.lock().bytes_max = Some(used + 400);
+    assert_eq!(source.try_point(true).err().as_deref(), Some("full"));
+    assert!(source.backend.lock().files.len() > 1 + 3 * 10);
+    source.backend.lock().bytes_max = Some(used);
+    assert_eq!(source.expire_with(days(2)), Ok(8));
+    assert_eq!(source.backend.lock().files.len(), 1 + 3 * 2);
+    source.point(1);
     source.assert_all_restore();
 }
 
@@ -125,10 +187,7 @@ fn each_kept_point_restores_through_months_of_faults() {
         source.backend.lock().fails_after = None;
         let catalog = source.catalog();
         let cluster = source.description.cluster;
-        source
-            .repository
-            .expire(&catalog, cluster, POLICY)
-            .expect("an expiry");
+        source.expire(POLICY).expect("an expiry");
         assert!(catalog.newest_first(cluster).count() < 80);
         match point {
             Ok(point) => source.assert_restores(&catalog, &point),

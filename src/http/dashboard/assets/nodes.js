@@ -67,9 +67,11 @@ function totals() {
 
 export function showSummary() {
   const ages = cluster.nodes.flatMap((node) => node.vitals?.restore_point_age_ms ?? []);
+  const hasSeveral = cluster.nodes.some((node) => (node.vitals?.repositories?.length ?? 0) > 1);
+  const place = hasSeveral ? ' in the repository that is furthest behind' : '';
   const sentences = [
     ...totals(),
-    ages.length > 0 && `The last restore point is ${timeSpan(Math.min(...ages))} old.`,
+    ages.length > 0 && `The last restore point is ${timeSpan(Math.min(...ages))} old${place}.`,
   ];
   setText($('#serving'), headline());
   setText($('#totals'), sentences.filter(Boolean).join(' '));

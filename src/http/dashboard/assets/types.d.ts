@@ -35,6 +35,7 @@ interface Vitals extends Record<VitalsCount, number> {
   disk_capacity?: number | null;
   disk_sync_ms?: number | null;
   restore_point_age_ms?: number;
+  repositories?: { location: string }[];
   alarms: Alarm[];
   calls: CallCounts[];
   loads: Histogram;

@@ -68,6 +68,11 @@ pub(crate) enum ActorCommand {
     ///
     /// This creates no actor.
     Read(ActorName),
+    /// Lists the rows of an actor's tables as JSON
+    ///
+    /// Prints one line for each row, as it is stored, without activating the actor. An interactive
+    /// shell shows the first 100 rows. A script gets all.
+    Rows(RowsArguments),
     /// Calls an actor, and shows its reply
     ///
     /// Makes any call, public or not. A write creates the actor if it does not exist. An example:
@@ -106,6 +111,14 @@ pub(crate) struct ListArguments {
 }
 
 #[derive(Clone, Debug, Args, Serialize, Deserialize)]
+pub(crate) struct RowsArguments {
+    #[command(flatten)]
+    pub(crate) actor: ActorName,
+    /// One of its tables [default: all]
+    pub(crate) table: Option<String>,
+}
+
+#[derive(Clone, Debug, Args, Serialize, Deserialize)]
 pub(crate) struct CallArguments {
     #[command(flatten)]
     actor: ActorName,
@@ -138,6 +151,8 @@ impl ActorCommand {
                 let state = read(actor.address(node)).await?;
                 Ok(CommandReply::Value(state.ok_or_else(|| actor.absent())?))
             }
+            // A table may be too large for one reply.
+            Self::Rows(_) => Ok(CommandReply::ForShell),
             Self::Call(arguments) => call(node, arguments, is_interactive).await,
             Self::Delete(actor) => delete(node, &actor).await,
         }
@@ -145,7 +160,7 @@ impl ActorCommand {
 }
 
 impl ActorName {
-    pub(super) fn to_key(&self) -> Result<Key, AdminError> {
+    pub(crate) fn to_key(&self) -> Result<Key, AdminError> {
         Key::check(&self.key).map_err(CallError::Key)?;
         Ok(Key::new(kind_of(&self.actor_type), &self.key))
     }
@@ -160,7 +175,7 @@ impl ActorName {
         }
     }
 
-    fn absent(&self) -> AdminError {
+    pub(crate) fn absent(&self) -> AdminError {
         AdminError::no_actor(&self.actor_type, &self.key)
     }
 }

@@ -43,10 +43,11 @@ pub(crate) enum ClusterCommand {
     ///
     /// Creates the actors of a file that 'cluster export' has written, in any cluster.
     Import(ImportArguments),
-    /// Starts the work of a failed import
+    /// Starts the work that an import has paused
     ///
-    /// Starts the timers, sends and jobs that failed imports have left paused. An actor that was
-    /// not imported starts afresh when they reach it, so repeat the import if you can.
+    /// Starts the timers, sends and jobs that a restore from another cluster, or a failed import,
+    /// has left paused. They have their external effects, also in a staging copy. After a failed
+    /// import, an actor that is missing starts afresh when they reach it, so repeat it if you can.
     ResumeImport,
     /// Continues although data may be lost
     ///

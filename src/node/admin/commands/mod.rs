@@ -16,6 +16,7 @@
 //! | `cluster.rs` | `cluster` |
 //! | `node.rs` | `node`, and the commands about the node that is asked |
 //! | `actor.rs` | `actor`, and `whereis` |
+//! | `tenant.rs` | `tenant` |
 //! | `diagnosis.rs` | `alarm`, `method`, `send`, `handler` |
 //! | `work.rs` | `job`, `dead-letter` |
 //! | `upgrades.rs` | `type`, `unreadable` |
@@ -27,6 +28,7 @@ pub(crate) mod cluster;
 mod diagnosis;
 pub(crate) mod node;
 pub(crate) mod reply;
+mod tenant;
 mod upgrades;
 mod work;
 
@@ -40,6 +42,7 @@ use self::cluster::ClusterCommand;
 use self::diagnosis::{AlarmCommand, HandlerCommand, MethodCommand, SendCommand};
 use self::node::NodeCommand;
 use self::reply::CommandResult;
+use self::tenant::TenantCommand;
 use self::upgrades::{TypeCommand, UnreadableCommand};
 use self::work::{DeadLetterCommand, JobCommand};
 use crate::node::Node;
@@ -78,6 +81,9 @@ pub(crate) enum Command {
     /// Finds, shows, calls or deletes actors
     #[command(subcommand)]
     Actor(ActorCommand),
+    /// Deletes all actors of a tenant
+    #[command(subcommand)]
+    Tenant(TenantCommand),
     /// Shows the figures of methods
     #[command(subcommand)]
     Method(MethodCommand),
@@ -147,6 +153,7 @@ impl Command {
             Self::Cluster(command) => command.run(node).boxed(),
             Self::Alarm(command) => command.run(node).boxed(),
             Self::Actor(command) => command.run(node, is_interactive).boxed(),
+            Self::Tenant(command) => command.run(node).boxed(),
             Self::Method(command) => command.run(node).boxed(),
             Self::Handler(command) => command.run(node).boxed(),
             Self::Send(command) => command.run(node).boxed(),
@@ -168,7 +175,9 @@ impl Command {
             Self::Cluster(ClusterCommand::Status(_))
             | Self::Alarm(AlarmCommand::List(_))
             | Self::Actor(ActorCommand::List(_) | ActorCommand::Top { .. })
-            | Self::Actor(ActorCommand::Show { .. } | ActorCommand::Read(_))
+            | Self::Actor(
+                ActorCommand::Show { .. } | ActorCommand::Read(_) | ActorCommand::Rows(_),
+            )
             | Self::Method(MethodCommand::List { .. })
             | Self::Handler(HandlerCommand::List(_))
             | Self::Send(SendCommand::List(_))

@@ -41,7 +41,7 @@ pub(crate) enum CommandReply {
     Report(Box<CommandReport>, Format),
     /// Text for people: the help, the progress of an erasure, or an application's answer.
     Lines(Vec<String>),
-    /// The shell must run the command itself, since it has the file.
+    /// The shell must run the command itself, since it has the file, or fetches many records.
     ForShell,
 }
 

@@ -17,11 +17,11 @@ use crate::inspect::Listing;
 use crate::node::Node;
 use crate::node::admin::error::AdminError;
 use crate::node::each_actor::NotDone;
-use crate::node::names::scan;
 use crate::protocol::engine::{ListedBackup, Selection};
 use crate::protocol::snapshot;
 use crate::protocol::stub::DAMAGED;
 use crate::protocol::types::{ActorKind, is_page};
+use crate::runtime::client::scan::scan;
 use crate::saved::{kind_of, name_of};
 
 #[derive(Clone, Debug, Subcommand, Serialize, Deserialize)]

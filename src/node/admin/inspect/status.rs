@@ -52,8 +52,12 @@ pub(super) fn merge(
     let mut unhealthy = BTreeSet::from_iter(unanswered.iter().map(|row| row.node.clone()));
 
     let serving = vitals.items.iter().filter(|row| row.item.is_ready).count();
+    let own = asked.vitals();
+    // During an upgrade, only the nodes of 0.2.19 may know of a point.
     let ages = vitals.items.iter().map(|row| row.item.restore_point_age_ms);
-    let restore_point_age_ms = ages.flatten().min();
+    let restore_point_age_ms = own
+        .restore_point_age_ms
+        .or(ages.flatten().min().filter(|_| own.repositories.is_empty()));
     let mut nodes = Vec::new();
     for OnNode { node, item } in vitals.items {
         if !item.is_ready {
@@ -102,6 +106,7 @@ pub(super) fn merge(
         durability: asked.view().durability,
         stopped,
         restore_point_age_ms,
+        repositories: own.repositories,
         nodes,
         alarms,
         problems,

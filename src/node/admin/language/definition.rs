@@ -68,7 +68,7 @@ pub(crate) fn listing<'a>(commands: impl IntoIterator<Item = &'a clap::Command>)
             continue;
         }
         let usage = usage(command);
-        let usage = usage.split(" [--").next().unwrap_or_default();
+        let usage = usage.split(" [--").flat_map(|part| part.split(" --")).next().unwrap_or_default();
         let about = command.get_about().cloned().unwrap_or_default();
         lines.push(format!("  {usage:<USAGE_WIDTH$}  {about}"));
     }
@@ -108,6 +108,7 @@ fn usage_of(arg: &Arg) -> String {
     let value = value.map(ToString::to_string).unwrap_or_default();
     match (arg.get_long(), arg.get_action()) {
         (Some(flag), ArgAction::SetTrue) => format!("[--{flag}]"),
+        (Some(option), _) if arg.is_required_set() => format!("--{option} {value}"),
         (Some(option), _) => format!("[--{option} {value}]"),
         (None, ArgAction::Append) if arg.is_required_set() => format!("{value}..."),
         (None, _) if arg.is_required_set() => value,

@@ -6,10 +6,12 @@
 use serde::{Deserialize, Serialize};
 
 use crate::call::Version;
+use crate::protocol::codec::is_default;
 use crate::saved::{Saved, kind_of};
 
 pub use crate::protocol::blob::Blob;
 pub use crate::protocol::engine::FETCH_HASHES_MAX;
+pub use crate::protocol::load::{RepositoryReport, RestoredData};
 pub use crate::protocol::types::Key;
 pub use crate::protocol::{SHARDS, shard_of_hash};
 
@@ -41,7 +43,7 @@ pub enum BackupRequest {
         /// At most [`FETCH_HASHES_MAX`], in strictly ascending order.
         hashes: Vec<u64>,
         /// As in [`TransferRequest::Export`](super::transfer::TransferRequest::Export).
-        #[serde(default, skip_serializing_if = "crate::protocol::codec::is_default")]
+        #[serde(default, skip_serializing_if = "is_default")]
         knows_failed_work: bool,
     },
     /// Pauses all sends under this new, random id, and waits until all members have paused. The
@@ -51,12 +53,15 @@ pub enum BackupRequest {
     Renew(u64),
     /// Ends a pause. The reply is [`BackupReply::Lapsed`] if it has been interrupted.
     Resume(u64),
-    /// Reports the latest restore point without a mark, for the metrics.
+    /// Reports a repository and its latest restore point without a mark, for metrics and alarms.
     Report {
         /// The cluster of the point. A node of another cluster ignores the report.
         cluster: u64,
-        /// Its time, in milliseconds since 1970.
+        /// Its time, in milliseconds since 1970. 0 if the command knows of none.
         time_ms: u64,
+        /// A command of 0.2.19 names none.
+        #[serde(default, skip_serializing_if = "is_default")]
+        repository: Option<RepositoryReport>,
     },
     /// Puts the cluster into restore mode, takes that over from any other command, and waits until
     /// it is ready for imports. The reply is [`BackupReply::Cluster`].
@@ -74,6 +79,15 @@ pub enum BackupRequest {
         /// Whether to accept the reported losses.
         accepts_loss: bool,
     },
+    /// Reports that a restore has imported all its actors.
+    Restored {
+        /// The cluster of the point, if that is another one, and the restore was whole.
+        from_cluster: Option<u64>,
+        /// Whether work is held.
+        has_held_work: bool,
+    },
+    /// Stops tracking the repository with this location or id.
+    Forget(String),
 }
 
 /// A node's reply to a [`BackupRequest`]. A `next` is the lowest hash that the reply does not
@@ -133,8 +147,25 @@ pub struct ClusterDescription {
     /// The epoch in which restore mode began. None outside that mode.
     pub restoring_since: Option<u64>,
     /// The epoch in which a command has last taken that mode over. Earlier commands are fenced.
-    #[serde(default, skip_serializing_if = "crate::protocol::codec::is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub restore_taken_at: u64,
+    /// Whether all members can hold restored work. Only then does the node get
+    /// [`BackupRequest::Restored`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub can_hold: bool,
+    /// The origin of its restored actors.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restored: Option<RestoredData>,
+    /// The place and the id of each repository that has had a point of this cluster.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub repositories: Vec<(u64, u64)>,
+}
+
+impl ClusterDescription {
+    /// Whether a restore has held work, and nobody has resumed it.
+    pub fn has_held_work(&self) -> bool {
+        self.restored.is_some_and(|restored| restored.has_held_work)
+    }
 }
 
 /// The versions of the actors in a range of hashes.

@@ -76,6 +76,12 @@ pub enum TransferRequest {
         /// As in `Import`.
         replaces: bool,
     },
+    /// Like `Resume`, but an actor with timers, sends or jobs is held. Its outcome is
+    /// [`Imported::Existed`].
+    Hold {
+        /// As in `Resume`.
+        actors: Vec<(String, String)>,
+    },
 }
 
 impl TransferRequest {

@@ -3,8 +3,8 @@
 //! Scripts rely on these fields of `--json`, so every later release keeps them:
 //!
 //! - `cluster status`: `is_healthy`, `problem_count`, `serving`, `restore_point_age_ms` (or null),
-//!   `nodes`, `alarms`, `problems`, `notices` (which are not problems), `unanswered`, and the
-//!   `node` that was asked with its `epoch`.
+//!   `repositories`, `nodes`, `alarms`, `problems`, `notices` (which are not problems),
+//!   `unanswered`, and the `node` that was asked with its `epoch`.
 //! - A list, and `actor top`: `items`, `omitted` and `unanswered`, which has the `node` and the
 //!   `reason` for each node that did not answer.
 //! - An item of `backup list`: `id`, `time`, `cluster`, `level`, `parent`, `actors`, `bytes`,

@@ -2,6 +2,7 @@
 
 use crate::info::STEPPED_OUT;
 use crate::inspect::{ClusterProblem, ClusterStatus, NodeFigures, NodeSummary};
+use crate::log::one_line;
 use crate::vitals::{Alarm, AlarmKind, StoppedMember};
 
 use super::table::{Column, joined, section, table};
@@ -44,9 +45,7 @@ pub(super) fn text(status: &ClusterStatus) -> Vec<String> {
     lines.extend(table(&status.nodes, NODES));
     lines.extend(status.unanswered.iter().map(ToString::to_string));
     lines.extend([String::new(), format!("writes are {}", status.durability)]);
-    if let Some(age) = status.restore_point_age_ms.map(millis) {
-        lines.push(format!("last restore point: {age} ago"));
-    }
+    lines.extend(restore_points(status));
     let mut problems = alarms(status);
     let is_stopped =
         |row: &&NodeSummary| status.stopped.iter().any(|member| member.node == row.node);
@@ -63,6 +62,31 @@ pub(super) fn text(status: &ClusterStatus) -> Vec<String> {
         "notices",
         status.notices.iter().map(item).collect(),
     ));
+    lines
+}
+
+/// One line for each repository.
+fn restore_points(status: &ClusterStatus) -> Vec<String> {
+    let line = |age_ms: Option<u64>| match age_ms.map(millis) {
+        Some(age) => format!("last restore point: {age} ago"),
+        None => "no restore point".to_owned(),
+    };
+    let named = status
+        .repositories
+        .iter()
+        .filter(|repository| !repository.location.is_empty());
+    let mut lines: Vec<String> = named
+        .map(|repository| {
+            let (age, location) = (
+                repository.restore_point_age_ms,
+                one_line(&repository.location),
+            );
+            format!("{} in {location} (id {})", line(age), repository.id)
+        })
+        .collect();
+    if lines.is_empty() && status.restore_point_age_ms.is_some() {
+        lines.push(line(status.restore_point_age_ms));
+    }
     lines
 }
 

@@ -1,5 +1,5 @@
 //! The node's side of the `backup` commands: the requests of `requests/backup.rs`. A node keeps
-//! nothing for a command, except for its pause of sends. `protocol/src/engine/slots/changes.rs`
+//! only their pauses of sends, and their reports. `protocol/src/engine/slots/changes.rs`
 //! argues why a restore point is consistent.
 
 use std::time::Duration;
@@ -14,9 +14,12 @@ use crate::node::admin::requests::transfer::TransferReply;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Capture, CapturePage, ChangeCursor, ListedBackup, Selection};
 use crate::protocol::stub::DAMAGED;
-use crate::protocol::types::{ActorKind, Millis};
+use crate::protocol::types::{ActorKind, ClusterId, Millis};
 use crate::protocol::{SHARDS, codec};
 use crate::saved::{name_of, serialize};
+use crate::util::clock;
+use crate::util::sync::lock;
+use crate::vitals::RepositoryInfo;
 
 use super::export::{ECHO_TIMEOUT, saved};
 use crate::node::Node;
@@ -43,6 +46,7 @@ impl Node {
     }
 
     async fn backup_reply(&self, request: BackupRequest) -> BackupResult {
+        let (tracker, lease) = (&self.shared.stats.backup_status, &self.shared.lease);
         match request {
             BackupRequest::Describe => Ok(BackupReply::Cluster(self.describe_cluster())),
             BackupRequest::Versions { shard, from } => self.list_versions(shard, from).await,
@@ -61,10 +65,24 @@ impl Node {
                 self.shared.sends.change_pause(|pause| pause.end(id));
                 Ok(reply)
             }
-            BackupRequest::Report { cluster, time_ms } => {
-                self.shared.report_restore_point(cluster, time_ms);
+            BackupRequest::Report {
+                cluster,
+                time_ms,
+                repository,
+            } => {
+                let times = (time_ms, clock::now_ms());
+                let repository = repository.unwrap_or_default();
+                lock(tracker).report(ClusterId(cluster), repository, times, lease.now());
                 Ok(BackupReply::Done)
             }
+            BackupRequest::Restored {
+                from_cluster,
+                has_held_work,
+            } => {
+                lock(tracker).set_restored(from_cluster, has_held_work, lease.now());
+                Ok(BackupReply::Done)
+            }
+            BackupRequest::Forget(name) => self.forget_repository(&name),
             BackupRequest::BeginRestore { command, abandons } => {
                 self.begin_restore(command, abandons).await
             }
@@ -73,6 +91,27 @@ impl Node {
                 accepts_loss,
             } => self.end_restore(since, accepts_loss).await,
         }
+    }
+
+    fn forget_repository(&self, name: &str) -> BackupResult {
+        let (mut tracker, now) = (
+            lock(&self.shared.stats.backup_status),
+            self.shared.lease.now(),
+        );
+        let mut named = tracker.repositories(now);
+        named
+            .retain(|known| known.report.location == name || RepositoryInfo::new(known).id == name);
+        let reason = match &named[..] {
+            [known] => {
+                tracker.forget(&known.report, now);
+                return Ok(BackupReply::Done);
+            }
+            [] => "the cluster knows no such repository; name one as 'cluster status' shows it",
+            _ => {
+                "several repositories have that name; give the id or the location that only one has in 'cluster status'"
+            }
+        };
+        Err(Permanent(format!("nothing was forgotten: {reason}")))
     }
 
     async fn list_versions(&self, shard: u32, from: u64) -> BackupResult {

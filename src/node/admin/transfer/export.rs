@@ -20,7 +20,7 @@ use crate::saved::Saved;
 
 use super::import::check_batch;
 use crate::node::Node;
-use crate::node::names::next_range;
+use crate::runtime::client::scan::next_range;
 
 /// How long the request for a first page waits for the members to pause their sends.
 pub(super) const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
@@ -59,13 +59,8 @@ impl Node {
                 let imports = actors.into_iter().map(|it| self.import_actor(it, replaces));
                 Ok(TransferReply::Imported(join_all(imports).await))
             }
-            TransferRequest::Resume { actors } => {
-                check_batch(actors.len())?;
-                let resumes = actors
-                    .iter()
-                    .map(|(actor_type, key)| self.end_import(actor_type, key));
-                Ok(TransferReply::Imported(join_all(resumes).await))
-            }
+            TransferRequest::Resume { actors } => self.end_imports(&actors, call::resume()).await,
+            TransferRequest::Hold { actors } => self.end_imports(&actors, call::hold()).await,
             TransferRequest::Begin => Ok(match self.shared.shard_that_serves(0) {
                 Ok(_) => TransferReply::Synced(self.shared.members.conditions().epoch.0),
                 Err(error) => TransferReply::Later(error.to_string()),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
@@ -23,6 +24,7 @@ use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, is_page};
 use crate::runtime::client::durable;
 use crate::runtime::report::cluster_log::TARGET;
 use crate::saved::{Saved, SavedContent, SavedDeadLetter, SavedState, kind_of, serialize};
+use crate::util::sync::lock;
 
 use crate::node::Node;
 use crate::node::admin::requests::peers::NodeQuery;
@@ -39,7 +41,7 @@ impl Node {
             return Imported::Refused(reason);
         }
         if content.has_failed_work() && !conditions.keeps_failed_work() {
-            let reason = "a member knows no dead letters or job results; finish the upgrade first";
+            let reason = "a member knows no dead letters, job results or sent deletions; finish the upgrade first";
             return Imported::Refused(reason.to_owned());
         }
         let of_sends = self.convert_sends(&mut content);
@@ -75,6 +77,7 @@ impl Node {
             .iter_mut()
             .flat_map(|it| &mut it.sends)
             .chain(failed)
+            .filter(|send| !send.deletes())
         {
             let receiver = self.shared.types.get(&kind_of(&send.actor_type));
             match receiver.map(|it| it.hosting().convert_call(&send.call, is_edited)) {
@@ -148,9 +151,22 @@ impl Node {
         Ok(durable.await.unwrap_or_else(later))
     }
 
-    /// Resumes an actor. Deletes a page that its actor does not have: the import has left that
-    /// actor alone. In restore mode the command does that, without activating the actor.
-    pub(super) async fn end_import(&self, actor_type: &str, name: &str) -> Imported {
+    /// Gives each of these actors the request that ends its import.
+    pub(super) async fn end_imports(
+        &self,
+        actors: &[(String, String)],
+        end: Request,
+    ) -> Result<TransferReply, String> {
+        check_batch(actors.len())?;
+        let ends = actors
+            .iter()
+            .map(|(actor_type, key)| self.end_import(actor_type, key, end.clone()));
+        Ok(TransferReply::Imported(join_all(ends).await))
+    }
+
+    /// Deletes a page that its actor does not have: the import has left that actor alone. In
+    /// restore mode the command does that, without activating the actor.
+    async fn end_import(&self, actor_type: &str, name: &str, end: Request) -> Imported {
         let key = Key::new(kind_of(actor_type), name);
         let is_restoring = self.shared.members.conditions().is_restoring();
         if is_page(key.kind()) && !is_restoring && Key::check(name).is_ok() {
@@ -165,14 +181,18 @@ impl Node {
                 return Imported::Later(error.to_string());
             }
         }
-        outcome(self.ask_imported(actor_type, name, call::resume()).await)
+        outcome(self.ask_imported(actor_type, name, end).await)
     }
 
     /// Resumes all actors that imports have left paused, and returns their number.
     pub(in crate::node::admin) async fn resume_imported(&self) -> Result<usize, CallError> {
         let resume = |it: &ListedBackup| has_paused_work(it).then(call::resume);
         let (count, failures) = self.ask_each(resume).await?;
-        failures.first_error.map_or(Ok(count), |(_, it)| Err(it))
+        if let Some((_, error)) = failures.first_error {
+            return Err(error);
+        }
+        lock(&self.shared.stats.backup_status).set_restored(None, false, self.shared.lease.now());
+        Ok(count)
     }
 
     /// Whether this page exists, and neither the history nor a table of its actor has it.

@@ -18,6 +18,7 @@ use crate::protocol::types::Epoch;
 use crate::runtime::client::durable;
 use crate::runtime::inbox::messages::ToMembers;
 use crate::saved::FENCED;
+use crate::util::sync::lock;
 
 /// The pause between two checks of the view.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -40,6 +41,11 @@ impl Node {
         };
         let reported = view.possible_loss.iter().map(|(epoch, _)| *epoch);
         let taken = conditions.restore.and_then(|restore| restore.taken);
+        let backups = lock(&self.shared.stats.backup_status);
+        let reports = backups.repositories(self.shared.lease.now()).into_iter();
+        let ids = reports.map(|known| (known.report.place, known.report.id));
+        let mut repositories: Vec<_> = ids.filter(|(_, id)| *id != 0).collect();
+        repositories.sort_unstable();
         ClusterDescription {
             cluster: if is_member { conditions.backup_id.0 } else { 0 },
             epoch: view.epoch.0,
@@ -50,6 +56,9 @@ impl Node {
             missing: missing.iter().map(ToString::to_string).collect(),
             restoring_since: conditions.restoring_since().map(|since| since.0),
             restore_taken_at: taken.map_or(0, |(epoch, _)| epoch.0),
+            can_hold: conditions.knows_holds_and_deletions(),
+            restored: Some(backups.restored()).filter(|restored| restored.revision > 0),
+            repositories,
         }
     }
 

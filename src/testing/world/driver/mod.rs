@@ -11,7 +11,7 @@ mod strikes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::call::{self, DeadlockProbe, Operation, Version};
+use crate::call::{self, DeadlockProbe, Operation, ScannedActor, Version};
 use crate::error::CallError;
 use crate::inspect::work::DeadLetter;
 use crate::protocol::blob::Blob;
@@ -117,6 +117,22 @@ impl SimDriver {
             letters.extend(backup.dead_letters().0.iter().map(describe));
         }
         letters
+    }
+
+    /// The latest record of each key with this prefix.
+    pub(super) fn scan(&self, prefix: &str) -> Vec<ScannedActor> {
+        let actor = |key: Key| {
+            let backup = self
+                .nodes
+                .backup(&key)
+                .filter(|_| key.name().starts_with(prefix))?;
+            Some(ScannedActor {
+                actor_type: self.trace.type_name(&key).to_owned(),
+                backup: backup.into(),
+                key,
+            })
+        };
+        self.nodes.keys().into_iter().filter_map(actor).collect()
     }
 
     /// Whether nothing is in flight, no timer is due, and no send or job is under way.

@@ -5,12 +5,15 @@ use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use nix::sys::signal::Signal;
 use serde_json::json;
 use statekeeper_harness::accounts::Accounts;
-use statekeeper_harness::sandbox::{Sandbox, run};
-use statekeeper_harness::{has, programs};
+use statekeeper_harness::process::KillOnDrop;
+use statekeeper_harness::sandbox::{Sandbox, is_running, run};
+use statekeeper_harness::{has, programs, wait_for};
 
 use super::recorded::recorded_backups;
+use super::s3::{REPOSITORY, S3Store};
 
 /// All files and directories below this one, sorted.
 fn paths_below(directory: &Path) -> Vec<PathBuf> {
@@ -49,11 +52,13 @@ fn both_backends_expire_whole_points_and_a_directory_is_private() {
     for repository in ["rclone::local:repo", "repo"] {
         bank.output("backup create repo");
         let keep = "--keep-minutes 0 --keep-hours 0 --keep-days 1";
-        bank.output(&format!("backup create {repository} --full {keep}"));
+        bank.output("backup create repo");
+        let output = bank.output(&format!("backup create {repository} --full {keep}"));
+        assert!(output.contains("expired "), "{output}");
         // The day's first point and the newest one stay, each as a directory with three files.
         let points = bank.points("repo");
         assert!(points.len() <= 2, "{points:?}");
-        assert_eq!(paths().len(), 1 + 4 * points.len(), "{:?}", paths());
+        assert_eq!(paths().len(), 2 + 4 * points.len(), "{:?}", paths());
         bank.output("backup verify repo --all");
     }
 }
@@ -132,4 +137,85 @@ fn a_wrong_password_is_told_from_a_damaged_file() {
     let ended = verify(remote("off", &right));
     ended.assert_stderr(1, "manifest.json cannot be decrypted");
     ended.assert_stderr(1, "2 of 3");
+}
+
+/// Puts a script in place of rclone, and returns the `PATH` that finds it.
+fn fake_rclone(sandbox: &Sandbox, script: &str) -> String {
+    let file = sandbox.path("fake/rclone");
+    fs::create_dir_all(sandbox.path("fake")).expect("a directory");
+    fs::write(&file, format!("#!/bin/sh\n{script}\n")).expect("a script");
+    fs::set_permissions(file, fs::Permissions::from_mode(0o700)).expect("a script");
+    let path = std::env::var("PATH").expect("a path");
+    format!("{}:{path}", sandbox.path("fake").display())
+}
+
+#[test]
+fn an_rclone_as_old_as_debians_is_refused_with_the_reason() {
+    let sandbox = Sandbox::new();
+    let mut command = sandbox.command(programs::binary());
+    command.args(["backup", "list", "rclone:safe:bank"]);
+    command.env("PATH", fake_rclone(&sandbox, "echo rclone v1.60.1-DEV"));
+    run(command, "").assert_stderr(1, "rclone 1.60 is too old");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_signal_leaves_no_rclone_and_none_of_its_files() {
+    if !has("rclone") {
+        return;
+    }
+    let bank = Accounts::start(2);
+    let sandbox = &bank.cluster.sandbox;
+    bank.call("ann", json!({"Deposit": 1}));
+    bank.output("backup create repo");
+    // The real one runs, and the script then hangs if the transfer had an index.
+    let script = r#"PATH=${PATH#*:}; rclone "$@" || exit
+        find "$TMPDIR" -name 'index.*' | grep -q . || exit 0
+        echo $$ >pid.new; mv pid.new pid; exec sleep 600"#;
+    let path = fake_rclone(sandbox, script);
+    fs::create_dir(sandbox.path("tmp")).expect("a directory");
+    for action in ["create", "verify", "restore --dry-run", "restore"] {
+        let mut command = bank.command(&format!("backup {action} rclone::local:repo"));
+        command
+            .env("PATH", &path)
+            .env("TMPDIR", sandbox.path("tmp"));
+        let mut command = KillOnDrop::spawn(command.stderr(sandbox.open_log("stopped")));
+        let read_pid = || {
+            fs::read_to_string(sandbox.path("pid"))
+                .ok()?
+                .trim()
+                .parse()
+                .ok()
+        };
+        let child: u32 = wait_for("rclone hangs", read_pid);
+        fs::remove_file(sandbox.path("pid")).expect("a file");
+        command.signal(Signal::SIGTERM);
+        assert!(!command.wait_for_end().success());
+        assert!(!is_running(child), "{action}");
+        assert_eq!(
+            paths_below(&sandbox.path("tmp")),
+            [""; 0].map(PathBuf::from),
+            "{action}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_recipe_for_s3_needs_only_the_rights_that_the_manual_names() {
+    if !has("weed") || !has("rclone") {
+        return;
+    }
+    let bank = Accounts::start(2);
+    let store = S3Store::start(&bank.cluster.sandbox);
+    bank.call("ann", json!({"Deposit": 1}));
+    let create = format!("backup create {REPOSITORY} --keep-minutes 0 --keep-hours 0 --full");
+    let outputs = [(); 3].map(|()| bank.output(&create));
+    assert!(outputs[2].contains("expired "), "{outputs:?}");
+    let mut creating_buckets = bank.command(&create);
+    creating_buckets.env("RCLONE_S3_NO_CHECK_BUCKET", "false");
+    run(creating_buckets, "").assert_stderr(1, "403");
+
+    store.rclone("purge root:backups");
+    bank.run(&create).assert_stderr(1, "are gone");
 }

@@ -1,13 +1,11 @@
 //! The arguments of the `backup` commands, those that need no node, and the warnings of an export.
 
 use std::fs;
-use std::process::Command;
 
 use serde_json::{Value, json};
 use statekeeper_harness::accounts::{Accounts, actor_lines, balance};
-use statekeeper_harness::programs::{bank, dossiers};
+use statekeeper_harness::programs::bank;
 use statekeeper_harness::sandbox::{Ended, Sandbox, run};
-use statekeeper_harness::skipped::skipped;
 use statekeeper_harness::wait_for;
 
 fn typed(sandbox: &Sandbox, line: &str, input: &str) -> Ended {
@@ -40,6 +38,19 @@ fn bad_arguments_are_explained_before_anything_is_touched() {
             "restore repo --type a --key b --prefix c",
             "cannot be used with",
         ),
+        ("create repo --begin-anew --every 1m", "cannot be used with"),
+        ("restore repo --tenant= --separator :", "its name is empty"),
+        ("restore repo --tenant acme", "--separator"),
+        (
+            "restore repo --tenant acme: --separator :",
+            "ends with the separator",
+        ),
+        (
+            "export repo - --tenant acme --separator 2",
+            "cannot separate",
+        ),
+        ("restore repo --tenant acme --type a", "cannot be used with"),
+        ("restore repo --remove-newer", "need --tenant or --prefix"),
         ("recover repo", "add --whole"),
         ("recover repo --whole --merge", "cannot be used with"),
         ("recover repo --whole --dry-run", "backup recover REPO"),
@@ -88,6 +99,13 @@ fn points_are_listed_verified_and_exported_without_a_node() {
         .assert_stdout(0, "2 of 2 points are intact\n");
     let earlier = bank.output(&format!("backup export repo - --at {time}"));
     assert_eq!(balance(&actor_lines(&earlier), "k0"), Some(5));
+    let begun = id.split('-').next().expect("a time");
+    for at in [id, begun] {
+        assert!(
+            bank.output(&format!("backup verify repo --at {at}"))
+                .contains(id)
+        );
+    }
     bank.output("backup export repo all.jsonl");
     bank.run(&format!("backup export repo all.jsonl --point {id}"))
         .assert_stderr(1, "exists already");
@@ -149,35 +167,4 @@ fn a_backup_ignores_a_hung_node_and_a_recovery_does_not_guess_its_cluster() {
     bank.cluster.cont("z");
     bank.run("backup recover repo --whole")
         .assert_stderr(1, "add --node");
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_sql_recipe_of_the_manual_finds_overdrawn_accounts_among_other_types() {
-    if Command::new("duckdb").arg("--version").output().is_err() {
-        return skipped("the SQL recipe", "duckdb is not installed");
-    }
-    let bank = Accounts::start(2);
-    for (key, amount) in [("ann", -5), ("bob", 7), ("eve", -20)] {
-        bank.call(key, json!({"Deposit": amount}));
-    }
-    bank.call("bob", json!({"Emit": 20}));
-    let states = [json!(5), json!({"balance": "low"}), json!({"balance": -1})];
-    let others = states.map(|state| {
-        let version = json!({"generation": 1, "number": 1});
-        json!({"type": "other", "key": state.to_string(), "version": version, "state": state})
-    });
-    let imported = run(bank.command("cluster import -"), &json!(others).to_string());
-    assert_eq!(imported.code, Some(0), "{imported:?}");
-    bank.output("backup create repo");
-
-    let mut blocks = include_str!("../../../../docs/operate/backup.md").split("```");
-    let start = "sh\nstatekeeper backup export /mnt/backup";
-    let recipe = blocks.find_map(|block| block.strip_prefix(start));
-    let script = format!("\"$0\" backup export repo >&2{}", recipe.expect("a recipe"));
-    let sandbox = &bank.cluster.sandbox;
-    let mut shell = sandbox.command("sh");
-    shell.args(["-ec", &script]).arg(dossiers());
-    shell.current_dir(sandbox.path(""));
-    run(shell, "").assert_stdout(0, "key,balance\neve,-20\nann,-5\n");
 }

@@ -115,7 +115,7 @@ fn an_outage_and_a_possible_loss_give_marked_points_that_replace_no_good_one() {
 
 #[test]
 #[ignore = "slow"]
-fn a_service_waits_for_its_nodes_and_a_new_cluster_leaves_the_old_points_alone() {
+fn a_service_waits_for_its_nodes_and_a_new_cluster_begins_anew_only_if_it_is_told() {
     let bank = Accounts::start_with(Sandbox::new(), 2, |spec| spec.flag("--no-disk"));
     let sandbox = &bank.cluster.sandbox;
     let specs = ["a", "b"].map(|name| bank.cluster.node(name).spec.clone());
@@ -138,7 +138,10 @@ fn a_service_waits_for_its_nodes_and_a_new_cluster_leaves_the_old_points_alone()
     };
     bank.cluster.add_all(specs);
     bank.cluster.wait_serving();
-    wait_until("the empty cluster has a point", || has_new_point(0));
+    bank.wait_for_alarm("backup_failing", "--begin-anew");
+    assert!(!has_new_point(0));
+    bank.output("backup create repo --begin-anew");
+    assert!(has_new_point(0));
     assert_eq!(
         total(&actor_lines(&bank.output("backup export repo -"))),
         200

@@ -123,5 +123,6 @@ fn every_point_in_s3_has_the_right_sum_and_no_deleted_actor_through_kills() {
     let restored = Accounts::start(2);
     store.configure(&restored.cluster.sandbox);
     restored.output(&format!("backup restore {REPOSITORY}"));
+    restored.output("cluster resume-import");
     assert_eq!(total(&restored.settled_export()), TOTAL);
 }

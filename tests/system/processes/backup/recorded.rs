@@ -37,7 +37,11 @@ fn each_recorded_backup_is_verified_exported_and_restored() {
         assert!(with_pages.len() > 1);
         assert_eq!(bank.export(), with_pages);
 
-        bank.output("backup restore repo --replace");
+        bank.output(&format!(
+            "backup restore repo --replace {}",
+            bank.naming_cluster("repo")
+        ));
+        bank.output("cluster resume-import");
         assert_eq!(comparable(bank.export()), comparable(expected));
     }
 }

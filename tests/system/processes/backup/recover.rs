@@ -214,7 +214,11 @@ fn a_merge_into_a_new_cluster_keeps_its_accounts_and_adds_the_missing_ones() {
     let new = Accounts::start(2);
     new.call("k0", json!({"Deposit": 1}));
     let repository = old.cluster.sandbox.path("repo");
-    let list = new.output(&format!("backup recover {} --merge", repository.display()));
+    let naming = old.naming_cluster("repo");
+    let list = new.output(&format!(
+        "backup recover {} --merge {naming}",
+        repository.display()
+    ));
     let reasons = listed(&list, "reason");
     assert_eq!(
         [&reasons["k0"], &reasons["k1"]],
@@ -260,7 +264,7 @@ fn a_cluster_that_lost_all_stores_has_points_of_its_own_also_after_a_cold_start(
     bank.cluster.add_all(specs);
     bank.wait_safe();
     bank.call("bob", json!({"Deposit": 1}));
-    bank.output("backup create repo");
+    bank.output("backup create repo --begin-anew");
     bank.cluster.add_all(bank.stop_all());
     bank.wait_safe();
     bank.output("backup create repo");
@@ -270,7 +274,8 @@ fn a_cluster_that_lost_all_stores_has_points_of_its_own_also_after_a_cold_start(
     assert_ne!(points[0]["cluster"], points[1]["cluster"]);
     assert_eq!(points[1]["id"], points[2]["parent"]);
     let id = points[0]["id"].as_str().expect("an id");
-    bank.output(&format!("backup recover repo --merge --point {id}"));
+    let from = points[0]["cluster"].as_str().expect("an id");
+    bank.output(&format!("backup recover repo --merge --point {id} --from-cluster {from}"));
     assert_eq!(
         ["ann", "bob"].map(|key| bank.call(key, json!("Read"))),
         [5, 1]

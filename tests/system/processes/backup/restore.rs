@@ -76,7 +76,7 @@ pub(super) fn kill_after_first_imports(bank: &Accounts, line: &str) {
 }
 
 /// Imports an account whose send of 7 to `payee` is under way. The invalid line keeps it paused.
-fn add_paused_payer(bank: &Accounts) {
+pub(super) fn add_paused_payer(bank: &Accounts) {
     let send = json!({"type": "account", "key": "payee", "number": 1, "made_ms": 1, "call": {"Credit": 7}});
     let payer = json!({
         "type": "account", "key": "payer", "state": {"balance": -7, "text": ""},
@@ -173,6 +173,7 @@ fn a_killed_restore_into_a_new_cluster_is_finished_by_the_same_command() {
         .assert_stderr(1, "is in restore mode");
     new.output(&restore);
     assert_eq!(delivered(&new), point);
+    new.output("cluster resume-import");
     new.call("k0", json!({"DepositIn": 1}));
     wait_until("the actor is not paused", || {
         new.call("k0", json!("Read")) == 1
@@ -236,8 +237,9 @@ fn check_fenced_after(meanwhile: fn(&Accounts)) {
         let point = &old.points("repo")[number];
         let id = point["id"].as_str().expect("an id");
         format!(
-            "backup restore {} --replace --point {id}",
-            repository.display()
+            "backup restore {} --replace --point {id} {}",
+            repository.display(),
+            old.naming_cluster("repo")
         )
     });
     let new = Accounts::start(2);
@@ -324,7 +326,7 @@ fn a_partial_restore_brings_pages_along_and_a_damaged_point_changes_nothing() {
     assert_eq!(delivered(&bank), with_one);
 
     let lacking = listed(
-        &bank.output("backup restore repo --prefix eu- --replace"),
+        &bank.output("backup restore repo --prefix eu- --replace --keep-newer"),
         "reason",
     );
     assert_eq!(lacking, [("eu-2".into(), "not_in_point".into())].into());

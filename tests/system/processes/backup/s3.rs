@@ -4,6 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::sync::Arc;
 
+use serde_json::json;
 use statekeeper_harness::process::KillOnDrop;
 use statekeeper_harness::sandbox::{Sandbox, run};
 use statekeeper_harness::wait_for;
@@ -42,17 +43,24 @@ impl S3Store {
         };
         store.restart();
         store.configure(sandbox);
-        store.rclone("mkdir s3:backups");
+        store.rclone("mkdir root:backups");
         store
     }
 
-    /// Gives the commands of a sandbox the remotes `s3` and `safe`.
+    /// Gives the commands of a sandbox the remotes `s3` and `safe`, which have only the rights that
+    /// the manual names. Only `root` can create a bucket.
     pub(super) fn configure(&self, sandbox: &Sandbox) {
+        let remote = |name, key| {
+            format!(
+                "[{name}]\ntype = s3\nprovider = Other\nendpoint = http://127.0.0.1:{}\n\
+                 env_auth = false\naccess_key_id = {key}\nsecret_access_key = {key}\n",
+                self.port
+            )
+        };
         let config = format!(
-            "[s3]\ntype = s3\nprovider = SeaweedFS\nendpoint = http://127.0.0.1:{}\n\
-             env_auth = false\naccess_key_id = dummy\nsecret_access_key = dummy\n\
-             [safe]\ntype = crypt\nremote = s3:backups\npassword = {}",
-            self.port,
+            "{}{}[safe]\ntype = crypt\nremote = s3:backups/safe\npassword = {}",
+            remote("root", "root"),
+            remote("s3", "backup"),
             self.rclone("obscure dummy")
         );
         fs::write(sandbox.path("home/.rclone.conf"), config).expect("a file");
@@ -81,11 +89,21 @@ impl S3Store {
         fs::create_dir_all(dir.join(&name)).expect("a directory");
         let filer = "[leveldb2]\nenabled = true\ndir = \"filer\"\n";
         fs::write(dir.join("filer.toml"), filer).expect("a file");
+        let identity = |name: &str, actions: &[&str]| {
+            let credentials = json!([{"accessKey": name, "secretKey": name}]);
+            json!({"name": name, "credentials": credentials, "actions": actions})
+        };
+        // Here the right to write includes deleting.
+        let identities = json!({"identities": [
+            identity("root", &["Admin", "Read", "Write", "List"]),
+            identity("backup", &["Read:backups", "Write:backups", "List:backups"]),
+        ]});
+        fs::write(dir.join("keys.json"), identities.to_string()).expect("a file");
         let options = format!(
             "-logtostderr server -s3 -dir=. -master.dir={name} -ip=127.0.0.1 -ip.bind=127.0.0.1 \
              -master.telemetry=false -master.peers=none -s3.port.iceberg=0 \
              -master.volumeSizeLimitMB=64 -volume.max=100 -volume.minFreeSpace=0 \
-             -filer.localSocket=filer.sock -s3.localSocket=s3.sock"
+             -filer.localSocket=filer.sock -s3.localSocket=s3.sock -s3.config=keys.json"
         );
         let mut command = self.sandbox.command("weed");
         command.args(options.split(' ')).current_dir(dir);
@@ -93,8 +111,6 @@ impl S3Store {
             command.arg(format!("-{service}.port={port}"));
         }
         command
-            .env("AWS_ACCESS_KEY_ID", "dummy")
-            .env("AWS_SECRET_ACCESS_KEY", "dummy")
             .stdout(self.sandbox.open_log(&name))
             .stderr(self.sandbox.open_log(&name));
         self.process = Some(KillOnDrop::spawn(&mut command));

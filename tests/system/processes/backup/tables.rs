@@ -92,6 +92,51 @@ fn a_merge_lists_the_tables_that_lost_later_pages_and_their_restore_makes_them_w
 
 #[test]
 #[ignore = "builds the previous release"]
+fn the_two_releases_continue_the_repository_of_each_other() {
+    let bank = Accounts::start(2);
+    let sandbox = &bank.cluster.sandbox;
+    let output = |shell, line: &str| {
+        let mut command = sandbox.command(shell);
+        command.args(line.split(' ')).current_dir(sandbox.path(""));
+        let ended = run(command, "");
+        assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
+        ended.stdout
+    };
+    let shells = [previous_dossiers(), dossiers()];
+    for (round, shell) in (0..).zip(shells.into_iter().chain(shells)) {
+        bank.call(&format!("k{round}"), json!({"AddRows": 100}));
+        let expected = delivered(&bank);
+        let created = output(shell, "backup create repo");
+        assert_eq!(created.contains("level full"), round == 0, "{created}");
+        for reader in shells {
+            assert_eq!(
+                contents(actor_lines(&output(reader, "backup export repo -"))),
+                expected
+            );
+        }
+    }
+    bank.output("backup verify repo --all");
+
+    // Only the previous release has stored this actor, which does not change when its page is lost.
+    let is_page = |line: &&Value| line["state"]["key"] == "k2";
+    let page = bank.export().values().find(is_page).expect("a page")["key"].clone();
+    bank.output(&format!(
+        "actor delete statekeeper.page {}",
+        page.as_str().expect("a key")
+    ));
+    bank.run("backup create repo")
+        .assert_stderr(1, "account 'k2' lacks pages");
+    output(previous_dossiers(), "backup create repo");
+    for line in ["verify repo", "verify repo --all", "restore repo --replace"] {
+        bank.run(&format!("backup {line}"))
+            .assert_stderr(1, "account 'k2' lacks pages");
+    }
+    bank.output("backup restore repo --replace --tenant k1 --separator :");
+    bank.output("backup restore repo --replace --allow-unreadable");
+}
+
+#[test]
+#[ignore = "builds the previous release"]
 fn a_shell_of_either_release_exports_imports_and_restores_through_a_node_of_the_other() {
     let bank = Accounts::start_with(Sandbox::new(), 3, |spec| match spec.short() {
         "c" => spec.program(previous_dossiers()),

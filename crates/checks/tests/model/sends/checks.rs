@@ -233,6 +233,12 @@ mod defects {
     }
 
     #[test]
+    fn a_held_sender_that_delivers_repeats_the_work_of_another_cluster() {
+        let config = Config::new(1, 0, Some(Restart::Export));
+        is_caught(Defect::HeldSendDelivered, config, PAUSED);
+    }
+
+    #[test]
     fn without_a_floor_a_late_duplicate_is_handled_again() {
         is_caught(Defect::NoFloor, Config::new(1, 1, None), ONCE);
     }

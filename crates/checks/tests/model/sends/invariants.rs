@@ -42,6 +42,12 @@ impl State {
         receiver.handled.iter().all(was_sent) && sender.handled.iter().all(was_refused)
     }
 
+    pub(super) fn delivers_while_paused(&self) -> bool {
+        let mut open = self.nodes.iter().flat_map(|node| &node.open);
+        self.actors[SENDER].send_state.is_paused
+            && open.any(|(_, request, _)| matches!(request, SendRequest::Deliver(_)))
+    }
+
     pub(super) fn has_true_result(&self) -> bool {
         let [sender, receiver] = &self.actors;
         let first = receiver.handled.iter().find(|it| it.0 == 1);

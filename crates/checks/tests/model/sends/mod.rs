@@ -38,6 +38,7 @@ const CAUSE: &str = "no effect lacks its cause";
 const KEPT: &str = "a send is in the outbox until it has ended";
 const RESULT: &str = "a result is what the receiver has decided";
 const FAILED: &str = "a dead letter is the only copy of a send that was refused";
+const PAUSED: &str = "a paused sender delivers nothing";
 const ENDS: &str = "without further faults, both send states become empty";
 
 /// The indexes of the actors, and of the nodes on which they begin.
@@ -150,6 +151,8 @@ enum Action {
     Copy(usize),
     Restart,
     Import(usize),
+    /// The import ends for that actor, but its work stays paused.
+    Hold(usize),
     Resume(usize),
 }
 
@@ -376,7 +379,9 @@ impl Sends {
                 stream,
                 number,
             } => Some(send_state.query(&receiver, stream, number)),
-            SendRequest::Wake | SendRequest::Resume => unreachable!("no courier asks for that"),
+            SendRequest::Wake | SendRequest::Resume | SendRequest::Hold => {
+                unreachable!("no courier asks for that")
+            }
         }
     }
 
@@ -517,6 +522,8 @@ impl Model for Sends {
             actions.extend(may_refuse(*to, request).then_some(Action::ArriveLate(index, false)));
         }
         if s.phase == Phase::Importing {
+            let may_hold = s.actors[SENDER].send_state.is_importing() && !s.is_incomplete();
+            actions.extend(may_hold.then_some(Action::Hold(SENDER)));
             return;
         }
         if s.sends < self.config.sends {
@@ -572,6 +579,7 @@ impl Model for Sends {
                 send_state.apply(SendChange::Import(exported.unwrap_or_default().into()));
                 *live = Actor { send_state, ..copy };
             }
+            Action::Hold(actor) => _ = s.actors[actor].send_state.apply(SendChange::Hold),
             Action::Resume(actor) => _ = s.actors[actor].send_state.apply(SendChange::Resume),
         }
         let is_paused = s.actors.iter().any(|it| it.send_state.is_paused);
@@ -601,6 +609,7 @@ impl Model for Sends {
             Property::always(RESULT, |_, s: &State| {
                 s.is_incomplete() || s.has_true_result()
             }),
+            Property::always(PAUSED, |_, s: &State| !s.delivers_while_paused()),
             Property::always(ENDS, Self::ends),
         ];
         invariants

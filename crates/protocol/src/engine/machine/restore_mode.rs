@@ -15,7 +15,14 @@ impl Engine {
     pub(super) fn refusal_in_restore_mode(&self, request: &Request) -> Option<CallAnswer> {
         match request.call() {
             [IMPORT, ..] => None,
-            [SENDS, tail @ ..] if matches!(codec::read(tail), Ok(SendRequest::Resume)) => None,
+            [SENDS, tail @ ..]
+                if matches!(
+                    codec::read(tail),
+                    Ok(SendRequest::Resume | SendRequest::Hold)
+                ) =>
+            {
+                None
+            }
             _ if self.cx.planted.has(Defect::CallInRestoreMode) => None,
             _ if request.again => Some(CallAnswer::Unknown),
             _ => Some(CallAnswer::NotServing),
